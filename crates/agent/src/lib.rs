@@ -58,7 +58,7 @@ pub struct Options {
     pub identity: Identity,
     /// Called when the server's certificate has been renewed.
     pub renewed: OnRenewed,
-    /// The directory for the ledger and the volumes.
+    /// The directory for the volumes and for the ledger (the agent's saved assignment and pod records).
     pub state_dir: PathBuf,
     /// The directory for sockets. It is created at start-up if it does not exist.
     pub run_dir: PathBuf,
@@ -68,12 +68,13 @@ pub struct Options {
     pub parallel: usize,
     /// The server's resources and capabilities.
     pub facts: ServerFacts,
-    /// The path of root's local socket, which is tunnelled to the manager. Only set on servers that are not managers.
+    /// The path of the local API socket for root, whose connections are tunnelled to the manager. Only set on servers that are
+    /// not managers.
     pub tunnel_socket: Option<PathBuf>,
     /// The socket through which service discovery endpoints on this server reach the manager. `None` disables it.
     pub discovery_socket: Option<PathBuf>,
-    /// Whether to stop and remove all pods and clear the ledger when the manager reports that this server is not a cluster
-    /// member.
+    /// Whether to stop and remove all pods and delete the saved assignment when the manager reports that this server is not a
+    /// cluster member.
     pub forget_on_refusal: bool,
 }
 
@@ -98,11 +99,11 @@ pub struct Drivers {
     pub images: Arc<dyn Images>,
     /// The content store's interface for registries.
     pub content: Arc<dyn Content>,
-    /// Storage drivers.
+    /// The storage drivers for volumes.
     pub volumes: Vec<Arc<dyn driver::volume::Volumes>>,
     /// Builds images.
     pub builder: Arc<dyn Builder>,
-    /// Passes the assignment to the DNS server. Called at start-up and whenever the name table or the subnet changes.
+    /// Passes the assignment to the DNS server. Called at start-up and whenever the assignment's DNS records or subnet change.
     pub names: Arc<dyn Fn(&Assignment) + Send + Sync>,
 }
 
@@ -120,7 +121,7 @@ pub enum AgentError {
     Directory { path: PathBuf, source: std::io::Error },
 }
 
-/// Runs the agent until the scope stops. Pods keep running afterwards.
+/// Runs the agent until the task group `scope` is stopped. Pods keep running afterwards.
 pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, scope: Scope) -> Result<(), AgentError> {
     let run_dir = options.run_dir.clone();
     std::fs::create_dir_all(&run_dir).map_err(|source| AgentError::Directory { path: run_dir, source })?;

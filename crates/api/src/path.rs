@@ -1,8 +1,8 @@
 //! The paths and ports of the HTTP APIs, and Roost's directories. Clients and servers share these constants, so each path is
 //! defined once.
 //!
-//! An action on a whole collection follows a colon, as in `/v1/images:build`. After a slash it would collide with an image named
-//! `build`.
+//! An action on a whole collection follows a colon, as in `/v1/images:build`. After a slash, the action would collide with an
+//! image named `build`.
 //!
 //! The control plane's API (socket `/run/roost/api.sock`, TCP [`MANAGER_PORT`] with mTLS or a bearer token):
 //!
@@ -16,7 +16,7 @@
 //! | `GET/POST /v1/containers`, `GET/DELETE /v1/containers/{target}` | `view::ContainerView` |
 //! | `GET /v1/containers/{target}/detail` | → `view::ContainerDetail` |
 //! | `POST /v1/containers/{target}/{start,stop,restart,kill,freeze,unfreeze,rename,publish}` | |
-//! | `POST /v1/containers/{target}/limits` | `view::LimitsRequest` → `view::Changed` |
+//! | `POST /v1/containers/{target}/limits` | `view::LimitsRequest` → `view::ChangeSummary` |
 //! | `POST /v1/containers/{target}/exec`, `…/attach` | upgrade to [`crate::stream`] |
 //! | `GET /v1/containers/{target}/logs` | → NDJSON of `stream::LogLine` |
 //! | `GET/PUT /v1/containers/{target}/archive?path=` | tar |
@@ -31,7 +31,7 @@
 //! | `GET/POST /v1/jobs`, `GET/DELETE /v1/jobs/{name}`, `POST …/{scale,upgrade,start-empty/<slot>}` | `view::JobView` |
 //! | `GET /v1/images`, `GET/DELETE /v1/images/{name}`, `POST /v1/images:{import,build,pull,push,bootstrap}` | NDJSON of `image::ImageProgress` |
 //! | `POST /v1/images:tags` | `view::PullRequest` → tags that the registry has |
-//! | `POST /v1/images/{name}/tag` | another name → `view::Changed` |
+//! | `POST /v1/images/{name}/tag` | another name → `view::ChangeSummary` |
 //! | `GET /v1/images/{name}/export?format=`, `POST /v1/images:prune?all=&dry_run=` | tar; `view::Pruned` |
 //! | `GET /v1/apps`, `GET/DELETE /v1/apps/{name}` | `app::AppRecord` |
 //! | `POST /v1/images:app` | `app::AppImageRequest` → lines of `app::GetProgress` |
@@ -39,7 +39,7 @@
 //! | `GET /v1/{configs,secrets,…}`, `GET/PUT/DELETE /v1/…/{name}` | a spec of [`crate::resource`] → `resource::RecordView` |
 //! | `GET/PATCH /v1/registry` | `registry::RegistryView` |
 //! | `POST /v1/discovery`, `GET /v1/discovery?after=` | `discovery::Command`s → `discovery::Outcome`s; NDJSON of `discovery::Batch` |
-//! | `GET /v1/events?follow=&after=` | → NDJSON of `event::Event` |
+//! | `GET /v1/events?follow=&after=` | → NDJSON of `cluster::event::Event` |
 //! | `GET /v1/metrics/{targets,cluster,servers/{name}}` | Prometheus: HTTP service discovery, and the text format |
 //! | `GET /v1/keyring`, `POST /v1/keyring/{rotate,passphrase,recover}` | `keyring::KeyringView`, `keyring::Passphrase` |
 //! | `GET /v1/{configs,secrets}/{name}/versions`, `POST …/rollback?version=` | → `resource::Record` |
@@ -67,7 +67,7 @@
 //! | `POST /v1/instances/{id}/commit` | `view::CommitOrder` → NDJSON of `image::ImageProgress` |
 //! | `POST /v1/transfers:{send,receive}` | `transfer::InstanceFiles`; upgrade to the frames of `treesync` |
 //! | `POST /v1/transfers:{keep,discard}`, `POST /v1/instances/{id}/prepare` | the final steps of a transfer, on its target |
-//! | `POST /v1/images:check` | `follow::TagCheck` → the manifest's digest, if the tag has changed |
+//! | `POST /v1/images:check` | `image::updates::TagCheck` → the manifest's digest, if the tag has changed |
 //! | `DELETE /v1/volumes/{volume}`, `POST /v1/volumes:<verb>` | `volume::agent_request` |
 //! | `GET /v1/stats?since=` | → instance id → `report::InstanceUse` |
 //! | `GET /v1/metrics` | container metrics in the Prometheus text format |
@@ -126,7 +126,7 @@ pub const IMAGES: &str = "/v1/images";
 pub const APPS: &str = "/v1/apps";
 /// Services that containers and jobs offer, and their checks.
 pub const SERVICES: &str = "/v1/services";
-/// Renews the leases of an agent's volumes.
+/// Renews an agent's write leases on replicated volumes.
 pub const AGENT_LEASES: &str = "/v1/agent/leases";
 /// Named volumes.
 pub const VOLUMES: &str = "/v1/volumes";
@@ -141,7 +141,7 @@ pub const PORTS: &str = "/v1/ports";
 pub const DISCOVERY: &str = "/v1/discovery";
 /// The keys that secrets are encrypted with: `GET`, and `POST …/{rotate,passphrase,recover}`.
 pub const KEYRING: &str = "/v1/keyring";
-/// Rotates WireGuard keys: `mesh::RotateRequest`.
+/// Rotates WireGuard keys. The body is a [`crate::network::mesh::RotateRequest`].
 pub const ROTATE: &str = "/v1/networks:rotate";
 /// Finds the broken hop between servers or containers.
 pub const CHECK: &str = "/v1/networks:check";
@@ -151,11 +151,11 @@ pub const REACH: &str = "/v1/reach";
 pub const WEBHOOK_STATUS: &str = "/v1/webhooks:status";
 /// Explains the current state of an object, for `roost why`.
 pub const WHY: &str = "/v1/why";
-/// The request chains of load balancers, web servers, databases and floating IPs, by name.
+/// The state of each hop that a request passes through, for a load balancer, web server, database or floating IP, by name.
 pub const CHAINS: &str = "/v1/chains";
 /// Certificates of sites and load balancers.
 pub const CERTIFICATES: &str = "/v1/certificates";
-/// Waits until every live server has applied the current names and routes.
+/// Waits until every live server has applied the current DNS names and routes.
 pub const APPLIED: &str = "/v1/settled";
 /// Lists the servers that have an image, for an agent that needs to fetch it.
 pub const AGENT_HOLDERS: &str = "/v1/agent/holders";
@@ -163,13 +163,14 @@ pub const AGENT_HOLDERS: &str = "/v1/agent/holders";
 pub const AGENT_KEY: &str = "/v1/agent/key";
 /// Renews an agent's certificate.
 pub const AGENT_RENEW: &str = "/v1/agent/renew";
-/// Streams an agent's assignments.
+/// Streams each new version of a server's desired state (its assignment) to its agent.
 pub const AGENT_ASSIGNMENT: &str = "/v1/agent/assignment";
-/// Receives an agent's `server::ServerFacts` when it connects.
+/// Receives an agent's [`crate::cluster::server::ServerFacts`] when it connects.
 pub const AGENT_HELLO: &str = "/v1/agent/hello";
 /// Receives an agent's reports.
 pub const AGENT_REPORT: &str = "/v1/agent/report";
-/// Streams connection requests to an agent that accepts no inbound connections. The agent answers each one below this path.
+/// Streams connection requests to an agent that accepts no inbound connections. The agent answers each by opening a connection to
+/// a subpath of this path.
 pub const AGENT_CALLS: &str = "/v1/agent/calls";
 /// Relays a connection through the manager to an agent that accepts no inbound connections.
 pub const AGENT_RELAY: &str = "/v1/agent/relay";

@@ -12,13 +12,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-/// The server and address of one instance. Only `wanted` and `leases` change during the instance's life, and the `address` of a
-/// standalone container.
+/// The server and address of one instance. Only `wanted`, `leases` and, for a standalone container, `address` change during the
+/// instance's life.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
     /// The instance's id, which is never reused.
     pub id: InstanceId,
-    /// The instance's slot in its job, counted from 1. A standalone container has slot 1.
+    /// The instance's slot (its replica number in the job), counted from 1. A standalone container has slot 1.
     pub slot: u32,
     pub server: Name,
     /// The instance's address in the server's subnet. It is unique in the cluster while the placement exists.
@@ -31,7 +31,8 @@ pub struct Placement {
     pub placed: Timestamp,
     /// A human-readable reason for the choice of server.
     pub reason: String,
-    /// The instance's addresses in the networks that it is attached to. They are added and removed with its attachments.
+    /// The instance's addresses in additional networks. An entry is added when the instance joins a network, and removed when it
+    /// leaves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leases: Vec<Lease>,
 }
@@ -57,7 +58,7 @@ impl Placement {
 pub struct Lease {
     /// The network.
     pub network: Name,
-    /// The interface number inside the pod, such as 1 for `eth1`. It is fixed for the life of the lease.
+    /// The interface number inside the pod, such as 1 for `eth1`. It is fixed while the pod stays in the network.
     pub number: u8,
     /// The instance's address, which is unique in the network.
     pub address: Ipv4Addr,
@@ -100,12 +101,13 @@ pub enum Wanted {
     Stop,
 }
 
-/// A job's part of the plan.
+/// The scheduler's decisions for one job: where its instances run, and the state of its upgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobPlan {
-    /// Old and new instances. At most one per slot is `Run` in steady state; two during a replacement.
+    /// The job's old and new instances. Each slot (replica number) has at most one in the state `Run`, or two while one replaces
+    /// the other.
     pub placements: Vec<Placement>,
-    /// Slots that have no running placement, and why.
+    /// The slots (replica numbers) that have no running instance, each with the reasons.
     #[serde(default)]
     pub waiting: Vec<Waiting>,
     /// The upgrade in progress, or the last one that ended.
@@ -114,11 +116,11 @@ pub struct JobPlan {
     /// The slots whose instances failed recently, for back-off.
     #[serde(default)]
     pub failures: Vec<SlotFailures>,
-    /// The latest failure in which a program exited: a message, then the last lines of its log. They are kept here because the
-    /// log is removed with the instance.
+    /// The latest failure in which an instance's program exited: a message, then the last lines of its log. The lines are kept
+    /// here because the log is removed with the instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
-    /// The servers that hold the slots' volumes, in slot order.
+    /// The server that holds the volumes of each slot (replica number), in slot order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub homes: Vec<Home>,
     /// The slots that have run to completion and are not run again.
@@ -131,13 +133,13 @@ pub struct JobPlan {
 pub struct Completed {
     /// The slot number, counted from 1.
     pub slot: u32,
-    /// The revision that completed. Another revision counts as new work.
+    /// The job revision that the slot completed. The slot runs again for another revision.
     pub revision: u32,
     /// When the completion was observed.
     pub at: Timestamp,
 }
 
-/// The server that has the volumes of a slot.
+/// The server that has the volumes of one slot (a job's numbered replica).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Home {
     /// The slot number, counted from 1.
@@ -147,26 +149,26 @@ pub struct Home {
     pub since: Timestamp,
 }
 
-/// The locations of a deleted job's data, so that each slot of a new job with the same name can return to its own data. The API
-/// writes it when the job is deleted.
+/// The locations of a deleted job's data, so that each replica of a new job with the same name is placed where its data is. The
+/// API writes this record when the job is deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedJob {
     /// When the job was deleted.
     pub deleted: Timestamp,
-    /// The server of each slot.
+    /// The server that has the data of each slot (replica number).
     pub homes: Vec<Home>,
     /// The names of the job's volumes, and the paths of its anonymous volumes and host directories.
     pub sources: BTreeSet<String>,
 }
 
-/// A slot that could not be placed.
+/// A slot (a job's numbered replica) that could not be placed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Waiting {
     /// The slot number, counted from 1.
     pub slot: u32,
     /// The reasons with server counts, such as `3 servers: not enough memory (largest free: 11.2G on s3)`.
     pub reasons: Vec<String>,
-    /// The container or job that the slot is waiting for. If set, the slot is not waiting for a server.
+    /// The container or job that this replica depends on and is waiting for. If set, the replica is not waiting for a server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Name>,
     /// Whether the slot is in back-off after a failed instance. If so, it is not waiting for a server.
@@ -174,7 +176,7 @@ pub struct Waiting {
     pub paused: bool,
 }
 
-/// The consecutive failures of a slot's instances.
+/// The consecutive instance failures of one slot (a job's numbered replica).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotFailures {
     /// The slot number, counted from 1.
@@ -196,12 +198,13 @@ pub struct Rollout {
     pub state: RolloutState,
     /// When the rollout started.
     pub started: Timestamp,
-    /// When the latest batch started.
+    /// When the latest batch of instances started to be replaced.
     pub last_batch: Timestamp,
-    /// When all new instances placed so far last became healthy, after at least one had been starting.
+    /// The time since which all new instances placed so far have been healthy. It is reset whenever another one starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub healthy_since: Option<Timestamp>,
-    /// Whether the first batch stayed healthy for the whole monitor time. Later batches then need a shorter wait.
+    /// Whether the first batch of new instances stayed healthy for the whole monitoring period. Later batches then need a shorter
+    /// wait.
     #[serde(default)]
     pub proven: bool,
     /// The reason for the failure, with the last log lines if there are any.
@@ -223,7 +226,7 @@ pub enum RolloutState {
     RolledBack,
 }
 
-/// A standalone container's part of the plan.
+/// The scheduler's decision for one standalone container: its placement, or why it has none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerPlan {
     /// The placement, or `None` while the container is waiting for a server.

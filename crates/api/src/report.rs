@@ -1,5 +1,5 @@
-//! Reports: the observed state of a server. Only the server's agent writes them. They are soft state, and are sent in full in
-//! every new session.
+//! Reports: the observed state of a server. Only the server's agent writes them. They are not stored, so the agent sends a full
+//! report whenever it reconnects.
 
 use crate::{
     network::mesh::KeyReport,
@@ -20,7 +20,7 @@ pub struct Report {
     pub server: Name,
     /// The generation of the assignment that this report reflects. The agent has started work on everything in it.
     pub generation: u64,
-    /// The latest generation whose names and routes are active in the kernel and the DNS server.
+    /// The latest assignment generation whose routes are active in the kernel and whose names are active in the DNS server.
     #[serde(default)]
     pub applied: u64,
     /// Every instance on the server, including those being removed. An instance that is not listed no longer exists.
@@ -40,7 +40,7 @@ pub struct Report {
     /// The server's progress with WireGuard key rotations.
     #[serde(default)]
     pub keys: KeyReport,
-    /// The state of the server's part of each share and pool.
+    /// The state of each share (NFS export) and pool (replicated file system) on this server.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub shared: BTreeMap<Name, crate::volume::shared_storage::SourceReport>,
 }
@@ -95,12 +95,12 @@ pub struct InstanceReport {
     /// The number of starts after the first.
     #[serde(default)]
     pub restarts: u32,
-    /// The number of requested restarts when the instance last started. While more have been requested, the other fields describe
-    /// the previous run.
+    /// The value that the spec's restart counter had when the instance last started. While that counter is higher, a restart is
+    /// pending and the other fields describe the previous run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked: Option<u32>,
-    /// The number of processes in the current run that the OOM killer has killed. The main process is not among them while the
-    /// instance runs.
+    /// The number of processes in the current run that the OOM killer has killed. If the instance is still running, these were
+    /// not its main process.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub starved: u64,
     /// The limits in force while the instance runs, for each container in pod order. Empty if they are unknown.
@@ -109,7 +109,7 @@ pub struct InstanceReport {
     /// The results of the instance's service checks while it runs, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub checks: BTreeMap<Name, CheckReport>,
-    /// The versions that the instance started with, for the projected files whose change restarts it.
+    /// For each projected file whose change restarts the instance: the version of the file that the instance started with.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub started_with: BTreeMap<String, u64>,
     /// Whether the agent failed to write new projected files or to notify the program of them. `message` has the reason.
@@ -163,8 +163,8 @@ impl InstanceReport {
             || matches!(self.phase, Phase::Running | Phase::Frozen)
     }
 
-    /// Whether the program exited with 0 and stays stopped. An instance that must always run is restarted instead, and never
-    /// reports this.
+    /// Whether the program exited with 0 and stays stopped. This is never true for an instance that must always run, because it
+    /// is restarted instead.
     pub fn has_completed(&self) -> bool {
         self.phase == Phase::Exited && self.exit_code == Some(0)
     }

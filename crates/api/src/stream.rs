@@ -1,7 +1,7 @@
 //! The framed stream that `exec`, `attach` and `run -it` use after the HTTP upgrade, and the line format of `logs`.
 //!
-//! A frame is a one-byte kind, a four-byte big-endian length, and a payload of at most [`FRAME_MAX`] bytes. Shims use the same
-//! frames with their agent.
+//! A frame is a one-byte kind, a four-byte big-endian length, and a payload of at most [`FRAME_MAX`] bytes. Container shims use
+//! the same frames to talk to their agent.
 
 use crate::primitives::quantity::Timestamp;
 use schemars::JsonSchema;
@@ -124,7 +124,7 @@ pub struct ArchiveQuery {
     /// If the path is a symbolic link, packs its target.
     #[serde(default)]
     pub follow: bool,
-    /// Packs only the container's own files, and leaves mount points empty.
+    /// Packs only the files of the container's root file system, and leaves mount points empty.
     #[serde(default)]
     pub own: bool,
 }
@@ -184,11 +184,11 @@ pub struct LogQuery {
     /// Which container of the pod; the first when absent.
     #[serde(default)]
     pub container: Option<crate::Name>,
-    /// For a job: selects the removed instance that preceded the slot's current one.
+    /// For a job: selects the logs of the removed instance that the current one replaced.
     #[serde(default)]
     pub previous: bool,
-    /// For a job: selects the instance with this id, since a slot has two during an upgrade. Default: the ready one, or else the
-    /// newest.
+    /// For a job: selects the instance with this id, because an old and a new one share a name during an upgrade. Default: the
+    /// ready one, or else the newest.
     #[serde(default)]
     pub instance: Option<crate::InstanceId>,
 }

@@ -1,10 +1,11 @@
 //! Saves directory trees to a restic repository and restores them, with restic as a child process.
 //!
-//! Everything here blocks, and may hang on a dead mount. The agent therefore runs it in a [`worker`] process, which it can kill.
+//! Everything here blocks, and may hang on a dead mount. The agent therefore runs this code in a [`worker`] process, which it can
+//! kill.
 //!
-//! *Invariant:* restic reads and writes only a private scratch directory. Restored data leaves it only after it has matched the
-//! manifest that was recorded when it was saved, regardless of restic's exit code. A manifest covers a whole volume, so single
-//! files are verified by restic instead, against the hashes in the repository.
+//! *Invariant:* restic reads and writes only a private scratch directory. Regardless of restic's exit code, restored data leaves
+//! that directory only after it matches the manifest that was recorded when the data was saved. A manifest covers a whole volume,
+//! so single files are verified by restic instead, against the hashes in the repository.
 
 mod local_fs;
 mod merge_files;

@@ -1,4 +1,4 @@
-//! Operations on local directories that restores of whole volumes and of single files share.
+//! Operations on local directories, used to restore both whole volumes and single files.
 
 use std::{fs, io, os::unix::fs::DirBuilderExt as _, path::Path};
 use treesync::LocalCopy;

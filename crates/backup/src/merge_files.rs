@@ -33,7 +33,7 @@ impl Directory {
         File::options().read(true).custom_flags((OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW).bits()).open(path).map(Self)
     }
 
-    /// The path of an entry. It is valid while the directory is open.
+    /// Returns the path of an entry in this directory. The path is valid only while the directory is open.
     fn entry(&self, name: impl AsRef<Path>) -> PathBuf {
         Path::new(&format!("/proc/self/fd/{}", self.0.as_raw_fd())).join(name)
     }
@@ -62,7 +62,7 @@ pub struct TreeEntry<'a> {
 }
 
 impl<'a> TreeEntry<'a> {
-    /// Finds an entry that exists.
+    /// Opens the entry at `path` below the directory `top`. Fails if it does not exist.
     pub fn find(top: &Path, path: &'a str) -> io::Result<Self> {
         let place = Self::open(top, path, None)?;
         place.path().symlink_metadata().map(|_| place)
@@ -81,7 +81,8 @@ impl<'a> TreeEntry<'a> {
         self.parent.entry(self.name)
     }
 
-    /// Moves this fetched entry to `path` in a volume. Existing files stay unless `replace` is set.
+    /// Moves this entry, which was restored from the repository, to `path` in a volume. Existing files stay unless `replace` is
+    /// set.
     pub fn merge_into(&self, volume: &Path, path: &str, replace: bool) -> io::Result<Merged> {
         let target = TreeEntry::open(volume, path, Some(&self.parent.0.metadata()?))?;
         let name = format!(".roost-restore-{}", std::process::id());
@@ -139,7 +140,8 @@ impl Merger {
     }
 }
 
-/// Renames without replacing an entry that has just appeared. NFS and some FUSE file systems cannot promise that.
+/// Renames an entry, and fails if `to` exists. NFS and some FUSE file systems do not support that, so a plain rename is used
+/// there.
 fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
     match renameat2(AT_FDCWD, from, AT_FDCWD, to, RenameFlags::RENAME_NOREPLACE) {
         Err(Errno::EINVAL) => fs::rename(from, to),

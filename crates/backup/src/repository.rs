@@ -41,8 +41,8 @@ impl Repository {
         format!("cannot {verb} the repository {}", self.access.repository)
     }
 
-    /// Creates the repository unless it exists. Backup runs never call this, because it would fill the empty mount point of a
-    /// missing disk.
+    /// Creates the repository unless it exists. Backup runs never call this, because if the backup disk were not mounted, it
+    /// would create a repository in the empty mount point.
     pub(crate) fn create(&self) -> Result<()> {
         let Err(unopened) = self.list() else { return Ok(()) };
         match self.directory() {

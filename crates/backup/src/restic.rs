@@ -58,7 +58,7 @@ impl Restic {
                 let hosts = hosts.map(|file| format!(" -o StrictHostKeyChecking=yes -o UserKnownHostsFile={file}"));
                 let more: String = [key, hosts, port.map(|port| format!(" -p {port}"))].into_iter().flatten().collect();
                 let log = restic.create_memory_file("")?;
-                // restic splits this at spaces, without a shell.
+                // restic splits the SFTP command at spaces, without a shell.
                 restic.options.push(format!("--option=sftp.command={SSH}{more} -E {log} {host} -s sftp"));
                 restic.ssh_log = Some(log);
             }
@@ -91,8 +91,8 @@ impl Restic {
         command
     }
 
-    /// Runs restic, and calls `each` with every line of its output. Any non-zero exit code gives the error `failure`, including 3
-    /// for a partly read source.
+    /// Runs restic, and calls `each` with every line of its output. Any non-zero exit code gives an error with the message
+    /// `failure`, including code 3, which means that some files could not be read.
     pub fn run(&self, arguments: &[&str], failure: &str, each: &mut dyn FnMut(&[u8])) -> Result<()> {
         let mut child = self.command(arguments).spawn().map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => Error::failed("restic is not installed").hint("install it: apt install restic"),
@@ -110,11 +110,12 @@ impl Restic {
         if status.success() { Ok(()) } else { Err(Error { details, ..Error::failed(failure) }) }
     }
 
-    /// Returns the first and last lines that ssh has logged since the previous call, without their `@` borders.
+    /// Returns the first and last lines that ssh has logged since the previous call, without the `@` characters that frame its
+    /// warnings.
     fn take_ssh_log(&self) -> Vec<String> {
         let Some(log) = &self.ssh_log else { return Vec::new() };
         let text = String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default()).into_owned();
-        // If this fails, a later error shows these lines again.
+        // If the log cannot be emptied, the next error message repeats its lines.
         let _ = std::fs::write(log, "");
         let mut said = text.lines().map(|line| line.trim_matches(['@', ' ', '\r'])).filter(|line| !line.is_empty());
         [said.next(), said.next_back()].into_iter().flatten().map(|line| sanitise_message(format!("ssh: {line}"))).collect()

@@ -1,4 +1,4 @@
-//! The scratch directory, which stages data for a restic snapshot or from one.
+//! The scratch directory, which holds data while it is saved to a restic snapshot or restored from one.
 
 use crate::{
     Progress, error_context,
@@ -28,12 +28,13 @@ use treesync::{LocalCopy, Manifest, Trees};
 
 /// The name of the file in each snapshot that holds its [`Index`].
 const INDEX_FILE: &str = "roost.json";
-/// A restore leaves the disk size divided by this number free, up to [`RESERVE_MAX`] bytes. On a fuller disk the agent stops
+/// A restore leaves the disk size divided by this number free, up to [`RESERVE_MAX`] bytes. With less free space, the agent stops
 /// containers.
 const RESERVE_DIVISOR: u64 = 20;
 const RESERVE_MAX: u64 = 2 << 30;
 
-/// The description that each snapshot stores: its format version, its contents, and a manifest for each item.
+/// The index that each snapshot stores: its format version, its contents, and a manifest for verifying each item (a path that is
+/// restored as a whole).
 #[derive(Serialize, Deserialize)]
 pub struct Index {
     format: u32,
@@ -54,12 +55,12 @@ impl Index {
 pub struct Scratch {
     pub repository: Repository,
     pub(crate) data: PathBuf,
-    /// The creation time of the directory that each item was copied from.
+    /// For each saved path: the creation time of the directory that it was copied from.
     births: BTreeMap<String, u64>,
 }
 
 impl Scratch {
-    /// Creates the directory, for root only.
+    /// Creates the scratch directory, which only root can access.
     pub fn new(access: Access, directory: &Path) -> Result<Self> {
         let data = directory.join(DATA);
         create_private_dir(&data).map_err(error_context("create a scratch directory"))?;
@@ -136,7 +137,8 @@ impl Scratch {
         Ok(Index { snapshot: snapshot.to_owned(), ..index })
     }
 
-    /// Restores and verifies these items, or all.
+    /// Restores these items (paths in the snapshot) into the scratch directory and verifies them. With `None`, restores all
+    /// items.
     pub fn fetch(&self, index: &Index, only: Option<&[String]>, progress: Progress<'_>) -> Result<()> {
         let items = || index.items.iter().filter(|(item, _)| only.is_none_or(|only| only.contains(item)));
         let size = Bytes(items().map(|(_, manifest)| manifest.bytes).sum());
@@ -181,15 +183,16 @@ impl Scratch {
         serde_json::from_slice(&text).map_err(error_context("read the cluster's state"))
     }
 
-    /// Moves a fetched item to its destination. A missing item is skipped, because a container that never ran has no files.
+    /// Moves an item that [`Self::fetch`] restored to its destination. A missing item is skipped, because a container that never
+    /// ran has no files.
     pub fn install(&self, item: &str, to: &Path, replace: bool) -> Result<()> {
         let from = self.item_path(item)?;
         if from.exists() { install(&from, to, replace).map_err(error_context(format!("restore {item}"))) } else { Ok(()) }
     }
 }
 
-/// Moves a tree to `to`. With `replace`, the data is synced into `to` instead, because it is a mount point or subvolume that must
-/// stay in place.
+/// Moves a tree to `to`. With `replace`, the data is synced into `to` instead, because `to` is a mount point or subvolume that
+/// must stay in place.
 fn install(from: &Path, to: &Path, replace: bool) -> io::Result<()> {
     if replace {
         return copy(from, &to.canonicalize()?);

@@ -7,10 +7,10 @@ use api::{
 use std::{collections::BTreeMap, fs, path::Path, time::UNIX_EPOCH};
 use treesync::Manifest;
 
-/// Bytes of a manifest's digest that a tag keeps.
+/// The number of bytes of a volume manifest's digest that are kept in a snapshot tag.
 const DIGEST_BYTES: usize = 8;
 
-/// Returns each volume's statistics as derived from the manifests, which the snapshots of every release contain.
+/// Derives each volume's statistics from the snapshot's manifests, which every Roost release writes.
 pub fn from_manifests(contents: &contents::Contents, items: &BTreeMap<String, Manifest>) -> Vec<VolumeStats> {
     let stats = |name: &String| {
         let manifest = items.get(&contents::volume(name))?;

@@ -48,8 +48,8 @@ pub fn timer() -> tokio::time::Instant {
 /// Returns the next deadline for a task that runs every `period`. It is at least half a period from now, and a whole number of
 /// periods after a process-wide origin.
 ///
-/// Tasks with equal or related periods therefore wake the process together. On an idle server, a wake-up costs more than most of
-/// those tasks do.
+/// Tasks whose periods are equal or multiples of each other therefore wake the process together. On an idle server, waking the
+/// process costs more than running most of those tasks.
 pub fn next_tick(period: Duration) -> tokio::time::Instant {
     static BEGIN: OnceLock<tokio::time::Instant> = OnceLock::new();
     let now = timer();
@@ -59,7 +59,8 @@ pub fn next_tick(period: Duration) -> tokio::time::Instant {
     now + period / 2 + left
 }
 
-/// Advances the wall clock by `millis`, for tests of expiry. It affects the whole process, so such a test needs its own.
+/// Advances the wall clock by `millis`, for tests of expiry. This affects the whole process, so such a test needs a process of
+/// its own.
 pub fn shift_clock(millis: u64) {
     SHIFT.fetch_add(millis, Ordering::Relaxed);
 }

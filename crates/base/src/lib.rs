@@ -1,5 +1,5 @@
-//! General utilities: the only access to clocks and randomness, supervised tasks, the reconcile loop, backoff, an undo stack,
-//! signal names, path resolution confined to a directory, and terminal output.
+//! General utilities: clocks and randomness (which other crates may not access directly), supervised tasks, the reconcile loop,
+//! backoff, an undo stack, signal names, path resolution confined to a directory, and terminal output.
 //!
 //! *Invariant:* this crate has no code about containers, servers or the API, and stays under 1,500 lines.
 

@@ -1,5 +1,5 @@
-//! The reconcile loop. It runs a function periodically and whenever a signal fires, and never runs it twice concurrently. The
-//! signal carries no data.
+//! The reconcile loop. It runs a function periodically and whenever a wake-up signal fires, and never runs it twice concurrently.
+//! The signal carries no data.
 
 use crate::{backoff::Backoff, env, supervise::Signal};
 use std::{future::Future, time::Duration};

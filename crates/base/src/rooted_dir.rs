@@ -11,7 +11,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// How often a lookup is retried when a concurrent rename makes openat2(2) fail with `EAGAIN`.
+/// How many times a lookup is retried when a concurrent rename makes openat2(2) fail with `EAGAIN`.
 const MAX_RETRIES: u32 = 8;
 
 /// An open directory in which all paths are resolved as if it were `/`.
@@ -52,8 +52,8 @@ pub fn open_in(root: impl AsFd, path: &Path, flags: OFlag) -> nix::Result<OwnedF
     result
 }
 
-/// Normalises a path lexically and makes it relative, by resolving `.` and `..` and dropping outer slashes. The root becomes the
-/// empty path.
+/// Normalises a path without accessing the file system: resolves `.` and `..`, and drops leading and trailing slashes. `/`
+/// becomes the empty path.
 pub fn relative(path: &(impl AsRef<Path> + ?Sized)) -> PathBuf {
     let mut clean = PathBuf::new();
     for component in path.as_ref().components() {

@@ -1,5 +1,5 @@
-//! Supervised async tasks. This is the only module that spawns tasks. If a component exits, its whole scope stops and reports the
-//! reason.
+//! Supervised async tasks. This is the only module that spawns tasks. Tasks belong to a group, called a scope. If a long-running
+//! task (a component) exits, its whole scope stops and reports the reason.
 
 use std::{
     any::Any,
@@ -42,8 +42,8 @@ impl Scope {
         self.launch(async move {
             let stop = scope.stop.clone();
             tokio::select! {
-                // Check for the stop first, because a component that also watches it may return at the same moment, which is not
-                // a failure.
+                // Check first whether the scope is stopping. A task that watches for that itself may return at the same moment,
+                // which is not a failure.
                 biased;
                 () = stop.cancelled() => {}
                 ended = catch_panic(future) => scope.fail(match ended {
@@ -54,7 +54,7 @@ impl Scope {
         });
     }
 
-    /// Spawns a job that may finish normally, but whose panic stops the scope, because other tasks depend on its work.
+    /// Spawns a task that may finish normally, but whose panic stops the scope, because other tasks depend on its work.
     pub fn critical_job<F>(&self, name: &'static str, future: F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -87,7 +87,7 @@ impl Scope {
         });
     }
 
-    /// Spawns a job that watches [`Scope::stopping`] itself. After the scope stops, it has `grace` to finish before it is
+    /// Spawns a task that watches [`Scope::stopping`] itself. After the scope stops, the task has `grace` to finish before it is
     /// cancelled.
     pub fn graceful_job<F>(&self, grace: Duration, future: F)
     where
@@ -130,8 +130,8 @@ impl Scope {
         self.stop.cancelled().await;
     }
 
-    /// Waits until the scope has stopped and all its tasks have finished. Returns the first failure of a component or critical
-    /// job, if any.
+    /// Waits until the scope has stopped and all its tasks have finished. Returns the first failure of a task spawned with
+    /// `component` or `critical_job`, if any.
     pub async fn join(self) -> Result<(), String> {
         self.stop.cancelled().await;
         self.tracker.close();

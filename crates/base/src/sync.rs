@@ -1,8 +1,8 @@
-//! Access to a lock after a thread panicked while holding it.
+//! Ignores lock poisoning, so that a lock stays usable after a thread panicked while holding it.
 
 use std::sync::{LockResult, PoisonError};
 
-/// Extends the results of `Mutex`, `RwLock` and `Condvar` operations.
+/// An extension trait for the results of `Mutex`, `RwLock` and `Condvar` operations that ignores poisoning.
 pub trait IgnorePoison<T> {
     /// Returns the guard or value even if the lock is poisoned, so that a panic in one thread does not spread to all others.
     fn ignore_poison(self) -> T;

@@ -8,7 +8,6 @@ pub struct Undo<'a> {
 }
 
 impl<'a> Undo<'a> {
-    /// Creates an empty stack.
     pub const fn new() -> Self {
         Self { steps: Vec::new() }
     }

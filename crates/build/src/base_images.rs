@@ -57,8 +57,8 @@ impl Bases {
         with.map(|(name, base)| (name.clone(), base.metadata.config.on_build.clone())).collect()
     }
 
-    /// Fetches an image unless it was already fetched, and checks that it is for `architecture`. `place` is the source line, for
-    /// errors.
+    /// Fetches an image unless it was already fetched, and checks that it is for `architecture`. `place` is the build file and
+    /// line that name the image, for errors.
     pub fn obtain(&mut self, name: &str, place: &str, architecture: &str, resolver: &ImageResolver<'_>) -> Result<()> {
         if !self.0.contains_key(name) {
             let no = |why: DriverError| Error::NoImage { place: place.to_owned(), name: name.to_owned(), why: why.message };

@@ -89,7 +89,7 @@ impl Cache {
         fs::rename(&temporary, directory.join(key))
     }
 
-    /// Returns the parent of all directories of the cache mount `id`, creating it if necessary.
+    /// Returns the directory that holds all copies of the cache mount `id`, creating it if necessary.
     pub fn mount(&self, id: &str) -> Result<PathBuf> {
         let directory = self.mounts.join(key(&[id]));
         work_dir::create_private_dir(&directory)?;
@@ -146,7 +146,7 @@ fn lock(path: &Path, how: FlockArg) -> Result<Option<Flock<File>>> {
 
 /// Returns the disk usage of a directory tree in bytes, skipping entries that cannot be read.
 fn usage(path: &Path) -> u64 {
-    // The size of the blocks in `st_blocks` (stat(2)).
+    // The size in bytes of the blocks that `st_blocks` counts (stat(2)).
     const UNIT: u64 = 512;
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     entries

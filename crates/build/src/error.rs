@@ -28,7 +28,6 @@ pub enum Error {
     Step {
         /// The file and line of the step.
         place: String,
-        /// The error message.
         message: String,
         /// Whether the user's Dockerfile or recipe is at fault, rather than the system.
         usage: bool,
@@ -59,7 +58,7 @@ pub enum Error {
         /// The underlying I/O error.
         source: io::Error,
     },
-    /// A user error without a source line yet. [`Error::with_place`] turns it into [`Error::Step`].
+    /// A user error that has no file and line yet. [`Error::with_place`] turns it into [`Error::Step`].
     #[error("{0}")]
     Invalid(String),
     /// The build was cancelled, because the client disconnected or another stage failed.

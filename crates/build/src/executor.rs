@@ -1,4 +1,5 @@
-//! Runs a whole build: receives it, plans it, fetches the base images, builds the stages in parallel, and writes the image.
+//! Runs a whole build: receives the request and context, plans the stages, fetches the base images, builds the stages in
+//! parallel, and writes the image.
 
 use crate::{
     Builder,
@@ -23,12 +24,11 @@ use std::{
 
 /// The maximum number of stages that are built concurrently.
 const MAX_PARALLEL_STAGES: usize = 4;
-/// The maximum number of planning rounds. A build is replanned when a base image has `ONBUILD` triggers, which may need further
-/// images.
+/// The maximum number of times that a build is planned. It is planned again when a base image has `ONBUILD` triggers, which may
+/// need further images.
 const PLANS_MAX: usize = 8;
 
 impl Builder {
-    /// Builds an image.
     pub(crate) fn run_build(
         &self,
         archive: &mut (dyn Read + Send),
@@ -97,7 +97,7 @@ fn plan_with_bases(recipe: &Recipe, kind: Kind, resolver: &ImageResolver<'_>) ->
     Err(Error::Invalid("the triggers of its base images need ever more images".to_owned()))
 }
 
-/// Returns the number of each stage's first step, and the total number of steps.
+/// Numbers the steps of all stages consecutively from 1. Returns each stage's first step number, and the total number of steps.
 fn number_steps(session: &BuildSession<'_>) -> (BTreeMap<StageId, u32>, u32) {
     let (mut first, mut next) = (BTreeMap::new(), 1);
     for stage in &session.plan.stages {

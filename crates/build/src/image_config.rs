@@ -64,7 +64,7 @@ fn image_layers(whole: &Value) -> usize {
     whole["rootfs"]["diff_ids"].as_array().map_or(0, Vec::len)
 }
 
-/// Inserts placeholders until there is a non-empty history entry for each layer, because tools match the two by position.
+/// Inserts placeholders until each layer has a history entry without `empty_layer`, because tools match the two by position.
 fn pad_history(mut history: Vec<Value>, layers: usize) -> Vec<Value> {
     let non_empty = history.iter().filter(|line| line["empty_layer"] != json!(true)).count();
     for _ in non_empty..layers {
@@ -104,7 +104,7 @@ pub fn serialise(images: &dyn Images, layers: &LocalImage, finished: ImageMetada
     let mut config = finished.state.config().clone();
     match finished.kind {
         ContainerKind::System => drop(config.labels.insert(KIND.to_owned(), SYSTEM.to_owned())),
-        // An application image built on a system image must not inherit the system label.
+        // An application container image that is built on a system container image must not inherit the `system` label.
         ContainerKind::App => config.labels.retain(|key, value| key != KIND || value != SYSTEM),
     }
     let rootfs = configuration(images, layers)?["rootfs"].take();

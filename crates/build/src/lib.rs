@@ -1,15 +1,15 @@
 //! Builds images by executing the plan from the `recipe` crate. Each step that changes files becomes a layer.
 //!
 //! A stage is a chain of layers in the content store. `COPY`, `ADD` and `WORKDIR` write to an overlay of the existing layers and
-//! an empty upper directory, mounted in a thread's private mount namespace ([`filesystem::overlay`]). `RUN` runs in an ordinary container
-//! ([`run`]). The upper directory then becomes the next layer. Each layer is cached under a key of all its inputs ([`cache`]), so
-//! an unchanged step is not repeated.
+//! an empty upper directory, mounted in a thread's private mount namespace ([`filesystem::overlay`]). `RUN` runs in an ordinary
+//! container ([`step::run`]). The upper directory then becomes the next layer. Each layer is cached under a key of all its inputs
+//! ([`cache`]), so an unchanged step is not repeated.
 //!
 //! `--link` is accepted but has no effect, because a layer's cache key always includes the layers below it.
 //!
-//! *Invariants:* the kernel resolves every path of a file or archive inside the root that it belongs to ([`root`]). A build's
-//! temporary files are all in its own directory ([`filesystem::work_dir`]), which is removed when the build ends. The next process removes
-//! anything that a killed one left behind.
+//! *Invariants:* the kernel resolves every path of a file or archive inside the root that it belongs to ([`filesystem::root`]). A
+//! build's temporary files are all in its own directory ([`filesystem::work_dir`]), which is removed when the build ends. If the
+//! process is killed, the next one removes what it left behind.
 
 mod base_images;
 mod cache;
@@ -39,14 +39,13 @@ use std::{
     sync::Arc,
 };
 
-/// The configuration of a [`Builder`].
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The directory for the cache and for builds in progress. It must be on the image store's file system, which supports
     /// overlayfs upper directories.
     pub state_dir: PathBuf,
-    /// The network namespace for all `RUN` commands. It is set only in a sandbox, whose servers have no external access.
-    /// Otherwise each command gets its own namespace.
+    /// The network namespace for all `RUN` commands. It is set only in a sandbox (a simulated cluster on one machine), whose
+    /// servers have no external access. Otherwise each command gets its own namespace.
     pub network: Option<PathBuf>,
 }
 

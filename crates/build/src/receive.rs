@@ -1,5 +1,5 @@
-//! Receives a build from the client: a tar stream with the request first, followed by the build context, which the confined
-//! process unpacks.
+//! Receives a build from the client: a tar stream with the request first, followed by the build context. The image store's
+//! confined helper process unpacks the context.
 
 use crate::{
     error::{Error, Result, io_context},

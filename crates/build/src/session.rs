@@ -60,7 +60,7 @@ pub struct BuiltStage {
 pub struct LayerChain {
     /// The stored image that consists of these layers. `None` while there are no layers.
     pub image: Option<LocalImage>,
-    /// The cache key of all inputs of these layers.
+    /// The cache key that is computed from all inputs of these layers.
     pub key: Key,
     /// The time at which the top layer was built. `None` if all layers come from the base image.
     pub built_at: Option<Timestamp>,

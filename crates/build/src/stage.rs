@@ -115,7 +115,7 @@ impl BuildSession<'_> {
         };
         let work = self.work.create_nested()?;
         let mut fetched = match effect {
-            // Without a checksum, download before the cache lookup, because the content is part of the key.
+            // If a URL has no checksum, download before the cache lookup, because the content is then part of the key.
             Effect::Add(added) if download::affects_cache_key(added) => download::download_all(self, added, &work)?,
             _ => Vec::new(),
         };

@@ -41,7 +41,6 @@ impl Address {
         self.port_and_path.contains('/')
     }
 
-    /// Returns the requested part of the address as a string.
     pub fn part(&self, part: UrlPart) -> String {
         match part {
             UrlPart::Whole => format!("{}://{}{}", self.scheme, self.host, self.port_and_path),

@@ -32,7 +32,8 @@ pub struct App {
     pub web: Option<u16>,
     /// All ports that the app listens on.
     pub ports: Vec<Port>,
-    /// Port ranges that are published on its server under the same numbers, unless the user publishes a part of them.
+    /// Port ranges that are published on the app's server under the same port numbers. A range is skipped if the user publishes
+    /// any of its ports explicitly.
     pub publish: Vec<api::spec::PortRange>,
     /// The directories whose content must outlive a container.
     pub volumes: Vec<String>,
@@ -50,9 +51,8 @@ pub struct App {
     pub needs: BTreeSet<String>,
     /// The app's environment variables, by name.
     pub settings: BTreeMap<String, Setting>,
-    /// The app's health check.
     pub check: Option<Check>,
-    /// The details for using this app as another app's database, if it is a database.
+    /// If this app is a database, the details that other apps need to use it.
     pub provider: Option<DatabaseProvider>,
     /// The instructions for building the app's image from distribution packages.
     pub packages: Option<Packages>,
@@ -85,7 +85,8 @@ pub struct Packages {
     pub check: Option<Check>,
 }
 
-/// The table `[packages.compile]`: a build stage on top of the app's packages. Only what it leaves in `/out` reaches the image.
+/// The `[packages.compile]` table: a build stage that runs on top of the app's installed packages. Only the files that the stage
+/// writes to `/out` are copied into the image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Compile {
     /// The compiler and other packages that only this stage has.
@@ -94,12 +95,12 @@ pub struct Compile {
     pub unpack: Vec<String>,
     /// Source files by their absolute paths.
     pub files: BTreeMap<String, String>,
-    /// Shell commands, which get no access to the package mirror.
+    /// The shell commands that compile the files. They have no access to the package mirror.
     pub run: Vec<String>,
 }
 
-/// The `[serves]` table of a database app: its engine and port, and the settings that name the database and user to create at its
-/// first start.
+/// The `[serves]` table of a database app: its engine, its port, and which settings name the database and user that it creates at
+/// its first start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatabaseProvider {
     pub engine: Engine,
@@ -113,7 +114,6 @@ pub struct DatabaseProvider {
     pub password: Option<String>,
 }
 
-/// A port with its protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Port {
     /// The port number, from 1 to 65535.
@@ -150,7 +150,6 @@ impl Database {
     }
 }
 
-/// A database engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Engine {
     /// MySQL or MariaDB.
@@ -202,7 +201,7 @@ pub struct Setting {
 /// The source of a setting's value if the user does not set one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// A template whose references are substituted.
+    /// A template whose `${…}` references are replaced by their values.
     Value(Template),
     /// A random secret that is generated once.
     Secret {
@@ -234,7 +233,6 @@ impl App {
     }
 }
 
-/// An app's health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Check {
     /// An HTTP request for this path on the app's web port.
@@ -246,7 +244,7 @@ pub enum Check {
 }
 
 impl Source {
-    /// Returns the references in the value's template.
+    /// Returns the `${…}` references in the setting's value template.
     pub fn references(&self) -> impl Iterator<Item = &Reference> {
         let text = match self {
             Self::Value(text) => Some(text),

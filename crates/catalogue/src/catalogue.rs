@@ -62,8 +62,8 @@ impl Catalogue {
         self.apps.get(id)
     }
 
-    /// Returns the app that provides databases of this engine. If several do, the first by name wins, whether built-in or
-    /// user-defined.
+    /// Returns the app that provides databases of this engine. If several do, the one whose name sorts first wins, whether it is
+    /// built in or user-defined.
     pub fn database_provider(&self, engine: Engine) -> Option<&App> {
         self.apps().find(|app| app.provider.as_ref().is_some_and(|provider| provider.engine == engine))
     }
@@ -76,7 +76,7 @@ impl Catalogue {
         })
     }
 
-    /// Returns the names of apps whose name or a word of whose title is similar to `word`, closest first.
+    /// Returns the names of the apps that resemble `word` in their name or in a word of their title, closest first.
     pub fn similar_names(&self, word: &str) -> Vec<&str> {
         let letters = |app: &App| {
             let words = app.title.split(|c: char| !c.is_alphanumeric()).chain([app.id.as_str()]);

@@ -110,7 +110,7 @@ pub enum RequestError {
         /// The engines that the app supports. Empty if it uses no database.
         possible: Vec<Engine>,
     },
-    /// The request has no host for one of the app's dependencies.
+    /// The request gives no host name for one of the apps that this app depends on.
     #[error("{app} needs {need} beside it, but no host was specified for it")]
     MissingNeed {
         app: String,

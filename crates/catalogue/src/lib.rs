@@ -1,8 +1,8 @@
 //! The app store's catalogue: parses, validates and searches one TOML file per app, and turns an app into containers.
 //!
 //! *Invariant:* this crate does no I/O and reads no clock. The built-in catalogue is compiled in, a user's own files are passed
-//! in as text, and the caller supplies the random secrets. Any app that [`parse`] accepts can be instantiated: every reference
-//! resolves, and there are no cycles.
+//! in as text, and the caller supplies the random secrets. Any app that [`parse`] accepts can be instantiated: every `${…}`
+//! reference in its settings resolves, and there are no cycles.
 //!
 //! [`parse`] turns `apps/<id>.toml` into an [`App`]. A [`Catalogue`] holds the apps and checks that their dependencies exist.
 //! [`instantiate`] combines an app with a [`Request`] into an [`Instance`]: image, environment, ports, volumes and health check.

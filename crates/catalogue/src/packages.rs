@@ -22,17 +22,19 @@ const INSTALL_STEP: &str = "RUN --mount=type=cache,id=apt-lists,target=/var/lib/
 impl Packages {
     /// The distribution that the packages come from.
     pub const DISTRIBUTION: &str = "debian";
-    /// The supported releases. The first is the default on every server, because the release decides the major version of a database.
+    /// The supported Debian releases. The first is the default on every server, whichever release the server runs, because the
+    /// release decides the major version of a database.
     pub const RELEASES: [&str; 2] = ["bookworm", "trixie"];
     /// The directory in the build context that holds the app's extra files.
     const FILES_DIR: &str = "files";
     /// The directory in the build context that holds the source files of the compile stage.
     const SOURCES_DIR: &str = "sources";
 
-    /// The name of the base image in generated recipes: a minimal Debian system with its package manager.
+    /// The name of the base image in generated Dockerfiles: a minimal Debian system with its package manager.
     pub const BASE: &str = "packages/debian:bookworm";
 
-    /// Returns the name of the image that the recipe builds. The tag is a digest, so it changes with the packages and files.
+    /// Returns the name of the image that the generated Dockerfile builds. The tag is a digest, so it changes with the packages
+    /// and files.
     pub fn image(&self, app: &str) -> String {
         let sources = self.compile.iter().flat_map(|compile| &compile.files);
         let files = self.files.iter().chain(sources).flat_map(|(path, content)| [path.clone(), content.clone()]);
@@ -54,7 +56,7 @@ impl Packages {
         self.recipe_with(INSTALL_STEP)
     }
 
-    /// Returns the recipe with `install` as the start of each step that installs packages.
+    /// Returns the Dockerfile text, with `install` as the start of each step that installs packages.
     fn recipe_with(&self, install: &str) -> String {
         let own = format!("{install} {}", self.install.join(" "));
         let mut text = match &self.compile {
@@ -71,18 +73,18 @@ impl Packages {
         text
     }
 
-    /// Returns the recipe as a server builds it, and the id of a secret that the build request must include. The steps that mount
-    /// this secret install packages, and get the server's network and apt settings. These do not affect the image's content or
-    /// name.
+    /// Returns the Dockerfile to build on a server, and the id of a build secret that the request must include. The steps that
+    /// install packages mount this secret, which gives them the server's network and apt settings. Neither affects the image's
+    /// content or name.
     pub fn recipe_for_server(&self) -> (String, String) {
-        // No line of `run` can name this id, because the id is a digest of those lines.
+        // The id is a digest of the app's `run` commands, so none of those commands can contain it and mount the secret.
         let compile = self.compile.iter().flat_map(|compile| &compile.run);
         let lines: Vec<&str> = self.run.iter().chain(compile).map(String::as_str).collect();
         let id = format!("roost-server-apt.{}", hex::encode(Sha256::digest(lines.join("\n"))));
         (self.recipe_with(&INSTALL_STEP.replacen("RUN ", &format!("RUN --mount=type=secret,id={id} "), 1)), id)
     }
 
-    /// Returns the files of the recipe's build context, as relative paths with their contents.
+    /// Returns the files of the build context, each as its path relative to the context's root and its content.
     pub fn context(&self) -> Vec<(String, Vec<u8>)> {
         let sources = self.compile.iter().flat_map(|compile| &compile.files).map(|file| (Self::SOURCES_DIR, file));
         let all = self.files.iter().map(|file| (Self::FILES_DIR, file)).chain(sources);
@@ -94,8 +96,8 @@ impl Compile {
     /// The directory in the image where the packages in `unpack` are downloaded.
     const ARCHIVES_DIR: &str = "/usr/src/roost";
 
-    /// Returns three Dockerfile stages. The first installs the app's packages with the step `own`, the second compiles on top of
-    /// it, and the last copies the result onto the first.
+    /// Returns three Dockerfile stages. The first installs the app's packages with the step `own`. The second compiles on top of
+    /// the first, and the third copies the compiled files onto the first.
     fn stages(&self, own: &str, install: &str) -> String {
         let (base, archives) = (Packages::BASE, Self::ARCHIVES_DIR);
         let (download, unpack) = if self.unpack.is_empty() {

@@ -3,7 +3,6 @@
 use crate::{app::App, catalogue::Catalogue};
 use std::cmp::Reverse;
 
-/// The result of a catalogue search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SearchResults<'a> {
     /// The apps that match every search word, best match first.

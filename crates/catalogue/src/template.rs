@@ -51,7 +51,6 @@ pub enum DatabasePart {
     Engine,
     Host,
     Port,
-    /// The database's name.
     Name,
     /// The database user that the app connects as.
     User,
@@ -90,7 +89,6 @@ impl Template {
         Ok(Self(pieces))
     }
 
-    /// Returns the references in this template.
     pub fn references(&self) -> impl Iterator<Item = &Reference> {
         self.0.iter().filter_map(|piece| match piece {
             Piece::Plain(_) => None,

@@ -26,8 +26,8 @@ pub struct Cli {
     pub global: Global,
 }
 
-// `defer` makes clap define a command's arguments only when the command is used. It is set only here, where the help text is on
-// the argument structs: with `defer`, a struct's help text would override a doc comment on the variant.
+// `defer` makes clap define a command's arguments only when the command is used. It is set only on this enum, whose help texts
+// are on the argument structs: with `defer`, a struct's help text would override a doc comment on the variant.
 #[derive(Subcommand)]
 #[command(defer = true)]
 pub enum Command {

@@ -59,8 +59,8 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, Exi
     }
 }
 
-/// Checks a host command against the selected context. Host commands ignore contexts, so a user working with a remote cluster
-/// could otherwise take this machine down by accident, or mistake a new local cluster for the remote one.
+/// Checks a command that acts on this machine against the selected context. Such commands ignore contexts, so a user working with
+/// a remote cluster could otherwise take this machine down by accident, or mistake a new local cluster for the remote one.
 fn check_host_command(host: HostCommand, global: &parser::flags::Global) -> api::Result<Invocation> {
     let remote = client::connect::selected_context(global).ok().flatten().filter(|name| name.as_str() != client::contexts::LOCAL);
     let Some(name) = remote else { return Ok(Invocation::Host(host)) };
@@ -85,7 +85,8 @@ fn parse_canonical(args: Vec<OsString>) -> Result<Cli, clap::Error> {
         parser::usage::reject_empty_positionals(&definition, &matches)?;
         Ok(matches)
     };
-    // Try the lazy definition first. Help and usage errors also mention other commands, so they need the full definition.
+    // Try the definition that builds only the typed command first. Help and usage errors also mention other commands, so they
+    // need the full definition.
     let matches = tried(lazy_definition()).or_else(|_: clap::Error| tried(definition()))?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     if let Command::Run(RunArgs { subject, .. }) | Command::Create(CreateArgs { subject, .. }) = &mut cli.command {

@@ -85,7 +85,7 @@ impl ProgressLine {
     }
 }
 
-/// How long an image operation must be waiting before the reason is printed, when standard error is not a terminal.
+/// How long an image operation must be blocked before the reason is printed, when standard error is not a terminal.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns the next progress message of an image operation. `waiting` stores the text of a `Waiting` message between calls.
@@ -270,9 +270,9 @@ fn timeout_error(name: &str, timeout: Duration, last: String) -> Error {
 /// The change to a job that a command waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum JobChange {
-    /// The desired number of instances is ready, at whichever revision is active.
+    /// Wait until the desired number of instances is ready, at whichever revision is active.
     Count,
-    /// The job's newest revision is rolled out.
+    /// Wait until the job's newest revision is rolled out.
     Revision,
 }
 
@@ -301,13 +301,14 @@ pub fn job_state(view: &JobView, change: JobChange) -> WaitState {
     // Do not wait for old instances that are still stopping after an upgrade, because they no longer receive traffic.
     let settled = match state {
         Some(state) => state != RolloutState::Running,
-        // The instance of a completed slot may already be removed, so there can be fewer instances than `count`.
+        // An instance that ran to completion may already be removed, so there can be fewer instances than `count`.
         None => view.spec.revision == 1 && view.instances.len() <= count as usize,
     };
     if ready == count && settled {
         return WaitState::Reached;
     }
-    // While an upgrade is running or about to start, the planner decides whether it has failed.
+    // While an upgrade is running or about to start, do not report failed instances here: the planner decides whether the upgrade
+    // has failed.
     let judged = settled || (state.is_none() && view.spec.revision == 1);
     match fatal_error(view).filter(|_| judged) {
         Some(error) => WaitState::Failed(error),
@@ -388,8 +389,8 @@ pub fn started_state(view: &ContainerView) -> WaitState {
     }
 }
 
-/// The maximum wait for a running container to become healthy. The short wait lets the user's next request to the container
-/// succeed.
+/// The maximum time to wait for a running container to become healthy. Waiting briefly lets the user's next request to the
+/// container succeed.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits up to [`HEALTH_TIMEOUT`] for a running container to become healthy. If it does not, prints a note instead of failing,

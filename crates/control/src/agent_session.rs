@@ -1,4 +1,5 @@
-//! Agent sessions: streams each connected agent its complete, numbered assignment whenever it changes.
+//! Agent sessions: each connected agent receives its assignment (the complete, numbered desired state of its server) whenever
+//! that changes.
 
 use crate::{Control, propagation::SentRevision, state_cache::CachedState};
 use api::{Name, assignment::Assignment};
@@ -6,9 +7,11 @@ use futures_util::{Stream, stream};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 
-/// The debounce delay after an assignment, so that a burst of reports does not cause a burst of assignments.
+/// The debounce delay after an assignment is sent to an agent, so that a burst of agent reports does not cause a burst of
+/// assignments.
 const DEBOUNCE: Duration = Duration::from_millis(5);
-/// If a server has not acknowledged an assignment after this time, for any reason, it is sent again with a new generation.
+/// An assignment that the server has not acknowledged after this time, for any reason, is sent again with a new generation
+/// number.
 const RESEND_UNACKNOWLEDGED: Duration = Duration::from_secs(3);
 /// The interval at which an acknowledged assignment is repeated. TCP keepalive detects a dead connection long before that
 /// (`wire::connection::tcp`).
@@ -23,7 +26,7 @@ struct Session {
     due: Instant,
 }
 
-/// Streams a server's assignments until its record is deleted.
+/// Streams a server's assignments (its desired state) until the server is removed from the cluster.
 pub fn assignments(control: Control, server: Name) -> impl Stream<Item = Arc<Assignment>> + Send {
     let updates = control.cache.subscribe();
     let session = Session { control, server, updates, last: None, due: base::env::timer() };
@@ -63,10 +66,11 @@ impl Session {
         }
     }
 
-    /// Waits until every server has reported or is not expected to. Until then, names and routes would lack ready instances, and
-    /// an agent that applied them would cut working connections.
+    /// Waits until every server has reported or is not expected to. Until then, DNS names and routes would lack ready instances,
+    /// and an agent that applied them would cut working connections.
     async fn wait_for_reports(&mut self) {
-        // An agent that started slowly still counts as away, but its report is about to arrive.
+        // Also wait for this session's own server. An agent that started slowly still counts as absent, but its report is about
+        // to arrive.
         let reported = |cached: &CachedState| cached.state.reports.contains_key(&self.server);
         let informed = self.updates.wait_for(|cached| reported(cached) && plan::has_all_reports(&cached.state));
         let _ = tokio::time::timeout(plan::planner::liveness::START_GRACE.duration(), informed).await;

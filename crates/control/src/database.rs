@@ -40,7 +40,8 @@ impl Restart {
     }
 }
 
-/// Whether the engine may reject a change. An upgrade and a promotion check the settings themselves.
+/// Whether a change to a database needs a trial start, because the engine may reject it. An upgrade and a replica's promotion
+/// check the settings themselves.
 fn needs_check(before: &Db, next: &Db) -> bool {
     let has_less_memory = next.limits.memory.is_some_and(|new| before.limits.memory.is_none_or(|old| new.0 < old.0));
     let has_other_tls = (before.tls.mode, &before.tls.custom) != (next.tls.mode, &next.tls.custom);
@@ -78,7 +79,7 @@ pub async fn check(
     Ok(Restart(is_stuck || output.starts_with(b"restart")))
 }
 
-/// Returns when the manager will renew the issued certificate, or `None` if the engine does not use one.
+/// Returns when the manager will renew the certificate that it issued for a database, or `None` if the database does not use one.
 pub fn renewal_time(tls: &DbTls) -> Option<Timestamp> {
     let expires = site::expiry(&tls.issued.as_ref().filter(|_| tls.uses_authority())?.certificate)?;
     Some(Timestamp(expires.0.saturating_sub(RENEW_BEFORE.0)))

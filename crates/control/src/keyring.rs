@@ -1,7 +1,7 @@
 //! Finds the encrypted values in the store and re-encrypts them with the current key.
 //!
-//! *Invariant:* once the store names a new key, nothing is written under an older one ([`fence`]). One pass over the store
-//! therefore completes a rotation.
+//! *Invariant:* once the store names a new encryption key, no value is written that is encrypted with an older one ([`fence`]).
+//! One pass over the store therefore completes a rotation.
 
 use crate::{
     Control, clock,
@@ -23,8 +23,8 @@ use wire::encryption::{Keys, SealKey};
 /// The key prefixes in the store that hold encrypted values.
 const PREFIXES: [&str; 3] = [store_key::RESOURCES, store_key::ISSUED, store_key::ACME_ACCOUNTS];
 
-/// Creates the first key ring of a cluster that has none. A key that the store names is never replaced here, because it may be
-/// recoverable.
+/// Creates the first key ring of a cluster that has none. A key whose id is already in the store is never replaced here, because
+/// it may be recoverable.
 pub async fn ensure_initialised(control: &Control) -> Result<()> {
     if !control.cache.current().state.keyring.keys.is_empty() {
         return Ok(());
@@ -38,7 +38,7 @@ pub async fn ensure_initialised(control: &Control) -> Result<()> {
     Ok(())
 }
 
-/// Runs `work` with the keys on a thread that may block.
+/// Runs `work` with the encryption keys on a thread that may block.
 pub async fn with_keys<T: Send + 'static>(
     control: &Control,
     work: impl FnOnce(&Keys) -> Result<T> + Send + 'static,
@@ -47,14 +47,14 @@ pub async fn with_keys<T: Send + 'static>(
     Scope::blocking(move || work(&keys)).await.map_err(Error::failed)?
 }
 
-/// Whether the manager lacks a key that the store names.
+/// Whether the manager lacks one of the encryption keys that the stored key ring lists.
 pub fn is_locked(control: &Control) -> bool {
     let lacks = || !control.secrets.has(&control.cache.current().state.keyring.keys);
     // Check twice, because a rotation may delete its old key between reading the cached state and reading the keys.
     lacks() && lacks()
 }
 
-/// Returns the key that encrypts new values. Fails if the manager is locked.
+/// Returns the key that encrypts new values. Fails if the manager lacks one of the key ring's keys.
 pub fn current_key(control: &Control) -> Result<SealKey> {
     let locked =
         || Error::conflict("the manager lacks the key that secrets are encrypted with").hint("see: roost secret key recover");
@@ -153,8 +153,8 @@ pub async fn fence(control: &Control, cached: &CachedState, commit: &mut Commit)
     Ok(())
 }
 
-/// Checks that all unreadable parts are already stored under this key. A record may keep such parts, so that they can be replaced
-/// one by one, but must not gain new ones.
+/// Checks that the stored entry `key` already contains each of these undecryptable values. A record may keep such values, so that
+/// they can be replaced one by one, but must not gain new ones.
 async fn check_already_stored(control: &Control, key: &str, unreadable: &[Arc<str>]) -> Result<()> {
     if unreadable.is_empty() {
         return Ok(());

@@ -17,19 +17,20 @@ pub(crate) struct Record {
     epoch: u64,
 }
 
-/// Proof of leadership, and the source of assignment generations, which keep increasing across leaders.
+/// Proof that this manager is the leader. It also numbers the assignments sent to agents, with generations that keep increasing
+/// across leaders.
 #[derive(Clone)]
 pub struct Leader {
     revision: Revision,
     next: Arc<AtomicU64>,
 }
 
-/// The size of each leader's range of generations. The next leader's range follows it, and is far beyond what one leader uses in
-/// practice.
+/// How many assignment generations each leader may use, which is far more than it needs in practice. The next leader starts after
+/// that range.
 const GENERATIONS_PER_EPOCH: u64 = 1 << 40;
 
-/// Makes this server the leader. An unreadable leader record is an error, because every agent would reject generations that
-/// restart from zero.
+/// Makes this server the leader. An unreadable leader record is an error, because assignment generations would restart from zero
+/// and every agent would reject them.
 pub async fn claim(store: &dyn Store, server: &Name) -> Result<Leader, ControlError> {
     loop {
         let current = store.get(store_key::LEADER).await?;
@@ -55,8 +56,8 @@ pub async fn claim(store: &dyn Store, server: &Name) -> Result<Leader, ControlEr
 /// How many epochs a restored store skips, in addition to one for each hour of the backup's age.
 const SKIPPED_EPOCHS: u64 = 10_000;
 
-/// Returns the leader record for a restored store, with its epoch advanced. Agents reject generations below those of the leaders
-/// that came after the backup.
+/// Returns the leader record for a restored store, with its epoch advanced past those of any leaders since the backup. Agents
+/// would otherwise reject the new leader's assignments as outdated.
 pub fn skip_epochs(stored: &[u8], age: api::Span) -> api::Result<bytes::Bytes> {
     let record: Record = decode(store_key::LEADER, stored).map_err(|error| api::Error::failed(error.to_string()))?;
     crate::store_codec::encode(&Record { epoch: record.epoch + SKIPPED_EPOCHS + age.duration().as_secs() / 3600, ..record })
@@ -73,7 +74,7 @@ impl Leader {
         self.next.load(Ordering::Relaxed) / GENERATIONS_PER_EPOCH
     }
 
-    /// Returns a new generation that is greater than all earlier ones.
+    /// Returns a new generation number for an agent's assignment, greater than all earlier ones.
     pub fn generation(&self) -> u64 {
         self.next.fetch_add(1, Ordering::Relaxed) + 1
     }

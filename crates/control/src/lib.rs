@@ -63,7 +63,7 @@ pub struct Options {
     pub listen: SocketAddr,
     /// The path of the Unix socket for local requests from root.
     pub socket: PathBuf,
-    /// Encrypts secrets.
+    /// The keys that encrypt and decrypt secrets.
     pub secrets: Keys,
     /// The path of the event log.
     pub events: PathBuf,
@@ -80,7 +80,7 @@ pub(crate) struct Control {
     pub agents: Arc<agents::Agents>,
     pub heartbeats: Arc<liveness::Heartbeats>,
     pub token_usage: Arc<tokens::usage::TokenUsage>,
-    /// Held from the decision on a change until the state cache shows the change.
+    /// Serialises changes to the cluster. Held from the validation of a change until the state cache shows the committed result.
     pub admission_lock: Arc<tokio::sync::Mutex<()>>,
     pub sent_revisions: Arc<propagation::SentRevisions>,
     pub installs: Arc<http::apps::install::Installs>,
@@ -112,7 +112,7 @@ pub enum ControlError {
     /// A stored value cannot be decoded.
     #[error("the cluster's store cannot be read")]
     Decode(#[from] DecodeError),
-    /// The store has a format that a newer version wrote.
+    /// The store was written by a newer version of Roost, in a format that this version cannot read.
     #[error("the cluster's store has format {0}, and this version knows up to {known}: use the version that wrote it", known = api::FORMAT_VERSION)]
     Newer(u32),
     /// The API server could not be started.

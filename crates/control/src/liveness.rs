@@ -16,7 +16,8 @@ use wire::heartbeat::{Key, Listener};
 
 /// How often the liveness of a silent or new server is evaluated: a small fraction of the silence after which a server is lost.
 const PERIOD: Duration = Duration::from_millis(50);
-/// The longest time between two evaluations while no server is silent. This bounds how long a new server waits for its first one.
+/// The longest time between two liveness evaluations while no server is silent. This bounds how long a new server waits for its
+/// first evaluation.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// How long a probe waits for any response from the machine.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
@@ -26,7 +27,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
 pub struct Heartbeats {
     contacts: Mutex<HashMap<Name, LastContact>>,
     keys: Mutex<HashMap<Name, Key>>,
-    /// Signalled when a session has a new heartbeat key.
+    /// Signalled when an agent's session has a new heartbeat key.
     key_changed: Signal,
     /// Signalled when a server is heard from after a silence.
     server_returned: Signal,
@@ -74,7 +75,7 @@ impl Heartbeats {
         (signs.beat.map(|beat| now.since(beat)), signs.report.map(|report| now.since(report)))
     }
 
-    /// Queues the heartbeat key of a server's new session for the listener.
+    /// Queues the heartbeat key of an agent's new session, for the task that receives heartbeats.
     pub fn set_key(&self, server: &Name, key: Key) {
         self.keys.lock().ignore_poison().insert(server.clone(), key);
         self.key_changed.wake();
@@ -118,7 +119,8 @@ pub fn start(control: &Control, listener: Listener) {
     });
 }
 
-/// Returns the time until a server may have been silent long enough to need a probe. A server that returns wakes the task itself.
+/// Returns the time until a server may have been silent long enough to need a probe. A lost server that makes contact again wakes
+/// the liveness task earlier.
 fn next_check_delay(control: &Control) -> Duration {
     let (state, now) = (control.cache.current().state, now());
     let due = state.servers.keys().map(|name| match state.liveness(name) {
@@ -194,8 +196,8 @@ fn probe(control: &Control, server: &ServerSpec) {
     });
 }
 
-/// Waits up to six seconds until the liveness of every server is known, so that a request just after a start is not decided
-/// without it.
+/// Waits up to six seconds until the liveness of every server is known, so that a request just after the manager's start does not
+/// see servers in an unknown state.
 pub async fn wait_until_known(control: &Control) -> Result<(), ControlError> {
     let mut listen = control.cache.subscribe();
     let known = listen.wait_for(|cached| {

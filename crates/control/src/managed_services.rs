@@ -57,7 +57,7 @@ async fn run_probes(control: &Control, server: &Name, attempts: Vec<Connectivity
         .await
 }
 
-/// Probes a managed service and returns its request chain.
+/// Probes a managed service, and returns the state of each hop that a request to it passes through.
 pub async fn chain(control: &Control, state: &ClusterState, record: &Record, host: Option<&str>) -> Chain {
     let runs = view::record_containers(state, record);
     let picture = ChainBuilder { state, record, runs: &runs, host };
@@ -71,7 +71,7 @@ async fn status(control: &Control, container: &Name) -> Option<(Name, Status)> {
     Some((container.clone(), serde_json::from_slice(&output).ok()?))
 }
 
-/// Probes the backends from the same place as the load balancer connects: its container or its server.
+/// Probes the backends from where the load balancer itself connects: its container or its server.
 async fn probe_backends(control: &Control, picture: &ChainBuilder<'_>) -> Option<BTreeMap<SocketAddrV4, Outcome>> {
     let (state, targets) = (picture.state, Some(picture.probe_targets()).filter(|targets| !targets.is_empty())?);
     let (server, from) = match state.forwards.get(&picture.record.name) {
@@ -85,7 +85,7 @@ async fn probe_backends(control: &Control, picture: &ChainBuilder<'_>) -> Option
     Some(targets.into_iter().zip(run_probes(control, server, attempts).await.ok()?).collect())
 }
 
-/// Rejects a record that its servers or its program would not accept, before anything is written.
+/// Rejects a change to a managed service that its servers or its program would not accept, before anything is written.
 pub async fn check_with_servers(control: &Control, state: &ClusterState, record: &Record) -> Result<()> {
     let before = state.records.get(record.spec.kind(), &record.name);
     let same_servers = before.filter(|before| before.spec.instance_servers() == record.spec.instance_servers());
@@ -122,8 +122,8 @@ async fn check_floating_ip(control: &Control, vip: &Vip, server: &Name, is_ours:
     }
 }
 
-/// Asks the running program to validate its next configuration. Skipped if none is running, because no working configuration
-/// could then be replaced.
+/// Asks a managed service's running program to validate its new configuration. The check is skipped if no container is running,
+/// because there is then no working configuration to break.
 async fn check_configuration(control: &Control, state: &ClusterState, record: &Record) -> Result<()> {
     let (runs, files, name) = (view::record_containers(state, record), plan::expand_record(state, record).checked, &record.name);
     let picture = ChainBuilder { state, record, runs: &runs, host: None };
@@ -154,7 +154,8 @@ pub fn archive(control: &Control, files: Vec<(String, ProjectedText)>) -> Result
     Ok(bytes)
 }
 
-/// Runs the check in the first of these containers that can be reached. Returns `None` if there is no container.
+/// Runs the configuration check on `files` in the first of these containers that can be reached. Returns `None` if there is no
+/// container.
 async fn check_on_any(
     control: &Control,
     running: &[&api::resource::ResourceContainer],

@@ -1,5 +1,5 @@
-//! Waits for a change to propagate: every live server must have applied names and routes computed from a state that includes the
-//! change.
+//! Waits for a change to propagate: every live server must have applied DNS names and routes computed from a cluster state that
+//! includes the change.
 
 use crate::{Control, state_cache::CachedState};
 use api::{ClusterState, Name, cluster::server::Liveness};
@@ -10,7 +10,7 @@ use tokio::sync::watch;
 /// The longest wait for propagation. A server that takes longer is slow or about to be lost.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The assignment that a server's session last sent, or last found to be still current.
+/// Identifies the assignment (desired state) that was last sent to a server's agent, or last found to be still current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SentRevision {
     /// The sequence number of the cached state that the assignment was computed from.

@@ -8,14 +8,16 @@ use api::{
 };
 use wire::client::Client;
 
-/// Resolves a target to a placement: a standalone container, else an instance by slot, or the only instance of a job.
+/// Resolves a target to the placement of a standalone container, else of a job's instance by its number, or of a job's only
+/// instance.
 pub fn resolve<'a>(state: &'a ClusterState, target: &Target) -> Result<(Owner<'a>, &'a Placement)> {
     if let Some(server) = &target.server
         && !state.servers.contains_key(server)
     {
         return Err(crate::admit::container::no_server(state, server));
     }
-    // A container may be the base of a job with the same name. Without a slot, the name refers to the container.
+    // A job may have the same name as the container that it was created from. Without an instance number, the name refers to the
+    // container.
     let lone = target.slot.is_none() && state.containers.contains_key(&target.name);
     let is_meant = |owner: &Owner<'_>, placement: &Placement| match owner {
         Owner::Container(name) => target.slot.is_none() && **name == target.name,
@@ -24,7 +26,7 @@ pub fn resolve<'a>(state: &'a ClusterState, target: &Target) -> Result<(Owner<'a
     let of_name = state.placements().filter(|(owner, placement)| is_meant(owner, placement));
     let mut found: Vec<_> =
         of_name.filter(|(_, placement)| target.server.as_ref().is_none_or(|server| placement.server == *server)).collect();
-    // During a replacement a slot has two instances. Prefer the one that is ready, else the newest.
+    // During a replacement, two instances have the same number. Prefer the one that is ready, else the newest.
     found.sort_by_key(|(_, p)| (p.slot, p.wanted != Wanted::Run, !state.is_ready(p), std::cmp::Reverse(p.id)));
     found.dedup_by_key(|(_, p)| p.slot);
     match found.as_slice() {

@@ -1,5 +1,5 @@
-//! The manager's in-memory cache of the store: the cluster state, the revision of each key, and the only place where either
-//! changes.
+//! The manager's in-memory cache of the store, which holds the cluster state and the revision of each key. Only this module
+//! modifies them.
 
 use crate::tokens::record::{BearerRecord, RegistryToken};
 use api::{

@@ -8,11 +8,11 @@ use wire::client::Upgraded;
 
 /// The size of the read and write buffers, in bytes.
 const BUFFER: usize = 64 << 10;
-/// A round shorter than this ends the pre-copy phase, because little is left for the last round.
+/// A sync round (one incremental copy) shorter than this ends the pre-copy phase, because little is left for the last round.
 const SHORT_ROUND: Duration = Duration::from_millis(300);
-/// The maximum number of rounds before the last one.
+/// The maximum number of sync rounds (incremental copies) before the final one.
 const ROUNDS_MAX: u32 = 8;
-/// How much unused time a bandwidth-limited stream may make up in a burst after a pause.
+/// After a pause, a bandwidth-limited stream may send at most this much time's worth of data in one burst.
 const BURST: Duration = Duration::from_millis(100);
 
 /// The connection to one agent.
@@ -40,13 +40,13 @@ pub struct Relay<F> {
 }
 
 impl<F: FnMut(TransferProgress)> Relay<F> {
-    /// Opens a session by forwarding the target's inventory to the source.
+    /// Opens a sync session by forwarding the target's list of existing files to the source.
     pub async fn open(mut source: Side, mut target: Side, report: F) -> Result<Self> {
         forward_frames(&mut target.from, &mut source.to, None, |_, _| {}).await?;
         Ok(Self { source, target, progress: TransferProgress::default(), report })
     }
 
-    /// Runs pre-copy rounds while the files are still in use, for as long as the rounds get shorter.
+    /// Runs incremental copies (rounds) while the files are still in use, for as long as the rounds get shorter.
     pub async fn converge(&mut self, bandwidth: Option<Bytes>) -> Result<()> {
         let mut before = Duration::MAX;
         for _ in 0..ROUNDS_MAX {
@@ -61,12 +61,12 @@ impl<F: FnMut(TransferProgress)> Relay<F> {
         Ok(())
     }
 
-    /// Runs the last round, and waits until the target has it on disk.
+    /// Runs the final incremental copy, and waits until the target has written it to disk.
     pub async fn finish(mut self) -> Result<()> {
         self.round(true, None).await
     }
 
-    /// Runs one round, and waits until the target has it on disk.
+    /// Runs one incremental copy, and waits until the target has written it to disk.
     pub async fn round(&mut self, last: bool, bandwidth: Option<Bytes>) -> Result<()> {
         let Self { source, target, progress, report } = self;
         (progress.round, progress.done) = (progress.round + 1, Bytes(0));
@@ -88,7 +88,8 @@ impl<F: FnMut(TransferProgress)> Relay<F> {
     }
 }
 
-/// Forwards frames up to the end of an inventory or a round, at no more than `limit` bytes per second.
+/// Forwards frames up to the end of the receiver's file list or of one incremental copy, at no more than `limit` bytes per
+/// second.
 async fn forward_frames(
     from: &mut Incoming,
     to: &mut Outgoing,
@@ -116,7 +117,7 @@ struct Incoming {
 }
 
 impl Incoming {
-    /// Reads the next frame, and decodes it if it is a signal.
+    /// Reads the next frame, and decodes it if it is a control message ([`Signal`]).
     async fn next(&mut self) -> Result<(Vec<u8>, Option<Signal>)> {
         match self.read().await.map_err(|error| connection_error(&self.server, &error))? {
             (_, Some(Signal::Failed(why))) => {

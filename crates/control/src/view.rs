@@ -105,7 +105,7 @@ fn instances(state: &ClusterState, job: &Name, plan: &JobPlan) -> Vec<ContainerV
     views
 }
 
-/// Returns the status of each container that a resource's record expands to. A job that it expands to is represented by one
+/// Returns the status of each container that the cluster runs for a resource. A job of the resource is represented by one
 /// instance, a healthy one if possible.
 pub fn record_containers(state: &ClusterState, record: &Record) -> Vec<ResourceContainer> {
     let own = state.owners.iter().filter(|(_, (kind, of))| (*kind, of) == (record.spec.kind(), &record.name));

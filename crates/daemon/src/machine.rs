@@ -85,7 +85,7 @@ pub fn features() -> Vec<String> {
     out
 }
 
-/// Collects the facts about this machine that are reported to the cluster.
+/// Collects this machine's resources and capabilities, which are reported to the cluster.
 pub fn facts() -> ServerFacts {
     let cores = std::thread::available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(1));
     let uname = nix::sys::utsname::uname().ok();

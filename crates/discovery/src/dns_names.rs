@@ -25,7 +25,7 @@ pub enum NameMatch<'a> {
     Unknown,
 }
 
-/// The labels that state what the preceding part of a DNS name refers to, such as `service` in `web.service`.
+/// The DNS labels that give the kind of a lookup, such as `service` in `web.service`.
 const KINDS: [&str; 3] = ["service", "node", "addr"];
 
 /// Looks up a lower-case DNS name from which the domain has been removed. The forms are `web`, `web.service`, `v1.web.service`,

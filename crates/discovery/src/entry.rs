@@ -300,7 +300,8 @@ pub struct Session {
 impl Session {
     /// Returns the time from a renewal to the session's expiry in milliseconds: twice the TTL, as in Consul.
     ///
-    /// Clients depend on this factor. Patroni requests a TTL of half the time that its leader needs to step down.
+    /// Clients depend on this factor. For example, Patroni requests a TTL of only half the time that its leader needs to step
+    /// down.
     pub const fn lifetime(&self) -> u64 {
         self.ttl.saturating_mul(2)
     }

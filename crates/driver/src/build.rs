@@ -42,7 +42,7 @@ pub trait BuildNetworkDriver: Send + Sync {
 pub struct BuildNamespace {
     /// The path at which the namespace is mounted.
     pub path: PathBuf,
-    /// The build command's address inside the namespace.
+    /// The build command's IP address inside the namespace.
     pub address: Ipv4Addr,
     /// The server's address as seen from inside the namespace.
     pub server: Ipv4Addr,
@@ -53,8 +53,8 @@ pub type IsCancelled<'a> = &'a (dyn Fn() -> bool + Send + Sync);
 
 /// Builds images.
 pub trait Builder: Send + Sync {
-    /// Runs the build that the archive describes (see [`api::image::build`]). Cluster images that are missing locally are fetched from
-    /// `source`. A failed build leaves nothing behind except cache entries.
+    /// Runs the build that the uploaded archive describes (see [`api::image::build`]). Cluster images that are missing locally
+    /// are fetched from `source`. A failed build leaves nothing behind except cache entries.
     fn build(
         &self,
         archive: &mut (dyn Read + Send),

@@ -52,7 +52,8 @@ pub fn runtime(runtime: &dyn Runtime, pod: &PodRun) -> Verdict {
     require(find()?.is_none(), "a removed pod is not observed")
 }
 
-/// Checks that a dataplane and a pod link can be applied repeatedly, and that the link can be removed.
+/// Checks that the server's network state (`dataplane`) and a pod's link can be applied repeatedly, and that the link can be
+/// removed.
 pub fn network(network: &dyn Network, dataplane: &Dataplane, link: &PodLink) -> Verdict {
     let links =
         || require_ok(network.observe_pods(), "observe_pods").map(|ids| ids.into_iter().filter(|id| *id == link.id).count());

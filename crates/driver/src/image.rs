@@ -97,7 +97,7 @@ pub trait Images: Commit + Archives {
     /// the work once.
     fn ensure(&self, digest: &str, source: &dyn BlobSource, progress: Progress<'_>) -> Result<LocalImage>;
 
-    /// Pulls from a registry.
+    /// Pulls an image from a registry into the content store.
     fn pull(&self, request: &PullRequest, progress: Progress<'_>) -> Result<LocalImage>;
 
     /// Creates a base system image from a distribution's packages, using this machine's package sources.
@@ -107,6 +107,6 @@ pub trait Images: Commit + Archives {
     /// on disk until the result is discarded or dropped.
     fn prune(&self, keep: &[String]) -> Result<PrunedContent>;
 
-    /// Opens a blob for another server: manifest, configuration or compressed layer.
+    /// Opens a blob (a manifest, a configuration or a compressed layer) so that it can be sent to another server.
     fn blob(&self, digest: &str) -> Result<std::fs::File>;
 }

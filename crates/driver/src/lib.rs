@@ -46,5 +46,4 @@ impl DriverError {
     }
 }
 
-/// The result of a driver call.
 pub type Result<T, E = DriverError> = std::result::Result<T, E>;

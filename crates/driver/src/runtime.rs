@@ -23,7 +23,8 @@ use std::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodRun {
     pub id: InstanceId,
-    /// Files that each hold a deadline in milliseconds of the boot clock. The pod is killed when one of them passes.
+    /// The lease files of the pod's volumes. Each holds a deadline in milliseconds since boot, and the pod is killed when any
+    /// deadline passes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leases: Vec<PathBuf>,
     /// The pod's host name.
@@ -62,7 +63,7 @@ pub struct ContainerRun {
     pub user: String,
     /// The working directory, which is created if it does not exist.
     pub workdir: String,
-    /// Host directories mounted inside, in order.
+    /// The host directories and files that are mounted into the container, in mount order.
     pub mounts: Vec<MountRun>,
     /// The directories that the image declares with `VOLUME`. They always exist and are writable, even on a read-only root file
     /// system.
@@ -84,8 +85,8 @@ pub struct ContainerRun {
     /// Whether standard input is a pipe that stays open while clients attach and detach.
     #[serde(default)]
     pub stdin: bool,
-    /// Whether a client is about to attach and needs the complete output. If so, reading the output is delayed, within limits,
-    /// until the client has attached.
+    /// Whether a client is about to attach and needs the complete output. If so, the runtime waits a limited time for that client
+    /// before it reads the container's output.
     #[serde(default)]
     pub awaited: bool,
     /// Whether this is an init container. Init containers run to completion one after another, and then all other containers
@@ -112,7 +113,8 @@ pub struct ContainerRun {
     pub system: SystemRules,
 }
 
-/// Returns whether a value is the default. Such fields are omitted from the record that is written at each start.
+/// Returns whether a value is its type's default. Fields with default values are omitted from the JSON that is saved at each
+/// start of a pod.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -128,7 +130,7 @@ pub fn is_init(argv: &[String]) -> bool {
 pub struct MountRun {
     /// The path on the host.
     pub source: PathBuf,
-    /// Only this path inside the source is mounted.
+    /// A path relative to `source`. If it is set, only this part of the source is mounted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subpath: Option<PathBuf>,
     /// The absolute path in the container.
@@ -197,15 +199,17 @@ pub enum PodState {
 
 /// A command running in a container, with the host's ends of its streams. Dropping `stdin` closes it.
 pub struct ExecHandle {
-    /// Write end of standard input; with a terminal, its controlling end (read and write).
+    /// The write end of standard input. If the command has a terminal, this is the terminal's master side, which is also read for
+    /// output.
     pub stdin: Option<File>,
-    /// Read end of standard output; None with a terminal.
+    /// The read end of standard output, or `None` if the command has a terminal.
     pub stdout: Option<File>,
-    /// Read end of standard error; None with a terminal.
+    /// The read end of standard error, or `None` if the command has a terminal.
     pub stderr: Option<File>,
-    /// The socket to the exec monitor. The last thing received is the exit code as a big-endian `i32` (128 + the signal number if
-    /// a signal ended the command). Each byte sent is a signal number for the command, [`KILL_LEFTOVERS`] or [`DETACH`]. Closing
-    /// the socket before the exit code arrives kills the command and its descendants, unless [`DETACH`] was sent.
+    /// The socket to the exec monitor, the process that supervises the command. The monitor's last message is the exit code as a
+    /// big-endian `i32` (128 + the signal number if a signal ended the command). Each byte sent to it is a signal number for the
+    /// command, [`KILL_LEFTOVERS`] or [`DETACH`]. Closing the socket before the exit code arrives kills the command and its
+    /// descendants, unless [`DETACH`] was sent.
     pub control: UnixStream,
 }
 
@@ -229,7 +233,7 @@ pub const EXEC_MONITOR_GONE: &str = "the process that monitored the command is g
 /// Describes a runtime and whether it is available on this server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuntimeInfo {
-    /// `oci` or `lxc`.
+    /// The runtime's name: `oci` or `lxc`.
     pub name: String,
     /// The kind of container that the runtime runs.
     pub kind: ContainerKind,
@@ -278,8 +282,8 @@ pub trait Adjust {
     /// an exit code. An existing pod is left alone.
     fn prepare(&self, pod: &PodRun) -> Result<PodStatus>;
 
-    /// Returns the labelled paths in which a container keeps its files between runs. The paths need not exist. A pod that is
-    /// created later starts with whatever was put there, and [`Runtime::remove`] deletes them.
+    /// Returns the host paths, each with a label, in which a container keeps its files between runs. The paths need not exist. A
+    /// pod that is created later starts with any files that are already there, and [`Runtime::remove`] deletes them.
     fn own_files(&self, id: InstanceId, container: &Name) -> Vec<(&'static str, PathBuf)>;
 
     /// Returns the pod as it was last started or prepared, or `None` if the runtime has no readable record of it.
@@ -310,7 +314,7 @@ pub struct Console {
 /// A position in a container's log that stays valid across log rotations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPosition {
-    /// Inode of the file.
+    /// The inode number of the log file.
     pub inode: u64,
     /// The offset in bytes from the start of the file.
     pub offset: u64,
@@ -345,15 +349,15 @@ pub trait Inspect: crate::counters::Meter + Send + Sync {
     /// Returns the host path of a container's root file system, for `cp`. This also works while the container is stopped.
     fn root_directory(&self, id: InstanceId, container: Option<&Name>) -> Result<PathBuf>;
 
-    /// Connects to the main process of a running container. `whole` marks the client that [`ContainerRun::awaited`] announced,
-    /// which receives the complete output at its own pace.
+    /// Connects to the main process of a running container. Set `whole` for the client that the container is waiting for (see
+    /// [`ContainerRun::awaited`]). That client receives the complete output, however slowly it reads.
     fn attach(&self, id: InstanceId, container: Option<&Name>, whole: bool) -> Result<Console>;
 
     /// Returns a container's writable layer, or `None` if the container has never been started.
     fn writable_layer(&self, id: InstanceId, container: Option<&Name>) -> Result<Option<Upper>>;
 
-    /// Returns the host id that the container's root user has in its root directory: 0, or the first id of its user namespace.
-    /// All other ids are offset by the same amount.
+    /// Returns the host id that owns root's files in the container's root directory: 0, or the first id of the container's user
+    /// namespace. All other ids are offset by the same amount.
     fn root_host_id(&self, id: InstanceId, container: Option<&Name>) -> Result<u32>;
 }
 

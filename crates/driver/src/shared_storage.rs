@@ -10,25 +10,25 @@ use std::{
     io,
 };
 
-/// Manages shared storage on this server. Every method blocks for a bounded time, even if a storage server hangs. Calls for
-/// different sources may run concurrently.
+/// Manages this server's storage sources: NFS shares and distributed pools. Every method blocks for a bounded time, even if a
+/// storage server hangs. Calls for different sources may run concurrently.
 pub trait SharedStorage: Send + Sync {
-    /// Runs a check that the manager requests before it stores a change.
+    /// Checks a share or pool from this server. The manager requests the check before it stores a change.
     fn check(&self, check: &Check) -> api::Result<Export>;
 
-    /// Records the desired sources, which the other methods then apply. Does not block.
+    /// Records the shares and pools that this server should have, which the other methods then apply. Does not block.
     fn assign(&self, server: &Name, sources: &BTreeMap<Name, AssignedSource>);
 
-    /// Lists the sources that have any state on this server.
+    /// Lists the shares and pools that have any state on this server.
     fn present(&self) -> BTreeSet<Name>;
 
-    /// Brings one source into its assigned state and returns its report, or `None` if the source is not assigned. A hung mount is
-    /// aborted unless it is `in_use`.
+    /// Brings one share or pool into its assigned state and returns its report, or `None` if it is not assigned. A hung mount is
+    /// aborted unless `in_use` is set.
     fn ensure(&self, name: &Name, in_use: bool) -> Option<SourceReport>;
 
-    /// Unmounts a source and stops its daemons. The source's data is kept.
+    /// Unmounts a share or pool and stops its daemons. Its data is kept.
     fn remove(&self, name: &Name) -> io::Result<()>;
 
-    /// Returns whether a process started before the source's current mount was created, and therefore still uses an older mount.
+    /// Returns whether a process started before the share or pool was last mounted, and therefore still uses an older mount.
     fn predates_mount(&self, name: &Name, pid: u32) -> bool;
 }

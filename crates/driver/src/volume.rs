@@ -41,16 +41,16 @@ impl VolumeLocation {
         self.store_dir().join("trees")
     }
 
-    /// Returns the tree that containers write to. It can be exchanged with any other tree of the volume by a rename.
+    /// Returns the directory that containers write to. A rename can exchange it with any of the volume's other data directories,
+    /// such as a snapshot.
     pub fn live(&self) -> PathBuf {
         if self.storage.driver == Driver::Btrfs { self.trees().join("live") } else { self.path() }
     }
 }
 
-/// A volume storage driver. Every method blocks and is idempotent. The last three are only called if the driver supports
-/// snapshots.
+/// A volume storage driver. Every method blocks and is idempotent. `create_tree`, `remove_tree` and `copier` are only called if
+/// the driver supports snapshots.
 pub trait Volumes: Send + Sync {
-    /// Returns which driver this is.
     fn driver(&self) -> Driver;
 
     /// Allocates storage for a volume, or grows existing storage to the volume's size.
@@ -59,7 +59,7 @@ pub trait Volumes: Send + Sync {
     /// Mounts the volume's storage if it needs mounting. Fails if the data is missing, and never creates it.
     fn attach(&self, site: &VolumeLocation) -> io::Result<()>;
 
-    /// Removes the volume with all its trees.
+    /// Removes the volume, including its snapshots and copies.
     fn destroy(&self, site: &VolumeLocation) -> io::Result<()>;
 
     /// Creates an empty directory tree for volume data.
@@ -67,7 +67,7 @@ pub trait Volumes: Send + Sync {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Removes a tree if it exists.
+    /// Removes a directory tree of volume data, if it exists.
     fn remove_tree(&self, _tree: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }

@@ -225,7 +225,7 @@ async fn a_replica_that_lags_does_not_show_a_lost_lock() {
     let (manager, at) = endpoint(6, &scope).await;
     let session = lock_leader_key(at).await;
     sleep(FLUSH_DELAY).await;
-    // The manager ends the session, and does not wake the endpoint's stream.
+    // The fake manager ends the session without sending that change to the endpoint, so the replica lags behind.
     manager.decide(&Command::DestroySession(session));
     let read = http_request(at, "GET /v1/kv/db/?recurse", "").await;
     assert!(read.starts_with("HTTP/1.1 404"), "{read}");

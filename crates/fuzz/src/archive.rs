@@ -20,8 +20,8 @@ pub fn check(bytes: &[u8]) {
     }
 }
 
-/// The offset and length of the checksum in a ustar header. `MAGIC` gives the offset and value of its magic (POSIX.1-2017, pax,
-/// "ustar Interchange Format").
+/// The offset and length of the checksum in a ustar header. `MAGIC` gives the offset and value of the header's magic field
+/// (POSIX.1-2017, pax, "ustar Interchange Format").
 const CHECK_SUM: (usize, usize) = (148, 8);
 const MAGIC: (usize, &[u8]) = (257, b"ustar");
 
@@ -125,8 +125,8 @@ fn check_skipping_data(bytes: &[u8], entries: &[ReadEntry]) {
     assert!(matches!(walker.advance(), Ok(None)), "without reading data, there is more");
 }
 
-/// Checks that concatenating each entry's header blocks, data and padding gives an equivalent archive. `bootstrap` relies on this
-/// to create images.
+/// Checks that concatenating each entry's header blocks, data and padding gives an equivalent archive. The `image` crate relies
+/// on this when it filters the archive of a base image.
 fn check_reassembly(entries: &[ReadEntry]) {
     let mut again = Vec::new();
     for (_, data, blocks, padding) in entries {

@@ -1,5 +1,5 @@
-//! Properties of `.dockerignore`: the last matching line decides, the root is never ignored, and everything in a pruned directory
-//! is ignored.
+//! Properties of `.dockerignore`: the last matching line decides, the root is never ignored, and everything in a directory that a
+//! walk may skip is ignored.
 
 use ::recipe::Ignore;
 

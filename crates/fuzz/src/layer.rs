@@ -38,7 +38,7 @@ fn drain(stream: &mut impl Read) {
     while matches!(stream.read(&mut piece), Ok(1..)) {}
 }
 
-/// A decompressing reader with the same size check that layers pass on their way to the unpack helper.
+/// A decompressing reader that applies the same size check as the image store does when it unpacks a layer.
 struct BoundedReader<R: io::BufRead> {
     decoder: Decoder<R>,
     compressed: u64,

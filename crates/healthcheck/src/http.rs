@@ -22,15 +22,13 @@ pub type Request = http::Request<Full<Bytes>>;
 
 /// The response to a check.
 pub struct Response {
-    /// The status code.
     pub status: StatusCode,
-    /// The response headers.
     pub headers: HeaderMap,
     /// The start of the body, up to the limit that the caller set.
     pub body: String,
 }
 
-/// An exchange that ended without a complete response head.
+/// The failure of a request for which no complete status line and headers were received.
 pub struct Failure {
     /// The cause, for the output of the check.
     pub message: String,
@@ -38,7 +36,7 @@ pub struct Failure {
     pub received: Vec<u8>,
 }
 
-/// The request line.
+/// The method and target of an HTTP request.
 #[derive(Clone, Copy)]
 pub struct Line<'a> {
     /// The HTTP method, such as `GET`.
@@ -88,7 +86,8 @@ async fn exchange(stream: &mut Recorder, request: Request, max_body: usize) -> h
         start.truncate(max_body);
         Ok(Response { status: head.status, headers: head.headers, body: String::from_utf8_lossy(&start).into_owned() })
     };
-    // The connection passes its errors on to the response, so the response alone decides when the check is over.
+    // Errors of the connection also appear as errors of the response, so the check ends when the response does, regardless of the
+    // connection task.
     let drive = async {
         let _ = connection.await;
         std::future::pending().await

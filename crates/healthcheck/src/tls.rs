@@ -110,8 +110,9 @@ impl ServerCertVerifier for Verifier {
         let Some(authorities) = &self.authorities else { return Ok(ServerCertVerified::assertion()) };
         let parsed = ParsedCertificate::try_from(leaf)?;
         match verify_server_cert_signed_by_trust_anchor(&parsed, &authorities.roots, chain, now, self.algorithms.all) {
-            // Accept a certificate that is itself listed as trusted. `openssl req -x509` marks its certificates as CAs, which
-            // webpki rejects for a server, but only after it has checked the validity dates.
+            // Accept a server certificate that is itself listed as trusted. `openssl req -x509` marks its certificates as CAs,
+            // and webpki rejects a CA certificate from a server. It does so only after checking the validity dates, so those are
+            // still enforced.
             Err(Error::InvalidCertificate(CertificateError::Other(_)))
                 if authorities.certificates.iter().any(|trusted| trusted.as_ref() == leaf.as_ref()) => {}
             result => result?,

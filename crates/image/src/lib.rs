@@ -4,8 +4,8 @@
 //! *Invariants:* content becomes visible atomically, by rename, or not at all. Archives are unpacked by a confined process
 //! ([`unpack`]) that cannot reach any path outside the layer's directory. Memory use does not grow with image size.
 //!
-//! The parsers of untrusted input have no side effects and are public ([`tarball`], [`name`], [`compression`], [`manifest`],
-//! [`reference`]), so that the `fuzz` crate can test them.
+//! The parsers of untrusted input have no side effects and are public ([`tarball`], [`format::name`], [`format::compression`],
+//! [`format::manifest`], [`reference()`]), so that the `fuzz` crate can test them.
 
 mod apt;
 mod bootstrap;

@@ -22,8 +22,8 @@ use std::{
     time::Duration,
 };
 
-/// The name of the pseudo server that acts as an external client. It has the host's files and is connected only to the underlay
-/// network.
+/// The name of the pseudo server that acts as an external client. It sees the host's files and is connected only to the network
+/// between the servers, not to the container network.
 pub const OUTSIDE: &str = "outside";
 /// The prefix of sandbox names. The full name is `lab<test pid>-<counter>`.
 const PREFIX: &str = "lab";
@@ -31,7 +31,8 @@ const PREFIX: &str = "lab";
 const EXEC_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout for creating a sandbox or removing a stale one, on a loaded machine.
 const SANDBOX_TIMEOUT: Duration = Duration::from_secs(90);
-/// Longest time to remove a sandbox. A disk that discards each freed block takes minutes to delete unpacked database images.
+/// The timeout for removing a sandbox. On a disk that discards (trims) each freed block, deleting unpacked database images takes
+/// minutes.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(400);
 
 /// A test's private sandbox cluster. Dropping it removes the sandbox.
@@ -85,7 +86,6 @@ impl Lab {
         lab
     }
 
-    /// The sandbox's name.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -95,7 +95,7 @@ impl Lab {
         (1..=self.servers).map(|n| format!("s{n}")).collect()
     }
 
-    /// Returns a server's address on the underlay network, which external clients use.
+    /// Returns a server's address on the network between the servers, which external clients use.
     pub fn address(&self, server: &str) -> Ipv4Addr {
         let index = server.trim_start_matches('s').parse().unwrap_or_else(|_| panic!("{server} is not a server"));
         Ipv4Addr::new(10, 200, 0, index)
@@ -111,7 +111,7 @@ impl Lab {
         Path::new(path::SANDBOX_DIR).join(&self.name).join(server)
     }
 
-    /// The API socket of a server.
+    /// Returns the host path of a server's API socket.
     pub fn socket(&self, server: &str) -> PathBuf {
         self.server_dir(server).join("run/roost/api.sock")
     }
@@ -219,8 +219,8 @@ impl Lab {
         self.ok(&["image", "import", &file.display().to_string(), "--name", name]);
     }
 
-    /// Lets a container's program exit by creating the file that it waits for. The exit may kill the `exec` that creates the
-    /// file, so code 137 is accepted.
+    /// Lets a container's program exit by creating the file that it waits for. The container's exit may kill the `exec` that
+    /// creates the file, so exit code 137 is accepted from that `exec`.
     #[track_caller]
     pub fn release(&self, container: &str, file: &str) {
         let out = self.roost(&["exec", container, "--", "/bin/touch", file]);

@@ -27,9 +27,7 @@ pub struct Output {
     pub command_line: String,
     /// The exit code. As in a shell, a command killed by a signal has 128 plus the signal number.
     pub code: i32,
-    /// The captured standard output.
     pub stdout: String,
-    /// The captured standard error.
     pub stderr: String,
     /// How long the command ran.
     pub elapsed: Duration,
@@ -81,7 +79,6 @@ impl TestCommand {
         self
     }
 
-    /// Sets an environment variable.
     #[must_use]
     pub fn env(mut self, key: &str, value: &str) -> Self {
         self.command.env(key, value);

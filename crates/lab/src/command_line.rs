@@ -20,7 +20,8 @@ pub fn fails(lab: &Lab, line: &str, code: i32, message: &str) {
     assert!(out.stderr.contains(message), "{out}");
 }
 
-/// Runs `run` or `exec` with a shell script as the command. Returns the standard output.
+/// Runs `line`, a `roost run` or `roost exec` command line, with a shell script as the container's command. Returns the standard
+/// output.
 #[track_caller]
 pub fn script(lab: &Lab, line: &str, script: &str) -> String {
     lab.ok(&[&words(line)[..], &["--", "/bin/sh", "-c", script]].concat()).stdout

@@ -16,8 +16,8 @@ use std::{
 pub const IN_VM_ENV: &str = "ROOST_LAB_VM";
 /// The console text that precedes the exit code of the guest's program.
 const EXIT_MARKER: &str = "the virtual machine's program ended with ";
-/// The guest's shell script. It runs the NUL-terminated arguments in the file `words` next to the script, prints [`EXIT_MARKER`]
-/// with the exit code, and powers off.
+/// The guest's shell script. It runs the command whose NUL-terminated arguments are in the file `words` next to the script,
+/// prints [`EXIT_MARKER`] with the exit code, and powers off.
 const GUEST_SCRIPT: &str = "\
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
 ip link set lo up
@@ -28,8 +28,8 @@ echo \"the virtual machine's program ended with $?\"
 busybox poweroff -f
 ";
 
-/// The timeout for one run. It is below the 900 s after which nextest kills the cgroups v2 test, which would lose the console
-/// output.
+/// The timeout for one run of the virtual machine. It is below the 900 s after which nextest kills the cgroups v2 test, because
+/// that kill would lose the console output.
 const TIMEOUT: Duration = Duration::from_secs(840);
 
 /// The configuration of a virtual machine that runs one program.
@@ -98,7 +98,8 @@ impl Vm {
         command.args(["-accel", "tcg,thread=multi", "-smp", "2", "-m", self.memory]);
         command.args(["-nographic", "-no-reboot", "-nodefaults", "-serial", "stdio"]);
         command.arg("-kernel").arg(self.parts.join("vmlinuz")).arg("-initrd").arg(self.parts.join("initramfs.gz"));
-        // Turn off address randomisation, because QEMU translates code again for each address that it runs at.
+        // Turn off address randomisation, because QEMU's emulator translates the same code again for each address that it is
+        // loaded at.
         let quick = "norandmaps mitigations=off";
         command.args(["-append", &format!("console=ttyS0 loglevel=3 panic=-1 {quick} roost.run={run} roost.modules={modules}")]);
         command.args(["-virtfs", "local,path=/,mount_tag=machine,security_model=none,readonly=on,multidevs=remap"]);

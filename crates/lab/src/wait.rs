@@ -7,7 +7,8 @@ use std::time::Duration;
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Whether `ROOST_LONG` is set. Tests then run for their full duration and cover all cases instead of using their short form.
+/// Whether `ROOST_LONG` is set. Tests then run for their full duration and cover all cases. Otherwise they run a shortened
+/// version.
 pub fn is_long() -> bool {
     std::env::var_os("ROOST_LONG").is_some()
 }

@@ -120,8 +120,8 @@ fn nothing_is_mounted_or_unmounted() {
 #[test]
 fn privileged_kernel_operations_are_denied() {
     let lab = start_container("orders", &[]);
-    // Just after entering the container, `/proc/self/exe` is still Roost's binary on the server. It must not be executable from
-    // there.
+    // Just after `exec` enters the container, `/proc/self/exe` is still Roost's binary on the server. The container must not be
+    // able to execute it.
     let own = lab.roost(&["exec", lab.name, "--", "/proc/self/exe", "--version"]).assert_code(126);
     assert!(own.stderr.contains("Permission denied") && own.stdout.is_empty(), "{own}");
     assert_denied(&lab, "echo junk > /tmp/x.ko; /bin/busybox insmod /tmp/x.ko", "Operation not permitted");
@@ -411,8 +411,8 @@ fn io_weights_and_memory_nodes_are_applied_or_rejected() {
         let kept = run(&["--memory", "64M", "--oom-kill-disable"], "/proc/self/status").assert_code(125);
         assert!(kept.stderr.contains("leave out --oom-kill-disable"), "{kept}");
     } else {
-        // On cgroups v1 the flag is rejected, unless the I/O scheduler supports weights. In that case the container runs but has
-        // no `io.weight` file.
+        // On cgroups v1, `--blkio-weight` is rejected unless the I/O scheduler supports weights. If it does, the container runs
+        // but has no `io.weight` file.
         let said = ["does not support a weight on its disks", "No such file"];
         assert!(said.iter().any(|why| weighed.stderr.contains(why)), "{weighed}");
     }

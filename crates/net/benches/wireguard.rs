@@ -60,7 +60,8 @@ fn measure_roost() -> f64 {
 /// Measures the throughput in Gbit/s from one server to the address 10.66.0.2 of another.
 fn measure(from: &Host, to: &Host) -> f64 {
     let mut server = to.inside(|| start(&["iperf3", "--server", "--one-off"]));
-    // Wait for the server to listen. A client that starts too early still exits with 0, and the server would wait for another.
+    // Wait until the iperf3 server listens. A client that starts too early still exits with 0, and the server would then wait for
+    // another client.
     eventually(WAIT_TIMEOUT, || {
         to.command(&["ss", "-ltnH"]).and_then(|all| if all.contains(":5201") { Ok(()) } else { Err(all) })
     });

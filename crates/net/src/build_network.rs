@@ -35,7 +35,7 @@ const LOOPBACK: u32 = 1;
 /// The standard Ethernet MTU (RFC 894), used while the bridge's MTU is unknown.
 const DEFAULT_MTU: u32 = 1500;
 
-/// The slots that are in use, each with the instance that holds it.
+/// The instance that holds each slot in use. A slot is the number that determines a build network's link name and addresses.
 #[derive(Default)]
 pub struct Slots(Mutex<BTreeMap<u32, InstanceId>>);
 
@@ -71,14 +71,15 @@ fn link_name(slot: u32) -> String {
     format!("{BUILD_PREFIX}{slot}")
 }
 
-/// Parses the slot from the name of a build network's link.
+/// Parses a build network's slot number from the name of its link.
 fn parse_slot(name: &str) -> Option<u32> {
     let slot = name.strip_prefix(BUILD_PREFIX)?.parse().ok()?;
     (slot < MAX_SLOTS && link_name(slot) == name).then_some(slot)
 }
 
 impl KernelNetwork {
-    /// Returns the path of a slot's namespace. It is outside the pods' directory, because every file there is treated as a pod.
+    /// Returns the namespace file of the build network with this slot number. It is outside the pods' directory, because every
+    /// file there is treated as a pod.
     fn slot_path(&self, slot: u32) -> PathBuf {
         self.options.netns_dir.with_file_name("ways").join(slot.to_string())
     }
@@ -136,7 +137,8 @@ impl BuildNetworkDriver for KernelNetwork {
         let slot = self.slots.allocate(id)?;
         let opened = self.open_slot(slot, connected);
         if opened.is_err() {
-            // Report the original error. Anything that this cleanup misses is removed when the slot is used next.
+            // Report the original error. Anything that this cleanup misses is removed when a build network next uses this slot
+            // number.
             let _ = self.close_slot(slot);
             self.slots.free(slot);
         }

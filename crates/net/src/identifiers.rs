@@ -22,9 +22,9 @@ pub const BUILD_PREFIX: &str = "rb";
 /// The address range of all build networks. It is link-local (RFC 3927), so that it cannot conflict with addresses elsewhere.
 pub const BUILD_RANGE: &str = "169.254.192.0/20";
 
-/// Derives the MAC address of a bridge or pod from its IPv4 address. A bridge needs a fixed one, because its default would change
-/// as pods come and go, and pods would send to the old one for a while. For pods, it lets the anti-spoofing rules list all valid
-/// pairs in advance.
+/// Derives the MAC address of a bridge or pod from its IPv4 address. A bridge needs a fixed MAC address: its default would change
+/// as pods come and go, and pods would keep sending to the old one for a while. For pods, deriving it lets the anti-spoofing
+/// rules list all valid MAC and IP address pairs in advance.
 pub fn address_mac(address: Ipv4Addr) -> [u8; 6] {
     let [a, b, c, d] = address.octets();
     [0x02, 0x52, a, b, c, d]

@@ -53,13 +53,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// If another program has changed any nftables rules, Roost rewrites its own after this many recheck intervals. A table that was
-/// deleted is restored at once.
+/// How long Roost waits before it rewrites its nftables rules after another program has changed any rules, in multiples of
+/// [`Options::recheck_interval`]. A deleted table is restored at once.
 const RULE_REWRITE_INTERVALS: u32 = 30;
-/// After an external change, the delay before links and routes are rechecked grows by one interval for every this many pods and
-/// networks.
+/// After an external change, links and routes are rechecked with a delay. The delay grows by one [`Options::recheck_interval`]
+/// for each group of this many pods and networks.
 const ITEMS_PER_INTERVAL: u32 = 50;
-/// Links and routes are rechecked after this many intervals even if the kernel has reported no change.
+/// Links and routes are rechecked after this many times [`Options::recheck_interval`], even if the kernel has reported no change.
 const IDLE_RECHECK_INTERVALS: u32 = 60;
 
 /// The configuration of a server's network driver.
@@ -71,8 +71,8 @@ pub struct Options {
     pub nft: PathBuf,
     /// The TCP ports of managers and agents, which pods may not reach on any server.
     pub control_ports: Vec<u16>,
-    /// The minimum interval between two checks of links and routes that another program has changed. With zero, they are checked
-    /// on every call, changed or not.
+    /// The minimum time between two checks of links and routes after another program has changed them. With zero, they are
+    /// checked on every call of [`KernelNetwork::apply`], changed or not.
     pub recheck_interval: Duration,
     /// The WireGuard settings for encrypted networks.
     pub wireguard: wireguard::Options,
@@ -121,15 +121,16 @@ pub struct KernelNetwork {
 
 struct State {
     table: Table,
-    /// The dataplane (without its published ports) that was last applied to the links, and when.
+    /// The desired network state (without published ports) that was last applied to links and routes, and the time of that check.
     links: Option<(Dataplane, Instant)>,
     /// Whether links or routes have changed since they were last checked.
     disturbed: bool,
-    /// The cached firewall problems, with the nftables generation at which they were found.
+    /// The cached conflicts with other firewalls, and the value of the nftables change counter when they were found.
     problems: Option<(u32, Vec<String>)>,
     /// The bridge's MTU at the last check.
     mtu: Option<u32>,
-    /// The segments of additional networks as last applied, and the time of the last full check of them.
+    /// This server's parts of the additional networks as last applied, and the time at which they were last checked against the
+    /// kernel.
     segments: Option<(Vec<Segment>, Instant)>,
     encrypted: OptionalFeature,
     bgp: OptionalFeature,
@@ -163,7 +164,7 @@ impl KernelNetwork {
         })
     }
 
-    /// Reconciles the server's network with `dataplane`, and returns what was changed.
+    /// Reconciles the server's links, routes and firewall rules with the desired state `dataplane`, and returns what was changed.
     pub fn apply(&self, dataplane: &Dataplane) -> Result<Applied> {
         let mut state = self.state();
         let links = self.apply_links(&mut state, dataplane)?
@@ -176,7 +177,7 @@ impl KernelNetwork {
     fn apply_links(&self, state: &mut State, dataplane: &Dataplane) -> Result<usize> {
         let now = base::env::instant();
         let mut wanted = Dataplane { routes: Vec::new(), ..dataplane.clone() };
-        // A LAN segment has no interfaces on the server apart from those of its pods.
+        // Skip networks on a physical LAN, whose only interfaces on the server are those of their pods.
         wanted.segments.retain(|segment| segment.lan().is_none());
         state.disturbed |= self.events.take_changed() || self.has_lost_links();
         // Recheck less often on a server with many pods and networks, because every pod start also counts as a change.
@@ -186,8 +187,8 @@ impl KernelNetwork {
         if state.links.as_ref().is_some_and(|(applied, at)| *applied == wanted && now.duration_since(*at) < max_age) {
             return Ok(0);
         }
-        // A pod start may be waiting for this change. On a large server, apply only the change and leave the full check to the
-        // next call.
+        // A pod start may be waiting for this change. On a server with many pods and networks, apply only the change and leave
+        // the full check to the next call.
         let is_hurried = |(applied, at): &&(Dataplane, Instant)| {
             size >= ITEMS_PER_INTERVAL
                 && *applied != wanted
@@ -196,7 +197,7 @@ impl KernelNetwork {
         let deferred = state.links.as_ref().filter(is_hurried).map(|(_, at)| *at);
         // Treat the state of the links as unknown until the changes have succeeded.
         (state.links, state.disturbed) = (None, deferred.is_some());
-        // An empty list of segments never goes stale, so it needs no periodic recheck.
+        // Without additional networks the cached list cannot go stale, so it needs no periodic recheck.
         let fresh =
             |(known, at): &(Vec<Segment>, Instant)| known.is_empty() || deferred.is_some() || now.duration_since(*at) < pause;
         let known = state.segments.take().filter(fresh);
@@ -283,7 +284,7 @@ impl driver::Network for KernelNetwork {
     fn ensure_pod(&self, link: &PodLink) -> driver::Result<PathBuf> {
         let former = self.pod_links().get(&link.id).cloned();
         if former.as_ref().is_some_and(|former| former != link) {
-            // Otherwise a concurrent repair would restore the previous links.
+            // Forget the pod's links first, or a concurrent repair would restore the previous ones.
             self.pod_links().remove(&link.id);
         }
         let made = match link.network {
@@ -296,7 +297,7 @@ impl driver::Network for KernelNetwork {
             self.state().links = None;
         }
         let path = made?;
-        // Pods without links of their own are not recorded, so that a repair does not give them one.
+        // Do not record a pod that has no links of its own, or a later repair would create a link for it.
         match link.network {
             NetworkMode::Cluster | NetworkMode::Attached => self.pod_links().insert(link.id, link.clone()),
             NetworkMode::None | NetworkMode::Host => self.pod_links().remove(&link.id),

@@ -34,14 +34,14 @@ fn underlay(server: u16) -> IpAddr {
     [10, 200, 0, server as u8].into()
 }
 
-/// Returns a pod's address in a network. It depends on the server only in the layer 3 network, where each server has its own
-/// slice.
+/// Returns a pod's address in a network. It depends on the server only in the layer 3 network, where each server has its own part
+/// of the subnet.
 fn address(network: u32, server: u16, host: u16) -> Ipv4Addr {
     let slice = if network == 2 { (server as u8 - 1) * 128 } else { 0 };
     [10, 100 + network as u8, 0, slice + host as u8].into()
 }
 
-/// Returns a server's segment of a network. `remotes` are the addresses of that network's pods on the other server.
+/// Returns one server's part of an additional network. `remotes` are the addresses of that network's pods on the other server.
 fn segment(number: u32, server: u16, remotes: &[Ipv4Addr]) -> Segment {
     let (range, other) = (net(format!("10.{}.0.0/24", 100 + number)), 3 - server);
     let slice = |server: u16| net(format!("10.102.0.{}/25", (server - 1) * 128));

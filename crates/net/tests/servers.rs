@@ -13,8 +13,8 @@ use std::{
 };
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The connect timeout for a port that must be closed. It is too short for an open port, because a new link may lose its first
-/// ARP request, which costs a second.
+/// The connect timeout for a port that is expected to be closed. Do not use it for an open port, because a new link may lose its
+/// first ARP request, which costs a second.
 const CLOSED_PORT_TIMEOUT: Duration = Duration::from_millis(400);
 const TCP: api::spec::Protocol = api::spec::Protocol::Tcp;
 const UDP: api::spec::Protocol = api::spec::Protocol::Udp;
@@ -86,8 +86,8 @@ fn a_published_port_reaches_local_and_remote_pods_and_keeps_the_client_address()
         // NAT.
         both(lab.server(1).pod(2, four(protocol, "10.200.0.1:8080")), ["10.88.1.1", "10.88.1.2"]);
         both(lab.server(1).pod(2, four(protocol, "10.88.1.1:8080")), ["10.88.1.1", "10.88.1.2"]);
-        // Through server 2, its own pod sees server 1's address. The pod on server 1 sees server 2's tunnel address, because that
-        // traffic is masqueraded.
+        // Via server 2's published port, the pod on server 2 sees server 1's address. The pod on server 1 sees server 2's tunnel
+        // address, because that traffic is masqueraded.
         both(lab.server(1).pod(2, four(protocol, "10.200.0.2:8080")), ["10.88.2.0", "10.200.0.1"]);
         both(lab.server(1).inside(four(protocol, "10.200.0.2:8080")), ["10.88.2.0", "10.200.0.1"]);
     }
@@ -373,7 +373,8 @@ fn udp_flows_follow_their_port_whenever_they_began() {
     assert_eq!(ask(), "2 10.200.0.100");
     lab.server(1).network(move |net| net.ensure(&with(&["10.88.1.3:53"])).unwrap());
     assert_eq!(ask(), "3 10.200.0.100");
-    // Flows also follow the port when another program has changed rules, so that the previous rule set is unknown.
+    // Existing flows also move to the new backend when another program has changed nftables, so that the previous rule set is
+    // unknown.
     lab.server(1).command(&["nft", "add table ip others"]).unwrap();
     lab.server(1).network(move |net| net.ensure(&with(&["10.88.1.2:53"])).unwrap());
     assert_eq!(ask(), "2 10.200.0.100");

@@ -77,7 +77,6 @@ const fn is_none(number: &u32) -> bool {
     *number == 0
 }
 
-/// Deserialises `null` as the type's default value.
 fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
     Option::<T>::deserialize(from).map(Option::unwrap_or_default)
 }

@@ -62,14 +62,15 @@ pub enum Origin {
     Scratch,
 }
 
-/// A mount that exists only while a command runs. Targets are absolute, and sources are relative to the root of their origin.
+/// A mount that exists only while a command runs. Targets are absolute, and sources are relative to the root of the context,
+/// stage or image that they come from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mount {
     /// Files from the context, a stage or an image. Writes to the mount are discarded afterwards.
     Bind {
         from: Origin,
-        /// The path within the origin; `.` selects all of it.
+        /// The path within the context, stage or image that is mounted from; `.` selects all of it.
         source: String,
         target: String,
         read_only: bool,
@@ -79,7 +80,7 @@ pub enum Mount {
         /// The name that identifies the cache across builds.
         id: String,
         target: String,
-        /// The origin of the cache's initial content. With [`Origin::Scratch`] the cache starts empty.
+        /// The stage or image that provides the cache's initial content. With [`Origin::Scratch`] the cache starts empty.
         from: Origin,
         /// The path within `from` that holds the initial content.
         source: String,
@@ -123,7 +124,7 @@ pub struct Destination {
     pub owner: Option<String>,
     /// The permissions to apply. `None` preserves those of the source.
     pub mode: Option<Mode>,
-    /// Whether `--link` is set. The layer is then independent of the layers below, so its cache key does not include theirs.
+    /// Whether `--link` is set. The `build` crate ignores it: a layer's cache key always includes the layers below.
     pub link: bool,
     /// The `--exclude` patterns; see [`Destination::ignore`].
     pub excludes: Vec<String>,
@@ -141,7 +142,8 @@ impl Destination {
 /// A source of `COPY` or `ADD`: a path or a glob pattern.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
-    /// The path or pattern relative to the origin's root; `.` selects all of it. Use [`Source::matches`] to match it.
+    /// The path or pattern, relative to the root of the context, stage or image that is copied from; `.` selects all of it. Use
+    /// [`Source::matches`] to match it.
     pub path: String,
     /// With `--parents`, the directory below which the directory structure is preserved (`.` for the root). `None` without
     /// `--parents`.
@@ -149,9 +151,10 @@ pub struct Source {
 }
 
 impl Source {
-    /// Whether this source selects `path`, which is relative to the same root. With `--parents`, `**` also matches slashes.
+    /// Whether this source selects `path`, which is relative to the root of the context, stage or image. With `--parents`, `**`
+    /// also matches slashes.
     ///
-    /// For a selected directory, its content is copied; with `--parents`, the directories themselves are preserved too.
+    /// Selecting a directory copies its content. With `--parents`, the directory itself is preserved too.
     pub fn matches(&self, path: &str) -> bool {
         let pattern = if self.keep_below.is_some() {
             crate::paths::glob::Pattern::parse_recursive(&self.path)
@@ -241,10 +244,11 @@ pub struct Workdir {
 
 impl Effect {
     /// Returns a text that is equal for steps that do the same work. The step's cache key is computed from this text, the key of
-    /// the layers below, and the digests of copied or mounted files. Returns `None` for a step that creates no layer, which does
-    /// not affect any key.
+    /// the layers below, and the digests of copied or mounted files. Returns `None` for a step that creates no layer, because
+    /// such a step affects no key.
     ///
-    /// The text omits proxy variables, and also the origins of files, because their digests identify them more precisely.
+    /// The text omits proxy variables. It also omits the stage or image that files come from, because the files' digests identify
+    /// them more precisely.
     pub fn cache_text(&self) -> Option<String> {
         let mut known = self.clone();
         match &mut known {

@@ -12,7 +12,6 @@ pub struct Error {
     pub problem: Problem,
 }
 
-/// The location of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Location {
     /// A line of a Dockerfile or recipe, counted from 1.

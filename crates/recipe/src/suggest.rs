@@ -2,7 +2,7 @@
 
 use api::error::suggest::nearest;
 
-/// Suggests the closest option, as in `: did you mean RUN?`. If none is close, lists all options after the words in `what`.
+/// Suggests the option closest to `word`, as in `: did you mean RUN?`. If none is close, lists all options, introduced by `what`.
 pub fn hint(word: &str, what: &str, options: &[&str]) -> String {
     match nearest(word, options.iter().copied()) {
         Some(option) => format!(": did you mean {option}?"),

@@ -15,7 +15,7 @@ pub fn print_completion(shell: &str) -> ExitCode {
 }
 
 /// Returns the completion script for a shell. The scripts for bash, zsh and fish call the binary at each Tab, so they also
-/// complete names from the cluster. The others complete only commands and flags.
+/// complete the names of the cluster's resources. Those for other shells complete only commands and flags.
 fn script(shell: Shell) -> String {
     match shell {
         Shell::Bash => include_str!("../../../dist/completion/roost.bash").to_owned(),

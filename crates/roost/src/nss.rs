@@ -97,7 +97,8 @@ fn own_addresses() -> Vec<IpAddr> {
     addresses.filter(|address| !address.is_loopback()).chain([Ipv4Addr::LOCALHOST]).map(IpAddr::V4).collect()
 }
 
-/// Answers a lookup with the addresses that fit the hints. glibc allocates each entry separately, so `freeaddrinfo` frees the joined list.
+/// Builds a `getaddrinfo` result from those `addresses` that fit the hints. glibc allocates each entry separately, so
+/// `freeaddrinfo` can free the concatenated list.
 ///
 /// # Safety
 /// `service`, `hints` and `out` are the arguments of getaddrinfo(3).

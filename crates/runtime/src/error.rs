@@ -1,5 +1,5 @@
-//! The crate's error type and its conversion to the driver's error, and the failure report that one process sends to another when
-//! a program cannot be started.
+//! The crate's error type and its conversion to the driver's error. Also defines [`StartFailure`], which one process sends to
+//! another when a program cannot be started.
 
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -36,11 +36,9 @@ pub enum Error {
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// Creates an error for a failed operation on a path.
     pub fn io(verb: &'static str, path: &Path, cause: impl Into<std::io::Error>) -> Self {
         Self::Io { verb, path: path.to_owned(), cause: cause.into() }
     }
-    /// Creates an error for a failed system call.
     pub fn call(what: &'static str, cause: impl Into<std::io::Error>) -> Self {
         Self::Call { what, cause: cause.into() }
     }
@@ -89,8 +87,8 @@ impl StartFailure {
     }
 }
 
-/// Maximum length of a failure message in bytes. The message may quote user input and must pass through a pipe in one piece, with
-/// each byte escaped to as many as six.
+/// Maximum length of a failure message in bytes. The message may quote user input and must pass through a pipe in one piece, even
+/// if JSON escaping turns every byte into six.
 const MAX_MESSAGE_BYTES: usize = 600;
 
 fn truncate_message(mut message: String) -> String {

@@ -1,8 +1,9 @@
 //! Fencing: kills a pod when the lease of one of its volumes expires, even if the agent and the shim cannot run.
 //!
 //! The shim arms a kernel timer that kills the shim itself at the deadline. Each container's first process has a parent-death
-//! signal (`PR_SET_PDEATHSIG`), and when it dies the kernel kills the rest of its PID namespace. The kernel clears that signal
-//! when a process changes its user, as most database images do, so the first process is a separate init.
+//! signal (`PR_SET_PDEATHSIG`), so it dies with the shim, and the kernel then kills the rest of its PID namespace. The kernel
+//! clears that signal when a process changes its user, as most database images do. The first process is therefore a separate
+//! init.
 
 use crate::{Error, Result, cgroup::CgroupLayout, record::ShimTask};
 use std::{path::PathBuf, time::Duration};
@@ -58,8 +59,8 @@ impl Fence {
         Ok(Some(fence))
     }
 
-    /// Moves the timer forward when the leases have been renewed. Just before the deadline it kills the pod's cgroup, which also
-    /// covers an init that has lost its parent-death signal.
+    /// Postpones the timer if the leases have been renewed. Just before the deadline, kills the pod's cgroup and then the shim.
+    /// That also stops an init process that has lost its parent-death signal.
     pub fn refresh(&mut self, task: &ShimTask) {
         let now = base::env::boot_millis();
         if Duration::from_millis(now - self.last_poll) < POLL_INTERVAL / 2 {

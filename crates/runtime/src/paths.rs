@@ -38,8 +38,8 @@ pub fn socket_in(directory: &OwnedFd) -> PathBuf {
 impl PodPaths {
     /// Locks the pod's mounts until the result is dropped. A pod without a state directory has no mounts, and gets no lock.
     ///
-    /// `cp` mounts the root of a stopped container in the run directory. Without the lock, a start or a removal that empties that directory
-    /// at the same time would delete the container's files through the new mount.
+    /// `roost cp` mounts a stopped container's root file system in the run directory. A start or removal empties that directory,
+    /// and without the lock it could delete the container's files through that mount.
     pub fn lock_mounts(&self) -> Result<Option<nix::fcntl::Flock<std::fs::File>>> {
         let directory = match std::fs::File::open(&self.state) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -54,7 +54,7 @@ impl PodPaths {
         Self { run: options.run_dir.join(&name), state: options.state_dir.join(&name), log: options.log_dir.join(&name) }
     }
 
-    /// Returns the file from which the shim reads its task.
+    /// Returns the file from which a new shim reads the pod that it is to run.
     pub fn task_file(&self) -> PathBuf {
         self.run.join("shim.json")
     }
@@ -164,8 +164,8 @@ impl ContainerPaths {
     }
 
     /// Returns the container's name in LXC, a stable hash of its run directory. The name must be unique in the network namespace
-    /// that holds LXC's command socket. LXC normally separates containers by `lxcpath`, but root in the container must be able to
-    /// enter that, and it cannot enter Roost's directories.
+    /// that holds LXC's command socket. A separate `lxcpath` per container cannot ensure that, because root in the container must
+    /// be able to enter the `lxcpath` and has no access to Roost's directories.
     pub fn lxc_name(&self) -> String {
         format!("roost-{:016x}", fingerprint(self.run.as_os_str().as_encoded_bytes()))
     }

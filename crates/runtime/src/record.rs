@@ -1,4 +1,4 @@
-//! The data that the agent and a shim exchange: the task to start a pod, the state of the running pod, and its exit record.
+//! The data that the agent and a shim exchange: the input for starting a pod, the state of the running pod, and its exit record.
 
 use crate::{Error, Result, error::StartFailure, paths::PodPaths};
 use api::{Name, Timestamp, spec::ContainerKind};
@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Maximum number of bytes read from a record file.
+/// Maximum number of bytes read from one of a pod's JSON files.
 const FILE_MAX: u64 = 16 << 20;
 
 /// The input that a shim needs to run a pod.
@@ -45,7 +45,7 @@ pub struct RunningContainer {
     pub pid: Option<i32>,
     /// The exit code, once the container has exited.
     pub exit_code: Option<i32>,
-    /// The container's progress in the pod's start order. Older shims do not report it.
+    /// Whether the container is waiting for another, is starting or has started. Older shims do not report it.
     #[serde(default)]
     pub turn: Option<StartState>,
 }
@@ -69,25 +69,26 @@ pub struct ExitRecord {
     pub message: Option<String>,
 }
 
-/// The disk space reserved for the exit record when a run starts, so that the record can be written on a full disk.
+/// The disk space that is reserved for the exit record when a pod starts, so that the record can be written on a full disk.
 const EXIT_RESERVE_BYTES: usize = 4096;
-/// The longest message, in characters, that is certain to fit in the reserved space.
+/// The longest exit message, in characters, that is certain to fit in [`EXIT_RESERVE_BYTES`].
 const MAX_EXIT_MESSAGE_CHARS: usize = 600;
 
 impl ExitRecord {
-    /// Reserves disk space for the record. The pod may still run if this fails.
+    /// Reserves disk space for the exit record. The pod may still run if this fails.
     pub fn reserve_space(path: &Path) -> std::io::Result<()> {
         create(&reserve_path(path))?.write_all(&[b' '; EXIT_RESERVE_BYTES])
     }
 
-    /// Writes the record, falling back to the reserved space if the normal write fails.
+    /// Writes the exit record. If that fails, as on a full disk, uses the space that was reserved when the pod started.
     pub fn write(&self, path: &Path) -> Result<()> {
         let written = write_json(path, self).or_else(|error| self.write_reserved(path).map_err(|_| error));
         let _ = fs::remove_file(reserve_path(path));
         written
     }
 
-    /// Writes the record over the start of the reserved file. JSON parsers ignore the spaces that remain after it.
+    /// Writes the exit record over the start of the file that reserves its disk space. JSON parsers ignore the padding that
+    /// remains after it.
     fn write_reserved(&self, path: &Path) -> std::io::Result<()> {
         let message = self.message.as_ref().map(|message| message.chars().take(MAX_EXIT_MESSAGE_CHARS).collect());
         let text = serde_json::to_vec(&Self { message, ..self.clone() })?;
@@ -122,7 +123,7 @@ fn create(path: &Path) -> std::io::Result<fs::File> {
     fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
 }
 
-/// Replaces a file's content by rename.
+/// Replaces a file atomically, by writing a temporary file and renaming it.
 pub fn write_file(path: &Path, content: &[u8]) -> Result<()> {
     let new = path.with_extension(format!("new{}", std::process::id()));
     let write = || -> std::io::Result<()> {

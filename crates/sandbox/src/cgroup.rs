@@ -1,7 +1,7 @@
 //! The cgroups of a sandbox, in every hierarchy of the machine: `roost-sandbox/<sandbox>/<server>`.
 //!
-//! *Invariant:* nothing outside `roost-sandbox` is written, except to enable controllers for it on a machine with only cgroups
-//! v2.
+//! *Invariant:* no cgroup outside `roost-sandbox` is changed. The one exception is a machine with only cgroups v2, where
+//! controllers must be enabled for `roost-sandbox`.
 
 use crate::{
     error::{Result, SandboxError},
@@ -95,7 +95,7 @@ impl Cgroups {
         self.hierarchies.iter().map(|hierarchy| create_in_hierarchy(hierarchy, group)).collect()
     }
 
-    /// The directory of a group in the v2 hierarchy, if the machine has one.
+    /// Returns the directory of a cgroup in the v2 hierarchy, if the machine has one.
     pub fn unified(&self, group: &str) -> Option<PathBuf> {
         self.hierarchies.iter().find(|h| h.is_unified()).map(|h| h.mount.join(group))
     }
@@ -128,8 +128,8 @@ impl Cgroups {
 
     /// Kills the init processes of the servers in `group`, and waits until they are dead.
     ///
-    /// An init process exits only after all other processes of its server. An agent may still freeze a container before it dies,
-    /// so the cgroup is thawed again on every poll.
+    /// An init process exits only after all other processes of its server, including frozen ones. A server's agent may still
+    /// freeze a container just before the agent dies, so the cgroup is thawed again on every poll.
     pub fn kill_inits(&self, group: &str, inits: &[Process]) -> Result<()> {
         inits.iter().for_each(|process| process.signal(Signal::SIGKILL));
         let mut alive = None;
@@ -253,7 +253,7 @@ fn members(dir: &Path) -> Vec<i32> {
     text.lines().filter_map(|line| line.trim().parse().ok()).filter(|pid| *pid > 0).collect()
 }
 
-/// Kills a process if it is still in the cgroup after its pidfd has been opened. That guards against pid reuse.
+/// Opens a pidfd for the process, and kills it only if it is then still in the cgroup. That guards against pid reuse.
 fn kill_member(pid: i32, group: &str) {
     let Some(handle) = process::pidfd(pid) else { return };
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Starts the sandbox's daemons (switch, init and relay), which detach from the starting command and report when they are ready.
+//! Starts the sandbox's daemons: the holder of the underlay network (the switch), each server's init, and the relays that emulate
+//! slow links. They detach from the starting command and report when they are ready.
 //!
 //! The report consists of lines on the child's standard output: `pid N`, and either `ok` or `error <why>`.
 
@@ -33,7 +34,7 @@ pub struct Starting {
     child: Child,
 }
 
-/// A daemon that is ready. It continues when [`Ready::resume`] is called, and exits if this value is dropped first.
+/// A daemon that has reported that it is ready, and now waits for [`Ready::resume`]. It exits if this value is dropped first.
 pub struct Ready {
     /// The daemon's process.
     pub process: Process,
@@ -83,7 +84,7 @@ impl Starting {
     }
 }
 
-/// Reads a start report until it is complete, too long or the pipe is closed.
+/// Reads a daemon's start report. Stops when the report is complete or too long, or when the pipe is closed.
 fn read_report(mut from: std::process::ChildStdout) -> io::Result<String> {
     let deadline = base::env::instant() + READY_TIMEOUT;
     let (mut word, mut buffer) = (Vec::new(), [0; 512]);

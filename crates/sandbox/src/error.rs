@@ -33,7 +33,6 @@ pub enum SandboxError {
     /// The sandbox has no such server.
     #[error("sandbox \"{sandbox}\" has no server \"{server}\", it has {known}")]
     NoServer {
-        /// The sandbox's name.
         sandbox: String,
         /// The requested server name.
         server: String,
@@ -46,7 +45,7 @@ pub enum SandboxError {
     /// The server cannot be started because it is already running.
     #[error("server \"{0}\" is up already")]
     On(String),
-    /// The sandbox's switch has died, or its state file is missing or unusable.
+    /// The process that holds the sandbox's underlay network has died, or the state file is missing or unusable.
     #[error("sandbox \"{name}\" is broken ({why}): take it down and create it again")]
     Broken {
         /// The sandbox's name.
@@ -60,7 +59,7 @@ pub enum SandboxError {
     /// The binary is at a path that the servers' own mounts would hide.
     #[error("servers cannot see the binary {0}: put it outside of /run, /proc, /sys, /dev/shm and /var/lib/roost")]
     Hidden(PathBuf),
-    /// An argument of a boot command is empty or has a line break, which the boot file cannot represent.
+    /// An argument of a server's boot command is empty or has a line break. The command is stored with one argument per line.
     #[error("an argument of a boot command cannot hold a line break")]
     BootArgument,
     /// The packet loss for a slow link is not a valid percentage.

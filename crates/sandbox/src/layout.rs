@@ -44,7 +44,6 @@ const DEFAULT_BASE: &str = "/var/lib/roost-sandbox";
 /// The paths and names of one sandbox. Only [`Layout::lock`] accesses the disk.
 #[derive(Clone, Debug)]
 pub struct Layout {
-    /// The sandbox's name.
     pub name: String,
     /// The directory of all sandboxes.
     pub base: PathBuf,
@@ -63,17 +62,18 @@ impl Layout {
         Ok(Self { name: name.to_owned(), cgroup: cgroup_name(name, &base), base, dir })
     }
 
-    /// The directory of one server.
+    /// Returns the directory of one server.
     pub fn server(&self, server: &str) -> PathBuf {
         self.dir.join(server)
     }
 
-    /// The state file.
+    /// Returns the path of the sandbox's state file.
     pub fn state(&self) -> PathBuf {
         self.dir.join("state.json")
     }
 
-    /// Returns the cgroup of a server or of `switch`, relative to the root of each hierarchy.
+    /// Returns the cgroup of the server `member`, or of the underlay's own processes if `member` is `switch`. The path is
+    /// relative to the root of each hierarchy.
     pub fn group(&self, member: &str) -> String {
         format!("{}/{member}", self.cgroup)
     }
@@ -107,7 +107,8 @@ impl Layout {
             Err(error) => return Err(SandboxError::io(format!("open {}", path.display()))(error)),
         };
         let Ok(file) = Flock::lock(file, FlockArg::LockExclusiveNonblock) else { return Ok(None) };
-        // The previous holder may have deleted the file, and a lock on a deleted file excludes nothing.
+        // Check that the locked file is still the one at `path`. The previous holder may have deleted it, and a lock on a deleted
+        // file excludes no other command.
         let same = match (file.metadata(), fs::metadata(&path)) {
             (Ok(held), Ok(named)) => held.ino() == named.ino() && held.dev() == named.dev(),
             _ => false,
@@ -155,7 +156,7 @@ pub fn check_binary(binary: &Path) -> Result<PathBuf> {
     Ok(real)
 }
 
-/// The address of the server with this index (from 1) on the underlay.
+/// Returns the underlay address of the server with this index, which starts at 1.
 pub fn address(index: u16) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(Ipv4Addr::new(10, 200, 0, 0)) + u32::from(index))
 }

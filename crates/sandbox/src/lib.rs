@@ -30,8 +30,8 @@ pub use server::exec::exec_main;
 pub use server::init::init_main;
 pub use state::{Info, ServerInfo, ServerState};
 
-/// The name of a pseudo server that acts as an external client. It uses the machine's own mounts and processes, and its only
-/// network is the underlay.
+/// The name of a pseudo server that acts as an external client. It shares the machine's mount and PID namespaces, and is
+/// connected only to the servers' underlay network.
 pub const OUTSIDE: &str = "outside";
 /// The subcommand for which the binary must call [`init_main`].
 pub const INIT_COMMAND: &str = "sandbox-init";

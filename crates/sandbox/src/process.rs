@@ -43,7 +43,7 @@ impl Process {
         }
     }
 
-    /// Kills the process and waits up to `limit` until it is dead.
+    /// Kills the process and waits up to `limit` for it to exit.
     pub fn kill(self, limit: Duration) -> Result<()> {
         self.signal(Signal::SIGKILL);
         if wait_until(limit, || !self.is_alive()) {

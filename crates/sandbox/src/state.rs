@@ -8,7 +8,7 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{fmt, fs, net::Ipv4Addr, path::Path};
 
-/// Version of the state file.
+/// The current version of the state file's format.
 const VERSION: u32 = 1;
 
 /// The content of the state file.
@@ -37,7 +37,7 @@ pub struct Server {
     pub link: Link,
 }
 
-/// The condition of a server's link to the switch.
+/// The condition of a server's link to the underlay network.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Link {
     /// The link has no fault.
@@ -50,7 +50,7 @@ pub enum Link {
         delay: u64,
         /// The frames lost per million, in each direction.
         loss: u32,
-        /// The relay process, or `None` if the kernel's netem is used.
+        /// The process that delays and drops the frames, or `None` if the kernel's netem does that.
         relay: Option<Process>,
     },
 }
@@ -62,7 +62,6 @@ impl State {
         Self { version: VERSION, boot: boot_id(), switch: None, servers: (1..=servers).map(server).collect() }
     }
 
-    /// Reads the state of a sandbox.
     pub fn load(layout: &Layout) -> Result<Self> {
         let broken = |why: String| SandboxError::Broken { name: layout.name.clone(), why };
         let text = match fs::read(layout.state()) {
@@ -90,7 +89,6 @@ impl State {
         fs::rename(&fresh, layout.state()).map_err(SandboxError::io(format!("replace {}", layout.state().display())))
     }
 
-    /// Returns the server with this name.
     pub fn server(&self, layout: &Layout, name: &str) -> Result<&Server> {
         let known = || self.servers.iter().map(|s| s.name.as_str()).collect::<Vec<_>>().join(", ");
         let missing = || SandboxError::NoServer { sandbox: layout.name.clone(), server: name.to_owned(), known: known() };
@@ -104,7 +102,7 @@ impl State {
         }
     }
 
-    /// Returns the process that holds the switch's namespace. Fails if it has died.
+    /// Returns the process that holds the underlay's network namespace. Fails if it has died.
     pub fn switch(&self, layout: &Layout) -> Result<Process> {
         let gone = || SandboxError::Broken { name: layout.name.clone(), why: "its switch has died".to_owned() };
         self.switch.filter(|switch| switch.is_alive()).ok_or_else(gone)
@@ -145,7 +143,6 @@ fn boot_id() -> String {
 /// A summary of one sandbox for listings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Info {
-    /// The sandbox's name.
     pub name: String,
     /// The reason why the sandbox is broken, if it is. A broken sandbox can only be taken down.
     pub broken: Option<String>,
@@ -156,7 +153,6 @@ pub struct Info {
 /// A summary of one server for listings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ServerInfo {
-    /// The server's name.
     pub name: String,
     /// The server's power and link state.
     pub state: ServerState,

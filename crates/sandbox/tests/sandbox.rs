@@ -166,7 +166,7 @@ fn a_slow_cable_adds_the_delay_to_a_round_trip_and_loses_frames() {
     let slow = slow.unwrap();
     assert!(lost == 0.0 && (100.0..160.0).contains(&slow) && quick < 50.0, "{quick} ms, then {slow} ms, {lost} % lost");
     sandbox.slow_link("s2", Duration::from_millis(20), 20.0).unwrap();
-    // A loss of 20 % in each direction loses 36 % of round trips. Out of 200, the bounds of 36 and 108 are each 5 standard
+    // A loss of 20 % in each direction loses 36 % of round trips, or 72 of 200. The bounds of 18 % and 54 % are each 5 standard
     // deviations from that.
     let (lost, _) = round_trip(&sandbox, 200, "0.005");
     assert!((18.0..54.0).contains(&lost), "{lost} % lost");

@@ -29,7 +29,8 @@ const POSTGRESQL_QUERY: &str = "
         FROM pg_database d, to_jsonb(d) j WHERE datname = '{database}';";
 
 impl InstanceFacts {
-    /// Returns the SQL that prints the facts, one per line. `database` is not escaped, so it must have been validated.
+    /// Returns the SQL that prints the instance's collations, settings, accounts and locale, one per line. `database` is not
+    /// escaped, so it must have been validated.
     pub fn query(engine: Engine, database: &str) -> String {
         (if engine == Engine::Mysql { MYSQL_QUERY } else { POSTGRESQL_QUERY }).replace("{database}", database)
     }

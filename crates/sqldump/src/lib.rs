@@ -1,10 +1,11 @@
-//! Converts a dump of MariaDB, MySQL or PostgreSQL into a script that loads one database of a managed instance.
+//! Converts a dump of MariaDB, MySQL or PostgreSQL into a script that loads one database of an instance (a database server that
+//! Roost manages).
 //!
-//! The conversion streams, and holds one statement in memory at a time. It never changes row data. It is not the security boundary:
-//! the instance runs the script as an account that has rights in one database only.
+//! The conversion streams, and holds one statement in memory at a time. It never changes row data. It is not the security
+//! boundary: the instance runs the script as an account that has rights in one database only.
 //!
-//! The script's last line is a comment with the caller's nonce. It is written only after the whole dump has been read, and the
-//! instance loads nothing without it.
+//! The script's last line is a comment with the caller's nonce. That line is written only after the whole dump has been read, and
+//! the instance loads nothing without it.
 
 mod facts;
 mod locale;
@@ -29,7 +30,6 @@ use std::io::{self, Read, Write};
 pub struct Target {
     /// The engine of the managed instance that holds the database.
     pub engine: Engine,
-    /// The name of the database.
     pub database: String,
     /// The users that have privileges in the database.
     pub users: Vec<String>,
@@ -43,11 +43,11 @@ pub struct Target {
 /// Choices about how a dump is restored.
 #[derive(Clone, Default)]
 pub struct Options {
-    /// The database to take from a dump of several.
+    /// The name of the database to restore, if the dump contains several.
     pub source: Option<String>,
     /// Whether the dump may use the administrator's rights.
     pub trusted: bool,
-    /// Whether a dump without its tool's closing lines is accepted.
+    /// Whether to accept a dump that lacks the closing lines that its dump tool normally writes.
     pub allow_incomplete: bool,
     /// Whether the target keeps its locale and encoding when the dump names others.
     pub keep_locale: bool,
@@ -70,7 +70,7 @@ fn wrong_engine(found: &str, engine: &str) -> Error {
 fn read_error(error: io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => Error::failed("the dump is cut off: the file ends in the middle of its data"),
-        // The tar crate gives this error no kind.
+        // Match on the message, because the `tar` crate gives this error no specific `ErrorKind`.
         _ if error.to_string().contains("unexpected EOF") => read_error(io::ErrorKind::UnexpectedEof.into()),
         _ => Error::failed(format!("the dump is damaged or cannot be read: {error}")),
     }

@@ -26,7 +26,7 @@ pub enum Item {
     Statement(Statement),
 }
 
-/// The lexical rules that a dump's own statements can change.
+/// The scanner's rules for string escapes and encodings, which a dump's own `SET` statements can change.
 #[derive(Clone, Copy)]
 pub struct Syntax {
     /// Whether a backslash escapes the next byte in an ordinary string.
@@ -57,7 +57,7 @@ pub struct Scanner<'a> {
     start: usize,
 }
 
-/// The constructs that are open at the current position in a statement.
+/// The parentheses, blocks and executable comments that are open at the current position in a statement.
 #[derive(Default)]
 struct Nesting {
     parentheses: usize,
@@ -176,8 +176,8 @@ impl<'a> Scanner<'a> {
         if self.is_delimiter(at, byte)? {
             return Ok(Some(self.delimiter.len()));
         }
-        // The MySQL client ends `USE` at the end of its line. The server splits simple statements at semicolons, whatever the
-        // delimiter is.
+        // The MySQL client ends `USE` at the end of its line. The database server splits simple statements at semicolons, even if
+        // `DELIMITER` has set another delimiter.
         let starts = |word: &str| statement.tokens.first().is_some_and(|first| self.is_keyword(first, word));
         let ends = match byte {
             b'\n' => statement.len() > 1 && starts("USE"),

@@ -18,7 +18,7 @@ const MAX_SETTINGS: usize = 1024;
 pub struct Script<'a> {
     pub target: &'a Target,
     pub selection: Selection,
-    /// Whether the chosen database has a `CREATE` statement.
+    /// Whether the dump has a `CREATE` statement for an object in the database being restored.
     pub creates_objects: bool,
     /// Whether a dump tool's closing lines were seen. Only then is a dump without objects accepted as the dump of an empty
     /// database.
@@ -27,7 +27,7 @@ pub struct Script<'a> {
     pub pending_endings: BTreeSet<&'static str>,
     output: &'a mut dyn Write,
     written: u64,
-    /// The byte offset in the script at which the chosen database starts. The instance ignores everything before it.
+    /// The byte offset in the script at which the database being restored starts. The instance ignores everything before it.
     start: u64,
     /// The number of the line that is being written, counted from the offset `start`.
     line: u64,
@@ -69,7 +69,8 @@ impl<'a> Script<'a> {
         self.write(b";\n")
     }
 
-    /// Writes a statement that only changes the session. It is also saved, and repeated if a database is chosen later.
+    /// Writes a statement that only changes session settings. It is also saved, and written again if a later database in the dump
+    /// is chosen for the restore.
     pub fn write_setting(&mut self, statement: Statement) -> Result<()> {
         let (line, mut text) = (statement.line, statement.render());
         text.extend_from_slice(b";\n");
@@ -84,8 +85,8 @@ impl<'a> Script<'a> {
         Ok(())
     }
 
-    /// Decides whether to include a statement of the current database. If this chooses that database, the script restarts with
-    /// `preamble` and the saved settings.
+    /// Decides whether to include a statement of the dump's current database. If that database now becomes the one to restore,
+    /// the script starts over with `preamble` and the saved session settings.
     pub fn admit(&mut self, preamble: impl FnOnce() -> String) -> Result<Admission> {
         let admission = self.selection.admit();
         if admission == Admission::Restart {
@@ -117,8 +118,8 @@ impl<'a> Script<'a> {
         Err(incomplete_error(&format!("the statement on line {} has no semicolon", statement.line)))
     }
 
-    /// Checks that the dump is complete, and writes the last line: the nonce, the start offset, the trust level, and
-    /// `attachments` in Base64. Returns the notes for the user.
+    /// Checks that the dump is complete, and writes the script's last line. It holds the nonce, the offset at which loading
+    /// starts, `trusted` or `restricted`, and `attachments` in Base64. Returns the notes for the user.
     pub fn finish(mut self, attachments: &[String]) -> Result<Vec<String>> {
         if let Some(missing) = self.pending_endings.first().filter(|_| !self.target.options.allow_incomplete) {
             return Err(incomplete_error(&format!("it lacks {missing}")));

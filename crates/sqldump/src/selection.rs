@@ -57,7 +57,7 @@ impl Selection {
         name.clone_into(&mut self.current);
     }
 
-    /// Gives the current database a name, unless it has one.
+    /// Sets the name of the dump's current database, unless it already has one.
     pub fn name_current(&mut self, name: &str) {
         if !self.current.is_empty() {
             return;

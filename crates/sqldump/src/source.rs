@@ -10,7 +10,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 const MAX_COMPRESSION_LAYERS: usize = 3;
 /// Maximum memory for unpacking xz, in KiB: `xz -9` needs 65 MiB.
 const MAX_XZ_MEMORY_KIB: u32 = 256 << 10;
-/// The logarithm of the largest window that `zstd --long` uses.
+/// The base-2 logarithm of the largest window that `zstd --long` uses.
 const ZSTD_WINDOW_LOG: u32 = 31;
 
 pub const BOM: &[u8] = b"\xef\xbb\xbf";
@@ -78,8 +78,8 @@ fn peek<'a>(mut input: impl Read + 'a) -> Result<(Vec<u8>, Stream<'a>)> {
     Ok((head.clone(), Box::new(BufReader::with_capacity(CHUNK_BYTES, Cursor::new(head).chain(input)))))
 }
 
-/// Opens a plain SQL dump. CR or CRLF line endings are converted only if every line at the start of the file has them; in any
-/// other file, a CR is part of a value.
+/// Opens a plain SQL dump. CR or CRLF line endings are converted to LF only if every line at the start of the file has them. In
+/// any other file, a CR is treated as part of a value.
 fn open_text<'a>(input: impl Read + 'a, is_transcoded: bool) -> Result<Source<'a>> {
     let (head, mut stream) = peek(input)?;
     if head.strip_prefix(BOM).unwrap_or(&head).starts_with(ARCHIVE_MAGIC) {
@@ -122,8 +122,8 @@ fn utf16(unit: fn([u8; 2]) -> u16) -> impl Fn(&[u8], bool, &mut Vec<u8>) -> io::
     }
 }
 
-/// Converts a stream in chunks. `convert` receives the pending input and whether it is the last, and returns the number of bytes
-/// that it consumed.
+/// A reader that converts a stream in chunks. `convert` receives the pending input and whether the stream has ended, and returns
+/// the number of bytes that it consumed.
 struct Filter<'a, F> {
     input: Stream<'a>,
     convert: F,

@@ -14,7 +14,8 @@ fn target(engine: Engine, options: Options) -> Target {
     Target { engine, database: "app".into(), users: vec!["ann".into()], facts, nonce: "nonce".into(), options }
 }
 
-/// The result of a conversion as the instance uses it: the script from its start offset, the attachments and the notes.
+/// The result of a conversion as the database instance uses it: the script from its start offset, the attachments decoded from
+/// its last line, and the notes for the user.
 struct Converted {
     script: Vec<u8>,
     attachments: Vec<String>,

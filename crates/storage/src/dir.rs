@@ -21,8 +21,8 @@ impl Volumes for Dir {
         Ok(())
     }
 
-    /// Deletes a volume. Its named path is removed last, so that a volume whose deletion was interrupted is still listed and can
-    /// be deleted again.
+    /// Deletes a volume. The path `volumes/<name>` is removed last, so that a volume whose deletion was interrupted is still
+    /// listed and can be deleted again.
     fn destroy(&self, site: &VolumeLocation) -> io::Result<()> {
         self.remove_tree(&site.store_dir())?;
         self.remove_tree(&site.path())

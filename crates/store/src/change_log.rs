@@ -1,4 +1,5 @@
-//! An in-memory log of recent changes for watchers. It is bounded, so a watcher that falls too far behind has to start over.
+//! An in-memory log of recent changes for watchers. It is bounded, so a watcher that falls too far behind has to read all entries
+//! again.
 
 use crate::{Entry, Revision};
 use base::sync::IgnorePoison as _;

@@ -44,7 +44,6 @@ pub enum Guard {
 }
 
 impl Guard {
-    /// Returns the key that the guard applies to.
     pub fn key(&self) -> &str {
         match self {
             Self::Unchanged { key, .. } | Self::Absent(key) | Self::Exists(key) => key,
@@ -98,7 +97,6 @@ pub struct Commit {
 }
 
 impl Commit {
-    /// Creates an empty commit.
     pub const fn new() -> Self {
         Self { guards: Vec::new(), writes: Vec::new() }
     }

@@ -1,5 +1,5 @@
 //! The key-value store for the cluster state, with revisions, guarded commits and watches. All implementations must pass the
-//! conformance [`conformance`].
+//! [`conformance`] suite.
 //!
 //! A store maps keys to bytes and has a single [`Revision`], which every commit raises by exactly one. A client reads at a
 //! revision, decides, and commits with [`Guard`]s on the keys that it read. The commit is rejected if any of them has changed.
@@ -50,7 +50,7 @@ pub trait Store: Send + Sync {
     fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<Revision>>;
 
     /// Watches the keys that start with `prefix` for changes after revision `from`. The first event is [`Event::StartOver`] if
-    /// `from` is 0, is older than the retained changes, or is newer than this store's revision, which means that it came from
-    /// another store.
+    /// `from` is 0, is older than the retained changes, or is newer than this store's revision. A newer revision must have come
+    /// from another store.
     fn watch(&self, prefix: &str, from: Revision) -> BoxFuture<'_, Result<Watch>>;
 }

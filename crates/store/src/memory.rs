@@ -75,7 +75,6 @@ impl Source for SharedState {
 }
 
 impl Memory {
-    /// Creates an empty store.
     pub fn new() -> Self {
         Self { shared: Arc::new(SharedState { state: Mutex::default(), log: Arc::new(ChangeLog::new(0)) }) }
     }

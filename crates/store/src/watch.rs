@@ -1,4 +1,5 @@
-//! Watches, which deliver every change under a key prefix once and in order, or else start over with all entries.
+//! Watches, which deliver every change under a key prefix once and in order. A watch that has missed changes delivers all current
+//! entries instead.
 
 use crate::{
     BoxFuture, Entry, Result, Revision, StoreError,
@@ -46,17 +47,17 @@ impl Event {
     }
 }
 
-/// The store from which a watch reads all entries when it has to start over.
+/// The store from which a watch reads all entries when it cannot deliver individual changes.
 pub(crate) trait Source: Send + Sync {
     /// Reads all entries whose key starts with `prefix`, at a single revision.
     fn read_all(self: Arc<Self>, prefix: String) -> BoxFuture<'static, Result<(Revision, Vec<Entry>)>>;
 }
 
 /// A stream of changes, returned by [`crate::Store::watch`]. It has no queue of its own, so a watch that is not read costs
-/// nothing, and starts over when it is read again too late.
+/// nothing. If changes expire before it is read again, it delivers [`Event::StartOver`].
 pub struct Watch {
     prefix: String,
-    /// The revision up to which all changes have been delivered, or `None` if the watch must start over.
+    /// The revision up to which all changes have been delivered, or `None` if the next event must be [`Event::StartOver`].
     delivered: Option<Revision>,
     log: Arc<ChangeLog>,
     updated: Receiver<()>,

@@ -69,7 +69,8 @@ mod equivalence {
     /// Test keys, which include prefixes of each other and non-ASCII characters.
     const KEYS: [&str; 6] = ["a", "a/", "a/x", "a/é", "ab", "b"];
 
-    /// A generated guard. `off_by` is added to the key's revision at the start of the batch, so only 0 matches that revision.
+    /// A randomly generated guard. The expected revision is the key's revision at the start of the batch plus `off_by`, so only
+    /// an `off_by` of 0 matches.
     #[derive(Clone, Debug)]
     enum GuardSpec {
         Unchanged { key: usize, off_by: Revision },
@@ -145,7 +146,7 @@ mod equivalence {
 
         async fn commits(&self, commits: &[Commit]) -> Result<(), TestCaseError> {
             let from = self.memory.read("").await.unwrap().0;
-            // If nothing has been committed yet, `from` is 0 and both watches start over.
+            // If nothing has been committed yet, `from` is 0 and both watches begin with a `StartOver` event.
             let mut watches = (self.memory.watch("a/", from).await.unwrap(), self.embedded().watch("a/", from).await.unwrap());
             let outcomes = (commit_all(&self.memory, commits).await, commit_all(self.embedded(), commits).await);
             prop_assert_eq!(&outcomes.0, &outcomes.1);

@@ -17,7 +17,8 @@ const THIS_TEST: &str = "a_killed_store_keeps_what_it_acknowledged";
 /// The environment variable that marks this process as the one to be killed. Its value is the path of the store to commit to.
 const VICTIM_ENV: &str = "ROOST_TEST_STORE_VICTIM";
 const ROUNDS: u64 = 12;
-/// The maximum number of rounds. Rounds beyond `ROUNDS` run only if a busy machine has acknowledged too few commits.
+/// The maximum number of times the child process is killed. The test goes beyond `ROUNDS` only if a busy machine has acknowledged
+/// too few commits.
 const MAX_ROUNDS: u64 = 200;
 /// The minimum number of acknowledged commits for the test to be meaningful.
 const MIN_COMMITS: u64 = 100;
@@ -45,8 +46,8 @@ fn a_killed_store_keeps_what_it_acknowledged() {
     panic!("too little happened in {MAX_ROUNDS} rounds to mean anything: {acknowledged:?}");
 }
 
-/// Returns a random delay before the kill. The first rounds hit the creation or opening of the file, and later ones hit the
-/// commits.
+/// Returns a random delay before the child is killed. The first kills hit the creation or opening of the file, and later ones hit
+/// the commits.
 fn kill_delay(round: u64) -> Duration {
     let seed = u64::from_le_bytes(base::env::random_bytes());
     Duration::from_micros(if round < 4 { seed % 20_000 } else { 20_000 + seed % 200_000 })

@@ -39,8 +39,8 @@ pub trait Destination {
     /// Maps a user or group id in the archive to the host's. `None` leaves files owned by the unpacking user.
     fn map_id(&self, id: u64) -> Option<u32>;
 
-    /// Whether symbolic links cannot escape the destination. If they can, entries whose path passes through a link from the same
-    /// archive are rejected.
+    /// Whether symbolic links always resolve inside the destination. If not, an entry is rejected when its path passes through a
+    /// link from the same archive.
     fn is_confined(&self) -> bool;
 
     /// Maps an entry's path in the archive to its path in the destination. `None` skips the entry.
@@ -97,7 +97,7 @@ struct Unpacker<'a> {
     destination: &'a dyn Destination,
     /// The directories created so far. Their times are set last, because creating their contents changes them.
     created_dirs: Vec<(PathBuf, FileMeta)>,
-    /// The symbolic links created so far. Tracked only if the destination is not confined.
+    /// The symbolic links created so far. Tracked only if links can point outside the destination.
     links: BTreeSet<PathBuf>,
     buffer: Vec<u8>,
 }

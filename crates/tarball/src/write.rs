@@ -1,5 +1,5 @@
 //! Writes tar archives: ustar headers, pax records for values that do not fit in them, and the GNU format for sparse files. Every
-//! reader of image layers accepts that format, and this crate's reader preserves the holes.
+//! reader of image layers accepts GNU sparse files, and this crate's reader preserves their holes.
 
 use crate::Time;
 use std::io::{self, Read, Write};

@@ -13,8 +13,8 @@ pub const BLOCK: u64 = 64 << 10;
 const PAGE: usize = 4 << 10;
 /// The number of blocks that a thread reads at a time.
 const BATCH: usize = 64;
-/// The number of threads that hash one file. Speed matters because the last round reads each changed file in full while its
-/// writer is stopped.
+/// The number of threads that hash one file. Speed matters because a session's final copy reads each changed file in full while
+/// the program that writes the file is stopped.
 const THREADS: usize = 4;
 
 pub static ZEROS: [u8; BLOCK as usize] = [0; BLOCK as usize];
@@ -55,7 +55,7 @@ fn read(file: &File, size: u64, known: &Hashes, numbers: &[u64]) -> io::Result<V
     for &number in numbers {
         let content = &mut buffer[..BLOCK.min(size - number * BLOCK) as usize];
         match file.read_exact_at(content, number * BLOCK) {
-            // The file was truncated during the scan. The next round detects that.
+            // The file was truncated during the scan. The next pass over the tree detects that.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => break,
             other => other?,
         }

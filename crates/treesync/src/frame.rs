@@ -17,11 +17,11 @@ const DATA: u8 = 2;
 /// A control message of a sync session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Signal {
-    /// Requests a round from the sender.
+    /// Asks the sender for a round: one pass that sends everything that has changed.
     Round { last: bool },
-    /// The sender has compared `done` of about `total` bytes in this round.
+    /// The sender has compared `done` of about `total` bytes in its current pass over the trees.
     Progress { done: u64, total: u64 },
-    /// Ends an inventory or a round. The receiver echoes it once the round is on disk.
+    /// Ends the receiver's list of files, or a round of changes. The receiver echoes this signal once the round is on disk.
     End { last: bool },
     /// Ends the session with an error.
     Failed(String),

@@ -1,5 +1,5 @@
-//! The inventory of the receiver's files. The receiver lists them when a session starts, and the sender then keeps the list up to
-//! date.
+//! The inventory of the receiver's files. The receiver lists them when a session starts, and the sender then updates its copy of
+//! the list as it sends changes.
 
 use crate::{
     Trees,
@@ -20,7 +20,7 @@ pub type Entries = BTreeMap<FileName, Node>;
 
 /// A file or directory that the receiver has.
 pub struct Node {
-    /// The stamp of the source entry that this entry is known to equal, if any.
+    /// The fingerprint of the source entry when this entry was last known to equal it, if any.
     pub stamp: Option<Stamp>,
     /// Identifies the receiver's inode. Hard links share it.
     pub serial: u64,
@@ -56,7 +56,7 @@ impl Stamp {
 
 #[derive(Serialize, Deserialize)]
 enum Item {
-    /// Starts a directory, whose items follow.
+    /// Starts a directory, whose entries follow.
     Enter,
     /// Ends the directory that the last unmatched `Enter` started, and gives its name.
     Directory(FileName),
@@ -96,7 +96,8 @@ impl Lister<'_> {
     }
 }
 
-/// Reads an inventory from a stream. Also returns the last serial number that was assigned to its entries.
+/// Reads the list of the receiver's files from a stream. Also returns the last serial number that was assigned to identify their
+/// inodes.
 pub fn read(from: &mut dyn Read) -> io::Result<(Entries, u64)> {
     let (mut above, mut entries, mut hashes, mut serial) = (Vec::new(), Entries::new(), Hashes::new(), 0);
     loop {

@@ -21,13 +21,13 @@ impl LocalCopy {
         Ok(Self { from: from.to_owned(), sender: Sender::without_estimate(tree(from), &mut inventory.as_slice())?, receiver })
     }
 
-    /// Copies everything that has changed since the last round. A missing source is an error, and leaves the target unchanged.
+    /// Copies everything that has changed since the previous call. A missing source is an error, and leaves the target unchanged.
     pub fn round(&mut self) -> io::Result<()> {
         self.from.metadata()?;
         self.sender.walk(&mut self.receiver, false)
     }
 
-    /// Waits until all completed rounds are on disk.
+    /// Waits until everything that [`Self::round`] has copied is on disk.
     pub fn flush(&mut self) -> io::Result<()> {
         self.receiver.flush()
     }

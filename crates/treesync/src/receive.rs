@@ -38,12 +38,13 @@ pub struct Receiver {
     directories: Vec<(FileName, Directory)>,
     /// The open file and its size.
     file: Option<(FileName, File, u64)>,
-    /// The entries changed in this round, to be flushed individually. `None` means that the whole file system must be flushed.
+    /// The entries changed since the last flush, to be flushed individually. `None` means that the whole file system must be
+    /// flushed.
     changed: Option<Vec<File>>,
 }
 
 impl Receiver {
-    /// Creates the parent directories of the trees, and writes the inventory of their contents to `to`.
+    /// Creates the parent directories of the trees, and writes the list of the files already in the trees to `to`.
     pub fn new(trees: Trees, to: &mut dyn Write) -> io::Result<Self> {
         let mut parents = trees.values().filter_map(|path| path.parent());
         parents.try_for_each(|parent| fs::DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
@@ -51,7 +52,7 @@ impl Receiver {
         Ok(Self { trees, directories: Vec::new(), file: None, changed: None })
     }
 
-    /// Applies one round and flushes it to disk. Returns whether it was the last.
+    /// Applies one round of changes from the sender and flushes it to disk. Returns whether it was the session's last round.
     pub fn round(&mut self, from: &mut dyn Read) -> io::Result<bool> {
         loop {
             let applied = match frame::read(from)? {

@@ -1,8 +1,8 @@
 //! Join tokens: the string that a user copies from a manager to a new server.
 //!
-//! A token is `roost-1-` followed by the base32 of: the address family (4 or 6), address, port, length and bytes of the CA's
-//! fingerprint, secret, and a checksum. The checksum is the first four bytes of the SHA-256 of the rest, and distinguishes a
-//! damaged token from a rejected one.
+//! A token is `roost-1-` followed by these fields in base32: the address family (4 or 6), the address, the port, the length and
+//! bytes of the CA's fingerprint, the secret, and a checksum. The checksum is the first four bytes of the SHA-256 of the other
+//! fields. It distinguishes a damaged token from a rejected one.
 
 use api::{Error, Result};
 use base::env;
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn base32_as_in_the_standard() {
-        // RFC 4648, section 10.
+        // The test vectors are from RFC 4648, section 10.
         for (plain, text) in
             [("", ""), ("f", "my"), ("fo", "mzxq"), ("foo", "mzxw6"), ("foob", "mzxw6yq"), ("foobar", "mzxw6ytboi")]
         {

@@ -1,5 +1,5 @@
-//! Builds the response to one Prometheus scrape. It is rebuilt each time and has no timestamps, so Prometheus drops a series as
-//! soon as its object is gone.
+//! Builds the response to one Prometheus scrape. The response is rebuilt each time and has no timestamps, so Prometheus drops a
+//! series as soon as the object that it describes is gone.
 
 use crate::server::ApiError;
 use axum::response::{IntoResponse, Response};
@@ -10,7 +10,7 @@ use prometheus_client::{
 };
 use std::{collections::HashMap, sync::atomic::AtomicU64};
 
-/// The classic text format, which `promtool` and every scraper read.
+/// The content type of the classic Prometheus text format, which `promtool` and every scraper read.
 pub const CONTENT_TYPE: [(http::HeaderName, &str); 1] = [(http::header::CONTENT_TYPE, prometheus_text::CONTENT_TYPE)];
 
 type Labels = Vec<(&'static str, String)>;

@@ -37,7 +37,7 @@ impl From<String> for Failure {
 }
 
 impl Receiver {
-    /// Decrypts and checks URL and key.
+    /// Decrypts and validates the webhook's URL and signing key.
     pub fn open(webhook: &Webhook, keys: &Keys) -> Result<Self> {
         let open = |secret: &Secret| keys.open(secret.sealed.as_deref().unwrap_or_default());
         let url = reqwest::Url::parse(&String::from_utf8_lossy(&open(&webhook.target)?));
@@ -51,8 +51,8 @@ impl Receiver {
         format!("v1,{}", STANDARD.encode(hmac::sign(&self.key, format!("{id}.{seconds}.{body}").as_bytes())))
     }
 
-    /// Makes one delivery attempt. A redirect is a failure, because following it would send the message to another receiver or
-    /// lose it in a GET.
+    /// Makes one delivery attempt. A redirect is a failure, because following it would send the message to another receiver, or
+    /// turn the request into a GET without the body.
     pub async fn send(&self, id: &str, body: String) -> Result<(), Failure> {
         let seconds = base::env::now_millis() / 1000;
         let request = client()?

@@ -1,4 +1,5 @@
-//! Banned code: unfinished work and left-over debugging outside tests, and ignored tests that are not marked as long.
+//! Finds banned code: macros for unfinished work or debugging outside tests, and ignored tests that are not marked as
+//! long-running.
 
 use super::{
     Finding,

@@ -74,7 +74,8 @@ impl<'a> Crate<'a> {
         edges
     }
 
-    /// A cycle within one module and its descendants is allowed, if the descendants form no cycle without that module.
+    /// Returns a finding for each forbidden cycle. A cycle between a module and its descendants is allowed, if the descendants
+    /// form no cycle without that module.
     fn find_cycles(&self) -> Vec<Finding> {
         let edges = self.edges();
         let mut findings = Vec::new();
@@ -117,7 +118,7 @@ impl<'a> Crate<'a> {
     }
 }
 
-/// The strongly connected components with several files, in the part of the graph that consists of `files`.
+/// Returns the strongly connected components that have more than one file, in the subgraph that consists of `files`.
 fn cycles<'m>(
     edges: &BTreeMap<&'m ModulePath, BTreeMap<&'m ModulePath, BTreeSet<&str>>>,
     files: &BTreeSet<&'m ModulePath>,
@@ -170,7 +171,7 @@ struct Visitor<'a> {
 }
 
 impl Visitor<'_> {
-    /// Resolves `path` relative to the crate root. Returns `None` if it refers to another crate or to a name that is local to
+    /// Converts `path` to a path from the crate root. Returns `None` if it refers to another crate or to a name that is local to
     /// this file.
     fn absolute(&self, path: &[String]) -> Option<ModulePath> {
         let (first, rest) = path.split_first()?;

@@ -12,7 +12,7 @@ pub struct Finding {
     /// One sentence that states the problem and how to fix it.
     pub message: String,
     /// The rule and its subject, such as `file-lines` or `function-lines/Store::read`. Together with `path`, it identifies the
-    /// violation in the ratchet.
+    /// violation in the list of known violations.
     pub rule: String,
     /// The size of the violation, such as a line or parameter count. It is 1 for rules that measure nothing.
     pub size: usize,
@@ -24,7 +24,6 @@ impl Finding {
         Self { path: path.to_owned(), line, message: message.into(), rule: rule.into(), size: 1 }
     }
 
-    /// Sets the size of the violation.
     pub const fn with_size(mut self, size: usize) -> Self {
         self.size = size;
         self

@@ -36,7 +36,7 @@ fn check_package(package: &Value, allowed: &[&str]) -> Option<Finding> {
         _ if !source.starts_with("registry+") => format!("`{name}` comes from {source}: take a release from the registry"),
         Some(licence) if is_allowed(licence, allowed) => return None,
         Some(licence) => format!("`{name}` is under {licence}, which {RULES} does not allow"),
-        // The crate has only a licence file, whose text `make audit` identifies.
+        // The crate has only a licence file. `make audit` identifies the licence from that file's text.
         None if package["license_file"].is_string() => return None,
         None => format!("`{name}` states no licence"),
     };

@@ -30,7 +30,7 @@ use workspace::Workspace;
 pub enum Mode {
     /// Only checks, and writes nothing.
     Check,
-    /// Lowers the entries that have shrunk and removes those that are fixed.
+    /// Reduces the recorded size of violations that have shrunk, and removes those that are fixed.
     Accept,
     /// Replaces the list with the current findings, including new and larger ones.
     AcceptGrowth,

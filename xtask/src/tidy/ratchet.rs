@@ -53,7 +53,8 @@ impl Ratchet {
         Self { listed: total_sizes(findings).into_iter().map(|(key, number)| (key, (number, 0))).collect() }
     }
 
-    /// Returns this list with each entry lowered to its current size, and without the entries that are fixed.
+    /// Returns this list with each recorded size reduced to the violation's current size, and without the violations that are
+    /// fixed.
     pub fn lowered(&self, findings: &[Finding]) -> Self {
         let left = total_sizes(findings);
         let lower =
@@ -73,7 +74,8 @@ impl Ratchet {
         Self::read(root)
     }
 
-    /// Returns the findings that are unlisted or have grown, plus a finding for each entry that must be lowered or removed.
+    /// Returns the findings that are not listed or have grown, plus a finding for each listed violation that has shrunk or is
+    /// fixed.
     pub fn filter_known(&self, findings: Vec<Finding>) -> Vec<Finding> {
         let found = total_sizes(&findings);
         let listed = |finding: &Finding| self.listed.get(&violation_key(finding)).map(|(number, _)| *number);

@@ -5,7 +5,6 @@ use syn::{Attribute, Item, Meta, spanned::Spanned as _};
 
 /// A successfully parsed source file.
 pub struct Source {
-    /// The file's text.
     pub text: String,
     /// The file's syntax tree, whose spans include line numbers.
     pub syntax: syn::File,

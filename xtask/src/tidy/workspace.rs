@@ -23,7 +23,6 @@ pub struct Package {
     pub manifest_path: String,
     /// The manifest's text, used to find line numbers.
     pub manifest_text: String,
-    /// The parsed manifest.
     pub manifest: Table,
 }
 
@@ -46,7 +45,6 @@ pub struct Workspace {
 }
 
 impl Workspace {
-    /// Reads the workspace at `root`.
     pub fn read(root: &Path) -> Result<Self> {
         let manifest_text = read_text(&root.join("Cargo.toml"))?;
         let mut workspace = Self {

@@ -1,4 +1,5 @@
-//! Copies data while its writers run, and freezes them only for what has changed meanwhile.
+//! Captures a consistent copy of data for a backup. Most data is copied while the pods that write it keep running. They are
+//! frozen only to copy what has changed meanwhile.
 
 use super::{Session, attach_volume, blocking, hooks, own_files};
 use crate::{engine::context::AgentContext, pod::hold::Hold};
@@ -27,7 +28,7 @@ pub(super) async fn run(session: &mut Session<'_>, capture: Capture) -> Result<(
 
 async fn capture_frozen(session: &mut Session<'_>, capture: &Capture) -> Result<()> {
     let (ctx, limit) = (session.ctx, capture.limit);
-    // Instances may have been added or removed since the manager listed the writers.
+    // Instances may have been added or removed since the manager listed those that write to the volumes.
     let mut ids: Vec<_> = capture.volumes.iter().flat_map(|name| writers(ctx, name)).collect();
     ids.extend(capture.writers.iter().filter(|writer| writer.files).map(|writer| writer.id));
     ids.extend(anonymous_writers(ctx, capture));
@@ -47,7 +48,8 @@ async fn capture_frozen(session: &mut Session<'_>, capture: &Capture) -> Result<
     copied.map_err(|_| Error::failed(format!("the last changes were not copied within {limit}: raise --hook-timeout")))?.map(drop)
 }
 
-/// The instances of jobs whose anonymous volumes are captured. Their templates do not name those volumes.
+/// Returns the job instances whose anonymous volumes are part of this backup. They need a separate search, because templates do
+/// not name anonymous volumes.
 fn anonymous_writers(ctx: &AgentContext, capture: &Capture) -> Vec<InstanceId> {
     let (state, slots): (_, Vec<_>) =
         (ctx.lock(), capture.volumes.iter().filter_map(|name| Slot::from_volume_name(name)).collect());

@@ -1,5 +1,5 @@
-//! Runs the hook commands before and after a backup capture. A before hook may lock its program, so the after hooks are recorded
-//! on disk first. They then run even if the backup fails, the manager disconnects or the agent is killed.
+//! Runs the hook commands before and after data is captured for a backup. A before hook may lock the application, so the after
+//! hooks are recorded on disk first. They then run even if the backup fails, the manager disconnects or the agent is killed.
 
 use super::failed;
 use crate::{engine::context::AgentContext, pod::exec};
@@ -12,7 +12,7 @@ use api::{
 use driver::runtime::PodState;
 use std::{path::Path, sync::Arc, time::Duration};
 
-/// The file in the scratch directory that records the capture whose after hooks have yet to run.
+/// The file in a backup's scratch directory that records which after hooks have yet to run.
 const PENDING_HOOKS_FILE: &str = "hooks.json";
 /// How often to check whether a frozen pod has been thawed.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -45,7 +45,7 @@ async fn run(ctx: &Arc<AgentContext>, id: InstanceId, command: Option<Vec<String
     loop {
         match main_container(ctx, id) {
             None => return Ok(()),
-            // Another capture, or one that was interrupted, still has the pod frozen.
+            // Another backup, which may have been interrupted, still has the pod frozen.
             Some((_, false)) if began.elapsed() < limit.duration() => tokio::time::sleep(POLL_INTERVAL).await,
             Some((name, _)) => return exec::run_to_end(ctx, id, ExecRequest::new(name, command), limit.duration()).await,
         }

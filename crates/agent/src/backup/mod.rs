@@ -1,5 +1,5 @@
-//! The agent's side of a backup session. A worker process accesses repositories and shares, so one that hangs does not block a
-//! thread of the agent.
+//! The agent's side of a backup session. A separate worker process accesses backup repositories and NFS shares, so a hung
+//! repository or share does not block a thread of the agent.
 
 mod capture;
 mod hooks;
@@ -39,14 +39,14 @@ use wire::{
 };
 use worker::Worker;
 
-/// The directory for scratch directories, inside the state directory.
+/// The directory that holds the scratch directory of each backup session, inside the state directory.
 const BACKUPS_DIR: &str = "backups";
 /// How long to wait for a new instance to appear in the assignment.
 const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How many times to try removing a scratch directory, one second apart. An interrupted restic may still be writing to it.
 const REMOVE_ATTEMPTS: u32 = 30;
 
-/// Handles `POST /v1/backups:session`: upgrades the connection and executes the manager's backup orders.
+/// Handles `POST /v1/backups:session`: upgrades the connection and executes the backup requests that the manager sends over it.
 pub async fn session(
     State(ctx): State<Arc<AgentContext>>,
     parts: Parts,
@@ -56,7 +56,7 @@ pub async fn session(
     let worker = Worker::start(&directory, &access).await?;
     let (response, stream) = wire::server::upgrade(parts);
     ctx.scope.clone().job(async move {
-        // The connection stays open until all is cleaned up, so the manager can wait for that.
+        // Keep the connection open until the clean-up has finished, so that the manager can wait for the clean-up.
         let mut halves = stream.await.map(json_channel::split);
         if let Ok((orders, replies)) = &mut halves {
             let ended = Session { ctx: &ctx, directory: &directory, worker, replies }.serve(orders).await;
@@ -67,7 +67,8 @@ pub async fn session(
     Ok(response)
 }
 
-/// Cleans up after the sessions of an earlier agent.
+/// Cleans up the backup sessions that an earlier agent process left: runs their pending after hooks and removes their scratch
+/// directories.
 pub fn recover(ctx: &Arc<AgentContext>) {
     for left in fs::read_dir(ctx.state_dir.join(BACKUPS_DIR)).into_iter().flatten().flatten() {
         let own = Arc::clone(ctx);

@@ -10,8 +10,8 @@ use std::{collections::BTreeMap, time::Duration};
 const LOW_BYTES_RANGE: (u64, u64) = (16 << 20, 1 << 30);
 /// The bounds of the low-space threshold in inodes, of which some file systems have a fixed number.
 const LOW_FILES_RANGE: (u64, u64) = (256, 10_000);
-/// A limit is enforced with a tolerance of the limit divided by this, so that a container close to its limit is not measured
-/// constantly.
+/// A container's disk limit divided by this number is the tolerance with which the limit is enforced. The tolerance keeps a
+/// container close to its limit from being measured constantly.
 const TOLERANCE_DIVISOR: u64 = 64;
 /// The most that the fastest disks can write in one second.
 const MAX_WRITE_RATE: Size = Size { bytes: 8 << 30, files: 500_000 };
@@ -36,7 +36,7 @@ impl Size {
         Self { bytes: self.bytes / divisor, files: self.files / divisor }
     }
 
-    /// Returns whether the bytes or the files are at least those of `other`.
+    /// Returns whether this size is at least `other` in bytes or in number of files.
     pub const fn reaches(self, other: Self) -> bool {
         self.bytes >= other.bytes || self.files >= other.files
     }
@@ -149,8 +149,9 @@ impl<K: Ord + Clone> DiskAccounting<K> {
             && self.consumed.saturating_sub(self.consumed_at_last_search).reaches(space.low_threshold().divided_by(8))
     }
 
-    /// Returns the containers whose usage must be measured before the next decision. If there are none, returns the container
-    /// with the oldest measurement, provided that much space has been consumed since.
+    /// Returns the containers whose usage must be measured before violations are checked. If there are none and the disk is not
+    /// nearly full, returns the container with the oldest measurement, once free space has dropped by the low-space threshold
+    /// since that measurement.
     pub fn due_for_measurement(&self, space: &DiskSpace, holders: &[Consumer<K>]) -> Vec<K> {
         let filled = self.is_being_filled(space);
         let must = |holder: &&Consumer<K>| {
@@ -171,8 +172,8 @@ impl<K: Ord + Clone> DiskAccounting<K> {
             .collect()
     }
 
-    /// Records a container's measured usage. For a container that appeared after the first update, everything except its volumes
-    /// counts as growth.
+    /// Records a container's measured usage. If the container appeared after the first call of `update`, all its usage except its
+    /// volumes counts as growth.
     pub fn record_usage(&mut self, space: &DiskSpace, key: K, usage: DiskUsage) {
         let fresh = if self.free.is_some() { DiskUsage { own: Size::default(), ..usage } } else { usage };
         let baseline = match self.measurements.get(&key) {
@@ -183,7 +184,8 @@ impl<K: Ord + Clone> DiskAccounting<K> {
         self.measurements.insert(key, Measurement { usage, baseline, consumed_at: self.consumed });
     }
 
-    /// Returns the containers that must be stopped. All containers that are due must have been measured first.
+    /// Returns the containers that must be stopped. The caller must first measure all containers that `due_for_measurement`
+    /// returns.
     pub fn find_violations(&mut self, space: &DiskSpace, holders: &[Consumer<K>]) -> Vec<(K, Violation)> {
         let over = holders.iter().filter_map(|holder| {
             let has = self.measurements.get(&holder.key)?.usage.own.bytes;

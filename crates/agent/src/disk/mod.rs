@@ -29,7 +29,8 @@ use std::{
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The longest interval between free space checks.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// After measuring containers' usage, wait this many times as long as the measurement took, unless the disk is nearly full.
+/// The pause after measuring containers' disk usage, as a multiple of the time that the measurement took. It does not apply while
+/// the disk is nearly full.
 const MEASURE_PAUSE_FACTOR: u32 = 20;
 
 /// The directory that holds the reserved space, inside the state directory.
@@ -124,7 +125,7 @@ fn monitored_container(
 ) -> MonitoredContainer {
     let anonymous = crate::volumes::anonymous::mounts(state, id, container);
     let named = container.mounts.iter().chain(&anonymous).filter(|mount| !mount.read_only && !mount.source.starts_with('/'));
-    // A shared volume, or one with a size, cannot fill this server's disk.
+    // A shared volume, or one with a size limit, cannot fill this server's disk.
     let is_apart = |storage: &api::volume::Storage| storage.driver.capabilities().shared || storage.size.is_some();
     let named = named.filter(|mount| state.volume(&mount.source).is_none_or(|told| !is_apart(&told.storage)));
     MonitoredContainer {
@@ -185,8 +186,8 @@ fn measure_container(ctx: &AgentContext, (id, container): &ContainerKey, volumes
     }
 }
 
-/// Maintains the reserved space, and reports a nearly full disk as a problem. The reserve is released when free space falls below
-/// half the low-space threshold, but not while a failed container is still running and would use it up.
+/// Maintains the disk space that is reserved for Roost, and reports a nearly full disk as a problem. The reserve is released when
+/// free space falls below half the low-space threshold, but not while a failed container is still running and would use it up.
 fn maintain_reserve(ctx: &AgentContext, space: &DiskSpace) {
     let directory = ctx.state_dir.join(RESERVE_DIR);
     let done = if space.low_threshold().divided_by(2).saturating_sub(space.free) == Size::default() {

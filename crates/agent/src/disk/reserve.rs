@@ -9,10 +9,11 @@ use std::{
     path::Path,
 };
 
-/// The number of reserve files. It covers the files that the server creates for itself until the user frees space.
+/// The number of files in the disk reserve. Deleting them frees enough inodes for the files that Roost creates until the user
+/// frees space.
 const RESERVE_FILES: u64 = 64;
-/// The reserve is the low-space threshold divided by this, up to `MAX_RESERVE_BYTES`. Little is needed, because records and logs
-/// are small.
+/// The size of the disk reserve is the low-space threshold divided by this number, up to `MAX_RESERVE_BYTES`. Little is needed,
+/// because Roost's state files and logs are small.
 const RESERVE_DIVISOR: u64 = 8;
 const MAX_RESERVE_BYTES: u64 = 32 << 20;
 

@@ -34,7 +34,8 @@ pub fn tree_size(path: &Path) -> Size {
 pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     let found = nix::sys::statvfs::statvfs(path)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-    // Root in a container may use what is reserved for root. Some file systems do not count files.
+    // Count the space that the file system reserves for root as free, because root in a container can use it. Some file systems
+    // report no inode count.
     let (free, all) = if found.files() == 0 { (u64::MAX, u64::MAX) } else { (found.files_free(), found.files()) };
     Ok(DiskSpace {
         free: Size { bytes: bytes(found.blocks_free()), files: free },

@@ -40,20 +40,20 @@ const MAX_PROBES: usize = 64;
 const MAX_EXEC_STARTS: usize = 8;
 /// The maximum number of concurrent image imports, pulls and bootstraps.
 pub const MAX_IMAGE_TASKS: usize = 4;
-/// The maximum number of concurrent redundancy copies of images. The manager requests one at a time.
+/// The maximum number of images that are copied to this server at once for redundancy. The manager requests one at a time.
 const MAX_COPY_TASKS: usize = 1;
 
 /// The number of output lines that are kept for a failed container.
 const LAST_LINES: usize = 10;
 
-/// Creates a source for missing image content from the latest assignment.
+/// A function that creates, from the latest assignment, the source from which missing image blobs are fetched.
 pub type BlobSourceFactory = Arc<dyn Fn(&Assignment) -> Arc<dyn BlobSource> + Send + Sync>;
 
 /// The parameters for starting an engine.
 pub struct EngineConfig {
     /// The name of this server.
     pub server: Name,
-    /// The directory for the ledger and the volumes.
+    /// The directory for the volumes and for the ledger (the saved assignment and pod records).
     pub state_dir: PathBuf,
     /// The directory for containers' projected files.
     pub projected_dir: PathBuf,
@@ -87,13 +87,13 @@ pub struct AgentContext {
     pub sources: BlobSourceFactory,
     /// Signalled when the report may have changed.
     pub dirty: Signal,
-    /// Signalled when the dataplane may need to change.
+    /// Signalled when the server's kernel network state may need to change.
     pub network: Signal,
     /// Signalled when the assigned shares or pools have changed.
     pub shared: Signal,
     /// Signalled when volumes may need to change.
     pub storage: Signal,
-    /// Limits the number of concurrent expensive pod steps.
+    /// Limits how many expensive pod operations run concurrently.
     pub pod_work: Semaphore,
     /// Limits concurrent image fetches for pods.
     pub pulls: Semaphore,
@@ -107,11 +107,11 @@ pub struct AgentContext {
     pub stream_limits: StreamLimits,
     /// Limits concurrent image operations requested by users.
     pub image_tasks: Arc<Semaphore>,
-    /// Limits concurrent redundancy copies of images.
+    /// Limits how many images are copied to this server at once for redundancy.
     pub copy_tasks: Arc<Semaphore>,
     /// Locked for reading while image content is added, and for writing while it is removed.
     pub content: Arc<RwLock<()>>,
-    /// The redundancy copies of images that are in progress.
+    /// The images that are currently being copied to this server for redundancy.
     pub copies: ImageCopies,
     /// Spawns the worker for a pod that has none. It is a function pointer so that this module does not depend on the worker.
     spawn_worker: fn(Arc<Self>, InstanceId),
@@ -247,7 +247,7 @@ impl AgentContext {
         ids.into_iter().for_each(|id| self.wake_worker(id));
     }
 
-    /// Retries the failed steps of all pods immediately, skipping their backoff.
+    /// Retries the failed operations of all pods immediately, skipping their backoff.
     pub fn retry_now(self: &Arc<Self>) {
         self.lock().pods.values_mut().for_each(Pod::retry_now);
         self.wake_all_workers();

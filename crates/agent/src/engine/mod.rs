@@ -36,7 +36,7 @@ pub struct Engine(pub(crate) Arc<AgentContext>);
 /// An error that prevents the engine from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The ledger cannot be used.
+    /// The ledger, which stores the assignment and the pod records on disk, cannot be used.
     #[error(transparent)]
     Ledger(#[from] LedgerError),
     /// A start-up task failed.
@@ -144,7 +144,8 @@ impl Engine {
         state.track_assigned_pods();
     }
 
-    /// Computes the boot order, publishes the DNS names and starts the pod workers. Called after the first observation.
+    /// Computes the boot order, publishes the DNS names and starts the pod workers. Called once the existing pods have been read
+    /// from the runtimes.
     fn start_workers(&self) {
         self.0.lock().compute_boot_order(base::env::timer());
         outage::publish_names(&self.0);
@@ -175,7 +176,8 @@ impl Engine {
             assignment.given.iter().map(|(key, given)| (key.clone(), given.version)).collect::<Vec<_>>()
         };
         if state.assignment.as_ref().is_some_and(|old| versions(old) != versions(&assignment)) {
-            // If notifying a container of the previous files failed, deliver the new files without waiting for the backoff.
+            // A container may have failed to handle the previous update of its projected files. Deliver the new files without
+            // waiting for the retry backoff.
             state.pods.values_mut().for_each(Pod::retry_now);
         }
         if state.assignment.as_ref().is_none_or(|old| old.volumes != assignment.volumes) {

@@ -24,7 +24,8 @@ const MIN_INTERVAL: Duration = Duration::from_millis(5);
 
 type Observed = BTreeMap<InstanceId, (ContainerKind, PodStatus)>;
 
-/// Makes the first observation, retrying until it succeeds. Without it the agent would treat running pods as missing.
+/// Reads the status of all pods from the runtimes at start-up, retrying until that succeeds. Otherwise the agent would treat
+/// running pods as missing.
 pub async fn observe_at_startup(ctx: &Arc<AgentContext>) -> Result<(), String> {
     let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
     loop {
@@ -116,8 +117,8 @@ async fn capture_exit_logs(ctx: &Arc<AgentContext>, observed: &Observed) {
     }
 }
 
-/// Applies an observation to the state. Pods that their workers changed in the meantime are skipped, and the result is true if
-/// there were any.
+/// Updates the agent's state with the pod statuses that the runtimes reported. A pod is skipped if its worker has changed it
+/// meanwhile. Returns true if any pod was skipped.
 fn apply(ctx: &Arc<AgentContext>, mut observed: Observed, epochs: Option<&BTreeMap<InstanceId, u64>>) -> bool {
     let now = base::env::timer();
     let mut state = ctx.lock();
@@ -148,7 +149,8 @@ fn apply(ctx: &Arc<AgentContext>, mut observed: Observed, epochs: Option<&BTreeM
     skipped
 }
 
-/// Applies one pod's observed status. If the status changed, returns the pod's run number and the number of checks to start.
+/// Applies one pod's observed status. If the status changed, returns the pod's run number (a count of its starts) and the number
+/// of health checks to start.
 fn update(state: &mut State, id: InstanceId, status: Option<PodStatus>, now: Instant) -> Option<(u64, usize)> {
     let checks = state.desired(id).map(|told| new_trackers(&told, state, id)).unwrap_or_default();
     let pod = state.pods.get_mut(&id).filter(|pod| pod.status != status)?;

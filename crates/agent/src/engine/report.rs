@@ -24,7 +24,8 @@ pub fn report(server: &Name, state: &State, now: Instant) -> Report {
     Report {
         server: server.clone(),
         generation: state.assignment.as_ref().map_or(0, |assignment| assignment.generation),
-        // Clients that wait for a change also wait for containers' projected files and network links.
+        // Report no applied generation while projected files, network links or shared storage are still being updated, so that
+        // clients also wait for those.
         applied: if state.is_delivering(now)
             || state.is_joining(now)
             || state.assignment.as_ref().is_some_and(|assignment| state.gate.has_pending_changes(assignment))
@@ -48,7 +49,7 @@ pub fn report(server: &Name, state: &State, now: Instant) -> Report {
     }
 }
 
-/// Builds the WireGuard key report. Another server's new key counts as accepted once it is in the applied dataplane and the
+/// Builds the WireGuard key report. Another server's new key counts as accepted once it is configured in the kernel and the
 /// assignment that names it is on disk.
 fn keys(state: &State) -> KeyReport {
     let durable = state.applied.iter().filter(|_| !state.unwritten);
@@ -92,8 +93,8 @@ fn restart_limit_message(state: &State, id: InstanceId, pod: &Pod, phase: Phase)
     spent.then(|| format!("started again {} times, and no more", pod.record.restarts()))
 }
 
-/// Returns the pod's most relevant current error: that of a step, a check or the program's exit. A check's error is prefixed with
-/// the container that is waiting, if there is one.
+/// Returns the pod's most relevant current error, which comes from an operation of the agent, a health check or the program's
+/// exit. If a container is waiting to start, a health check's error is prefixed with that container.
 fn message(pod: &Pod) -> Option<String> {
     let waiting = || pod.waiting_containers().map(|(name, after)| after.reason(&format!("container {name}"))).next();
     let check = || pod.checks.iter().find(|c| c.state != Health::Healthy && c.error.is_some()).and_then(Tracker::failure_message);

@@ -45,7 +45,7 @@ pub struct State {
     pub pods: BTreeMap<InstanceId, Pod>,
     /// The images that are completely present on this server.
     pub images: LocalImages,
-    /// The dataplane that was last applied, and when.
+    /// The kernel network state that was last applied, and when.
     pub applied: Option<(Dataplane, Instant)>,
     /// This server's WireGuard keys during a key rotation.
     pub keys: Option<OwnKeys>,
@@ -57,7 +57,7 @@ pub struct State {
     pub problems: BTreeMap<&'static str, String>,
     /// The ports that the host's own programs were using at the last scan.
     pub ports: Vec<HeldPort>,
-    /// Whether the assignment still has to be written to the ledger.
+    /// Whether the assignment still has to be written to disk.
     pub unwritten: bool,
     /// The server's latest measured resource usage.
     pub usage: ServerUsage,
@@ -67,7 +67,7 @@ pub struct State {
     pub service_checks: ServiceChecks,
     /// The status of local volumes, which decides whether the pods that mount them may run.
     pub gate: VolumeGate,
-    /// The backends that this server has removed on its own while the manager is unreachable.
+    /// The backends that this server has removed from its routes and DNS answers while the manager is unreachable.
     pub withheld: Withheld,
     /// The responses of other servers during the current manager outage.
     pub peers: BTreeMap<Name, PeerRecord>,
@@ -81,7 +81,7 @@ impl State {
         Some(Desired { pod, template: assignment.templates.get(&pod.template)?, file_sources: &assignment.given })
     }
 
-    /// Whether the applied bridge matches the assignment.
+    /// Whether the pods' network bridge, as last configured in the kernel, matches the assignment.
     pub fn is_bridge_ready(&self) -> bool {
         match (&self.assignment, &self.applied) {
             (Some(assignment), Some((applied, _))) => dataplane::bridge(&assignment.network) == applied.bridge,
@@ -89,7 +89,8 @@ impl State {
         }
     }
 
-    /// Adds a state entry for each assigned pod that has none, and fills in the missing record fields of running pods.
+    /// Adds a state entry for each assigned pod that has none. For running pods, it also fills in the fields that their saved
+    /// records lack.
     pub fn track_assigned_pods(&mut self) {
         let Some(assignment) = self.assignment.clone() else { return };
         for (id, pod) in assignment.pods.iter().filter(|(_, pod)| pod.wanted != Wanted::Stop) {
@@ -107,7 +108,7 @@ impl State {
         }
     }
 
-    /// Marks the records whose last write failed for another write, and returns their pods' ids.
+    /// Finds the pods whose record could not be written to disk, marks them for another write, and returns their ids.
     pub fn requeue_failed_writes(&mut self) -> Vec<InstanceId> {
         self.pods.iter_mut().filter_map(|(id, pod)| pod.requeue_failed_write().then_some(*id)).collect()
     }
@@ -140,8 +141,8 @@ impl State {
         let made = |lease: &Lease| {
             let wanted = self.assignment.as_ref().and_then(|assignment| assignment.networks.get(&lease.network));
             let applied = self.applied.as_ref().map(|(applied, _)| &applied.segments[..]).unwrap_or_default();
-            // A segment's number and subnet determine its bridge. Use a binary search, because hundreds of pods check hundreds of
-            // networks.
+            // The bridge of an additional network is determined by its number and subnet. Use a binary search, because hundreds
+            // of pods check hundreds of networks.
             let key = |segment: &Segment| (segment.number, segment.subnet);
             wanted.is_none_or(|wanted| applied.binary_search_by_key(&key(wanted), key).is_ok())
         };
@@ -151,7 +152,7 @@ impl State {
     fn observed<'a>(&'a self, id: InstanceId, pod: &'a Pod, now: Instant) -> Observed<'a> {
         let run = pod.status.as_ref().map(|status| status.state);
         Observed {
-            // A pod that the agent itself has frozen briefly, as for a commit, counts as running.
+            // A pod that the agent itself has frozen briefly, for example to commit it to an image, counts as running.
             run: if pod.held == Some(true) && run == Some(PodState::Frozen) { Some(PodState::Running) } else { run },
             exit_code: pod.status.as_ref().and_then(|status| status.exit_code),
             link: self.link_state(id, pod),
@@ -176,7 +177,7 @@ impl State {
             return Step::Idle;
         }
         let step = self.apply_volume_gate(id, pod, steps::next_step(self.desired(id), &self.observed(id, pod, now)), now);
-        // A stopped pod keeps its interfaces, and must not keep an address that others may get.
+        // Update the interfaces of a stopped pod too. It keeps them, and must not keep an address that another pod may get.
         let is_stale = step == Step::Idle && self.link_state(id, pod) != pod.link() && self.has_bridges(id);
         let step = if is_stale { Step::Link } else { step };
         match pod.retries_in(&step, now) {
@@ -258,8 +259,8 @@ impl State {
     /// Returns the phase to report for a pod.
     pub fn phase(&self, id: InstanceId, pod: &Pod, now: Instant) -> Phase {
         if pod.acting && pod.record.failed.is_some() {
-            // The pod was marked as failed while it was starting. Report `Failed` only when that start has been stopped too, so
-            // that the phase is final.
+            // The pod was marked as failed while it was starting. Report `Failed` only once the pod has been stopped again, so
+            // that the phase does not change afterwards.
             return Phase::Stopping;
         }
         if matches!(self.apply_volume_gate(id, pod, Step::Idle, now), Step::StopForRestart(_)) {

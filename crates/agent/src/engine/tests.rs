@@ -532,7 +532,7 @@ async fn an_agent_without_a_ledger_touches_nothing_before_its_first_assignment()
     agent.assign(1, |_| ()).await;
     let pid = agent.wait_for_phase(POD_ID, Phase::Running).await.pid;
     drop(agent);
-    // A last write of the agent that was dropped may still be on its way to the disk.
+    // Retry the removal, because the dropped agent may still be writing to the directory.
     let ledger = bed.directory.path().join("ledger");
     let gone = (0..1_000).any(|_| std::fs::remove_dir_all(&ledger).is_ok() || !ledger.exists());
     assert!(gone, "the ledger cannot be removed");

@@ -1,7 +1,8 @@
 //! Keeps this server's keys for decrypting secrets in line with those that its assignment names.
 //!
-//! A new key is saved before the assignment that needs it, and an old key is deleted after the first assignment without it is
-//! stored. A server that starts without its manager can therefore decrypt its secrets, and a key rotation need not wait for it.
+//! A new key is saved before the assignment that needs it. An old key is deleted only after an assignment without it has been
+//! stored. A server that starts without its manager can therefore decrypt its secrets, and a key rotation need not wait for that
+//! server.
 
 use crate::engine::context::AgentContext;
 use api::{
@@ -16,14 +17,15 @@ use wire::client::Client;
 /// Fetches the keys that an assignment needs and this server lacks.
 pub async fn fetch(ctx: &Arc<AgentContext>, manager: &Client, assignment: &Assignment) -> Result<()> {
     let keys = ctx.secrets.clone();
-    // An older manager names no keys.
+    // A manager of an older version lists no keys in the assignment, so also fetch if there are encrypted secrets and no key at
+    // all.
     let needs_any =
         keys.newest().is_none() && assignment.given.values().any(|given| matches!(given.text, ProjectedText::Sealed(_)));
     if keys.has(&assignment.keyring) && !needs_any {
         return Ok(());
     }
     let fetched: String = manager.get(AGENT_KEY).await?;
-    // A manager that has lost its keys has none to give.
+    // The response is empty if the manager has lost its keys.
     if !fetched.is_empty() {
         save(ctx, move || keys.add(&fetched).map_err(|error| error.message)).await;
         ctx.retry_now();
@@ -31,7 +33,7 @@ pub async fn fetch(ctx: &Arc<AgentContext>, manager: &Client, assignment: &Assig
     Ok(())
 }
 
-/// Deletes the keys that the assignment in the ledger does not name.
+/// Deletes the keys for secrets that are not named in `written`, the assignment that is saved on disk.
 pub async fn retire(ctx: &AgentContext, written: &Assignment) {
     let (keys, ledger, named) = (ctx.secrets.clone(), ctx.ledger.clone(), written.keyring.clone());
     if named.is_empty() || !keys.has(&named) || keys.is_exactly(&named) || ctx.lock().unwritten {

@@ -14,11 +14,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The versions of a pod's projected files, keyed by source as in [`api::assignment::Assignment::given`].
+/// The versions of a pod's projected files, keyed by their config or secret as in [`api::assignment::Assignment::given`].
 pub type FileVersions = BTreeMap<String, u64>;
 
-/// The version recorded for a file during a delivery, when it is uncertain whether the file was written and the container
-/// notified.
+/// The version that is recorded for a projected file while it is being updated. It is then uncertain whether the file was written
+/// and the container notified.
 const UNKNOWN: u64 = u64::MAX;
 
 fn source_keys(container: &ContainerTemplate) -> impl Iterator<Item = String> {
@@ -31,13 +31,14 @@ pub fn versions(template: &PodTemplate, given: &BTreeMap<String, ProjectedConten
     all.filter_map(|key| given.get(&key).map(|given| (key, given.version))).collect()
 }
 
-/// The versions to record during a delivery from `had` to `has`. Each file that changes is [`UNKNOWN`].
+/// Returns the versions to record while a pod's files are being updated from `had` to `has`. Each file that changes gets
+/// [`UNKNOWN`].
 pub fn in_progress_versions(had: &FileVersions, has: &FileVersions) -> FileVersions {
     let version = |key: &String| had.get(key).filter(|old| has.get(key) == Some(old)).copied().unwrap_or(UNKNOWN);
     had.keys().chain(has.keys()).map(|key| (key.clone(), version(key))).collect()
 }
 
-/// Returns the versions in `had` of those files whose change restarts the pod.
+/// Filters the versions in `had` down to the files that restart the pod when they change.
 pub fn restart_versions(template: &PodTemplate, had: &FileVersions) -> FileVersions {
     let all = template.containers.iter().filter(|container| container.on_change == OnChange::Restart).flat_map(source_keys);
     all.filter_map(|key| had.get(&key).map(|version| (key, *version))).collect()

@@ -62,8 +62,8 @@ struct Notification {
 }
 
 impl Delivery {
-    /// Plans the delivery to a pod that currently has the versions `current`. With `None` the pod is not running yet, and no
-    /// container is notified.
+    /// Plans the update of a pod's projected files, which currently have the versions `current`. `None` means that the pod is not
+    /// running yet, so no container is notified.
     pub fn new(told: Desired<'_>, current: Option<&FileVersions>, directory: &Path) -> Self {
         let versions = versions(told.template, told.file_sources);
         let one = |container: &ContainerTemplate| Notification {
@@ -123,8 +123,8 @@ fn decrypt(keys: &Keys, text: &str) -> Result<Vec<u8>, String> {
     base64::engine::general_purpose::STANDARD.decode(value).map_err(|_| "the secret is not valid Base64".to_owned())
 }
 
-/// Overwrites a file in place, so that processes that have it open or mounted see the new text. The file is never empty in
-/// between, nor longer than the longer of the old and new texts.
+/// Overwrites a file in place, so that processes that have it open or mounted see the new text. During the write the file is
+/// never empty, and never exceeds both its old and its new length.
 fn write_in_place(place: &Path, file: &ProjectedFile, text: &[u8]) -> io::Result<()> {
     if let Some(parent) = place.parent() {
         DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
@@ -169,14 +169,14 @@ async fn notify_container(ctx: &Arc<AgentContext>, id: InstanceId, container: &N
     }
 }
 
-/// Creates the directory for projected files in the run directory and mounts a tmpfs on it, so that secrets never reach a disk
-/// whatever the run directory is on. Call this before running an agent.
+/// Creates the directory for projected files in the run directory and mounts a tmpfs on it. Secrets therefore never reach a disk,
+/// even if the run directory is on one. Call this before running an agent.
 pub fn mount_projected_tmpfs(run_dir: &Path) -> io::Result<()> {
     let directory = &run_dir.join(PROJECTED_DIR);
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let above = directory.parent().unwrap_or(directory);
     if fs::metadata(directory)?.dev() != fs::metadata(above)?.dev() {
-        // A previous agent mounted it, and containers may be using files in it.
+        // A previous agent has already mounted the tmpfs, and containers may be using files in it.
         return Ok(());
     }
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;

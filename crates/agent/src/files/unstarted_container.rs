@@ -36,8 +36,8 @@ pub fn ensure_files(ctx: &Arc<AgentContext>, id: InstanceId) -> Result<()> {
     Ok(())
 }
 
-/// Creates the pod's volumes and server directories as its first start would. A file that is copied to a mount's path would
-/// otherwise land in the writable layer, where the mount hides it.
+/// Creates the pod's volumes and bind-mounted host directories, as its first start would. A file that is copied to a mount's path
+/// would otherwise land in the writable layer, where the mount hides it.
 fn create_mount_sources(ctx: &AgentContext, run: &PodRun) -> std::result::Result<(), DriverError> {
     let directories = ctx.lock().desired(run.id).map(|told| volumes::creatable_bind_mounts(told.template)).unwrap_or_default();
     volumes::create_bind_sources(&directories, run, ctx.drivers.inspect.as_ref())?;

@@ -70,8 +70,8 @@ impl Tracker {
 
     /// Records a result obtained `since_start` after the pod started, and returns whether the health changed.
     ///
-    /// A container that has never been healthy is probed much more often than `interval`. It therefore only becomes unhealthy
-    /// after its start period plus the time that `retries` attempts would take at the normal interval.
+    /// A container that has never been healthy is probed much more often than `interval`, so its failures are not simply counted.
+    /// It only becomes unhealthy after its start period plus the time that `retries` attempts would take at the normal interval.
     pub fn record(&mut self, result: Result<(), String>, since_start: Duration) -> bool {
         let before = self.state;
         match result {
@@ -163,8 +163,8 @@ pub fn awaits_startup(trackers: &[Tracker], one: &Tracker) -> bool {
     one.role != Role::Startup && trackers.iter().any(starts)
 }
 
-/// Handles a health change of the check at `index`. If that is a startup probe that has passed, the container's other checks
-/// count their time from `age`.
+/// If the check at `index` is a startup probe that has passed, starts the clocks of the container's other checks. `age` is the
+/// time since the pod started.
 pub fn activate_after_startup(trackers: &mut [Tracker], index: usize, age: Duration) {
     let Some(started) = trackers.get(index).filter(|tracker| tracker.is_finished()).map(|tracker| tracker.container.clone())
     else {
@@ -173,7 +173,7 @@ pub fn activate_after_startup(trackers: &mut [Tracker], index: usize, age: Durat
     trackers.iter_mut().filter(|tracker| tracker.container == started).for_each(|tracker| tracker.start_offset = age);
 }
 
-/// Makes each container's checks count their time from the start of that container rather than of the pod.
+/// Makes each container's checks measure elapsed time from the start of that container rather than of the pod.
 pub fn update_start_offsets(trackers: &mut [Tracker], status: &PodStatus) {
     for tracker in trackers {
         if let (Some(StartState::Begun(at)), Some(started)) = (status.turns.get(&tracker.container), status.started) {

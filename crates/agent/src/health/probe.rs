@@ -23,11 +23,11 @@ use tokio::{net::TcpStream, time::timeout};
 
 /// The number of bytes of a response body that are searched for the expected text.
 const MAX_BODY_BYTES: usize = 64 * 1024;
-/// How often the container's output is read while a check is failing. The first read is delayed by this too, because most
-/// containers fail their first attempts.
+/// How often the container's output is read while a check is failing. The first read also waits this long, because most
+/// containers fail their first check attempts.
 const LOG_CAPTURE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// One check of one run of a pod.
+/// Identifies one health check during one run of a pod (from a start until the next exit).
 #[derive(Clone, Copy)]
 struct Check {
     id: InstanceId,
@@ -35,7 +35,7 @@ struct Check {
     index: usize,
 }
 
-/// The plan for one attempt of a check.
+/// The target of a health check's next attempt, and the delay after that attempt.
 struct NextAttempt {
     /// The target to probe, or `None` while the pod is frozen or the check has to wait.
     target: Option<Target>,
@@ -52,7 +52,7 @@ pub struct Target {
     pub check: HealthCheck,
 }
 
-/// Starts the checks of a run that has just started or was adopted.
+/// Starts the health checks of a pod that has just started, or that a previous agent left running.
 pub fn start(ctx: &Arc<AgentContext>, id: InstanceId, run: u64, count: usize) {
     for index in 0..count {
         ctx.scope.critical_job("check", run_check(Arc::clone(ctx), Check { id, run, index }));
@@ -91,7 +91,7 @@ async fn last_lines(ctx: &Arc<AgentContext>, id: InstanceId, container: Name) ->
 }
 
 impl Check {
-    /// Returns the plan for the next attempt, or `None` once the run has ended or the check is finished.
+    /// Returns the next attempt's target and delay, or `None` once the pod's run has ended or the check is finished.
     fn next_attempt(self, ctx: &AgentContext) -> Option<NextAttempt> {
         let state = ctx.lock();
         let pod = state.pods.get(&self.id).filter(|pod| pod.run == self.run && pod.is_up())?;
@@ -133,7 +133,7 @@ impl Check {
         drop(state);
         if news {
             ctx.dirty.wake();
-            // The pod's record may have to be written.
+            // Wake the worker, because the pod's changed health may have to be saved to disk.
             ctx.wake_worker(self.id);
         }
     }
@@ -194,7 +194,8 @@ fn http_request(path: &str, host: &str, options: &HttpOptions) -> Result<client:
     client::request(line, &defaults, &options.headers, options.data.as_deref().unwrap_or_default())
 }
 
-/// An HTTP check with options, such as TLS or an expected body. Its `Host` header includes a port that is not the scheme's default.
+/// Runs an HTTP check with options, such as TLS or an expected body. The `Host` header includes the port unless it is the
+/// scheme's default.
 async fn http_with_options(address: SocketAddrV4, path: &str, host: &str, options: &HttpOptions) -> Result<(), String> {
     let port = address.port();
     let authority = if port == if options.tls { 443 } else { 80 } { host.to_owned() } else { format!("{host}:{port}") };
@@ -207,7 +208,8 @@ async fn http_with_options(address: SocketAddrV4, path: &str, host: &str, option
     options.failure_reason(response.status.as_u16(), &response.body).map_or(Ok(()), Err)
 }
 
-/// An HTTP check without options. The status line alone decides, so it also passes when the rest of the response is malformed.
+/// Runs an HTTP check without options. Only the status line is examined, so the check passes even if the rest of the response is
+/// malformed.
 async fn http(address: Ipv4Addr, port: u16, path: &str, host: &str) -> Result<(), String> {
     let stream = connect(address, port).await?;
     let result = match client::send(Box::new(stream), http_request(path, host, &HttpOptions::default())?, 0).await {

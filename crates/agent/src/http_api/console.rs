@@ -46,7 +46,7 @@ const LOG_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to wait for a pod's exit code after its shim has disconnected without sending one.
 const EXIT_CODE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The sources of output for one attached client.
+/// The console, log and exit code subscription that supply the output for one attached client.
 struct AttachSession {
     exit_watch: ExitWatch,
     console: Option<Console>,
@@ -200,8 +200,8 @@ impl ConsoleMode {
     }
 }
 
-/// Runs until the client has received the exit code or has disconnected. `relayed` forwards the process's output and returns the
-/// result of [`relay`].
+/// Runs until the client has received the exit code or has disconnected. `relayed` is a future that forwards the process's output
+/// and resolves to the result of [`relay`].
 async fn send_output(relayed: impl Future<Output = Result<bool>>, mut end: ExitWatch, to: &Writer) {
     match relayed.await {
         Ok(true) => drop(tokio::io::AsyncWriteExt::shutdown(&mut *to.lock().await).await),
@@ -260,7 +260,7 @@ async fn follow_log(mut reader: logs::Reader, exit: &mut watch::Receiver<Option<
             (None, true) => return Err(Error::not_found("the instance is gone")),
             (None, false) => {}
         }
-        // If the sender has been dropped, the next iteration detects it.
+        // If the exit code's sender has been dropped, the next iteration detects that.
         let _ = tokio::time::timeout(LOG_POLL_INTERVAL, exit.changed()).await;
     }
 }

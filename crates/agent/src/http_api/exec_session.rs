@@ -32,8 +32,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// The maximum number of bytes read after a command has exited. It is at least a pipe's capacity (pipe(7), `pipe-max-size`), so
 /// no output written before the exit is lost.
 const MAX_DRAIN_BYTES: usize = 1 << 20;
-/// How often an empty frame is sent to a client whose input is blocked by a process that does not read. A disconnect cannot be
-/// read in that state, but it makes the write fail.
+/// How often an empty frame is sent to a client while the command is not reading its input. The agent does not read from the
+/// connection in that state, so only a failed write reveals that the client has disconnected.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the connection stays open after the last frame, so that the client can close it first.
 pub const LINGER: Duration = Duration::from_secs(10);

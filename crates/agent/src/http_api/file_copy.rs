@@ -129,7 +129,8 @@ fn mounts(ctx: &AgentContext, id: InstanceId, container: Option<&Name>) -> Vec<M
     let Some(told) = state.desired(id) else { return Vec::new() };
     let wanted = told.template.containers.iter().find(|own| container.is_none_or(|name| own.name == *name));
     let Some(wanted) = wanted else { return Vec::new() };
-    // An instance that an older version started has no anonymous volumes yet, and its writable layer has their data.
+    // Skip volumes that do not exist. An instance that an older Roost version started has no anonymous volumes yet, and keeps
+    // that data in its writable layer.
     let implied = volumes::implied_mounts(ctx, &state, id, wanted).into_iter().filter(|mount| mount.source.exists());
     implied.chain(wanted.mounts.iter().map(|mount| run_spec::mount_run(mount, &ctx.volumes))).collect()
 }

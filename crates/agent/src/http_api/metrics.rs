@@ -54,7 +54,7 @@ fn collect(ctx: &AgentContext) -> Page {
     page
 }
 
-/// Adds the metrics of a pod's containers. There is no series for the pod as a whole, so a sum counts nothing twice.
+/// Adds the metrics of a pod's containers. There is no series for the pod as a whole, so summing the series counts nothing twice.
 fn add_pod_metrics(page: &mut Page, ctx: &AgentContext, assignment: &Assignment, up: &RunningPod) {
     let Some((pod, template)) = assignment.pods.get(&up.id).and_then(|pod| Some((pod, assignment.templates.get(&pod.template)?)))
     else {

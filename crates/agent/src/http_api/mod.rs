@@ -122,8 +122,8 @@ async fn servers_only(State(ctx): AppState, who: Principal, request: Request, ne
     }
 }
 
-/// Handles `POST /v1/manager`, by which a manager announces its address. An agent that has lost its manager exits, and the next
-/// agent process connects to the new address.
+/// Handles `POST /v1/manager`, by which a manager announces its address. If the address is new and this agent has no connection
+/// to a manager, the agent saves the address and exits. The next agent process connects to it.
 async fn manager_moved(
     State(ctx): AppState,
     Extension(manager): Extension<Arc<ManagerLocation>>,
@@ -150,7 +150,6 @@ async fn status(
     Ok(Json(outage::own_status(&state).ok_or_else(|| Error::conflict("this server has no assignment yet"))?))
 }
 
-/// The state every handler gets.
 type AppState = State<Arc<AgentContext>>;
 
 /// Extracts the instance id from the request path, and checks that the instance is on this server.
@@ -171,7 +170,7 @@ impl FromRequestParts<Arc<AgentContext>> for Instance {
     }
 }
 
-/// The identity that a request's streams are counted against. The manager passes on its own client's identity in a header.
+/// The caller's identity, for the per-caller limit on open streams. The manager passes on its own client's identity in a header.
 struct Caller(String);
 
 impl Caller {

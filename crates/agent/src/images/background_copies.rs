@@ -13,12 +13,12 @@ use std::{
 /// A flag that is set to cancel the copies that share it.
 type CancelFlag = Arc<AtomicBool>;
 
-/// Tracks the redundancy copies that are in progress.
+/// Tracks the images that are being copied to this server for redundancy, so that the copying can be cancelled.
 #[derive(Default)]
 pub struct ImageCopies(Mutex<CancelFlag>);
 
 impl ImageCopies {
-    /// Wraps a blob source so that it fails as soon as the current copies are cancelled.
+    /// Wraps a blob source so that it fails as soon as the image copies in progress are cancelled.
     pub fn source(&self, from: Arc<dyn BlobSource>) -> CancellableSource {
         CancellableSource { from, cancelled: Arc::clone(&self.0.lock().ignore_poison()) }
     }
@@ -31,7 +31,7 @@ impl ImageCopies {
     }
 }
 
-/// A blob source that fails once its copy has been cancelled.
+/// A blob source that fails once the image copy that reads from it has been cancelled.
 pub struct CancellableSource {
     from: Arc<dyn BlobSource>,
     cancelled: CancelFlag,

@@ -25,7 +25,7 @@ use tokio::{
 };
 use wire::{client::Client, identity::Identity};
 
-/// The maximum number of servers to try for one blob when its holders are unknown.
+/// The maximum number of servers to try for one blob when it is unknown which servers have it.
 const MAX_PEERS: usize = 32;
 /// The timeout for asking the manager which servers hold an image. It is short because the lookup is cheap.
 const HOLDERS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -60,8 +60,9 @@ struct Peer {
     relayed: bool,
 }
 
-/// Lists all other servers in the order in which they are tried when no holder is known. The manager's server comes first,
-/// because most images arrive there. The servers numbered after this one follow, which spreads the load.
+/// Lists all other servers in the order in which they are tried when it is unknown which have an image. The manager's server
+/// comes first, because most images arrive there. The rest follow by server number, starting after this server's, which spreads
+/// the load.
 fn peers(assignment: &Assignment, manager: IpAddr) -> Vec<Peer> {
     let mut others: Vec<_> = assignment.network.peers.iter().collect();
     others.sort_by_key(|peer| (peer.underlay != manager, peer.number < assignment.network.number, peer.number));
@@ -76,7 +77,8 @@ fn peers(assignment: &Assignment, manager: IpAddr) -> Vec<Peer> {
     list
 }
 
-/// Returns the servers to try: the holders that are known peers, in the given order, or else the first [`MAX_PEERS`] peers.
+/// Returns the servers to try: the `peers` that are named in `holders`, in the order of `holders`. If there are none, returns the
+/// first [`MAX_PEERS`] peers.
 fn candidates<'a>(peers: &'a [Peer], holders: &[Name]) -> Vec<&'a Peer> {
     let known = |holder: &Name| peers.iter().find(|peer| peer.name.as_ref() == Some(holder));
     let holders: Vec<_> = holders.iter().filter_map(known).collect();
@@ -87,7 +89,7 @@ struct Peers {
     manager: Option<Client>,
     peers: Vec<Peer>,
     port: u16,
-    /// A cache of the holders of each image, as reported by the manager.
+    /// A cache of the servers that have each image, as reported by the manager.
     holders: Mutex<BTreeMap<String, Arc<[Name]>>>,
     identity: Identity,
     handle: Handle,
@@ -102,7 +104,7 @@ impl BlobSource for Peers {
                 Err(why) => answers.push(format!("{}: {why}", peer.name.as_ref().map_or("the manager", Name::as_str))),
             }
         }
-        // The holders are gone or no longer have the blob. Clear the cache, so that a retry asks the manager again.
+        // The cached servers are gone or no longer have the blob. Clear the entry, so that a retry asks the manager again.
         self.holders.lock().ignore_poison().remove(image);
         Err(DriverError::retryable(match answers.is_empty() {
             true => format!("{digest} is not here, and there is no other server to ask"),
@@ -112,7 +114,7 @@ impl BlobSource for Peers {
 }
 
 impl Peers {
-    /// Returns the holders of an image, asking the manager only once. The list is empty if the manager does not reply.
+    /// Returns the servers that have an image, asking the manager only once. The list is empty if the manager does not reply.
     fn holders(&self, image: &str) -> Arc<[Name]> {
         let known = self.holders.lock().ignore_poison().get(image).cloned();
         known.unwrap_or_else(|| {

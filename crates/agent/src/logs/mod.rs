@@ -48,7 +48,7 @@ pub struct Reader {
     /// The unfinished line of standard output and of standard error, if any.
     pending: [Option<LogLine>; 2],
     end: Option<LogPosition>,
-    /// Whether the file that contains `end` has been deleted, and with it everything before `end`.
+    /// Whether the log file in which reading should stop (see `end`) has been deleted, and with it all earlier lines.
     end_deleted: bool,
 }
 
@@ -116,8 +116,8 @@ impl Reader {
         Ok(lines)
     }
 
-    /// Joins the parts of a line, returning `None` until the last part has arrived. The line gets the timestamp of its last part,
-    /// so clients that start following, or ask for lines since a time, in between still see it.
+    /// Joins the parts of a log line, and returns `None` until the last part has arrived. The line gets its last part's
+    /// timestamp, so that a client that asks for lines since a time between two parts still sees it.
     fn join(&mut self, part: LogLine) -> Option<LogLine> {
         let open = &mut self.pending[usize::from(part.stderr)];
         if !part.partial && open.is_none() {
@@ -148,8 +148,8 @@ impl Reader {
         self.pending.iter_mut().filter_map(Option::take).filter(|line| line.at >= since).collect()
     }
 
-    /// Handles the end of the current file, and returns whether there is more to read. Data may be appended just before a
-    /// rotation, after the end was seen. So the file is read once more after its successor appears, and only then left.
+    /// Handles the end of the current log file, and returns whether there is more to read. Data may be appended between reaching
+    /// the end and a rotation. The file is therefore read once more after its successor appears, before the reader moves on.
     fn advance_file(&mut self) -> io::Result<bool> {
         if let Some(next) = self.next.take() {
             self.partial.clear();
@@ -178,8 +178,8 @@ impl Reader {
         std::fs::metadata(self.path(age)).ok().map(|meta| meta.ino())
     }
 
-    /// Opens the log's files, newest first. Rotation only makes a file older, so in this order a file may be seen twice but is
-    /// never missed.
+    /// Opens the log's files, newest first. A rotation renames each file to a higher number, so one that happens meanwhile may
+    /// make a file appear twice but never hides one.
     fn files(&self) -> io::Result<Vec<LogFile>> {
         let mut files: Vec<LogFile> = Vec::new();
         for _ in 0..LIST_ATTEMPTS {
@@ -264,7 +264,7 @@ const PARTIAL_SUFFIX: &[u8] = b",\"p\":true}";
 fn line_from_end(file: &File, lines: usize) -> io::Result<Result<u64, usize>> {
     let length = file.metadata()?.len();
     let (mut end, mut seen) = (length, 0);
-    // Each chunk overlaps the preceding data, so that a partial-line suffix at the boundary is recognised.
+    // Read a few bytes before each chunk too, so that a `PARTIAL_SUFFIX` that spans two chunks is recognised.
     let before = PARTIAL_SUFFIX.len() as u64;
     let mut buffer = vec![0; usize::try_from((CHUNK_SIZE + before).min(length)).unwrap_or(0)];
     while end > 0 {
@@ -401,7 +401,7 @@ mod tests {
         assert_eq!(numbers(&mut reader), [5, 6]);
     }
 
-    /// Each line is read exactly once, however the log is rotated during reading.
+    /// Checks that each line is read exactly once, whenever the log is rotated during reading.
     #[test]
     fn no_line_is_lost_or_duplicated_during_rotation() {
         const ROUNDS: u64 = 3000;

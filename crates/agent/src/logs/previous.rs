@@ -16,7 +16,7 @@ const MAX_TOTAL_BYTES: u64 = 64 << 20;
 /// Separates the instance id from the instance name in a directory name. It cannot occur in either.
 const SEPARATOR: char = '@';
 
-/// Moves the logs of an instance that is about to be removed below `root`, and prunes old logs.
+/// Moves an instance's logs into the directory `root` before the instance is removed, and prunes old logs.
 pub fn retain_logs(root: &Path, id: InstanceId, name: &str, logs: &Path) -> io::Result<()> {
     fs::create_dir_all(root)?;
     fs::rename(logs, root.join(format!("{id}{SEPARATOR}{}", name.replace('/', "."))))?;

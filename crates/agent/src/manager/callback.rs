@@ -11,19 +11,21 @@ use std::{convert::Infallible, net::SocketAddr, time::Duration};
 use tokio::{net::TcpStream, sync::watch, time::timeout};
 use wire::client::Client;
 
-/// The timeout for opening a callback connection. The caller has given up by then.
+/// The timeout for opening a callback connection to the manager. By then, the client that wanted to reach this server has given
+/// up.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Opens callback connections at the manager's request.
 pub struct Callback {
     /// The address of the agent's own API.
     pub api: SocketAddr,
-    /// The scope that callback connections run in, so that they outlast a session.
+    /// The task group in which callback connections run, so that they outlast a session with the manager.
     pub scope: Scope,
 }
 
 impl Callback {
-    /// Listens for calls while `needed` is true. Ends only with an error, which ends the session.
+    /// Waits for the manager's requests to open a connection, while `needed` is true. Returns only with an error, which ends the
+    /// session with the manager.
     pub async fn run(&self, manager: &Client, mut needed: watch::Receiver<bool>) -> Result<Infallible> {
         loop {
             let is_needed = *needed.borrow_and_update();

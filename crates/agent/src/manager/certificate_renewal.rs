@@ -11,7 +11,7 @@ use wire::{authority::signing_request_for, client::Client, identity::Identity};
 const RENEW_BEFORE_EXPIRY: Span = Span::seconds(120 * 24 * 3600);
 /// How often the expiry date is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3600);
-/// The delay before retrying after the manager did not reply or refused.
+/// The delay before retrying a renewal that the manager refused or did not answer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout for the renewal request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -13,7 +13,7 @@ use std::{
 /// A callback that stores the manager's new address for the next agent process.
 pub type OnManagerMoved = Arc<dyn Fn(SocketAddr) -> Result<()> + Send + Sync>;
 
-/// The manager's address as this process uses it, and whether it is currently connected.
+/// The manager's address that this process uses, and whether a session with the manager is open.
 pub struct ManagerLocation {
     address: SocketAddr,
     connected: AtomicBool,
@@ -31,8 +31,8 @@ impl ManagerLocation {
         self.connected.store(connected, Ordering::Relaxed);
     }
 
-    /// Handles a manager announcing its address, and returns whether this process must restart to connect to it. While the
-    /// manager at the old address is still connected the announcement is rejected, because it may come from a copy of that
+    /// Handles a manager's announcement of its address, and returns whether this process must restart to connect there. A new
+    /// address is rejected while the session at the old address is open, because the announcement may come from a copy of the
     /// manager.
     pub fn handle_announcement(&self, from: SocketAddr) -> Result<bool> {
         if from == self.address {
@@ -63,7 +63,8 @@ pub fn current_address(chosen: IpAddr, manager: SocketAddr) -> Option<IpAddr> {
     source_address(if manager.ip().is_loopback() { ROUTE_LOOKUP_ADDRESS } else { manager })
 }
 
-/// The source address of connections to `other`. Connecting a UDP socket sends nothing: the kernel only looks its routes up.
+/// Returns the source address of connections to `other`. It connects a UDP socket, which only looks up the route and sends
+/// nothing.
 pub fn source_address(other: SocketAddr) -> Option<IpAddr> {
     let any: IpAddr = if other.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { std::net::Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).ok()?;

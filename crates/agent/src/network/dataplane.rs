@@ -19,7 +19,7 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// Computes all of Roost's network state except the pods' own links. Segments are sorted by number.
+/// Computes all of Roost's network state except the pods' own links. The additional networks are sorted by number.
 pub fn dataplane(assignment: &Assignment) -> Dataplane {
     let network = &assignment.network;
     let mut segments: Vec<_> = assignment.networks.values().cloned().collect();
@@ -48,12 +48,12 @@ fn fences(assignment: &Assignment) -> BTreeMap<Ipv4Addr, Vec<Ipv4Net>> {
     fenced.collect()
 }
 
-/// The bridge of the server's pods.
+/// Returns the settings of the bridge that this server's pods are connected to.
 pub fn bridge(network: &NetworkAssignment) -> Bridge {
     Bridge { name: BRIDGE.to_owned(), address: gateway(network.subnet), subnet: network.subnet }
 }
 
-/// The link of one pod.
+/// Returns the desired network interfaces of one pod.
 pub fn pod_link(id: InstanceId, told: &Desired<'_>, assignment: &Assignment) -> PodLink {
     let network = &assignment.network;
     PodLink {
@@ -81,7 +81,7 @@ fn further_links(told: &Desired<'_>, assignment: &Assignment) -> Vec<ExtraLink> 
         let out = at == 0 && told.template.network == NetworkMode::Attached;
         let bridge = segment.bridge();
         let beyond = (segment.range != segment.subnet).then_some(segment.range);
-        // A pod that is attached to the other network too needs no route to it.
+        // A pod needs no route to a connected network if it is attached to that network itself.
         let is_own = |range: &Ipv4Net| {
             let leased = told.pod.leases.iter().any(|lease| range.contains(&lease.address));
             leased || told.template.network == NetworkMode::Cluster && range.contains(&told.pod.address)
@@ -105,7 +105,7 @@ fn further_links(told: &Desired<'_>, assignment: &Assignment) -> Vec<ExtraLink> 
     links.collect()
 }
 
-/// The IPv6 subnet of the network that has this range.
+/// Returns the IPv6 subnet of the network whose IPv4 range is `range`.
 fn ipv6_prefix(assignment: &Assignment, range: Ipv4Net) -> Option<Prefix> {
     if range == assignment.network.range {
         return assignment.network.ipv6;
@@ -113,7 +113,8 @@ fn ipv6_prefix(assignment: &Assignment, range: Ipv4Net) -> Option<Prefix> {
     assignment.networks.values().find(|segment| segment.range == range)?.ipv6
 }
 
-/// First host address of a server's subnet: the bridge's, as in [`api::cluster::server::ServerSpec::gateway`].
+/// Returns the first host address of a server's subnet, which belongs to its bridge, as in
+/// [`api::cluster::server::ServerSpec::gateway`].
 pub fn gateway(subnet: Ipv4Net) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(subnet.network()).saturating_add(1))
 }

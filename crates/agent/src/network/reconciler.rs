@@ -49,7 +49,8 @@ async fn reconcile_once(ctx: Arc<AgentContext>) -> Outcome {
     }
 }
 
-/// Returns the assignment's generation and the dataplane to apply. The dataplane is `None` if the same one was applied recently.
+/// Returns the assignment's generation and the kernel network state to apply. The state is `None` if an identical one was applied
+/// recently.
 fn pending_dataplane(ctx: &AgentContext) -> Option<(u64, Option<Dataplane>)> {
     let state = ctx.lock();
     let assignment = state.assignment.as_ref()?;
@@ -122,8 +123,8 @@ fn without_taken_ports(wanted: &Dataplane, taken: &[HeldPort]) -> Dataplane {
     open
 }
 
-/// Leaves Roost's own ports and those of the server's programs out of the published ranges. No sockets reserve a range, so a program can
-/// take one of its ports at any time. Returns the ports to report, which excludes ephemeral UDP ports.
+/// Excludes from the published port ranges any port that Roost or another program on the server uses. Ranges are not reserved
+/// with sockets, so a program can bind a port in one at any time. Returns the conflicts to report, without ephemeral UDP ports.
 fn exclude_server_ports(dataplane: &mut Dataplane, held: &[HeldPort]) -> Vec<HeldPort> {
     let mut lost = Vec::new();
     for route in dataplane.routes.iter_mut().filter(|route| route.count > 1 && route.vip.is_none()) {

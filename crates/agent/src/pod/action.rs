@@ -102,7 +102,7 @@ impl Action {
                 Self::CountHostConnections(pod.status.as_ref().and_then(|status| status.pid))
             }
             Step::CountConnections => Self::CountConnections,
-            // If this kind of container cannot run here, there is nothing for a runtime to remove.
+            // If this server has no runtime for this kind of container, no runtime has anything to remove.
             Step::Remove if pod.status.is_none() => Self::Remove(ctx.runtime(pod.record.kind), pod.record.display.clone()),
             Step::Remove => Self::Remove(Some(runtime(pod.record.kind)?), pod.record.display.clone()),
             Step::Unlink => Self::Unlink,
@@ -134,7 +134,8 @@ impl Action {
             volumes: volumes::mounted_by(state, id, told.template),
             leases,
         };
-        // The files and the record come from one assignment, so the record names the versions that are written.
+        // The projected files and the pod's record come from the same assignment, so the record names the file versions that are
+        // written.
         Ok(Self::Run(Box::new(run), runtime, record, Delivery::new(told, None, &ctx.projected_dir.join(id.to_string()))))
     }
 
@@ -172,7 +173,7 @@ impl Action {
             }
             Self::Stop(runtime, grace) => ActionResult::Status(runtime.stop(id, grace)?),
             Self::StopForRestart(runtime, grace, record) => {
-                // Write the record first, so that the next agent restarts the pod if this one dies.
+                // Write the pod's record first, so that the next agent restarts the pod if this agent dies.
                 ctx.ledger.write_record(id, &record).map_err(|error| DriverError::retryable(error.to_string()))?;
                 ActionResult::Status(runtime.stop(id, grace)?)
             }
@@ -239,7 +240,8 @@ fn not_assigned() -> DriverError {
     DriverError::retryable("the pod is no longer in the assignment")
 }
 
-/// Resolves the pod as it would be started now in the given network namespace, and returns it with its runtime.
+/// Builds the full description with which the pod would be started now in the given network namespace, and returns it with the
+/// pod's runtime.
 pub fn pod_run(
     ctx: &AgentContext,
     state: &State,

@@ -86,7 +86,8 @@ impl Pipe {
     }
 }
 
-/// The socket to a command's exec monitor. Dropping it before the command has exited kills the command and its descendants.
+/// The socket to the exec monitor, the process that supervises a command. Dropping it before the command has exited kills the
+/// command and its descendants.
 pub struct ExecControl(UnixStream);
 
 impl ExecControl {
@@ -97,8 +98,8 @@ impl ExecControl {
         }
     }
 
-    /// Makes the monitor kill any processes that the command leaves running. An aborted command is then killed without a grace
-    /// period.
+    /// Makes the exec monitor kill any processes that the command leaves running. If the command is aborted, it is then killed
+    /// without a grace period.
     pub fn kill_leftovers(&self) {
         self.send_byte(KILL_LEFTOVERS);
     }

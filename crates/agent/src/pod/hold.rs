@@ -1,4 +1,4 @@
-//! Holds a pod while its files are read: it is not started, stopped or removed, and its processes are optionally frozen. The pod
+//! Locks a pod while its files are read: it is not started, stopped or removed, and its processes are optionally frozen. The pod
 //! still counts as running, so it stays in DNS and routes.
 
 use crate::{
@@ -13,7 +13,8 @@ use api::{
 use driver::runtime::PodState;
 use std::{sync::Arc, thread::sleep, time::Duration};
 
-/// How long to wait for another operation on the pod to finish. Most stops and other holds are over by then.
+/// How long to wait for another operation on the pod to finish. Most stops, and most other readers of the pod's files, have
+/// finished by then.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often to check whether the pod is available.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -25,7 +26,7 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// Acquires a hold, waiting for any other operation on the pod to finish. This blocks.
+    /// Locks the pod against changes by its worker, after waiting for any other operation on the pod to finish. This blocks.
     pub fn acquire(ctx: &Arc<AgentContext>, id: InstanceId) -> Result<Self> {
         let began = base::env::timer();
         loop {
@@ -82,7 +83,7 @@ impl Hold {
         }
     }
 
-    /// Returns whether this hold froze the pod and the assignment does not want it frozen.
+    /// Returns whether this guard froze the pod and the assignment does not want it frozen.
     fn should_thaw(&self) -> bool {
         let state = self.ctx.lock();
         let still = state.pods.get(&self.id).is_some_and(|pod| pod.held == Some(true));

@@ -44,7 +44,7 @@ const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duratio
 
 /// The agent's in-memory state for one pod.
 pub struct Pod {
-    /// The part of the pod's state that is stored in the ledger.
+    /// The part of the pod's state that is saved on disk.
     pub record: PodRecord,
     /// The status that the runtime last reported.
     pub status: Option<PodStatus>,
@@ -68,21 +68,21 @@ pub struct Pod {
     pub wake: Arc<Notify>,
     /// Whether the worker is currently changing the pod in the runtime.
     pub acting: bool,
-    /// Counts the changes made in the runtime, so that an observation from before a change is discarded.
+    /// Counts the worker's changes to the pod in the runtime, so that a status that was read before a change can be discarded.
     pub epoch: u64,
-    /// Set while a [`crate::pod::hold::Hold`] keeps the worker from acting on the pod. The value is whether the hold has frozen the
-    /// pod.
+    /// Set while a [`crate::pod::hold::Hold`] guard keeps the worker from acting on the pod. The value is true if that guard has
+    /// frozen the pod.
     pub held: Option<bool>,
-    /// Whether the pod has had its turn under the concurrency limit, so that work on starting it has begun.
+    /// Whether the pod has acquired a permit under the concurrency limit, so that its start is no longer queued.
     pub work_started: bool,
-    /// The number of times the pod has been started or adopted by this agent.
+    /// The number of times this agent has started the pod or found it already running.
     pub run: u64,
     /// The number of the pod's processes that were OOM-killed.
     pub oom_kills: u64,
     /// The pid of the pod's main process, if it still uses a mount of a share or pool that has since been replaced.
     pub stale_mount_pid: Option<u32>,
     saved: Option<PodRecord>,
-    /// Whether the last attempt to write the record failed.
+    /// Whether the last attempt to write the pod's record to disk failed.
     unwritten: bool,
     /// The number of consecutive failed starts.
     pub failures: u32,
@@ -98,8 +98,8 @@ pub struct Pod {
     exit: watch::Sender<Option<i32>>,
 }
 
-/// The inputs that the latest step started with. If the step fails, that failure does not apply to changes that arrived while it
-/// ran.
+/// The inputs with which the pod's latest reconcile step started. If the step fails, changes that arrived while it ran are still
+/// tried without delay.
 #[derive(Default)]
 struct Attempt {
     /// The number of restarts that had been requested when the step started.
@@ -175,7 +175,7 @@ impl Pod {
         self.saved.as_ref() != Some(&self.record)
     }
 
-    /// Notes an attempt to write `record`. If `written` is false, the write is retried later.
+    /// Notes an attempt to write `record` to disk. If `written` is false, the write is retried later.
     pub fn mark_saved(&mut self, record: PodRecord, written: bool) {
         (self.saved, self.unwritten) = (Some(record), !written);
     }
@@ -193,7 +193,7 @@ impl Pod {
         }
     }
 
-    /// Updates the record of a running pod that a previous agent started.
+    /// Takes over a running pod that a previous agent started, by marking it as successfully started in its record.
     pub fn adopt(&mut self) {
         let record = &mut self.record;
         record.starts = if record.starting { record.starts.saturating_add(1) } else { record.starts.max(1) };
@@ -205,7 +205,7 @@ impl Pod {
         self.run == 0 && self.saved.as_ref().is_some_and(|record| record.healthy)
     }
 
-    /// Notes that the pod is about to be started. The caller writes `record` to the ledger.
+    /// Notes that the pod is about to be started. The caller writes `record` to disk.
     pub fn on_starting(&mut self, record: &PodRecord) {
         self.record = record.clone();
         self.saved = Some(record.clone());
@@ -221,7 +221,7 @@ impl Pod {
         self.update_status(Some(status), now);
     }
 
-    /// Notes that the pod is being stopped for a restart, as after a failed probe. The caller writes `record` to the ledger.
+    /// Notes that the pod is being stopped for a restart, for example after a failed probe. The caller writes `record` to disk.
     pub fn on_restarting(&mut self, record: &PodRecord) {
         self.on_starting(record);
         self.restart_reason = health::restart_reason(&self.checks);
@@ -234,7 +234,8 @@ impl Pod {
         }
     }
 
-    /// Marks the pod as permanently failed. It is only tried again if a restart is requested after the failed step started.
+    /// Marks the pod as permanently failed. Only a restart request that arrived after the failed step began makes the agent try
+    /// again.
     pub fn fail_permanently(&mut self, failure: Failure) {
         let (record, code) = (&mut self.record, failure.exit_code.unwrap_or(-1));
         (record.asked, record.halted, record.starting) = (self.attempt.requested_restarts, false, false);
@@ -274,7 +275,8 @@ impl Pod {
         begun.find(|name| health::is_healthy(&self.checks, name)).cloned()
     }
 
-    /// Makes the checks of containers that started later count from their own start, and updates the recorded health.
+    /// Makes each container's health checks measure time from that container's own start, and updates the health in the pod's
+    /// record.
     fn refresh_health(&mut self) {
         if let Some(status) = &self.status {
             health::update_start_offsets(&mut self.checks, status);
@@ -287,7 +289,7 @@ impl Pod {
         self.began.map_or(Duration::ZERO, |began| now.saturating_duration_since(began))
     }
 
-    /// Starts tracking a run that started `age` ago.
+    /// Starts tracking the health checks and uptime of a pod that was started `age` ago.
     pub fn start_run(&mut self, checks: Vec<Tracker>, now: Instant, age: Duration) {
         self.run += 1;
         self.exit.send_replace(None);
@@ -321,7 +323,7 @@ impl Pod {
     }
 
     fn on_exit(&mut self, lasted: Duration, now: Instant) {
-        // A run that a probe ended does not count as stable, however long it lasted.
+        // A run that ended because of a failed probe does not reset the restart backoff, however long it lasted.
         let steady = lasted >= STABLE_RUN_TIME && self.restart_reason.is_none();
         if steady {
             self.restart.reset();

@@ -210,8 +210,8 @@ impl State {
     /// Marks the limits or projected files that `step` is about to change as unknown in the pod's record. Returns false if the
     /// step changes neither.
     ///
-    /// The step may fail halfway. If the change were then reverted, a record of the old values would wrongly show that nothing
-    /// needs to be done.
+    /// The step may fail halfway. If the user then reverted the change, a record that still had the old values would match the
+    /// assignment, and the half-applied change would never be undone.
     fn invalidate_record(&mut self, id: InstanceId, step: &Step) -> bool {
         let has =
             self.desired(id).filter(|_| *step == Step::Deliver).map(|told| projected::versions(told.template, told.file_sources));
@@ -224,8 +224,8 @@ impl State {
         true
     }
 
-    /// Records the result of a successful step. If it started the pod, returns the run number and the number of health checks to
-    /// start.
+    /// Records the result of a successful step. If the step started the pod, returns the pod's run number (a count of its starts)
+    /// and the number of health checks to start.
     fn on_step_succeeded(&mut self, id: InstanceId, step: &Step, done: ActionResult, now: Instant) -> Option<(u64, usize)> {
         let mut checks = Vec::new();
         if let Some(told) = self.desired(id).filter(|_| *step == Step::Run) {

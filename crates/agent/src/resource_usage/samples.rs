@@ -21,7 +21,7 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_AGE_SECS: u32 = 7_200;
 /// The maximum number of samples per instance, which covers [`MAX_AGE_SECS`].
 const MAX_PER_INSTANCE: usize = 480;
-/// The maximum number of samples in total, which take 8 MiB. With many instances, each has a shorter history.
+/// The maximum number of samples across all instances, which take 8 MiB. With many instances, each has a shorter history.
 const MAX_TOTAL: usize = 1 << 19;
 
 /// The usage of all instances at one moment.
@@ -36,7 +36,7 @@ pub struct UsageReading {
     pub used: BTreeMap<InstanceId, PodUsage>,
 }
 
-/// Samples of all instances.
+/// The recent CPU and memory usage samples of all instances.
 #[derive(Default)]
 pub struct Samples {
     last_reading: Option<Instant>,
@@ -50,10 +50,10 @@ struct History {
     samples: VecDeque<PackedSample>,
 }
 
-/// A sample in 16 bytes.
+/// A usage sample packed into 16 bytes.
 #[derive(Clone, Copy)]
 struct PackedSample {
-    /// Seconds since 1970.
+    /// The time of the sample, in seconds since the Unix epoch.
     at: u32,
     cpu_milli: u32,
     memory: u64,
@@ -89,7 +89,7 @@ impl Samples {
 impl History {
     fn record(&mut self, at: u32, when: Instant, used: PodUsage) {
         let passed = when.saturating_duration_since(self.last_reading).as_millis();
-        // The kernel counts each run of an instance from 0.
+        // The kernel's CPU counter starts again at 0 whenever an instance restarts.
         let before = if used.cpu_micros < self.cpu_micros { 0 } else { self.cpu_micros };
         if let Some(cpu_milli) = u128::from(used.cpu_micros - before).checked_div(passed) {
             let cpu_milli = u32::try_from(cpu_milli).unwrap_or(u32::MAX);

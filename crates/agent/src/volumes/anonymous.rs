@@ -1,7 +1,8 @@
-//! The [anonymous volumes](api::volume::anonymous) of jobs' instances. Each is an ordinary volume that is named after the slot.
+//! The [anonymous volumes](api::volume::anonymous) of jobs' instances. Each is an ordinary volume that is named after the
+//! instance's slot (a job's numbered replica).
 //!
-//! An instance that an older version started has their data in its writable layer. That data is copied into the volumes before
-//! the instance is started again or removed.
+//! An instance that an older Roost version started keeps that data in its writable layer instead. The data is copied into the
+//! volumes before the instance is started again or removed.
 
 use super::{
     prepare_volume,
@@ -31,9 +32,10 @@ pub fn mounts(state: &State, id: InstanceId, container: &ContainerTemplate) -> V
     slot.map(|slot| slot.mounts(container, declared)).unwrap_or_default()
 }
 
-/// Creates the missing volumes among `all`, which must list outer paths first. Returns whether any was created.
+/// Creates the missing volumes among `all`, in which a mount must come before any that are nested inside it. Returns whether any
+/// was created.
 ///
-/// A new volume is filled with what the instance would otherwise see at its path: the instance's own files, an outer volume's
+/// A new volume is filled with what the instance would otherwise see at its path: the instance's own files, an enclosing volume's
 /// files, or the image's.
 pub(super) fn create(ctx: &AgentContext, id: InstanceId, container: &ContainerRun, all: &[Mount]) -> Result<bool, DriverError> {
     let mut created = false;
@@ -54,7 +56,7 @@ pub(super) fn create(ctx: &AgentContext, id: InstanceId, container: &ContainerRu
     Ok(created)
 }
 
-/// Copies a path out of the innermost of these volumes that contains it. Returns false if there is nothing to copy.
+/// Copies `path` to `into` from the innermost volume in `outer` that contains it. Returns false if there is nothing to copy.
 fn copy_from_outer(ctx: &AgentContext, outer: &[Mount], path: &str, into: &Path) -> Result<bool, DriverError> {
     let found = outer.iter().rev().find_map(|mount| Some((mount, Path::new(path).strip_prefix(&mount.target).ok()?)));
     let Some((mount, inside)) = found else { return Ok(false) };
@@ -78,7 +80,7 @@ pub fn save(ctx: &AgentContext, instance: &str, run: &PodRun) -> Result<(), Driv
     Ok(())
 }
 
-/// Whether a container kept the data of a declared path in its writable layer when it ran.
+/// Whether a container kept the data at `path`, which its image declares with `VOLUME`, in its writable layer when it ran.
 fn is_in_layer(container: &ContainerRun, path: &str) -> bool {
     let mounted = container.mounts.iter().map(|mount: &MountRun| &mount.target).chain(container.tuning.tmpfs.keys());
     let is_mounted = mounted.into_iter().any(|target| Path::new(path).starts_with(target));

@@ -17,9 +17,10 @@ use tokio::time::Instant;
 #[derive(Default)]
 pub struct VolumeGate {
     pub volumes: BTreeMap<String, VolumeState>,
-    /// The leases that this server holds, keyed by [`lease_name`], each with the deadline for starting a pod under it.
+    /// The volume write leases that this server holds, keyed by [`lease_name`]. Each has the latest time at which a pod may still
+    /// start under it.
     pub tenures: BTreeMap<String, (HolderLease, Instant)>,
-    /// The volumes and trees that an operation has claimed for exclusive use.
+    /// The volumes, and the data directories within volumes, that an operation has locked for exclusive use.
     pub claims: BTreeSet<String>,
     /// The latest status of each share and pool.
     pub sources: BTreeMap<Name, SourceReport>,
@@ -39,12 +40,14 @@ pub struct VolumeState {
 }
 
 impl VolumeState {
-    /// Returns this server's promise not to take the volume over from its holder, creating it if there is none.
+    /// Returns the timer that keeps this server from taking over the volume while the write lease of the server with the live
+    /// data may be valid. Creates the timer if there is none.
     pub fn promise(&mut self, now: u64, lease: Span) -> &mut TakeoverTimer {
         self.promise.get_or_insert(TakeoverTimer::new(now, lease))
     }
 
-    /// Returns the epoch for which this server is the holder and has the data in place.
+    /// Returns the volume's epoch, which increases whenever another server takes it over, if this server holds the live data and
+    /// has it in place.
     pub fn held_epoch(&self) -> Option<u64> {
         self.applied.as_ref().filter(|settled| settled.role == Role::Holder).map(|settled| settled.epoch)
     }
@@ -59,13 +62,13 @@ pub enum Block {
     Run,
 }
 
-/// Returns the name of a volume's lease, if it has one. A pod is restarted when the leases that it needs differ from those it was
-/// started under.
+/// Returns the name of a volume's write lease, if it has one. A pod is restarted when the leases that it needs differ from those
+/// it was started with.
 pub fn lease_name(name: &str, volume: &AssignedVolume) -> Option<String> {
     volume.lease.map(|lease| format!("{name}@{}-{}", volume.epoch, lease.0))
 }
 
-/// The leases that a pod needs.
+/// Returns the names of the volume write leases that a pod needs.
 pub fn leases(assignment: &Assignment, template: &PodTemplate) -> BTreeSet<String> {
     template.volumes().filter_map(|name| lease_name(name, assignment.volumes.get(name)?)).collect()
 }
@@ -75,14 +78,14 @@ impl VolumeGate {
         self.volumes.entry(name.to_owned()).or_default()
     }
 
-    /// Returns the strictest block that a pod's volumes place on it, and the reason.
+    /// Returns the strictest restriction (on starting or on running) that a pod's volumes place on it, and the reason.
     pub fn block(&self, assignment: &Assignment, template: &PodTemplate, now: Instant) -> Option<(Block, String)> {
         template.volumes().filter_map(|name| self.volume_block(name, assignment.volumes.get(name), now)).max()
     }
 
     /// Returns whether a change to a share or pool has not been applied yet.
     pub fn has_pending_changes(&self, assignment: &Assignment) -> bool {
-        // A removal that has failed is reported without a version.
+        // A share or pool whose removal has failed is reported with the default version, so it does not count as pending.
         self.sources
             .iter()
             .any(|(name, seen)| assignment.shared.get(name).map(|told| told.changed).unwrap_or_default() != seen.changed)

@@ -1,5 +1,5 @@
-//! Renews the write leases of the volumes that this server holds. For volumes of which it has a copy, it grants promises not to
-//! take over.
+//! Renews the write leases of the volumes whose holder (the server with the live data) is this server. If this server has only a
+//! copy of a volume, it can extend the holder's lease by promising not to take the volume over.
 //!
 //! The rules are in [`api::volume::lease`]. Each lease's deadline is written to a file that the shims of the volume's pods read.
 
@@ -30,7 +30,8 @@ pub fn directory(ctx: &AgentContext) -> PathBuf {
     ctx.projected_dir.with_file_name("leases")
 }
 
-/// The clients through which leases are renewed: the manager's, and the identity for calling the servers that have copies.
+/// Renews volume leases. It has a client for the manager, and the TLS identity for calling the servers that have copies of a
+/// volume.
 #[derive(Clone)]
 pub struct LeaseClient {
     pub manager: Client,
@@ -47,7 +48,8 @@ impl LeaseClient {
                 wakes.changed().await.map_err(|error| error.to_string())?;
                 continue;
             };
-            // Allow a busy manager one and a half periods, which still leaves time to ask the servers with copies.
+            // Wait up to one and a half renewal periods for a busy manager, which still leaves time to ask the servers that have
+            // copies of the volume.
             let renewed = self.renew(&ctx, held, period.duration() * 3 / 2).await;
             ctx.set_problem("leases", renewed.err().map(|error| format!("cannot write the lease of a volume: {error}")));
             let _ = timeout_at(began + period.duration(), wakes.changed()).await;
@@ -60,7 +62,7 @@ impl LeaseClient {
         mut held: BTreeMap<String, AssignedVolume>,
         time_limit: Duration,
     ) -> io::Result<()> {
-        // A holder that has lost the data lets its lease expire, so that a copy takes over.
+        // If this server has lost a volume's data, let the lease expire, so that a server with a copy takes over.
         held.retain(|name, _| ctx.lock().gate.volume_mut(name).failure.is_none());
         let epochs: Epochs = held.iter().map(|(name, volume)| (name.clone(), volume.epoch)).collect();
         let sent = SentAt::now();
@@ -88,8 +90,9 @@ impl LeaseClient {
         request_renewal(&client, &format!("{}:promise", path::VOLUMES), epochs, time_limit).await
     }
 
-    /// Promises not to take over the requested volumes for one lease, and returns those promised. If this server can reach the
-    /// manager it promises nothing, because the holder is then the one cut off and should stop.
+    /// Promises the volumes' holder (the server with the live data) not to take them over for one lease period, and returns the
+    /// volumes that the promise covers. If this server can reach the manager it promises nothing, because the holder is then the
+    /// server that is cut off and should stop.
     pub async fn promise(&self, ctx: &AgentContext, mut asked: Epochs) -> Epochs {
         let shortest = asked.keys().filter_map(|name| ctx.lock().volume(name)?.lease).min().unwrap_or_default();
         if request_renewal(&self.manager, path::AGENT_LEASES, &Epochs::new(), lease::renewal_interval(shortest).duration() / 2)
@@ -106,7 +109,7 @@ impl LeaseClient {
     }
 }
 
-/// Extends this server's promise not to take over a volume by one lease. Returns false if the volume has no lease.
+/// Extends this server's promise not to take over a volume by one lease period. Returns false if the volume has no lease.
 pub(super) fn extend_promise(state: &mut State, name: &str) -> bool {
     let Some(lease) = state.volume(name).and_then(|told| told.lease) else { return false };
     let now = base::env::boot_millis();
@@ -139,7 +142,8 @@ fn extend_leases(ctx: &Arc<AgentContext>, volumes: &BTreeMap<String, AssignedVol
     let directory = directory(ctx);
     fs::create_dir_all(&directory)?;
     for (name, volume) in volumes {
-        // Skip a volume whose copies or lease changed meanwhile, because a newly added copy has not promised anything.
+        // Skip a volume whose lease or list of copies changed meanwhile, because a newly added server has not promised to delay
+        // its takeover.
         let is_same = ctx.lock().volume(name).is_some_and(|told| (&told.copies, told.lease) == (&volume.copies, volume.lease));
         let Some((key, lease)) = gate::lease_name(name, volume).zip(volume.lease).filter(|_| is_same) else { continue };
         let mut tenure = ctx.lock().gate.tenures.get(&key).map(|(tenure, _)| *tenure).unwrap_or_default();

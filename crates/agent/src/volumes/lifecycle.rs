@@ -91,7 +91,8 @@ fn clone(ctx: &Arc<AgentContext>, origin: &Origin, disk: &VolumeStore, tree: &Pa
     copier.capture()
 }
 
-/// Stops the volumes' pods and replaces each volume's data with its scratch tree. The previous data becomes a snapshot.
+/// Stops the volumes' pods and replaces each volume's data with the new data in its scratch directory. The previous data becomes
+/// a snapshot.
 pub(super) fn replace(ctx: &Arc<AgentContext>, works: &[Scratch<'_>]) -> io::Result<()> {
     let _quiet = Quiesced::stop(ctx, works.iter().map(|work| work.disk.location.name.clone()).collect())?;
     for work @ Scratch { disk, data } in works {
@@ -146,7 +147,7 @@ pub fn grow(ctx: &Arc<AgentContext>, Create { name, storage, .. }: &Create) -> R
     grown.map_err(volume_error(ctx, name))
 }
 
-/// Deletes everything that this server stores for a volume. The request's `storage` matters only for a shared volume.
+/// Deletes everything that this server stores for a volume. The request's `storage` is only used for a shared volume.
 pub fn destroy(ctx: &Arc<AgentContext>, Create { name, storage, .. }: &Create) -> Result<()> {
     let destroyed = (|| {
         locks::wait_until(ctx, ASSIGNMENT_TIMEOUT, &format!("volume {name} is still in use on {}", ctx.server), |state| {

@@ -31,7 +31,8 @@ pub fn wait_until(
     Ok(())
 }
 
-/// An exclusive lock on a volume or on one of its trees. To avoid deadlock, lock a tree before its volume.
+/// An exclusive lock on a volume or on one of its data directories, such as an incoming copy. To avoid deadlock, lock a directory
+/// before its volume.
 pub struct VolumeLock<'a>(&'a AgentContext, String);
 
 impl<'a> VolumeLock<'a> {

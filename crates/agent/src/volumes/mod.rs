@@ -77,8 +77,8 @@ pub fn snapshots_dir(ctx: &AgentContext, name: &str) -> PathBuf {
     store::default_location(ctx, name).trees().join(store::SNAPSHOTS)
 }
 
-/// Moves a directory of snapshots that was received with a container into the volume's store. Does nothing if `arrived` does not
-/// exist.
+/// Moves the directory `arrived`, which holds snapshots that were received with a container, into the volume's snapshot
+/// directory. Does nothing if `arrived` does not exist.
 pub fn adopt_snapshots(ctx: &AgentContext, name: &str, arrived: &Path) -> api::Result<()> {
     if !arrived.exists() {
         return Ok(());
@@ -90,8 +90,8 @@ pub fn adopt_snapshots(ctx: &AgentContext, name: &str, arrived: &Path) -> api::R
     adopted.map_err(store::volume_error(ctx, name))
 }
 
-/// Prepares a pod's volumes for mounting, and creates the missing ones. A volume that has a record in the cluster is never
-/// created here.
+/// Prepares a pod's volumes for mounting, and creates the missing ones. A volume that is listed in the assignment must already
+/// exist, and is never created here.
 pub fn prepare_all(ctx: &AgentContext, run: &PodRun) -> Result<(), DriverError> {
     let templates = ctx.lock().desired(run.id).map(|told| told.template.containers.clone()).unwrap_or_default();
     for (container, template) in run.containers.iter().zip(&templates) {

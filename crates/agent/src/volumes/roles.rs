@@ -1,4 +1,5 @@
-//! Reconciles each volume's files with this server's assigned role for the volume.
+//! Reconciles each volume's files with this server's assigned role for the volume, such as holding the live data or keeping a
+//! copy.
 //!
 //! *Invariant:* this module never deletes data that pods have written, but turns it into a snapshot. A volume that is not in the
 //! assignment is left unchanged.
@@ -21,7 +22,7 @@ use driver::volume::STORE_DIR;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use std::{collections::BTreeSet, fs, io, sync::Arc, time::Duration};
 
-/// The delay before retrying after a volume's role could not be applied.
+/// The delay before retrying after a volume's files could not be reconciled with its assignment.
 const ROLE_RETRY_DELAY: Span = Span::seconds(2);
 /// The delay before retrying a failed scheduled snapshot. It is long because each attempt may copy the whole volume.
 const SNAPSHOT_RETRY_DELAY: Span = Span::seconds(300);
@@ -83,7 +84,8 @@ fn reconcile_volume(ctx: &Arc<AgentContext>, name: &str) -> Option<Span> {
     Some(rotated.map_or(SNAPSHOT_RETRY_DELAY, |pause| pause.unwrap_or(MAX_INTERVAL)))
 }
 
-/// Applies this server's assigned role to the volume's files. Returns how long to wait if the role cannot be applied yet.
+/// Makes the volume's files match this server's assigned role, such as holding the live data or a copy. Returns how long to wait
+/// if the role cannot be applied yet.
 fn apply_role(ctx: &Arc<AgentContext>, name: &str, told: &AssignedVolume) -> io::Result<Option<Span>> {
     let (now, mut state) = (base::env::boot_millis(), ctx.lock());
     let known = state.gate.volume_mut(name);
@@ -104,14 +106,15 @@ fn apply_role(ctx: &Arc<AgentContext>, name: &str, told: &AssignedVolume) -> io:
     Ok(None)
 }
 
-/// Makes this server the volume's holder: its last complete copy becomes the live data. If there is no copy, the data must
-/// already be in place.
+/// Makes this server the volume's holder, by turning its last complete copy into the live data. If there is no copy, the live
+/// data must already be in place.
 fn promote(ctx: &AgentContext, disk: &VolumeStore, told: &AssignedVolume) -> io::Result<()> {
     let name = &disk.location.name;
     let _claims = (VolumeLock::tree(ctx, name, INCOMING)?, VolumeLock::volume(ctx, name)?);
     disk.driver.attach(&disk.location)?;
     if let Some(copy) = disk.complete_copy()? {
-        // Flush the assignment first, or after a power cut an older one would let this server renew the previous holder's lease.
+        // Flush the assignment first. Otherwise, after a power cut, an older assignment would let this server renew the write
+        // lease of the server that it takes over from.
         super::flush_assignment(ctx)?;
         if disk.location.live().try_exists()? {
             disk.move_to_snapshot(&disk.new_snapshot_info("lost", None))?;
@@ -130,8 +133,8 @@ fn promote(ctx: &AgentContext, disk: &VolumeStore, told: &AssignedVolume) -> io:
     Ok(())
 }
 
-/// Moves a snapshot that was received in a move to the volume's own snapshots. An existing one of the same name is kept, because
-/// the manager has verified that they are identical.
+/// Adds a snapshot that arrived when the volume was moved here to the volume's own snapshots. An existing snapshot of the same
+/// name is kept, because the manager has verified that the two are identical.
 fn adopt_snapshot(disk: &VolumeStore, snapshot: &api::volume::VolumeSnapshot) -> io::Result<()> {
     let [from, to] = [ARRIVED, SNAPSHOTS].map(|folder| disk.tree(folder).join(&snapshot.name));
     fs::create_dir_all(disk.tree(SNAPSHOTS))?;
@@ -158,7 +161,7 @@ fn demote(ctx: &AgentContext, disk: &VolumeStore, told: &AssignedVolume) -> io::
     Ok(())
 }
 
-/// Removes the copies of a volume that its role no longer needs, and scratch files left by a crash.
+/// Removes the copies of a volume that this server no longer needs in its assigned role, and scratch files left by a crash.
 fn remove_unneeded_trees(ctx: &AgentContext, name: &str, told: Option<&AssignedVolume>) -> io::Result<()> {
     let disk = VolumeStore::open(ctx, name)?;
     if let Ok(_claim) = VolumeLock::with_timeout(ctx, name, "", Duration::ZERO) {

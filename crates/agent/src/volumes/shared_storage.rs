@@ -28,7 +28,7 @@ pub async fn run(ctx: Arc<AgentContext>, driver: Arc<dyn SharedStorage>) -> Resu
     let mut names = Scope::blocking(move || own.present()).await?;
     loop {
         let assignment = ctx.lock().assignment.clone();
-        // Remove nothing before the first assignment, because it is not yet known which sources are wanted.
+        // Remove nothing before the first assignment, because it is not yet known which shares and pools are wanted.
         if let Some(assignment) = assignment {
             names.extend(assignment.shared.keys().cloned());
             for name in std::mem::take(&mut names) {

@@ -94,8 +94,8 @@ pub fn delete(ctx: &Arc<AgentContext>, order: &Snapshots) -> Result<()> {
     })
 }
 
-/// Performs a volume's next snapshot task if it is due. Expired snapshots are deleted first, which frees space for the scheduled
-/// one. Returns the time until the next task.
+/// Deletes a volume's expired snapshots and takes its scheduled snapshot, whichever is due. Deleting comes first, which frees
+/// space for the new snapshot. Returns the time until either is due next.
 pub(super) fn rotate(ctx: &Arc<AgentContext>, name: &str, schedule: Option<Schedule>) -> io::Result<Option<Span>> {
     let disk = VolumeStore::open(ctx, name)?;
     let next = |disk: &VolumeStore| next_task(&disk.list(SNAPSHOTS), schedule, store::now());
@@ -119,8 +119,8 @@ enum SnapshotTask {
     Take(Span),
 }
 
-/// Returns the next snapshot task and the time until it is due. A schedule's newest snapshot does not expire until there is a
-/// newer one.
+/// Returns the next snapshot to take or delete, and the time until that is due. The newest scheduled snapshot does not expire
+/// until there is a newer one.
 fn next_task(all: &[VolumeSnapshot], schedule: Option<Schedule>, now: Timestamp) -> Option<(Span, SnapshotTask)> {
     // Ignore snapshots dated in the future. They were taken before the clock was set back, and must not delay the schedule.
     let newest = schedule.and(all.iter().rfind(|one| one.scheduled && one.taken <= now));

@@ -1,8 +1,8 @@
 //! Stages volumes that are received from another server, and hides them until they are complete.
 //!
-//! Publishing writes a marker file beside `.arriving-<id>/<volume>/data`, then renames that directory to the volume's path. A
-//! marker without `data` therefore proves that the volume came from this transfer, so an undo never removes another volume of the
-//! same name.
+//! To publish a volume, the agent writes a marker file beside `.arriving-<id>/<volume>/data`, then renames `data` to the volume's
+//! path. A marker without `data` therefore proves that the volume came from this transfer, so undoing the transfer never removes
+//! another volume of the same name.
 
 use api::{Error, InstanceId, Result};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
@@ -14,7 +14,8 @@ use std::{
     time::Duration,
 };
 
-/// How long to wait for the staging lock. An earlier session holds it until it detects that its connection is dead.
+/// How long to wait for the lock on the staging directory. An earlier attempt of the transfer holds the lock until it detects
+/// that its connection is dead.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay between attempts to take the staging lock.
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -71,7 +72,7 @@ impl Staging {
         File::open(&self.volumes)?.sync_all()
     }
 
-    /// Hides a volume again if this transfer has published it.
+    /// Moves a volume back into the staging directory, if this transfer has already renamed it to its final path.
     pub fn withdraw(&self, volume: &str) -> io::Result<()> {
         if !self.marker(volume).try_exists()? {
             return Ok(());

@@ -27,7 +27,8 @@ use std::{
 
 /// The metadata file that records how the volume is stored. Without it, the volume is a plain directory.
 pub const STORAGE_NOTE: &str = "storage";
-/// The metadata file that records the last epoch in which this server was the volume's holder.
+/// The metadata file that records the last epoch in which this server held the volume's live data. The epoch increases whenever
+/// another server takes the volume over.
 pub const HELD_EPOCH_NOTE: &str = "held";
 /// The metadata file that names the directory with a complete copy of the volume. Nothing writes to that directory.
 pub const COMPLETE_COPY_NOTE: &str = "complete";
@@ -43,7 +44,7 @@ const WORK: &str = "work";
 const DATA: &str = "data";
 const INFO: &str = "info";
 
-/// How long the data that a move or a restore has replaced is kept as a snapshot.
+/// How long a volume's previous data is kept as a snapshot after a move or a restore has replaced it.
 pub const REPLACED_RETENTION: Span = Span::seconds(86_400);
 
 /// A volume's location on this server, together with its storage driver.
@@ -116,7 +117,7 @@ impl VolumeStore {
     }
 
     /// Creates a symlink from the volume's path to its data, if the driver keeps the data elsewhere. The link dangles while the
-    /// pool is not mounted.
+    /// file system that holds the data is not mounted.
     pub fn link(&self) -> io::Result<()> {
         let (live, path) = (self.live()?, self.location.path());
         if live == path || path.is_symlink() {
@@ -182,8 +183,8 @@ impl VolumeStore {
         VolumeSnapshot { name, taken, expires: retention.map(|kept| taken.after(kept)), scheduled: false }
     }
 
-    /// Turns the volume's current data into a snapshot by renaming it. The data never passes through the scratch directory, which
-    /// is cleared after a crash.
+    /// Turns the volume's current data into a snapshot by renaming it. The scratch directory is not used for this, because it is
+    /// cleared after a crash.
     pub fn move_to_snapshot(&self, info: &VolumeSnapshot) -> io::Result<()> {
         let place = self.tree(SNAPSHOTS).join(&info.name);
         fs::create_dir_all(&place)?;

@@ -1,7 +1,8 @@
 //! The sending and receiving sides of a session that transfers volumes to another server. All functions block.
 //!
-//! Each round updates the `incoming` directory in place. Beforehand, the last complete state is copied to `copy`. One of the two
-//! is therefore always complete, and a metadata file records which.
+//! Changes are sent in repeated passes, called rounds, each of which updates the receiver's `incoming` directory in place.
+//! Beforehand, the last complete state is copied to the `copy` directory. One of the two is therefore always complete, and a
+//! metadata file records which.
 
 use super::{
     locks::{self, Quiesced, VolumeLock, WAIT_TIMEOUT},
@@ -32,8 +33,8 @@ pub struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// Waits until every volume of the transfer has its assigned role applied and satisfies `condition`. Fails if a volume has an
-    /// error or a newer epoch.
+    /// Waits until every volume of the transfer has been reconciled with its assignment and satisfies `condition`. Fails if a
+    /// volume has an error, or has a newer epoch because another server has taken it over.
     fn wait_until_ready(&self, condition: impl Fn(&State, &str, &AssignedVolume) -> bool) -> io::Result<()> {
         for (name, epoch) in &self.order.volumes {
             let mut failure = None;
@@ -63,7 +64,7 @@ impl Session<'_> {
         volumes.chain(self.trees.clone().into_iter().map(Ok)).collect()
     }
 
-    /// Runs the sending side of the transfer, on the volumes' holder.
+    /// Runs the sending side of the transfer, on the server that holds the volumes' live data.
     pub fn send(&self, from: &mut dyn Read, to: &mut dyn Write) -> io::Result<()> {
         self.wait_until_ready(|_, _, told| told.role == Role::Holder)?;
         let disks = self.open_volumes()?;
@@ -71,7 +72,7 @@ impl Session<'_> {
             if let SyncPayload::Snapshot(one) = &self.order.cargo { disk.snapshot(&one.name) } else { disk.live() }
         };
         if self.order.cargo == SyncPayload::Copy {
-            // On an error, reconcile the volumes, so that a holder whose data is gone detects that and gives up its lease.
+            // On an error, reconcile the volumes, so that this server gives up the lease of any volume whose data is gone.
             return self.send_copies(&disks, from, to).inspect_err(|_| self.ctx.storage.wake());
         }
         let mut sender = Sender::new(self.trees(&disks, source)?, from)?;
@@ -89,11 +90,11 @@ impl Session<'_> {
         sender.round(to, true)
     }
 
-    /// Replicates the volumes to a server that keeps a copy, one round per request. Pods are frozen only while a local copy is
-    /// captured, so they never wait for the network.
+    /// Replicates the volumes to a server that keeps a copy, sending the changes each time that server requests them. Pods are
+    /// frozen only while a local copy is captured, so they never wait for the network.
     fn send_copies(&self, disks: &[VolumeStore], from: &mut dyn Read, to: &mut dyn Write) -> io::Result<()> {
-        // A copy can take over as soon as it is complete. By then every writer must run under the lease, and renewals must
-        // require the target's promise, even after a power cut.
+        // The target server can take over as soon as its copy is complete. By then every writing pod must run under the volume's
+        // lease. Renewing the lease without the manager must also need the target's consent, even after a power cut.
         self.wait_until_ready(|state, name, told| told.copies.contains(&self.order.to) && is_fenced(state, name, told))?;
         super::flush_assignment(self.ctx)?;
         let outgoing = format!("{OUTGOING}{}", self.order.to);
@@ -141,19 +142,20 @@ impl Session<'_> {
 
     fn complete(&self, disk: &VolumeStore) -> io::Result<()> {
         let name = &disk.location.name;
-        // Fail if the directory is missing: a round removes it if the source has vanished.
+        // Fail if the directory is missing: the synchronisation removes it if the sender's data has vanished.
         disk.tree(INCOMING).metadata()?;
         if let SyncPayload::Snapshot(info) = &self.order.cargo {
             let (_claim, work) = (VolumeLock::volume(self.ctx, name)?, disk.scratch()?);
             return disk.copy(&disk.tree(INCOMING), &work.data).and_then(|()| work.save_as_snapshot(ARRIVED, info));
         }
-        // Extend the promise, because the holder may have renewed its lease before this copy was assigned.
+        // Delay any takeover by one lease period, because the sending server may have renewed its write lease before this server
+        // was assigned a copy.
         super::leases::extend_promise(&mut self.ctx.lock(), name);
         disk.set_note(COMPLETE_COPY_NOTE, &INCOMING)
     }
 }
 
-/// Waits for the peer to request a round. Returns whether it is the last round.
+/// Waits for the peer to request the next pass of changes. Returns whether it is the last pass.
 fn wait_for_round(from: &mut dyn Read) -> io::Result<bool> {
     match Signal::read(from)? {
         Signal::Round { last } => Ok(last),
@@ -167,7 +169,8 @@ fn is_fenced(state: &State, name: &str, told: &AssignedVolume) -> bool {
     pods.all(|pod| pod.record.leases.contains(&lease) || !pod.is_up() && !pod.acting)
 }
 
-/// Copies the complete state from `incoming` to `copy`, so that the next round can modify `incoming`.
+/// Copies the volume's complete data from the `incoming` directory to `copy`, so that the next pass of the transfer can modify
+/// `incoming`.
 fn preserve_complete_copy(disk: &VolumeStore, copier: &mut Option<Box<dyn Copier>>) -> io::Result<()> {
     match disk.complete_copy()? {
         None => return disk.clear_note(COMPLETE_COPY_NOTE),
@@ -183,8 +186,8 @@ fn preserve_complete_copy(disk: &VolumeStore, copier: &mut Option<Box<dyn Copier
     disk.set_note(COMPLETE_COPY_NOTE, &COPY)
 }
 
-/// Creates `incoming` if it is missing, from the newest snapshot if there is one. A previous holder thus starts from its old
-/// data, and only the changes are sent.
+/// Creates the volume's `incoming` directory if it is missing, from the newest snapshot if there is one. A server that used to
+/// hold the live data thus starts from its old data, and only the changes are sent.
 fn seed(disk: &VolumeStore) -> io::Result<()> {
     match disk.list(SNAPSHOTS).last() {
         _ if disk.tree(INCOMING).try_exists()? => Ok(()),

@@ -32,13 +32,14 @@ use std::{
 /// generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Assignment {
-    /// Increases with every change. Generations are comparable only within one cluster and server.
+    /// A counter that increases whenever the assignment changes. Generations are comparable only for the same server of the same
+    /// cluster.
     pub generation: u64,
     /// The server that this assignment is for.
     pub server: Name,
     /// The server's configuration in the cluster network.
     pub network: NetworkAssignment,
-    /// The server's segments of the additional networks that its pods are attached to.
+    /// For each additional network that a pod on this server is attached to: this server's part of it (its bridge and uplink).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub networks: BTreeMap<Name, Segment>,
     /// Every pod that should exist on the server. The agent stops and removes any other pod that Roost created.
@@ -49,7 +50,7 @@ pub struct Assignment {
     pub replaced: bool,
     /// The pods' templates by digest, so that many instances share one copy.
     pub templates: BTreeMap<String, Arc<PodTemplate>>,
-    /// The recorded volumes that this server holds or copies, or that its pods mount.
+    /// The volumes with a record in the cluster's store that this server holds, replicates or mounts in a pod, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, AssignedVolume>,
     /// The contents of the pods' projected files, by source, such as `config/nginx`.
@@ -58,10 +59,10 @@ pub struct Assignment {
     /// Ids of the keys that secrets are encrypted with. The agent fetches those it lacks and deletes all others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keyring: Vec<String>,
-    /// Every share and pool of the cluster.
+    /// Every share (NFS export) and pool (GlusterFS or MooseFS file system) of the cluster, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub shared: BTreeMap<Name, crate::volume::shared_storage::AssignedSource>,
-    /// The records that the server's DNS server returns.
+    /// The DNS records that the agent's built-in DNS server answers from.
     pub names: Arc<NameTable>,
     /// The published ports of this server and the pods behind them.
     pub routes: Arc<Vec<Route>>,
@@ -73,7 +74,7 @@ pub struct Assignment {
 pub struct ProjectedContent {
     /// The version number, which changes whenever the content changes.
     pub version: u64,
-    /// The content.
+    /// The text of this version, which is encrypted for a secret.
     pub text: ProjectedText,
 }
 
@@ -99,7 +100,7 @@ pub struct PodAssignment {
     pub template: String,
     /// The address at which the pod is reached.
     pub address: Ipv4Addr,
-    /// The pod's leases in additional networks.
+    /// The pod's addresses and interfaces in additional networks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leases: Vec<Lease>,
     /// The desired lifecycle state of the pod.
@@ -114,7 +115,7 @@ pub struct PodAssignment {
     /// The health checks of the services that the pod offers, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub checks: BTreeMap<Name, HealthCheck>,
-    /// Whether a restart for changed projected files must wait, because other instances of the job restart first.
+    /// Whether the restart that applies changed projected files must wait, because other instances of the job restart first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_files: bool,
     /// For a draining instance: whether load balancers, DNS, routes and discovery have stopped sending it requests. While this is
@@ -127,7 +128,7 @@ pub struct PodAssignment {
 /// A server's configuration in the cluster network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NetworkAssignment {
-    /// This server's number.
+    /// This server's unique number in the cluster, from which link addresses and packet marks are derived.
     pub number: u16,
     /// This server's underlay address.
     pub underlay: IpAddr,
@@ -147,7 +148,7 @@ pub struct NetworkAssignment {
     pub domain: String,
     /// Every other server.
     pub peers: Vec<Peer>,
-    /// Key rotations, and servers behind NAT.
+    /// The WireGuard mesh state: key rotations in progress, and which servers are behind NAT.
     #[serde(default)]
     pub mesh: Mesh,
     /// The BGP sessions of the default network, if its type is `bgp`.
@@ -160,7 +161,7 @@ pub struct NetworkAssignment {
 pub struct Peer {
     /// The server's name.
     pub name: Name,
-    /// The server's number.
+    /// The peer's unique number in the cluster, from which link addresses and packet marks are derived.
     pub number: u16,
     /// The server's underlay address.
     pub underlay: IpAddr,
@@ -172,13 +173,13 @@ pub struct Peer {
     pub key: Option<PublicKey>,
 }
 
-/// The cluster's DNS records, relative to its domain. For example, `web` has the addresses of all its instances, and `web-3.web`
-/// and `c1` have one each.
+/// The cluster's DNS records. Names omit the cluster's domain. For example, the job `web` has the addresses of all its instances,
+/// and `web-3.web` and `c1` have one each.
 ///
 /// Only ready instances are included.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NameTable {
-    /// Addresses by relative lower-case name, without the domain.
+    /// The addresses of each name. Names are in lower case and omit the cluster's domain.
     pub names: BTreeMap<String, Vec<Ipv4Addr>>,
     /// Server addresses by fully qualified, lower-case host name, without the final dot.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -196,12 +197,12 @@ pub struct NameTable {
     /// IPv6 subnets of networks, by their IPv4 subnets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ipv6: BTreeMap<ipnet::Ipv4Net, Prefix>,
-    /// The server of each address in an additional network. An agent that cannot reach a manager uses it to drop the addresses of
-    /// a failed server.
+    /// Maps each pod address in an additional network to the pod's server. An agent that cannot reach a manager uses this map to
+    /// drop the addresses of a failed server from DNS.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lease_servers: BTreeMap<Ipv4Addr, Name>,
-    /// Addresses to omit from responses for `domains`. An agent sets them while it cannot reach a manager. They are never sent or
-    /// stored.
+    /// Addresses to omit from DNS responses for the delegated `domains`. An agent sets them while it cannot reach a manager. This
+    /// field is never serialised.
     #[serde(skip)]
     pub withheld: BTreeSet<Ipv4Addr>,
 }
@@ -229,7 +230,8 @@ pub struct Route {
     /// The method of balancing connections across the targets.
     #[serde(default)]
     pub spread: Spread,
-    /// The ready pods in slot order, with their weights. If the list is empty, connections to the port are refused.
+    /// The ready pods with their weights, ordered by slot (replica number). If the list is empty, connections to the port are
+    /// refused.
     #[schemars(with = "Vec<String>")]
     pub targets: Vec<Backend>,
 }

@@ -20,12 +20,13 @@ pub fn volume(name: &str) -> String {
     format!("volumes/{name}")
 }
 
-/// Returns the path of a container's own files in a restic snapshot.
+/// Returns the path in a restic snapshot of a container's own files, which are those outside its image and volumes.
 pub fn container(name: &str) -> String {
     format!("containers/{name}")
 }
 
-/// Returns the path, below [`container`], of data that the runtime keeps for one container of the pod.
+/// Returns the snapshot path, below [`container`], of the data that the runtime keeps under `label` for the pod's container
+/// `member`.
 pub fn own_files(name: &str, member: &Name, label: &str) -> String {
     format!("{}/{member}/{}", container(name), label.replace(' ', "-"))
 }
@@ -45,11 +46,12 @@ pub struct Contents {
     pub workloads: Vec<Workload>,
     /// Digests of images.
     pub images: BTreeSet<String>,
-    /// When the record of each volume was created, for those that have one.
+    /// The creation time of each volume's record in the cluster's store, by volume name. Volumes without a record are omitted.
     pub records: BTreeMap<String, Timestamp>,
-    /// Whether the snapshot has the item [`STATE`]. In every release, the last snapshot of a cluster backup has it.
+    /// Whether the snapshot contains the manager's state ([`STATE`]). In every Roost release, the last snapshot of a cluster
+    /// backup does.
     pub has_state: bool,
-    /// Warnings about data that the subject needs but the restore point lacks. Only a run's last snapshot has them.
+    /// Warnings about data that the saved object needs but the restore point lacks. Only a backup run's last snapshot has them.
     pub omitted: Vec<String>,
 }
 
@@ -61,7 +63,7 @@ pub struct Workload {
     pub id: InstanceId,
     /// The pod template that the instance ran.
     pub template: Arc<PodTemplate>,
-    /// The container's spec, if its own files were saved too.
+    /// The container's spec, if its files outside the image and volumes were saved too.
     pub spec: Option<ContainerSpec>,
     /// The checks that a test restore runs in a copy of the instance, in order. If empty, no copy is started.
     pub checks: Vec<Check>,
@@ -77,8 +79,8 @@ pub enum Check {
     Port(u16),
 }
 
-/// The state needed to restore a manager. A backup of a container or job contains only its own records, encrypted with a separate
-/// key, and no CA.
+/// The state needed to restore a manager. In a backup of one container or job, it has only the store entries of that container or
+/// job, encrypted with a separate key, and no CA.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ManagerState {
     /// The store's keys and values at one revision.

@@ -1,4 +1,4 @@
-//! Backup subjects, status and restore requests. The schedule itself is [`crate::resource::Backup`].
+//! Backup subjects (the objects that are saved), status and restore requests. The schedule itself is [`crate::resource::Backup`].
 
 pub mod contents;
 mod location;
@@ -112,7 +112,8 @@ impl FromStr for Subject {
 #[serde(default)]
 #[schemars(rename = "BackupStatus")]
 pub struct Status {
-    /// Identifies the backup, its subject and its repository. The status is reset when one of them changes.
+    /// Identifies the backup, saved object and repository that this status describes. The status is reset when one of them
+    /// changes.
     pub of: String,
     /// The result of the last run.
     pub run: Option<Outcome>,
@@ -124,17 +125,18 @@ pub struct Status {
     pub restore: Option<Outcome>,
     /// The time of the newest complete restore point.
     pub saved: Option<Timestamp>,
-    /// The size of that restore point before compression and deduplication.
+    /// The size of the newest complete restore point, before compression and deduplication.
     pub size: Option<Bytes>,
     /// The server that last wrote to the repository.
     pub server: Option<Name>,
     /// When a proof (test restore) last succeeded.
     pub proven: Option<Timestamp>,
-    /// The restore point that the last successful proof verified.
+    /// The restore point that the last successful test restore verified.
     pub proven_point: Option<String>,
-    /// The restore points that do not expire because a volume lost its data, oldest first.
+    /// The restore points that are exempt from expiry because each is the last with data that a volume has since lost, oldest
+    /// first.
     pub held: Vec<Hold>,
-    /// Restore points up to this time are not held.
+    /// The user has released the holds on restore points up to this time, so these points expire normally.
     pub released: Option<Timestamp>,
 }
 
@@ -199,7 +201,7 @@ pub struct BackupView {
 pub struct BackupRestore {
     /// The restore point. Default: the newest.
     pub point: Option<String>,
-    /// The object to restore from the restore point. Default: the backup's subject.
+    /// The object to restore from the restore point. Default: the object that the backup is configured to save.
     pub only: Option<Subject>,
     /// The server that the object was saved on, if several servers had it.
     pub from: Option<Name>,

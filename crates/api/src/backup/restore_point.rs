@@ -31,7 +31,7 @@ impl ResticSnapshot {
         self.tags.iter().find_map(|tag| tag.strip_prefix(&prefix)?.parse().ok())
     }
 
-    /// Returns the time and series of the backup run, or `None` if Roost did not create the snapshot.
+    /// Returns the time of the backup run and the backup that it belongs to, or `None` if Roost did not create the snapshot.
     pub fn run(&self) -> Option<(Timestamp, Series)> {
         let cluster = Timestamp(self.tag_value("cluster")?);
         Some((
@@ -75,17 +75,18 @@ pub struct Point {
     pub size: Bytes,
     /// Whether all of the run's snapshots are present.
     pub complete: bool,
-    /// The server of the run's last snapshot, which contains the images and the cluster's state.
+    /// The server that took the backup run's last snapshot. That snapshot contains the images and the cluster's state.
     pub lead: Name,
     /// The restic snapshot of each server.
     pub parts: BTreeMap<Name, String>,
-    /// Whether the restore point is exempt from expiry, because it is the last one with a volume's data.
+    /// Whether the restore point is exempt from expiry, because it is the last one with data that a volume has since lost.
     #[serde(default)]
     pub held: bool,
 }
 
 impl Point {
-    /// Returns the tag of a run's last snapshot. A run without this tag was interrupted and is not a restore point.
+    /// Returns the tag that marks the last snapshot of a backup run. A run without this tag was interrupted and is not a restore
+    /// point.
     pub fn closing_tag(parts: usize) -> String {
         ResticSnapshot::tag("parts", parts)
     }

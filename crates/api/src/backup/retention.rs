@@ -1,4 +1,4 @@
-//! Retention types: calendar periods, and holds that keep a restore point after a volume lost its data.
+//! Retention types: calendar periods, and holds, which exempt a restore point from expiry after a volume has lost its data.
 
 use crate::{Bytes, Name, Timestamp};
 use schemars::JsonSchema;
@@ -23,7 +23,7 @@ impl Period {
     pub fn number(self, time: Timestamp) -> u64 {
         match self {
             Self::Day => time.0 / DAY_MS,
-            // Day 0 was a Thursday.
+            // 1970-01-01 was a Thursday, so adding 3 makes weeks start on Monday.
             Self::Week => (time.0 / DAY_MS + 3) / 7,
             Self::Month => {
                 let exact = i64::try_from(time.0).ok().and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok());
@@ -63,7 +63,7 @@ pub struct Hold {
     pub size: Bytes,
     /// How the volume lost its data after this restore point.
     pub loss: Loss,
-    /// When the hold ends. If absent, it lasts until it is released.
+    /// When the restore point's exemption from expiry ends. If absent, it lasts until a user releases it.
     pub until: Option<Timestamp>,
 }
 

@@ -36,7 +36,7 @@ pub enum Task {
     Create,
     /// Returns the repository's snapshots.
     List,
-    /// Copies directory trees that are still in use to these paths in the scratch directory.
+    /// Copies directory trees, which may still be in use, into the scratch directory. Each key is the destination of one tree.
     Copy(BTreeMap<String, PathBuf>),
     /// Copies the changes made since the `Copy` task.
     CatchUp,
@@ -44,17 +44,18 @@ pub enum Task {
     Save { host: String, tags: Vec<String>, contents: Contents, state: Option<ManagerState> },
     /// Reads and verifies the whole repository.
     Check,
-    /// Selects a snapshot and returns its contents.
+    /// Selects the snapshot that later tasks restore from, and returns its table of contents.
     Open(String),
     /// Returns the size and digest of each volume in a snapshot whose tags lack them.
     Stats(String),
     /// Restores one file or directory of a volume from the selected snapshot into `to`, the root of a volume. Returns [`Merged`].
     Merge { files: Files, to: PathBuf },
-    /// Restores and verifies these items of the selected snapshot, or all items. Returns the directory that contains them.
+    /// Restores and verifies these items (paths that are restored as a whole) of the selected snapshot, or all items. Returns the
+    /// directory that contains them.
     Fetch(Option<Vec<String>>),
-    /// Returns the fetched manager state.
+    /// Returns the [`ManagerState`] that an earlier `Fetch` restored.
     State,
-    /// Moves a fetched item to its destination.
+    /// Moves an item that `Fetch` restored from the scratch directory to `to`.
     Install { item: String, to: PathBuf, replace: bool },
     /// Removes snapshots, and the data that only they need.
     Forget(Vec<String>),
@@ -67,15 +68,15 @@ pub enum Order {
     Task(Task),
     /// Takes a point-in-time copy of volumes and container files.
     Capture(Capture),
-    /// Copies the server's key and certificate.
+    /// Copies the server's key and certificate into the scratch directory.
     Identity,
-    /// Copies the image with this digest.
+    /// Copies the image with this digest into the scratch directory.
     Export(String),
-    /// Imports a fetched image and returns its record.
+    /// Imports an image that [`Task::Fetch`] restored, and returns its image record.
     Import(String),
-    /// Installs the fetched volume `from` as the volume `to`, with the storage that its record specifies.
+    /// Installs the volume `from`, which [`Task::Fetch`] restored, as the volume `to`. `storage` comes from the volume's record.
     InstallVolume { from: String, to: String, storage: Option<Storage> },
-    /// Installs the fetched files of the container `from` in an instance that has never run.
+    /// Installs the files of the container `from`, which [`Task::Fetch`] restored, in the instance `to`, which has never run.
     InstallFiles { from: String, to: InstanceId },
     /// Restores one file or directory into the existing volume `to`. Returns [`Merged`].
     Merge { files: Files, to: String, storage: Option<Storage> },
@@ -94,7 +95,8 @@ pub struct Files {
     pub replace: bool,
 }
 
-/// The result of restoring files. A directory that was missing counts as one entry.
+/// The result of restoring files into a volume. A directory that did not exist in the volume counts as one entry, whatever it
+/// contains.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Merged {
     /// Entries that were restored.
@@ -108,20 +110,20 @@ pub struct Merged {
 pub struct Capture {
     /// Names of volumes.
     pub volumes: BTreeSet<String>,
-    /// The storage settings of the volumes that have a record.
+    /// The storage settings by volume name, for the volumes that have a record in the cluster's store.
     pub storage: BTreeMap<String, Storage>,
     /// The instances that write to the data.
     pub writers: Vec<Writer>,
-    /// The timeout for each hook, and for the freeze.
+    /// The timeout for each hook command, and for the time that the instances stay frozen.
     pub limit: Span,
 }
 
-/// An instance that is frozen during a capture.
+/// An instance that writes to the data being backed up, and is frozen while that data is copied.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Writer {
     pub id: InstanceId,
     pub name: String,
-    /// Whether the instance's own files are captured too.
+    /// Whether the instance's files outside its image and volumes are copied too.
     pub files: bool,
     /// The command that runs before the freeze.
     pub before: Option<Vec<String>>,
@@ -129,7 +131,7 @@ pub struct Writer {
     pub after: Option<Vec<String>>,
 }
 
-/// The response to an order or task: any number of `Progress` messages, then one `Done`.
+/// The response to an [`Order`] or [`Task`]: any number of `Progress` messages, then one `Done`.
 #[derive(Serialize, Deserialize)]
 pub enum Reply {
     /// A description of the current step.

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// The tag that counts a snapshot's volumes. Snapshots of earlier releases lack it.
 const COUNT_TAG: &str = "volumes";
-/// The tag of one volume: `name:bytes:files:digest:born:record`. Unknown values are empty.
+/// The key of the tag that describes one volume as `name:bytes:files:digest:born:record` (see [`VolumeStats`]). Unknown values
+/// are empty.
 const VOLUME_TAG: &str = "volume";
 
 /// Statistics of one volume in a restic snapshot.
@@ -22,7 +23,8 @@ pub struct VolumeStats {
     pub digest: String,
     /// The birth time of the volume's directory in nanoseconds, if the file system records one.
     pub born: Option<u64>,
-    /// When the volume's record was created, if it has one. Unlike the directory, the record survives moves and failovers.
+    /// When the volume's record in the cluster's store was created, if it has one. Unlike the volume's directory, the record
+    /// survives moves and failovers.
     pub record: Option<Timestamp>,
 }
 

@@ -27,7 +27,7 @@ pub struct Installer {
     pub range: ipnet::Ipv4Net,
     /// The type of the default network.
     pub network: NetworkType,
-    /// The manager's clock.
+    /// The current time on the manager's clock.
     pub now: Timestamp,
 }
 

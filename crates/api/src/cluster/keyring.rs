@@ -28,9 +28,9 @@ impl Keyring {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Request {
-    /// A normal rotation, which waits while the manager lacks a key.
+    /// A normal rotation. It waits while the manager is missing one of the existing keys.
     Rotate,
-    /// A forced rotation, which abandons the keys that the manager lacks.
+    /// A forced rotation. It gives up any existing keys that the manager is missing.
     Force,
 }
 
@@ -58,13 +58,14 @@ pub struct KeyringView {
     pub rotating: bool,
     /// Whether a recovery passphrase is set.
     pub recovery: bool,
-    /// Whether the manager lacks a key. It can then neither read nor store secrets until the key is recovered.
+    /// Whether the manager is missing one of the listed keys. It can then neither read nor store secrets until the key is
+    /// recovered.
     pub locked: bool,
-    /// The number of stored records with encrypted values.
+    /// The number of stored objects that contain encrypted values.
     pub records: usize,
-    /// The number of records that a rotation has not re-encrypted yet.
+    /// The number of stored objects that the key rotation has not re-encrypted yet.
     pub pending: usize,
-    /// The records with a value that none of the manager's keys can decrypt.
+    /// The stored objects with a value that none of the manager's keys can decrypt.
     pub unreadable: Vec<String>,
 }
 

@@ -14,7 +14,8 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// A server with this label set to `false` is behind a firewall, which the manager cannot detect as it detects NAT.
+/// The label that marks a server as behind a firewall when set to `false`. The manager detects NAT itself, but cannot detect a
+/// firewall.
 pub const INBOUND_LABEL: &str = "roost.inbound";
 
 /// A server that has joined the cluster. The API writes this record at the join and for `server set`.

@@ -20,8 +20,8 @@ use crate::{
 use imbl::{OrdMap, OrdSet};
 use std::{collections::BTreeSet, net::SocketAddrV4, sync::Arc};
 
-/// The maximum number of departed instances to remember. It is large enough that the oldest entry is no longer queried when it is
-/// dropped.
+/// The maximum number of instance ids in [`ClusterState::departed`]. It is large enough that the oldest id is no longer looked up
+/// by the time it is dropped.
 pub const MAX_DEPARTED: usize = 4_096;
 
 /// The control plane's view of the cluster: the store's contents at one revision, and the latest reports.
@@ -37,9 +37,9 @@ pub struct ClusterState {
     pub jobs: OrdMap<Name, Arc<JobSpec>>,
     /// Standalone containers, which belong to no job.
     pub containers: OrdMap<Name, Arc<ContainerSpec>>,
-    /// The plan of each job. A plan may outlive its job while the instances are being removed.
+    /// The scheduler's placements for each job. A plan may outlive its job while the instances are being removed.
     pub job_plans: OrdMap<Name, Arc<JobPlan>>,
-    /// The plan of each container. A plan may outlive its container while that is being removed.
+    /// The scheduler's placement for each container. A plan may outlive its container while the instance is being removed.
     pub container_plans: OrdMap<Name, Arc<ContainerPlan>>,
     /// The locations of data that deleted jobs left behind.
     pub deleted_jobs: OrdMap<Name, Arc<DeletedJob>>,
@@ -47,35 +47,37 @@ pub struct ClusterState {
     pub images: OrdMap<String, Arc<ImageRecord>>,
     /// The installed catalogue apps.
     pub apps: OrdMap<Name, Arc<AppRecord>>,
-    /// Volumes that have a record.
+    /// The explicitly created or configured volumes, by name. A volume that exists only because it was mounted is not listed.
     pub volumes: OrdMap<String, Arc<Volume>>,
     /// Container moves and copies in progress, by id.
     pub transfers: OrdMap<String, Arc<Transfer>>,
     /// The records of all resource kinds that [`crate::resource`] lists.
     pub records: Records,
-    /// The owning resource of each container and job that a resource expands to. These also appear in `containers` and `jobs`,
-    /// but they are never stored and change with their owner.
+    /// Maps each container and job that Roost generates for a resource, such as a load balancer, to that resource. They also
+    /// appear in `containers` and `jobs`, but are never stored and change with the resource.
     pub owners: OrdMap<Name, (Kind, Name)>,
-    /// The files that resources expand to, for [`crate::spec::Source::Rendered`].
+    /// The files that Roost generates for resources, such as a web server's configuration. [`crate::spec::Source::Rendered`]
+    /// refers to them.
     pub rendered: OrdMap<String, ProjectedContent>,
-    /// The port forwards that resources expand to. The kernel handles them without a container.
+    /// The port forwards that Roost generates for resources. The kernel handles them without a container.
     pub forwards: OrdMap<Name, Forward>,
     /// Certificates that were ordered from a CA, by host name.
     pub issued: OrdMap<String, Arc<Issued>>,
     /// The ids of the keys that encrypt secrets.
     pub keyring: Arc<Keyring>,
-    /// Soft state: the healthy instances that are registered with service discovery, for each service that a backend refers to.
+    /// Soft state: for each service that a load balancer or site uses as a backend, the addresses of its healthy instances in
+    /// service discovery.
     pub registered: OrdMap<Name, Vec<SocketAddrV4>>,
     /// Soft state: the latest report of each server.
     pub reports: OrdMap<Name, Arc<Report>>,
     /// Soft state: whether each server is up.
     pub liveness: OrdMap<Name, Liveness>,
-    /// Soft state: servers that were lost and may still run unplanned instances. A server is removed once its report has only
-    /// planned ones.
+    /// Soft state: servers that were lost and may still run instances that are no longer in the plan. A server leaves this set
+    /// once it reports only planned instances.
     pub strays: OrdSet<Name>,
     /// Soft state: instances that have disappeared from their server's report. Only the newest [`MAX_DEPARTED`] are kept.
     pub departed: OrdSet<InstanceId>,
-    /// Soft state: draining instances that balancers, names, routes and discovery no longer send requests to.
+    /// Soft state: draining instances that load balancers, DNS, routes and service discovery no longer send requests to.
     pub withdrawn: OrdSet<InstanceId>,
 }
 
@@ -116,7 +118,7 @@ impl ClusterState {
         self.liveness(&placement.server) != Liveness::Lost && self.report_of(placement).is_some_and(InstanceReport::is_ready)
     }
 
-    /// Whether the server's latest report has an instance that is not planned for it. Also true if there is no report.
+    /// Whether the server's latest report lists an instance that the plan does not place there. Also true if there is no report.
     pub fn has_stray_instances(&self, server: &Name) -> bool {
         let Some(report) = self.reports.get(server) else { return true };
         let planned: BTreeSet<_> = self.placements().filter(|(_, p)| p.server == *server).map(|(_, p)| p.id).collect();

@@ -33,7 +33,8 @@ pub const IMAGES: &str = "image/";
 pub const APPS: &str = "app/";
 /// [`crate::volume::Volume`] by name.
 pub const VOLUMES: &str = "volume/";
-/// One key per server, written whenever its volume leases are renewed. Only the key's revision is used.
+/// The prefix of one key per server, written whenever the server's write leases on replicated volumes are renewed. Only the key's
+/// revision is used.
 pub const RENEWALS: &str = "renewal/";
 /// [`crate::volume::request::ContainerSchedule`] by container.
 pub const SCHEDULES: &str = "schedule/";
@@ -45,7 +46,7 @@ pub const ENDED_TRANSFERS: &str = "transfer/ended/";
 pub const RESOURCES: &str = "noun/";
 /// [`crate::resource::frontend::https::Issued`] by host name.
 pub const ISSUED: &str = "acme/issued/";
-/// The event delivery position of each webhook, by name.
+/// The position in the event log that delivery has reached, by webhook name.
 pub const WEBHOOKS: &str = "webhook/";
 /// The key of the [`crate::cluster::keyring::Keyring`].
 pub const KEYRING: &str = "keyring";
@@ -61,7 +62,7 @@ pub const REGISTRY_MANIFESTS: &str = "registry/manifest/";
 pub const REGISTRY_TOKENS: &str = "registry/token/";
 /// The key of the [`crate::image::registry::RegistrySettings`].
 pub const REGISTRY_SETTINGS: &str = "registry/settings";
-/// `discovery::Change` by subject: the registrations, keys and sessions of service discovery.
+/// `discovery::Change` by the entry that it changes: the registrations, keys and sessions of service discovery.
 pub const DISCOVERY: &str = "discovery/";
 /// The key of the cluster's certificate authority. Its certificate and private key are sealed in the manager's state directory.
 pub const AUTHORITY: &str = "authority";

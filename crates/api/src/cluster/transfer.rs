@@ -21,9 +21,10 @@ pub struct TransferRequest {
     pub moves: bool,
     /// Starts the container on the target. A running container that is moved is always started.
     pub start: bool,
-    /// Accepts that bind mounts are not copied, and show the target server's own files.
+    /// Proceeds even though bind mounts are not copied. On the target, they show that server's own files.
     pub skip_binds: bool,
-    /// The bandwidth limit for files, in bytes per second. The last copy round is not limited.
+    /// The bandwidth limit for files, in bytes per second. It does not apply to the final copy pass, for which the source is
+    /// stopped or frozen.
     pub bandwidth: Option<Bytes>,
     /// The grace period for stopping the source. Default: the container's own.
     pub grace: Option<Span>,
@@ -81,9 +82,10 @@ impl TransferState {
 /// The progress of a transfer's file copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TransferProgress {
-    /// The current copy round, starting at 1. It is 0 while the image is fetched and the target lists its existing files.
+    /// The current copy pass over the files, starting at 1. It is 0 while the image is fetched and the target lists its existing
+    /// files.
     pub round: u32,
-    /// Bytes that were compared in this round.
+    /// The bytes of files that the current copy pass has compared between source and target.
     pub done: Bytes,
     /// The total size of all files.
     pub total: Bytes,
@@ -144,13 +146,15 @@ pub struct Transfer {
     pub request: TransferRequest,
     /// The source container's spec, which an undo restores.
     pub source: ContainerSpec,
-    /// The source's instance.
+    /// The server and address of the source container's instance.
     pub placement: Placement,
     /// The container on the target.
     pub target: ContainerSpec,
-    /// The state of a move's source when it was stopped. The target must reach at least the same state.
+    /// Whether the source of a move was stopped, running or healthy before the move stopped it. The target must reach at least
+    /// that state.
     pub activity: Activity,
-    /// An instance that is in no plan and still has its address: the source after the switch, or the target after an undo.
+    /// An instance that has left the plan but keeps its address reserved: the source once the target has replaced it, or the
+    /// target after the transfer was undone.
     pub parked: Option<Placement>,
     /// The time at which the running source was stopped.
     pub stopped: Option<Timestamp>,
@@ -162,7 +166,8 @@ pub struct Transfer {
 }
 
 impl Transfer {
-    /// Whether only the transfer may change the container of this name.
+    /// Whether the transfer blocks other changes to the container with this name. It locks its source and target until clean-up
+    /// starts.
     pub fn locks(&self, name: &str) -> bool {
         let is_decided = matches!(self.view.state, TransferState::Cleaning | TransferState::Discarding);
         !is_decided && (self.view.container.as_str() == name || self.view.name.as_str() == name)
@@ -190,7 +195,7 @@ impl Transfer {
     }
 }
 
-/// Describes to an agent its side of a transfer.
+/// Tells the agent on the source or target server which instance's files and volumes a transfer copies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceFiles {
     /// The instance on this server.
@@ -199,7 +204,7 @@ pub struct InstanceFiles {
     pub containers: Vec<(Name, ContainerKind)>,
     /// Maps each volume's name on the source to its name on this server.
     pub volumes: std::collections::BTreeMap<String, String>,
-    /// Whether this is a move. A move includes the logs, and its last round waits until the source has stopped. A copy freezes
-    /// the source for that round.
+    /// Whether this is a move. A move includes the logs, and its final copy pass waits until the source has stopped. A copy
+    /// freezes the source for that pass instead.
     pub moves: bool,
 }

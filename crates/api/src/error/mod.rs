@@ -62,7 +62,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The exit code of `roost` (COMMANDS.md, "Exit codes").
+    /// The exit code of `roost` for this kind of error, as listed in `docs/reference/errors.md`.
     pub const fn exit_code(self) -> u8 {
         match self {
             Self::Failed => 1,

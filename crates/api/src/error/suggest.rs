@@ -61,7 +61,8 @@ pub fn did_you_mean(words: &[&str]) -> Option<String> {
 }
 
 impl Error {
-    /// Suggests the known names that are close to `name`. If none is, the hint lists the known names; if there are none, the hint stays.
+    /// Sets the hint to the known names that are close to `name`, or else to a list of the known names. If `known` is empty, the
+    /// hint is unchanged.
     #[must_use]
     pub fn suggest<'a>(self, name: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
         let known: Vec<&str> = known.into_iter().collect();

@@ -15,7 +15,8 @@ use std::{collections::BTreeMap, fmt};
 pub const REQUEST_MEMBER: &str = "build.json";
 /// The path prefix of the archive members that form the build context.
 pub const CONTEXT: &str = "context/";
-/// The maximum size of the request member in bytes. It holds the build file, secrets and one entry for each image in the cluster.
+/// The maximum size in bytes of the archive member with the build request, which holds the build file, secrets and one entry for
+/// each image in the cluster.
 pub const MAX_REQUEST_MEMBER_BYTES: u64 = 32 << 20;
 /// The block size of a tar archive (POSIX pax, ustar interchange format).
 pub const BLOCK: usize = 512;

@@ -25,7 +25,7 @@ pub struct ImageRecord {
     pub digest: String,
     /// The total stored size of the image's layers.
     pub size: Bytes,
-    /// The parts of the image configuration that admission and users need.
+    /// The parts of the image configuration that users see, and that the manager needs to validate and complete specs.
     pub config: ImageConfig,
     /// When the image was added to the cluster.
     pub created: Timestamp,
@@ -51,8 +51,8 @@ pub struct Pulled {
 }
 
 impl ImageRecord {
-    /// Returns the registry tag that this name was pulled from. A name that was built or tagged in the cluster has none, although
-    /// a registry may have an unrelated image with that name.
+    /// Returns the registry reference that this image was pulled from. An image that was built or tagged in the cluster has none,
+    /// although a registry may have an unrelated image with the same name.
     pub fn upstream(&self) -> Option<&Pulled> {
         self.pulled.as_ref().filter(|pulled| pulled.reference == self.name)
     }
@@ -96,7 +96,7 @@ pub struct ImageConfig {
     /// The image's health check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<HealthCheck>,
-    /// Labels.
+    /// The image's labels.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// The architecture from the image configuration, such as `amd64` or `arm64`.
@@ -114,7 +114,8 @@ pub struct LocalImage {
     pub layers: Vec<std::path::PathBuf>,
     /// The total stored size of the layers.
     pub size: Bytes,
-    /// The digest of the index that the manifest was selected from. It is set only directly after that index was resolved.
+    /// The digest of the index that the manifest was selected from. It is set only in the result of the operation that resolved
+    /// that index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<String>,
 }
@@ -156,7 +157,8 @@ pub const COMMIT_IMAGE_PREFIX: &str = "commit/";
 /// The configuration changes of a new image relative to its base image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigChange {
-    /// Replaces all run settings. If absent, those of the base image are kept.
+    /// Replaces all settings for running the image, such as its command and environment. If absent, those of the base image are
+    /// kept.
     #[serde(default)]
     pub execution: Option<ImageConfig>,
     /// Labels added or replaced.
@@ -171,7 +173,7 @@ pub struct ConfigChange {
 /// A line of an image's history (OCI image specification, configuration, `history`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryLine {
-    /// The instruction that created the entry, such as a line of a recipe.
+    /// The instruction that created the entry, such as a line of a build file.
     #[serde(default)]
     pub created_by: String,
     /// A free-text comment.

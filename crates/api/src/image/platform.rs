@@ -63,7 +63,7 @@ impl Platform {
 
     /// The platform that an image needs, or `None` if its configuration names no architecture.
     ///
-    /// Variants only select among the entries of an index, so the result has no variant.
+    /// The result has no CPU variant, because variants are used only to choose among the entries of an image index.
     pub fn from_image(config: &ImageConfig) -> Option<Self> {
         (!config.architecture.is_empty()).then(|| Self::new(&config.architecture, ""))
     }

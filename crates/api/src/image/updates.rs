@@ -24,7 +24,7 @@ pub struct FollowRequest {
 /// A request for an agent to check whether a tag has changed in its registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TagCheck {
-    /// The pull request that specifies the image and how to reach its registry.
+    /// The image to check, and how to reach its registry.
     pub pull: PullRequest,
     /// The digest of the index or manifest that the tag last pointed to.
     pub known: String,

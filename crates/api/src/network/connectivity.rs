@@ -68,7 +68,7 @@ pub struct PathCheckView {
     /// A description of the failure.
     #[serde(default)]
     pub message: Option<String>,
-    /// A suggested fix, preceded by any problems that the servers at both ends report.
+    /// A suggested fix, preceded by any problems that the source and destination servers report.
     #[serde(default)]
     pub hint: Option<String>,
 }

@@ -1,4 +1,5 @@
-//! The desired kernel network state of a server. It is a pure function of the assignment, and the `net` driver applies it.
+//! The desired kernel network state of a server. It is a pure function of the server's assignment (its desired state from the
+//! manager), and the `net` driver applies it.
 
 pub use crate::network::segment::{
     BgpSpeaker, Bridge, CrossNetworkRule, EncryptedPeer, SEGMENT_PREFIX, SEGMENT_TUNNEL_PREFIX, Segment, Uplink,
@@ -34,10 +35,10 @@ pub struct Dataplane {
     pub ipv6: Option<Prefix>,
     /// Published ports.
     pub routes: Vec<Route>,
-    /// This server's segments of additional networks.
+    /// This server's part (bridge and uplink) of each additional network.
     #[serde(default)]
     pub segments: Vec<Segment>,
-    /// Key rotations, and servers behind NAT.
+    /// The WireGuard mesh state: key rotations in progress, and which servers are behind NAT.
     #[serde(default)]
     pub mesh: Mesh,
     /// The BGP sessions of the default network, if its type is `bgp`.
@@ -73,8 +74,8 @@ pub struct Overlay {
     pub mac: [u8; 6],
     /// This server's number, used for connection marks.
     pub number: u16,
-    /// The transport between servers. `vxlan` uses the tunnel, and `wireguard` sends it over the encrypted link. With `routed`
-    /// and `bgp`, packets between containers are not encapsulated, and all other packets use VXLAN.
+    /// The transport between servers. `vxlan` uses the VXLAN tunnel, and `wireguard` carries that tunnel over the encrypted link.
+    /// With `routed` and `bgp`, packets between containers are not encapsulated, and all other packets use VXLAN.
     #[serde(default)]
     pub kind: NetworkType,
     /// Other servers.
@@ -96,7 +97,8 @@ impl Overlay {
 /// Another server's end of the tunnel.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Remote {
-    /// The server's number. It selects the mark and routing table for replies to connections that arrived through this server.
+    /// The remote server's number. It selects the packet mark and routing table for replies to connections that arrived through
+    /// that server.
     pub number: u16,
     /// The server's underlay address.
     pub underlay: IpAddr,
@@ -112,7 +114,7 @@ pub struct Remote {
 }
 
 /// A pod's network configuration. Normally this is a namespace with `lo` and an `eth0` that is attached to the bridge. Other
-/// network modes use only part of it.
+/// network modes use only some of the fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodLink {
     /// The instance that the link belongs to.
@@ -134,8 +136,8 @@ pub struct PodLink {
     /// The pod's links to additional networks.
     #[serde(default)]
     pub further: Vec<ExtraLink>,
-    /// Whether root in the pod's unprivileged system container administers the network namespace. An existing namespace is not
-    /// changed.
+    /// Whether root in the pod's unprivileged system container may administer the network namespace. This takes effect only when
+    /// the namespace is created.
     #[serde(default)]
     pub delegated: bool,
 }

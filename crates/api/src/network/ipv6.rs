@@ -1,5 +1,5 @@
-//! Dual-stack addressing. An IPv6 address is the network's prefix with the IPv4 address in its last 32 bits, so leases, subnets
-//! and rules are planned only once, for IPv4.
+//! Dual-stack addressing. An IPv6 address is the network's prefix with the IPv4 address in its last 32 bits, so addresses,
+//! subnets and rules are planned only once, for IPv4.
 
 use crate::primitives::quantity::Timestamp;
 use ipnet::{Ipv4Net, Ipv6Net};
@@ -25,8 +25,8 @@ pub const LINK_LOCAL: Prefix = Prefix(Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 
 pub struct Prefix(pub Ipv6Net);
 
 impl Prefix {
-    /// The /64 subnets of a cluster's unique local range. Its global ID (RFC 4193) is the cluster's creation time in milliseconds, so clusters
-    /// have different ones.
+    /// Returns the /64 subnets of a cluster's unique local address range (RFC 4193). The range's global ID comes from the
+    /// cluster's creation time in milliseconds, so different clusters get different ranges.
     pub fn unique_local(created: Timestamp) -> impl Iterator<Item = Self> {
         let range = 0xfd << 120 | u128::from(created.0 % (1 << 40)) << 80;
         (0..=u16::MAX).map(move |number| Self(Ipv6Net::new_assert((range | u128::from(number) << 64).into(), 64)))

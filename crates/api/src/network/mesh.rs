@@ -50,7 +50,8 @@ pub struct Nat {
     pub tunnel: Option<IpAddr>,
 }
 
-/// The mesh configuration that one server receives in addition to its peers.
+/// The WireGuard settings that one server receives in addition to its list of peers: key rotations, NAT relaying and cluster
+/// membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Mesh {

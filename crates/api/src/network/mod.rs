@@ -1,4 +1,5 @@
-//! Networking types: a server's dataplane and segments, IPv6 addressing, the WireGuard mesh, and connectivity diagnostics.
+//! Networking types: a server's kernel network state, additional networks, IPv6 addressing, the WireGuard mesh, and connectivity
+//! diagnostics.
 
 pub(crate) mod bgp;
 pub mod connectivity;

@@ -13,10 +13,11 @@ pub enum NetworkType {
     /// Layer 2: one subnet spans all servers, and frames are tunnelled between them with VXLAN.
     #[default]
     Vxlan,
-    /// Layer 3: each server has a slice of the subnet and static routes to the other slices. The servers must be on the same
-    /// link.
+    /// Layer 3: each server has its own part of the subnet, and static routes to the other servers' parts. The servers must be on
+    /// the same link.
     Routed,
-    /// Layer 3: the servers announce their slices to each other and to external routers with BGP.
+    /// Layer 3: each server has its own part of the subnet, and announces it with BGP to the other servers and to external
+    /// routers.
     Bgp,
     /// Layer 3: all traffic between servers is encrypted with WireGuard. The servers need not be on the same link.
     Wireguard,
@@ -43,7 +44,7 @@ impl NetworkType {
         }
     }
 
-    /// Whether each server has its own slice of the subnet.
+    /// Whether the subnet is divided so that each server has its own address range.
     pub const fn is_sliced(self) -> bool {
         matches!(self, Self::Routed | Self::Bgp | Self::Wireguard)
     }

@@ -1,21 +1,23 @@
-//! The request chain of a managed service: each hop from its address to its backends, with the hop's current state.
+//! The request chain of a managed service (load balancer, web server, database or floating IP): each hop from its address to its
+//! backends, with the hop's current state.
 
 use crate::{Name, Span, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The configuration directory in a managed service's container.
+/// The configuration directory in the container of a managed service, such as a load balancer or database.
 pub const SERVICE_CONFIG_DIR: &str = "/etc/roost";
-/// The script in the configuration directory that starts the program, validates and applies configurations, and reports status.
+/// The name of the control script in [`SERVICE_CONFIG_DIR`]. It starts the service's program, validates and applies
+/// configurations, and reports status.
 pub const SCRIPT: &str = "control";
 
-/// Returns the command line that runs the control script with these arguments.
+/// Returns the command line that runs a managed service's control script ([`SCRIPT`]) with these arguments.
 pub fn control_command(args: &[&str]) -> Vec<String> {
     std::iter::once(format!("{SERVICE_CONFIG_DIR}/{SCRIPT}")).chain(args.iter().map(|word| (*word).to_owned())).collect()
 }
 
-/// The JSON output of `control status`.
+/// The JSON that the control script in a managed service's container prints for `control status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Status {
@@ -55,9 +57,9 @@ pub struct Chain {
     pub links: Vec<Link>,
     /// The number of open client connections.
     pub connections: Option<u64>,
-    /// The servers that hold the service's floating IP. More than one means that they cannot reach each other.
+    /// The servers that hold the service's floating IP. If there are several, those servers cannot reach each other.
     pub holders: Vec<Name>,
-    /// When the holder acquired the address.
+    /// When the server that holds the floating IP acquired it.
     pub since: Option<Timestamp>,
     /// The age of the changes that the replica has received but not yet applied, in milliseconds.
     pub lag: Option<Span>,
@@ -105,12 +107,12 @@ pub enum Part {
 }
 
 impl Link {
-    /// Creates a link without a fault.
+    /// Creates a hop that has no fault.
     pub fn new(part: Part, name: impl ToString, detail: impl Into<String>) -> Self {
         Self { part, name: name.to_string(), detail: detail.into(), fault: None }
     }
 
-    /// Sets the link's fault. `None` marks the link as working.
+    /// Sets the reason why the hop is failing. `None` marks the hop as working.
     #[must_use]
     pub fn with_fault(self, fault: Option<String>) -> Self {
         Self { fault, ..self }
@@ -118,7 +120,7 @@ impl Link {
 }
 
 impl Chain {
-    /// Returns the links of one kind.
+    /// Returns the hops of one kind.
     pub fn links_of_kind(&self, part: Part) -> impl Iterator<Item = &Link> {
         self.links.iter().filter(move |link| link.part == part)
     }

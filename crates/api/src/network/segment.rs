@@ -24,7 +24,7 @@ pub struct Segment {
     pub number: u32,
     /// The address range of the whole network.
     pub range: ipnet::Ipv4Net,
-    /// The addresses of containers on this server: the whole range, or this server's slice of it.
+    /// The addresses of containers on this server: the network's whole range, or the part of it that is allotted to this server.
     pub subnet: ipnet::Ipv4Net,
     /// The network's IPv6 subnet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -54,14 +54,14 @@ pub struct CrossNetworkRule {
     pub port: Option<(Protocol, u16)>,
 }
 
-/// The way in which a segment reaches the network's containers on other servers.
+/// How the containers on one server reach the same network's containers on other servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "Beyond")]
 pub enum Uplink {
     /// Containers on other servers are not reachable.
     Nowhere,
-    /// A physical LAN connects the containers. Such a segment has no bridge.
+    /// A physical LAN connects the containers, so the server has no bridge for this network.
     Lan(Lan),
     /// A tunnel carries Ethernet frames to each container's server.
     Tunnel {
@@ -70,11 +70,11 @@ pub enum Uplink {
         /// The underlay address of each remote container's server.
         remotes: BTreeMap<Ipv4Addr, IpAddr>,
     },
-    /// Static routes point to the server of each slice.
+    /// Static routes, which map each other server's container subnet to that server's address.
     Routes(BTreeMap<ipnet::Ipv4Net, IpAddr>),
-    /// The servers announce the routes to their slices over BGP.
+    /// The servers announce the routes to their container subnets over BGP.
     Announced(BgpSpeaker),
-    /// A WireGuard link connects to the server of each slice.
+    /// A WireGuard link, with the peer for each other server's container subnet.
     Encrypted(BTreeMap<ipnet::Ipv4Net, EncryptedPeer>),
 }
 
@@ -104,8 +104,8 @@ pub struct BgpSpeaker {
 }
 
 impl Segment {
-    /// Returns the segment's bridge. Servers with the same subnet use the same bridge address, because each is the gateway only
-    /// for its own containers.
+    /// Returns this network's bridge on this server. Servers that share a subnet use the same bridge address, because each is the
+    /// gateway only for its own containers.
     pub fn bridge(&self) -> Bridge {
         let address = Ipv4Addr::from(u32::from(self.subnet.network()).saturating_add(1));
         Bridge { name: format!("{SEGMENT_PREFIX}{:x}", self.number), address, subnet: self.subnet }

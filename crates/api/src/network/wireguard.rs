@@ -48,8 +48,8 @@ pub struct WireGuardLink {
 pub struct WireGuardPeer {
     /// The public key that authenticates the peer.
     pub public_key: PublicKey,
-    /// The peer's initial address. WireGuard then follows the address that it last received from. `None` if the peer must open
-    /// the connection.
+    /// The peer's initial address. WireGuard then sends to wherever the peer's latest packet came from. `None` if the peer must
+    /// open the connection.
     pub endpoint: Option<SocketAddr>,
     /// The allowed IPs: the subnets that are routed to the peer and accepted from it. Each subnet belongs to one peer, and the
     /// longest prefix wins.

@@ -84,7 +84,8 @@ impl std::borrow::Borrow<str> for Name {
     }
 }
 
-/// Identifies one instance of a pod. An id is never reused, not even for the same slot. It is printed as lower-case hex.
+/// Identifies one instance of a pod. An id is never reused, not even for a replacement of the same replica. It is printed as
+/// lower-case hex.
 ///
 /// The names of the instance's network namespace, link, cgroup and directory contain the id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default, JsonSchema)]

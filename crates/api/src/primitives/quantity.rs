@@ -5,7 +5,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr, time::Duration};
 
-/// Serializes each quantity as a newtype struct. JSON and YAML hold just the number, and text output finds the unit by the type's name.
+/// Serialises each quantity as a newtype struct. JSON and YAML hold just the number, and the text output uses the struct's name
+/// to choose the unit.
 macro_rules! serialize_with_type_name {
     ($($quantity:ident),*) => {$(
         impl Serialize for $quantity {

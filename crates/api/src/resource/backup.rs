@@ -52,7 +52,7 @@ pub struct Backup {
     /// The timeout for a hook, a check or a container's freeze. Default: five minutes.
     #[serde(default = "hook_timeout")]
     pub hook_timeout: Span,
-    /// The timeout for a run, a proof or a restore. Default: a day.
+    /// The timeout for a backup run, a test restore or a restore. Default: a day.
     #[serde(default = "day")]
     pub timeout: Span,
     /// Whether scheduled runs are suspended.

@@ -6,7 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The maximum size of a config. The whole text is sent in the assignment of every server that runs a container which uses it.
+/// The maximum size of a config. It is limited because the whole text is sent to every server that runs a container with that
+/// config.
 const TEXT_MAX: usize = 1 << 20;
 
 /// Text that is projected into containers as a file. Containers see a change within a second.

@@ -33,10 +33,10 @@ macro_rules! define {
 crate::resources!(define);
 
 impl Kind {
-    /// The kinds of managed services. They share one namespace with containers and jobs.
+    /// The kinds that are managed services. Their names must be unique among all these kinds, containers and jobs.
     pub const MANAGED: [Self; 4] = [Self::Db, Self::Lb, Self::Vip, Self::Webserver];
 
-    /// The kinds that hold shared volumes. They share one namespace.
+    /// The kinds that hold shared volumes. A share and a pool cannot have the same name.
     pub const SHARED: [Self; 2] = [Self::Pool, Self::Share];
 
     /// Kinds whose earlier versions are kept.

@@ -18,8 +18,8 @@ use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
 
 /// The port of the statistics page in a balancer's container.
 pub const STATISTICS_PORT: u16 = 8404;
-/// The ports that a load balancer uses itself: the statistics port, then HAProxy's runtime API and peer port on the container's
-/// loopback.
+/// The ports that a load balancer uses itself: the statistics port, followed by HAProxy's runtime API port and peer port, which
+/// are on the container's loopback.
 const RESERVED_PORTS: std::ops::RangeInclusive<u16> = STATISTICS_PORT..=STATISTICS_PORT + 2;
 /// The maximum number of backends. HAProxy's round robin supports 4,095 servers.
 const BACKENDS_MAX: usize = 4_000;
@@ -32,14 +32,14 @@ const WORKERS_MAX: u8 = 64;
 pub struct Lb {
     /// The load-balancing engine.
     pub engine: Engine,
-    /// The servers that the load balancer runs on. If empty, it moves when its server is lost, and its ports are published on
-    /// every server.
+    /// The servers that the load balancer runs on. If empty, it runs on any server and moves when that server is lost, and its
+    /// ports are published on every server.
     pub servers: Vec<Name>,
     /// The engine's image. The kernel engine needs none.
     pub image: Option<ImageRef>,
     /// The kind of traffic to balance.
     pub protocol: Traffic,
-    /// The listening port, from 1. HTTPS always uses 443.
+    /// The listening port, at least 1. HTTPS always uses 443.
     pub port: u16,
     /// The host name that the load balancer serves.
     pub url: Option<String>,
@@ -76,7 +76,7 @@ pub struct Lb {
     /// Headers, timeouts, trusted proxies and TLS to the backends.
     #[serde(skip_serializing_if = "HttpOptions::is_empty")]
     pub http: HttpOptions,
-    /// A path that is removed from the requests below it, such as `/api`. Other requests pass unchanged.
+    /// A path prefix, such as `/api`, that is removed from the requests that start with it. Other requests pass unchanged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strip_prefix: Option<String>,
 }

@@ -1,4 +1,5 @@
-//! Resources: named objects that users create, show, change and delete. Each kind has one file in each layer of the workspace.
+//! Resources: named objects that users create, show, change and delete, such as configs and load balancers. Each kind has one
+//! file in each layer of the workspace.
 //!
 //! The list in [`resources!`](crate::resources) generates their store keys, their entries in the cluster state, their API paths
 //! and descriptions, their events and the common parts of their commands.
@@ -103,7 +104,7 @@ pub trait Resource: Clone {
         shown
     }
 
-    /// Fills in the secrets that this spec omits from the previous version, `before`.
+    /// Copies each secret that this spec omits from `before`, the previous version of the spec.
     #[must_use]
     fn inherit_secrets(mut self, before: &Self) -> Self {
         let mut before = before.clone();
@@ -162,7 +163,7 @@ macro_rules! define {
                 match self { $(Self::$noun(spec) => Self::$noun(spec.redacted())),* }
             }
 
-            /// Fills in the secrets that this spec omits from `before`, if that is of the same kind.
+            /// Copies each secret that this spec omits from its previous version `before`, if both are of the same kind.
             #[must_use]
             pub fn inherit_secrets(self, before: &Self) -> Self {
                 match (self, before) {
@@ -275,7 +276,7 @@ pub struct RecordView {
     /// The containers and jobs that use the resource.
     #[serde(default)]
     pub used_by: Vec<Name>,
-    /// The containers that the resource expands to.
+    /// The containers that Roost runs for the resource.
     #[serde(default)]
     pub runs: Vec<ResourceContainer>,
     /// For a config or secret: the instances that could not receive the content or be notified of a change, each with the reason.
@@ -286,7 +287,7 @@ pub struct RecordView {
     pub health: Option<crate::volume::shared_health::StorageHealth>,
 }
 
-/// A summary of one container that a resource expands to.
+/// A summary of one container that Roost runs for a resource, such as a load balancer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Runs")]
 pub struct ResourceContainer {
@@ -323,7 +324,7 @@ impl Records {
         self.0.values().flat_map(OrdMap::values)
     }
 
-    /// Whether one collection is an unmodified clone of the other. This is a cheap pointer comparison.
+    /// Whether `other` is an unmodified clone of this collection. This is a cheap pointer comparison.
     pub fn is_same(&self, other: &Self) -> bool {
         self.0.ptr_eq(&other.0)
     }
@@ -332,7 +333,7 @@ impl Records {
         self.0.get(&kind)?.get(name)
     }
 
-    /// Returns the managed service with this name, whatever its kind.
+    /// Returns the database, load balancer, floating IP or web server with this name.
     pub fn managed(&self, name: &Name) -> Option<&Arc<Record>> {
         Kind::MANAGED.iter().find_map(|kind| self.get(*kind, name))
     }

@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, fmt, ops::Range, str::FromStr};
 pub const PORTS: Range<u16> = 7500..8000;
 /// The number of bricks in a GlusterFS replica set. With fewer there is no majority, and a partition causes split brain.
 pub const REPLICA_SET_SIZE: usize = 3;
-/// The maximum number of parts in a pool.
+/// The maximum number of parts (storage directories) in a pool.
 const PARTS_MAX: usize = 60;
 
 /// A GlusterFS or MooseFS file system that volumes are created in.
@@ -20,7 +20,8 @@ pub struct Pool {
     /// The pool's file system.
     #[serde(rename = "type")]
     pub kind: PoolType,
-    /// The number of copies of each file. For GlusterFS: 3, or 2 with every third part as an arbiter.
+    /// The number of copies of each file. For GlusterFS: 3, or 2 if every third directory in `parts` is an arbiter, which stores
+    /// only metadata.
     pub replicas: u8,
     /// The pool's directories. For GlusterFS, each three consecutive parts form a replica set.
     pub parts: Vec<Part>,
@@ -46,21 +47,22 @@ pub enum PoolType {
 pub struct Part {
     /// The server that has the directory.
     pub server: Name,
-    /// The directory's path. For a new part, it must be empty or not exist.
+    /// The directory's path. When the directory is added to the pool, it must be empty or not exist.
     pub path: String,
-    /// The port that identifies the part. 0 requests a new part.
+    /// The port on which the directory is served, which also identifies it in the pool. Use 0 to add a new directory.
     #[serde(default)]
     pub port: u16,
-    /// Whether this part replaced another.
+    /// Whether this directory was added to replace another one in the pool.
     #[serde(default)]
     pub replacement: bool,
 }
 
-/// The location and ports of the MooseFS master. Every other part runs a metalogger.
+/// The location and ports of the MooseFS master. Each of the pool's other directories has a metalogger, which copies the master's
+/// metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "PoolMaster")]
 pub struct Master {
-    /// The port of the part that has the metadata.
+    /// The port that identifies the pool directory with the master's metadata.
     pub part: u16,
     /// The master's port for metaloggers.
     pub loggers: u16,
@@ -75,7 +77,8 @@ pub struct Master {
 #[schemars(rename = "PoolPromotion")]
 #[serde(deny_unknown_fields)]
 pub struct Promotion {
-    /// The old master's server, named to confirm that it is off. The cluster cannot distinguish that from a partition.
+    /// The old master's server. Naming it confirms that it is switched off, which the cluster cannot distinguish from a network
+    /// partition.
     #[serde(default)]
     pub stopped: Option<Name>,
 }
@@ -89,12 +92,12 @@ impl Pool {
             .chain(self.master.into_iter().flat_map(|own| [own.loggers, own.chunks, own.clients]))
     }
 
-    /// The part that the master runs on.
+    /// Returns the pool directory that the MooseFS master runs on.
     pub fn master_part(&self) -> Option<&Part> {
         self.parts.iter().find(|part| self.master.is_some_and(|master| master.part == part.port))
     }
 
-    /// Whether the part at this index keeps names and attributes, but no data.
+    /// Whether the directory at this index of `parts` is a GlusterFS arbiter, which keeps file names and attributes but no data.
     pub fn is_arbiter(&self, index: usize) -> bool {
         self.kind == PoolType::Gluster && self.replicas == 2 && index % REPLICA_SET_SIZE == REPLICA_SET_SIZE - 1
     }

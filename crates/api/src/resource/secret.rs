@@ -40,7 +40,7 @@ impl Resource for Secret {
     }
 }
 
-/// Omits the value.
+/// The `Debug` output omits the secret's value.
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret")

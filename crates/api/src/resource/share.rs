@@ -6,13 +6,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The port of Roost's nfs-ganesha. It differs from 2049, where the distribution's package starts its own server.
+/// The port of Roost's nfs-ganesha. It avoids 2049, because the distribution's package starts its own NFS server there.
 pub const GANESHA_PORT: u16 = 7449;
 /// The port of the kernel's NFS server.
 const KERNEL_PORT: u16 = 2049;
-/// Longest path of a share or a part, in bytes.
+/// The maximum length of a share's or pool directory's path, in bytes.
 const PATH_MAX: usize = 200;
-/// Directories that hold the system, or that `roost down` deletes.
+/// Directories that cannot hold shared data, because they hold the operating system or `roost down` deletes them.
 const RESERVED: [&str; 8] = ["/boot", "/dev", "/etc", "/proc", "/run", "/sys", "/usr", crate::path::STATE_DIR];
 
 /// A directory that is exported over NFS 4.

@@ -9,12 +9,12 @@ use std::{collections::BTreeSet, net::Ipv4Addr};
 /// The maximum number of servers that share a floating IP.
 const SERVERS_MAX: usize = 8;
 
-/// A floating IP, which keepalived moves to another server when its holder fails. Failover works without a manager.
+/// A floating IP, which keepalived moves to another server when the server that holds it fails. Failover works without a manager.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "FloatingIp")]
 pub struct Vip {
-    /// 2 to 8 servers on one link, the preferred holder first.
+    /// The 2 to 8 servers that can hold the address, the preferred one first. They must be on one link.
     pub servers: Vec<Name>,
     /// A free address in the servers' subnet.
     pub address: Ipv4Addr,

@@ -23,7 +23,7 @@ pub struct Webhook {
     /// The full URL, encrypted by the manager. Requests omit it.
     #[serde(default)]
     pub target: Secret,
-    /// The signing key of 24 to 64 bytes. Its value is the part after `whsec_`.
+    /// The signing key of 24 to 64 bytes. Its value is the Base64 text that follows `whsec_` in a Standard Webhooks secret.
     #[serde(default)]
     pub secret: Secret,
     /// Event filters: a kind (`job`) or one object (`job=web`). If empty, all events are sent.
@@ -68,7 +68,8 @@ impl Resource for Webhook {
     }
 
     fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
-        // The secret's key contains the host, so a redacted URL keeps the stored full URL only while the host is unchanged.
+        // The label of the URL's secret contains the host, so an update with a redacted URL inherits the stored full URL only if
+        // the host is unchanged.
         vec![(format!("the rest of the URL {}", self.url), &mut self.target), ("the signing secret".to_owned(), &mut self.secret)]
     }
 

@@ -27,7 +27,7 @@ const SITES_MAX: usize = 5_000;
 pub struct Webserver {
     /// The server that the web server runs on, or the first of several.
     pub server: Name,
-    /// All of the servers, starting with `server`, if there are several.
+    /// All servers that the web server runs on, starting with `server`. Set only if there are several.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub servers: Vec<Name>,
     /// A floating IP in front of the servers.

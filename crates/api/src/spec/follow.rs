@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 pub struct Follow {
     /// How often the registry of a pulled image is polled.
     pub every: Span,
-    /// The monitor time of these upgrades. Default: as for any upgrade.
+    /// How long new instances must stay healthy during these automatic upgrades. Default: as for any upgrade.
     #[serde(default)]
     pub monitor: Option<Span>,
-    /// Digests that earlier revisions were rolled back from, oldest first. They are not tried again.
+    /// The image digests whose upgrades were rolled back, oldest first. They are not tried again.
     #[serde(default)]
     pub rejected: Vec<String>,
 }

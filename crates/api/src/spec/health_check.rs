@@ -181,8 +181,8 @@ impl HttpOptions {
     }
 }
 
-/// Kubernetes-style probes, each with a single effect. By contrast, a failing health check both takes the instance out of DNS and
-/// routes, and eventually gets it replaced.
+/// Kubernetes-style probes, each with a single effect. By contrast, a failing health check has two: it takes the instance out of
+/// DNS and routes, and eventually gets it replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Probes {

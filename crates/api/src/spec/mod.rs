@@ -44,7 +44,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
-/// Whether a field has its default value. Such fields are not serialised, so that older templates keep their digests.
+/// Whether a field has its default value. Such fields are not serialised, so that adding a field does not change the digests of
+/// existing templates.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -167,7 +168,7 @@ pub enum Power {
 pub struct JobSpec {
     /// The name, which is unique among containers and jobs.
     pub name: Name,
-    /// The number of instances. Slots are numbered from 1.
+    /// The number of instances. Each has a slot, which is its replica number, counted from 1.
     pub count: u32,
     /// The template of each instance. An upgrade replaces it.
     pub template: Arc<PodTemplate>,
@@ -185,7 +186,7 @@ pub struct JobSpec {
     /// If set, the job is upgraded when its image's tag changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow: Option<Follow>,
-    /// The slots whose earlier volumes were abandoned. They may start with empty volumes on another server.
+    /// The slots (replica numbers) whose earlier volumes were abandoned. They may start with empty volumes on another server.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub emptied: Vec<EmptiedSlot>,
     /// A virtual address that balances connections across all instances.
@@ -203,11 +204,12 @@ impl JobSpec {
     pub const HISTORY_MAX: usize = 10;
     /// The maximum number of instances per job.
     pub const COUNT_MAX: u32 = 100_000;
-    /// The maximum length of a job's name. It leaves space for the slot in each instance's DNS label, as in `web-100000`.
+    /// The maximum length of a job's name. It leaves space for the replica number in each instance's DNS label, as in
+    /// `web-100000`.
     pub const NAME_MAX: usize = crate::primitives::name::NAME_MAX - "-100000".len();
 }
 
-/// A job's slot whose volumes were abandoned.
+/// A job's slot (numbered replica) whose volumes were abandoned, so that it can start with empty ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Emptied")]
 pub struct EmptiedSlot {
@@ -258,8 +260,8 @@ pub struct PlacementRules {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Strategy {
-    /// Prefers the server with the largest free share of memory and CPU, in steps of 5%, then the one with the fewest instances.
-    /// A pod that reserves neither is placed as with `spread`.
+    /// Prefers the server with the largest free share of memory and CPU, compared in steps of 5%, then the one with the fewest
+    /// instances. A pod that reserves neither memory nor CPU is placed as with `spread`.
     #[default]
     Resource,
     /// Prefers the server with the fewest instances of this job. Ties are broken as with `resource`.
@@ -271,20 +273,21 @@ pub enum Strategy {
 /// The settings for a job's rolling upgrades.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UpdateRules {
-    /// The delay between two batches.
+    /// The delay between replacing one batch of instances and the next.
     #[serde(default)]
     pub interval: Span,
     /// The number of instances to replace at a time. Default: a quarter of the job, and at least one.
     #[serde(default)]
     pub parallel: Option<u32>,
-    /// How long new instances must stay healthy. It applies to the first batch before the next starts, and to all instances
-    /// before the upgrade is complete. If absent, [`UpdateRules::monitor_time`] provides the default.
+    /// How long new instances must stay healthy. The first batch must stay healthy this long before the next starts, and all
+    /// instances must before the upgrade is complete. If absent, [`UpdateRules::monitor_time`] provides the default.
     #[serde(default)]
     pub monitor: Option<Span>,
 }
 
 impl UpdateRules {
-    /// The minimum default monitor time. Most failures that follow a successful start occur within it.
+    /// The default time for which new instances must stay healthy in an upgrade, unless their checks need longer. Most failures
+    /// that follow a successful start occur within it.
     pub const DEFAULT_MONITOR_TIME: Span = Span::seconds(10);
 
     /// Returns how many of a job's `count` instances are replaced at a time.

@@ -40,7 +40,7 @@ pub struct Attachment {
 }
 
 impl Attachment {
-    /// The maximum number of additional networks per pod. Interface names have no space for more.
+    /// The maximum number of additional networks per pod. The interface names have no space for a higher link number.
     pub const MAX_PER_POD: usize = 7;
 }
 

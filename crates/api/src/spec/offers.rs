@@ -1,5 +1,5 @@
-//! Offers: the services and checks that a container or job registers for service discovery. They are separate from the template,
-//! because they change while instances run.
+//! Offers: the services and checks that a container or job registers for service discovery. They are separate from the pod
+//! template, because they can change while instances run.
 
 use super::{HealthCheck, Probe, invalid_tags, is_default};
 use crate::{Error, Name, Result, primitives::quantity::Span};
@@ -62,7 +62,7 @@ const GRPC_SERVICE_MAX: usize = 255;
 const MIN_CHECK_INTERVAL: Span = Span::millis(100);
 
 impl Offers {
-    /// Returns the offers with the change applied. `owner` names the container or job in error messages.
+    /// Returns these services and checks with the change applied. `owner` names the container or job in error messages.
     pub fn with_change(&self, offering: &OfferChange, owner: &str) -> Result<Self> {
         let mut fresh = self.clone();
         match offering.clone() {
@@ -96,7 +96,7 @@ impl Offers {
 }
 
 impl Offers {
-    /// Returns an error message for each service with invalid tags. It is used for offers that arrive as part of a whole spec.
+    /// Returns an error message for each service with invalid tags. It is used for services that arrive as part of a whole spec.
     pub fn validate(&self) -> impl Iterator<Item = String> + '_ {
         self.services.iter().filter_map(|(name, offer)| Some(format!("service {name}: {}", invalid_tags(&offer.tags)?)))
     }

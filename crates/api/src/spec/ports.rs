@@ -49,10 +49,10 @@ impl PortRange {
         (self.protocol == other.protocol && first <= last).then_some(Self { first, last, ..self })
     }
 
-    /// Whether a socket of the server on this port prevents publishing the range.
+    /// Whether the range cannot be published while one of the server's own sockets uses this port.
     ///
-    /// Servers always have some ephemeral UDP ports open, and WireGuard's port is among them. A range leaves those out, because
-    /// otherwise the usual 49152-65535/udp could never be published.
+    /// Servers always have some ephemeral UDP ports open, and WireGuard's port is among them. These do not block a range of
+    /// several ports, because otherwise the usual 49152-65535/udp could never be published.
     pub fn is_blocked_by(self, port: u16, protocol: Protocol) -> bool {
         self.contains(port, protocol) && (self.is_single() || protocol == Protocol::Tcp || port < FIRST_EPHEMERAL_PORT)
     }
@@ -85,12 +85,12 @@ impl PublishedPort {
         PortRange::new(self.container, self.count, self.protocol)
     }
 
-    /// One entry for each port of the range.
+    /// Splits the published range into one entry for each port.
     pub fn singles(self) -> impl Iterator<Item = Self> {
         (0..self.count).map(move |offset| self.slice(offset, 1))
     }
 
-    /// The entry for this port of the container alone, if the range includes it.
+    /// Returns a single-port entry for this container port, if the published range includes it.
     pub fn for_container_port(self, port: u16, protocol: Protocol) -> Option<Self> {
         self.container_ports().contains(port, protocol).then(|| self.slice(port - self.container, 1))
     }
@@ -111,9 +111,10 @@ impl PublishedPort {
     }
 }
 
-/// The form in which a container's ports are stored: one entry for each port while they fit the limit, and ranges beyond it.
+/// Converts a container's published ports to their stored form: one entry per port if that stays within
+/// [`limits::PORTS_PER_POD`], and otherwise ranges.
 ///
-/// Clients that do not know `count` read the first form correctly.
+/// Single ports are preferred, because clients that do not know the `count` field read them correctly.
 pub fn normalize_ports(ports: Vec<PublishedPort>) -> Vec<PublishedPort> {
     if ports.iter().map(|port| usize::from(port.count)).sum::<usize>() <= limits::PORTS_PER_POD {
         return ports.into_iter().flat_map(PublishedPort::singles).collect();

@@ -4,7 +4,8 @@
 const COUNT_MAX: usize = 256;
 /// The maximum length of a tag in bytes. It is enough for a Traefik rule with about a hundred hosts.
 const LENGTH_MAX: usize = 4096;
-/// The maximum total size of a service's tags in bytes. Every response about an instance repeats them for each of its checks.
+/// The maximum total size of a service's tags in bytes. Every discovery response about an instance repeats the tags for each of
+/// its checks.
 const TOTAL_MAX: usize = 32 * 1024;
 
 /// Returns an error message if the tags exceed a size limit. This is the only rule for tags that come through Consul's API.

@@ -4,9 +4,9 @@ use crate::{primitives::quantity::Span, spec::ContainerKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The server's user and group id of root in an unprivileged container. `/etc/subuid` usually begins here.
+/// The user and group id on the server that root in an unprivileged container maps to. `/etc/subuid` usually begins at this id.
 pub const MAPPED_ID_FIRST: u32 = 100_000;
-/// The number of ids in an unprivileged container, which covers all that a distribution's packages use.
+/// The number of user and group ids mapped into an unprivileged container. It covers all ids that a distribution's packages use.
 pub const MAPPED_ID_COUNT: u32 = 65_536;
 
 /// Settings of a system container beyond those every container has.
@@ -15,7 +15,7 @@ pub struct SystemRules {
     /// Whether root in the container is root on the server. Otherwise it maps to an unprivileged user.
     #[serde(default)]
     pub privileged: bool,
-    /// Containers may be run inside.
+    /// Whether the container may run nested containers.
     #[serde(default)]
     pub nesting: bool,
     /// Further lines of LXC's configuration, key and value, in order.
@@ -33,7 +33,8 @@ pub struct SystemRules {
 /// The maximum number of raw LXC keys per container.
 const KEYS_MAX: usize = 256;
 
-/// The prefixes of the LXC keys that Roost sets itself, each with an alternative or a reason for the error message.
+/// The prefixes of the LXC keys that Roost sets itself. Each comes with a reason or an alternative, which the error message shows
+/// to a user that sets the key.
 const RESERVED_KEYS: [(&str, &str); 30] = [
     ("lxc.rootfs.", "its files are the image's and its own layer"),
     ("lxc.net", "its network is the cluster's: see --ip and --publish"),

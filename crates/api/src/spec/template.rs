@@ -106,8 +106,8 @@ impl PodTemplate {
     pub fn cpu(&self) -> Cpu {
         Cpu(self.effective_reservation(|limits| limits.reserved_cpu().0))
     }
-    /// Whether the pod keeps running after this container exits with 0. That holds for init containers, and for those whose
-    /// completion another container awaits.
+    /// Whether the pod keeps running after this container exits with 0. This is true for init containers, and for containers that
+    /// another one waits for to complete.
     pub fn ends_early(&self, container: &ContainerTemplate) -> bool {
         container.init_container
             || self.containers.iter().flat_map(|other| &other.after).any(|after| after.awaits_completion_of(&container.name))
@@ -131,7 +131,7 @@ impl PodTemplate {
 pub struct ContainerTemplate {
     /// The name, which is unique in the pod. It is `main` in a pod of one container.
     pub name: Name,
-    /// Image, resolved to a digest by admission.
+    /// The image. The manager resolves it to a digest when it accepts the spec.
     pub image: ImageRef,
     /// Application or system container.
     #[serde(default)]
@@ -154,11 +154,11 @@ pub struct ContainerTemplate {
     /// Host directories or named volumes mounted into the container.
     #[serde(default)]
     pub mounts: Vec<Mount>,
-    /// The paths of anonymous volumes. They are writable even with a read-only root. A standalone container's are removed with
-    /// it, and a job's are kept.
+    /// The paths of anonymous volumes. They are writable even with a read-only root. They are removed together with a standalone
+    /// container, but kept for a job.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: Vec<String>,
-    /// Anonymous volumes of other containers on its server, from `--volumes-from`.
+    /// The anonymous volumes of other containers on the same server that this container receives, from `--volumes-from`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub copied_volumes: Vec<CopiedVolume>,
     /// The projected files. They hide any files that the image has at their paths.
@@ -176,7 +176,7 @@ pub struct ContainerTemplate {
     /// The health check. Without any check, the container is healthy while it runs.
     #[serde(default)]
     pub health: Option<HealthCheck>,
-    /// The image's health check, which applies if `health` is absent. Admission fills it in.
+    /// The image's health check, which applies if `health` is absent. The manager fills it in when it accepts the spec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_health: Option<HealthCheck>,
     /// Overrides for the timing of the image's health check.
@@ -223,14 +223,15 @@ pub struct ContainerTemplate {
     /// The log settings.
     #[serde(default, skip_serializing_if = "is_default")]
     pub logging: Logging,
-    /// The settings for system containers. They are omitted when default, so that older templates keep their digests.
+    /// The settings for system containers. They are omitted from JSON when default, so that the digests of existing templates do
+    /// not change.
     #[serde(default, skip_serializing_if = "SystemRules::is_default")]
     pub system: SystemRules,
 }
 
 impl PodTemplate {
-    /// Returns the flags of the settings that give the pod control over its server or other containers on it. Only a caller that
-    /// may be root on a server may request these.
+    /// Returns the command-line flags of the settings that give the pod control over its server or other containers on it. Only a
+    /// caller that may be root on a server may request these.
     pub fn dangerous_flags(&self) -> Vec<&'static str> {
         let inside = self.containers.iter().flat_map(|container| {
             let host =
@@ -317,12 +318,12 @@ pub struct Foreground {
     pub size: Option<(u16, u16)>,
 }
 
-/// A reference to an image: the name that the user typed and, after admission, the digest of its manifest.
+/// A reference to an image: the name that the user typed and, once the manager has accepted the spec, the digest of its manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct ImageRef {
     /// The name as typed: `web`, `debian/bookworm`, `127.0.0.1:5000/nginx:1.29`.
     pub name: String,
-    /// `sha256:<64 hex digits>` of the manifest. Admission always fills it in.
+    /// `sha256:<64 hex digits>` of the manifest. The manager always fills it in when it accepts the spec.
     #[serde(default)]
     pub digest: Option<String>,
 }
@@ -349,15 +350,15 @@ pub struct Mount {
     pub no_copy: bool,
 }
 
-/// An anonymous volume of another container. It is copied at each start and mounted read-only. Admission replaces it by a mount if
-/// the other container is an instance of a job, which keeps the path in a volume.
+/// An anonymous volume of another container. It is copied at each start and mounted read-only. If the other container is a job's
+/// instance, the data is in a named volume, and the manager replaces this entry with a mount of that volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CopiedVolume {
     /// The other container: `db`, or `db/2`.
     pub from: String,
     /// Absolute path in both containers.
     pub path: String,
-    /// Whether a mount that replaces the copy is also read-only.
+    /// Whether the volume is read-only if the manager mounts it instead of copying it. A copy is always read-only.
     #[serde(default)]
     pub read_only: bool,
 }

@@ -14,8 +14,8 @@ const WEIGHT_MAX: u16 = 100;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Vip {
-    /// The address, in the first subnet of the cluster's range, which no server uses. If a request omits it, the next free one is
-    /// allocated.
+    /// The address. It is in the first subnet of the cluster's range, which is not allocated to any server. If a request omits
+    /// the address, the next free one is allocated.
     #[serde(default)]
     pub address: Option<Ipv4Addr>,
     /// The ports that the address serves. If a request has none, the job's published ports are used.
@@ -24,7 +24,7 @@ pub struct Vip {
     /// How connections are spread.
     #[serde(default)]
     pub spread: Spread,
-    /// Weight of each instance on a server, from 1 to 100. Instances on other servers have the weight 1.
+    /// The weight of the job's instances on each listed server, from 1 to 100. Instances on unlisted servers have the weight 1.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub weights: BTreeMap<Name, u16>,
 }

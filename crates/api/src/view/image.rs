@@ -24,7 +24,7 @@ pub struct PullRequest {
     /// The mirrors to try first ([`crate::image::registry::external::ExternalRegistry::mirrors`]). The manager fills them in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mirrors: Vec<String>,
-    /// The trusted certificates and the proxy that are set for the registry. The manager fills it in.
+    /// The trusted certificates and the proxy that are set for the registry. The manager fills them in.
     #[serde(default, skip_serializing_if = "RegistryConnection::is_default")]
     pub connection: RegistryConnection,
 }
@@ -46,7 +46,7 @@ pub struct LoginRequest {
     pub insecure: bool,
     /// The credentials to check.
     pub login: Login,
-    /// The trusted certificates and the proxy that are set for the registry. The manager fills it in.
+    /// The trusted certificates and the proxy that are set for the registry. The manager fills them in.
     #[serde(default, skip_serializing_if = "RegistryConnection::is_default")]
     pub connection: RegistryConnection,
 }
@@ -56,7 +56,7 @@ pub struct LoginRequest {
 pub struct PushRequest {
     /// The image's name in the cluster. In a request to an agent, it is the image's digest.
     pub image: String,
-    /// Reference in the registry.
+    /// The image reference to push to, including the registry.
     pub to: String,
     /// The registry's certificate is not verified, and plain HTTP is used if it does not speak TLS.
     #[serde(default)]
@@ -64,7 +64,7 @@ pub struct PushRequest {
     /// The credentials for the registry. If absent, the push is anonymous.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<Login>,
-    /// The trusted certificates and the proxy that are set for the registry. The manager fills it in.
+    /// The trusted certificates and the proxy that are set for the registry. The manager fills them in.
     #[serde(default, skip_serializing_if = "RegistryConnection::is_default")]
     pub connection: RegistryConnection,
 }
@@ -121,7 +121,7 @@ pub struct BootstrapRequest {
     pub distribution: String,
     /// The distribution's release, such as `bookworm`.
     pub release: String,
-    /// Further packages.
+    /// Additional packages to install in the image.
     #[serde(default)]
     pub include: Vec<String>,
     /// Name of the image; `<distribution>/<release>` when absent.

@@ -12,14 +12,14 @@ use std::collections::BTreeMap;
 /// A request to create a job. `base` is an image, or a container whose template is copied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobRequest {
-    /// A container or an image.
+    /// The image to run, or the container whose template is copied.
     pub base: String,
-    /// Name of the job; the base's last part when absent.
+    /// The job's name. Default: the last path component of `base`.
     #[serde(default)]
     pub name: Option<Name>,
     /// The number of instances. It is signed so that `-1` produces a helpful error.
     pub count: i64,
-    /// Changes to the base's template; its image is ignored.
+    /// Changes to the template that comes from `base`. The image in this field is ignored.
     pub template: Option<PodTemplate>,
     /// The constraints and strategy for placing instances.
     #[serde(default)]
@@ -35,7 +35,7 @@ pub struct JobRequest {
     pub dry_run: bool,
 }
 
-/// Scale a job.
+/// A request to change a job's number of instances or its placement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScaleRequest {
     /// The new number of instances, or the change in number if `relative` is set.
@@ -54,13 +54,13 @@ pub struct ScaleRequest {
     pub dry_run: bool,
 }
 
-/// Upgrade a job.
+/// A request to upgrade a job, or to roll it back.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UpgradeRequest {
-    /// The new image. If absent, the job's base is resolved again.
+    /// The new image. If absent, the name of the job's current image is resolved again.
     #[serde(default)]
     pub image: Option<String>,
-    /// The delay between two batches.
+    /// The delay between replacing one batch of instances and the next.
     #[serde(default)]
     pub interval: Option<Span>,
     /// The number of instances to replace at a time.
@@ -104,7 +104,7 @@ impl UpgradeRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "JobMade")]
 pub struct JobCreated {
-    /// The job's name. It is derived from the base if the request had none.
+    /// The job's name. If the request had none, it is derived from the request's `base`.
     pub name: Name,
     /// The summary of the change.
     #[serde(flatten)]

@@ -129,7 +129,7 @@ pub struct ContainerView {
     pub id: Option<InstanceId>,
     /// The job that the instance belongs to, if any.
     pub job: Option<Name>,
-    /// The slot number in the job, starting at 1. It is 1 for a standalone container.
+    /// The slot (replica number) in the job, starting at 1. It is 1 for a standalone container.
     pub slot: u32,
     /// Whether this is an application or a system container.
     pub kind: ContainerKind,
@@ -145,14 +145,14 @@ pub struct ContainerView {
     pub state: InstanceState,
     /// The lifecycle phase that the agent reports.
     pub phase: Option<Phase>,
-    /// The desired state according to the plan.
+    /// The lifecycle state that the scheduler wants the instance to be in.
     pub wanted: Option<Wanted>,
     /// Whether checks pass.
     pub health: Option<Health>,
     /// Whether the container has a health check. Without one, it is healthy as soon as it runs.
     #[serde(default)]
     pub checked: bool,
-    /// Whether the container is waiting for something that needs the user's intervention.
+    /// Whether the container cannot start without the user's intervention, because a container that it depends on has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stuck: bool,
     /// A message that explains the state or health.
@@ -162,7 +162,7 @@ pub struct ContainerView {
     pub last_lines: Vec<String>,
     /// The id of the main process on the server.
     pub pid: Option<u32>,
-    /// The creation time: by the user for a standalone container, or by the planner for a job's instance.
+    /// When the user created the standalone container, or when the scheduler placed the job's instance.
     #[serde(default)]
     pub created: Option<Timestamp>,
     /// When the current run began.
@@ -175,7 +175,7 @@ pub struct ContainerView {
     pub revision: u32,
     /// Published ports.
     pub publish: Vec<PublishedPort>,
-    /// Labels.
+    /// The container's labels.
     pub labels: BTreeMap<String, String>,
     /// The requested resource limits.
     #[serde(default)]
@@ -199,7 +199,7 @@ pub struct ContainerDetail {
     pub view: ContainerView,
     /// The template that the container was created from.
     pub template: Arc<PodTemplate>,
-    /// The image's run configuration. It is absent if the image no longer has a name.
+    /// The image's run configuration. It is absent if no image name in the cluster points to the container's image any more.
     #[serde(default)]
     pub image_config: Option<ImageConfig>,
     /// Whether the container is removed as soon as its program exits.
@@ -217,16 +217,16 @@ pub struct JobView {
     pub healthy: u32,
     /// Instances that run.
     pub running: u32,
-    /// The number of slots whose program exited with 0 and is not restarted.
+    /// The number of replicas whose program exited with 0 and is not restarted.
     #[serde(default)]
     pub completed: u32,
-    /// The slots that are waiting for placement, with the reasons.
+    /// The slots (numbered replicas) that are waiting for placement, with the reasons.
     pub waiting: Vec<crate::plan::Waiting>,
-    /// Whether the waiting slots need the user's intervention.
+    /// Whether the waiting replicas need the user's intervention, because a container that they depend on has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stuck: bool,
-    /// The most recent instance failure: a message, then the instance's last output lines. It is absent once all slots have been
-    /// ready for a while.
+    /// The most recent instance failure: a message, then the instance's last output lines. It is absent once all replicas have
+    /// been ready for a while.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
     /// The current or most recent upgrade.
@@ -240,7 +240,7 @@ pub struct JobView {
 /// A request to create a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ContainerRequest {
-    /// The container's spec. Admission fills in digests and defaults.
+    /// The container's spec. The manager fills in image digests and defaults.
     pub spec: ContainerSpec,
     /// Only reports what would be done.
     #[serde(default)]
@@ -299,7 +299,7 @@ impl LimitsRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Changed")]
 pub struct ChangeSummary {
-    /// Revision of the commit; 0 for a dry run or when nothing changed.
+    /// The store revision that the change was committed at. It is 0 for a dry run or when nothing changed.
     pub revision: u64,
     /// Whether nothing had to be changed.
     pub unchanged: bool,
@@ -316,13 +316,13 @@ pub struct VolumeView {
     pub server: Option<Name>,
     /// The containers and jobs that mount the volume, including stopped ones.
     pub used_by: Vec<Name>,
-    /// The volume's record. It is absent for a volume that was created implicitly by its first mount.
+    /// The volume's stored settings and state. They are absent for a volume that was created implicitly by its first mount.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<crate::volume::Volume>,
 }
 
 impl VolumeView {
-    /// Whether the volume is a share's whole directory, and is therefore created and deleted with the share.
+    /// Whether the volume is the whole exported directory of an NFS share, and is therefore created and deleted with the share.
     pub fn is_whole_share(&self) -> bool {
         self.record.as_ref().is_some_and(|record| record.storage.is_whole_share(&self.name))
     }
@@ -358,7 +358,7 @@ pub struct SizeView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Settled")]
 pub struct PropagationStatus {
-    /// The live servers that had not applied them when the wait timed out.
+    /// The live servers that had not applied the current DNS names and routes when the wait timed out.
     pub behind: Vec<Name>,
 }
 

@@ -28,8 +28,8 @@ impl InstanceState {
 }
 
 impl ContainerView {
-    /// Returns `Ok` if the container is healthy or exited with 0, and an error if it failed or is stuck. Returns `None` while the
-    /// outcome is open or the server is lost.
+    /// Returns `Ok` if the container is healthy or exited with 0, and an error if it failed or cannot be placed without the
+    /// user's intervention. Returns `None` while it is still starting or its server is lost.
     pub fn outcome(&self) -> Option<Result<(), Error>> {
         match (self.phase, self.health) {
             _ if self.is_server_lost() => None,

@@ -25,8 +25,8 @@ pub struct Origin {
     pub snapshot: Option<String>,
 }
 
-/// The request for `snapshot`, `restore` and `forget`. It names one snapshot in each of these volumes, all with the same name and
-/// time.
+/// The request for `snapshot`, `restore` and `forget`. It refers to one snapshot of each listed volume. These snapshots share a
+/// name and a time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshots {
     pub volumes: BTreeSet<String>,
@@ -36,7 +36,8 @@ pub struct Snapshots {
 }
 
 impl Snapshots {
-    /// Returns the volume snapshots that belong to the container snapshot with these labels. They are deleted with it.
+    /// Returns the volume snapshots that were taken with a container snapshot, from the labels of its image. They are deleted
+    /// with the container snapshot.
     pub fn from_labels(labels: &BTreeMap<String, String>) -> Option<Self> {
         let name = format!("{}.{}", labels.get(COMMIT_LABEL)?, labels.get(SNAPSHOT_LABEL)?);
 
@@ -56,11 +57,12 @@ pub struct VolumeInspection {
     pub snapshots: Vec<VolumeSnapshot>,
     /// The snapshots that a move has transferred to this server so far.
     pub arrived: Vec<VolumeSnapshot>,
-    /// The epoch in which this server holds the data.
+    /// If this server has the live data: the volume's epoch (its count of changes of server) in which it does.
     pub held: Option<u64>,
     /// Whether the server has a complete copy.
     pub has_copy: bool,
-    /// The milliseconds until the server's promise not to take over ends. A negative value is the time since it ended.
+    /// The milliseconds for which this server is still bound by its promise not to take over the volume. A negative value is the
+    /// time since the promise ended.
     pub promised: i64,
     pub problem: Option<String>,
 }
@@ -77,14 +79,15 @@ pub struct SyncRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SyncPayload {
-    /// A replica of the volume. Each round transfers a new consistent state.
+    /// A replica of the volume. Each copy pass transfers a new consistent state.
     Copy,
     /// A snapshot, which is sent before a move.
     Snapshot(VolumeSnapshot),
-    /// The volume's data, and the files of the containers that mount it. The last round waits until the containers are stopped
-    /// for attempt number `pause`.
+    /// The volume's data, and the files of the containers that mount it. The final copy pass waits until the containers are
+    /// stopped for move attempt number `pause`.
     Move { pause: u64, containers: Vec<InstanceFiles> },
 }
 
-/// Epochs by volume name. A holder sends them to renew its leases, and the response contains those that were granted.
+/// The epoch (count of changes of server) of each volume, by name. The server with the live data sends them to renew its write
+/// leases, and the response lists the renewals that were granted.
 pub type Epochs = BTreeMap<String, u64>;

@@ -1,7 +1,7 @@
 //! Anonymous volumes: the paths that an image declares with `VOLUME`, and those of `-v /path`.
 //!
 //! A standalone container keeps them in its writable layer. A job's instances get replaced, so each path is kept in a volume that
-//! is named after the job and slot. The manager and the agents both derive these names here.
+//! is named after the job and the slot (replica number). The manager and the agents both derive these names here.
 
 use crate::spec::{ContainerTemplate, Mount};
 use std::collections::BTreeMap;
@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 const KERNEL_DIRECTORIES: [&str; 3] = ["/proc", "/sys", "/dev"];
 /// Directories for temporary files. Many stateless images declare them, and their programs expect them to be empty at a start.
 const TEMPORARY_DIRECTORIES: [&str; 5] = ["/tmp", "/var/tmp", "/run", "/run/lock", "/var/run"];
-/// The maximum number of path characters in a volume's name. The whole name is limited to 200.
+/// The maximum number of characters of the container path that appear in an anonymous volume's name. The whole name is limited
+/// to 200.
 const PATH_IN_NAME_MAX: usize = 80;
 /// Hexadecimal digits of the hash that ends a volume's name.
 const HASH_DIGITS: usize = 16;
@@ -49,14 +50,15 @@ pub fn is_covered(container: &ContainerTemplate, path: &str) -> bool {
     mounts.chain(copies).chain(container.tuning.tmpfs.keys()).chain(&container.folders).any(|target| is_within(path, target))
 }
 
-/// The anonymous volumes of a container whose image declares `declared`. Each path comes once, and before the paths below it.
+/// Returns the paths of a container's anonymous volumes. `declared` lists the image's `VOLUME` paths. Each path appears once,
+/// before the paths below it.
 pub fn paths<'a>(container: &'a ContainerTemplate, declared: &'a [String]) -> Vec<&'a str> {
     let all = container.volumes.iter().chain(declared.iter().filter(|path| !is_temporary(path)));
     let data = all.filter(|path| clean(path) != "/" && !is_kernel_path(path) && !is_covered(container, path));
     data.map(|path| (clean(path), path.as_str())).collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
-/// One slot of a job.
+/// One slot of a job: a numbered replica, which keeps its volumes when its instance is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slot<'a> {
     /// The job's name.
@@ -72,7 +74,7 @@ impl<'a> Slot<'a> {
         Some(Self { job, number: number.parse().ok()? })
     }
 
-    /// The slot that a volume belongs to. None for a volume that a user has named.
+    /// Returns the job and replica number that an anonymous volume belongs to, or `None` for a volume that a user has named.
     pub fn from_volume_name(volume: &'a str) -> Option<Self> {
         let mut parts = volume.split('.');
         let (job, number, _path, hash) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
@@ -80,7 +82,8 @@ impl<'a> Slot<'a> {
         (is_hash && parts.next().is_none()).then_some(Self { job, number: number.parse().ok()? })
     }
 
-    /// The mount that keeps a path of one of the slot's containers. The volume's name is part of the stored format.
+    /// Returns the mount of the volume that stores `path` for one container of this replica. The volume's name is part of the
+    /// stored format.
     pub fn mount(self, container: &str, path: &str) -> Mount {
         let target = clean(path);
         let letters = target.chars().skip(1).take(PATH_IN_NAME_MAX);
@@ -89,13 +92,13 @@ impl<'a> Slot<'a> {
         Mount { source: format!("{}.{}.{readable}.{hash:016x}", self.job, self.number), target, ..Mount::default() }
     }
 
-    /// The mounts for all anonymous volumes of a container whose image declares `declared`.
+    /// Returns the mounts for all anonymous volumes of a container. `declared` lists the image's `VOLUME` paths.
     pub fn mounts(self, container: &ContainerTemplate, declared: &[String]) -> Vec<Mount> {
         paths(container, declared).into_iter().map(|path| self.mount(container.name.as_str(), path)).collect()
     }
 }
 
-/// Computes the 64-bit FNV-1a hash. It distinguishes paths whose readable part of the volume name is the same.
+/// Computes the 64-bit FNV-1a hash. It keeps volume names distinct when different paths give the same readable part of the name.
 fn fnv1a(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }

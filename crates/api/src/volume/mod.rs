@@ -1,4 +1,4 @@
-//! The cluster's records of volumes.
+//! The cluster's records of volumes, which store their settings and state.
 //!
 //! A volume that is created implicitly by `-v name:/path` has no record, and several servers may each have one of that name. A
 //! volume with a record exists once in the cluster. `volume add`, `volume set` and `volume move` write the record.
@@ -23,7 +23,7 @@ pub enum Driver {
     /// A directory on any file system.
     #[default]
     Dir,
-    /// A btrfs subvolume. If the volume has a size, it is stored in its own preallocated pool file.
+    /// A btrfs subvolume. If the volume has a size, it is stored in a preallocated file of its own.
     Btrfs,
     /// An NFS share.
     Nfs,
@@ -78,7 +78,8 @@ impl std::str::FromStr for Driver {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "VolumeCapabilities")]
 pub struct Capabilities {
-    /// Whether several servers access the same data. Such a volume has no holder, is not moved and has no copies.
+    /// Whether several servers access the same data. Such a volume belongs to no single server, and is neither moved nor
+    /// replicated.
     pub shared: bool,
     /// The cost of a snapshot.
     pub snapshots: SnapshotCost,
@@ -107,7 +108,7 @@ pub enum SnapshotCost {
 pub struct Storage {
     /// The storage driver.
     pub driver: Driver,
-    /// The share or pool that a shared volume is in.
+    /// The NFS share or the GlusterFS or MooseFS pool that a shared volume is in.
     pub source: Option<Name>,
     /// The volume's size limit, including its snapshots.
     pub size: Option<Bytes>,
@@ -120,13 +121,13 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// Whether the volume of this name is the one that comes with a share, and is its whole directory.
+    /// Whether the volume with this name is the one that is created with an NFS share and covers the share's whole directory.
     pub fn is_whole_share(&self, name: &str) -> bool {
         self.driver == Driver::Nfs && self.source.as_ref().is_some_and(|share| share.as_str() == name)
     }
 }
 
-/// The record of a volume.
+/// The stored settings and state of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "VolumeRecord")]
 #[serde(default)]
@@ -139,17 +140,17 @@ pub struct Volume {
     pub storage: Storage,
     /// User-defined labels.
     pub labels: BTreeMap<String, String>,
-    /// The server that has the data. Absent for a shared volume, and for one that waits for its first container.
+    /// The server that has the live data. Absent for a shared volume, and for one that no container has used yet.
     pub holder: Option<Name>,
-    /// A counter that increases with every change of the holder.
+    /// A counter that increases whenever another server takes over the volume's live data.
     pub epoch: u64,
-    /// Whether the last change of the holder was a fail-over.
+    /// Whether the current server took over the volume through a fail-over.
     pub failed_over: bool,
     /// The schedule for automatic snapshots.
     pub schedule: Option<Schedule>,
     /// The settings for replication to other servers.
     pub replication: Option<Replication>,
-    /// The other servers that keep a copy, each with the time of its data once it has any.
+    /// The other servers that keep a replica, each with the point in time that its replica reflects, once it has any data.
     pub copies: BTreeMap<Name, Option<Timestamp>>,
     /// The servers that used to have some of the volume's data, and may still have snapshots.
     pub former: BTreeMap<Name, Departure>,
@@ -198,11 +199,12 @@ impl Schedule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "VolumeReplication")]
 pub struct Replication {
-    /// The number of servers that have the data, including the holder.
+    /// The number of servers that have the data, including the one with the live data.
     pub copies: u8,
     /// The recovery point objective: the longest period of writes that an automatic fail-over may lose.
     pub rpo: Span,
-    /// The length of the holder's write lease. A holder that is cut off from the cluster stops its containers within this time.
+    /// The length of the write lease. If the server with the live data is cut off from the cluster, it stops the volume's
+    /// containers within this time.
     pub lease: Span,
 }
 
@@ -226,13 +228,13 @@ pub struct Move {
     pub id: u64,
     /// The target server.
     pub to: Name,
-    /// The bandwidth limit in bytes per second. The last copy round is not limited.
+    /// The bandwidth limit in bytes per second. It does not apply to the final copy pass, for which the containers are stopped.
     pub bandwidth: Option<Bytes>,
-    /// Present while the containers are stopped for the last copy round. Each attempt has a different number.
+    /// Present while the containers are stopped for the final copy pass. The number identifies the attempt.
     pub pause: Option<u64>,
 }
 
-/// A volume in a server's assignment. The server has a role for the volume, or one of its pods mounts it.
+/// A volume in a server's desired state. The server stores or accesses the volume's data, or one of its pods mounts it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AssignedVolume {
@@ -240,21 +242,21 @@ pub struct AssignedVolume {
     pub storage: Storage,
     /// This server's role for the volume.
     pub role: Role,
-    /// A counter that increases with every change of the holder.
+    /// A counter that increases whenever another server takes over the volume's live data.
     pub epoch: u64,
-    /// Whether the volume failed over without the previous holder confirming that it stopped.
+    /// Whether the volume failed over without the previous server confirming that it stopped writing.
     pub failed_over: bool,
-    /// The volume was moved away from this server, so its data here is not the only copy of anything.
+    /// Whether the volume left this server through a move. The data that remains here is then redundant, and may expire.
     pub moved_away: bool,
-    /// A move is under way, so no snapshot is taken or expires.
+    /// Whether a move is under way. During a move, no snapshot is taken and none expires.
     pub moving: bool,
     /// If set, the pods that mount the volume are stopped for the move attempt with this number.
     pub pause: Option<u64>,
-    /// If set, the pods that mount the volume run only while the server holds a lease of this length.
+    /// If set, the pods that mount the volume run only while the server holds a write lease of this length.
     pub lease: Option<Span>,
-    /// The servers that have a copy and could become the holder.
+    /// The servers that have a replica and could take over the volume.
     pub copies: BTreeSet<Name>,
-    /// When the holder takes snapshots.
+    /// The schedule on which the server with the live data takes snapshots.
     pub schedule: Option<Schedule>,
 }
 
@@ -263,7 +265,7 @@ pub struct AssignedVolume {
 #[schemars(rename = "VolumeRole")]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// The volume is being created or deleted. The server changes nothing on its own.
+    /// The volume is being created or deleted. The server changes it only when the manager requests that.
     #[default]
     Pending,
     /// The server has the live data.
@@ -274,7 +276,7 @@ pub enum Role {
     Copy,
     /// The server is the target of a move.
     Target,
-    /// The server keeps only snapshots.
+    /// The server used to have the volume's data, and now keeps only snapshots.
     Former,
 }
 

@@ -32,13 +32,14 @@ pub struct NewVolume {
 pub struct VolumeSettings {
     /// The new size, which must be larger than the current one.
     pub size: Option<Bytes>,
-    /// The number of servers that have the data, including the holder: 1 to 3.
+    /// The number of servers that have the data, including the one with the live data: 1 to 3.
     pub copies: Option<u8>,
     /// The servers for the copies.
     pub copy_on: Vec<Name>,
     /// The recovery point objective: the longest period of writes that an automatic fail-over may lose.
     pub rpo: Option<Span>,
-    /// The length of the holder's write lease. A holder that is cut off from the cluster stops its containers within this time.
+    /// The length of the write lease. If the server with the live data is cut off from the cluster, it stops the volume's
+    /// containers within this time.
     pub lease: Option<Span>,
     /// Time between two snapshots. 0 ends the schedule.
     pub snapshot_every: Option<Span>,
@@ -67,20 +68,20 @@ pub struct CloneVolume {
     pub snapshot: Option<String>,
 }
 
-/// Move a volume, with the containers and instances that mount it.
+/// A request to move a volume, with the containers and instances that mount it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MoveVolume {
     /// The target server.
     pub to: Name,
-    /// The bandwidth limit in bytes per second. The last copy round is not limited.
+    /// The bandwidth limit in bytes per second. It does not apply to the final copy pass, for which the containers are stopped.
     #[serde(default)]
     pub bandwidth: Option<Bytes>,
-    /// Accepts that bind mounts are not copied, and show the target server's own files.
+    /// Proceeds even though bind mounts are not copied. On the target, they show that server's own files.
     #[serde(default)]
     pub skip_binds: bool,
-    /// Copies nothing, and uses the target's existing volume of the same name as the data. This is allowed only if the holder has
-    /// no data.
+    /// Copies nothing, and uses the target's existing volume of the same name as the data. This is allowed only if the volume's
+    /// current server has no data.
     #[serde(default)]
     pub adopt: bool,
 }
@@ -105,7 +106,7 @@ pub struct VolumeDetails {
     pub path: Option<String>,
     /// The free space that is available to the volume.
     pub free: Option<Bytes>,
-    /// Whether the holder responds and has the data.
+    /// Whether the volume's server responds and has the data.
     pub ready: bool,
     /// The snapshots on all reachable servers, oldest first.
     pub snapshots: Vec<SnapshotOnServer>,

@@ -1,4 +1,4 @@
-//! The health of a share or pool, as the API reports it.
+//! The health of a share (NFS export) or pool (GlusterFS or MooseFS file system), as the API reports it.
 
 use crate::{Bytes, Name};
 use schemars::JsonSchema;
@@ -36,9 +36,9 @@ pub enum StorageState {
     /// Nothing is wrong.
     #[default]
     Healthy,
-    /// All parts are up, and missing copies are being rebuilt.
+    /// All storage directories are up, and missing copies are being rebuilt.
     Healing,
-    /// The storage is usable, but a part or a mount is down, or data is damaged.
+    /// The storage is usable, but a storage directory or a mount is down, or data is damaged.
     Degraded,
     /// The storage is unusable.
     Down,
@@ -69,7 +69,7 @@ pub struct PartHealth {
     pub port: u16,
     /// The daemons that serve the directory.
     pub role: String,
-    /// The reason why the part is down, if it is.
+    /// The reason why the directory is not being served, if it is not.
     pub fault: Option<String>,
 }
 
@@ -79,6 +79,6 @@ pub struct PartHealth {
 pub struct Space {
     /// The total size. MooseFS counts every copy.
     pub size: Bytes,
-    /// The percentage in use. The value is coarse, so that writes do not change every report.
+    /// The percentage in use. The value is coarse, so that ordinary writes do not keep changing the server's report.
     pub used_percent: u8,
 }

@@ -12,7 +12,7 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// The directory below the run directory where sources are mounted, each under its name.
+/// The subdirectory of the run directory in which each share and pool is mounted under its name.
 pub const MOUNTS_DIR: &str = "mounts";
 /// The path of the agent's endpoint that accepts a [`Check`].
 pub const CHECK_PATH: &str = "/v1/shared:check";
@@ -46,7 +46,7 @@ impl Source {
         }
     }
 
-    /// Returns the driver of the volumes in this source.
+    /// Returns the driver of the volumes in this share or pool.
     pub const fn driver(&self) -> Driver {
         match self {
             Self::Share(_) => Driver::Nfs,
@@ -54,7 +54,7 @@ impl Source {
         }
     }
 
-    /// Returns the directories that store the source's data.
+    /// Returns the directories that store the data of this share or pool.
     pub fn directories(&self) -> Vec<SourceDirectory<'_>> {
         match self {
             Self::Share(share) => vec![SourceDirectory { server: &share.server, path: &share.path, port: share.port() }],
@@ -66,7 +66,7 @@ impl Source {
         }
     }
 
-    /// Returns every port that the source listens on, on any server.
+    /// Returns every port that this share or pool listens on, on any server.
     pub fn ports(&self) -> Vec<u16> {
         match self {
             Self::Share(share) => vec![share.port()],
@@ -75,19 +75,19 @@ impl Source {
     }
 }
 
-/// A share or pool in an assignment. Every server receives every source, because each must block its own containers' access to
-/// it.
+/// A share or pool in a server's desired state. Every server receives all of them, because it must block its own containers from
+/// connecting to each one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AssignedSource {
-    /// The creation time, which distinguishes the source from an earlier one of the same name.
+    /// The creation time, which distinguishes the share or pool from an earlier one of the same name.
     pub created: Timestamp,
     /// The time of the last change, which identifies this version.
     pub changed: Timestamp,
-    /// The share or pool.
+    /// The spec of the share or pool.
     pub source: Source,
-    /// The servers that may connect to the source.
+    /// The servers that may connect to the share or pool, with their addresses.
     pub addresses: BTreeMap<Name, Ipv4Addr>,
-    /// The names of the volumes in the source.
+    /// The names of the volumes in the share or pool.
     pub volumes: BTreeSet<String>,
 }
 
@@ -95,11 +95,11 @@ pub struct AssignedSource {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SourceReport {
-    /// The version of the source that this report describes.
+    /// The version of the share or pool that this report describes, identified by the time of its last change.
     pub changed: Timestamp,
-    /// The state of the source's mount on this server.
+    /// The state of this server's mount of the share or pool.
     pub mount: MountState,
-    /// The state of the source's directories on this server.
+    /// The state of the directories on this server that store data of the share or pool.
     pub parts: Vec<PartReport>,
 }
 
@@ -107,12 +107,12 @@ pub struct SourceReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MountState {
-    /// The source is not shared with the server, or the server lacks the client program.
+    /// The server has not been given access to the share or pool, or lacks the client program.
     #[default]
     Absent,
-    /// The source is mounted and responding.
+    /// The share or pool is mounted and responding.
     Ready(Space),
-    /// The source is currently unusable, for this reason.
+    /// The share or pool is currently unusable, for this reason.
     Failed(String),
 }
 
@@ -122,13 +122,13 @@ pub enum MountState {
 pub struct PartReport {
     /// The port that identifies the directory.
     pub port: u16,
-    /// The reason why the part is down, if it is.
+    /// The reason why the directory is not being served, if it is not.
     pub fault: Option<String>,
     /// The number of files or chunks that lack a copy.
     pub pending: u64,
     /// The number of files in split brain, or of chunks without any copy.
     pub damaged: u64,
-    /// Present while a metalogger cannot reach its master: the version of its metadata, 0 if it has none.
+    /// Present while a MooseFS metalogger cannot reach its master: the version of the metalogger's metadata, or 0 if it has none.
     pub orphaned: Option<u64>,
 }
 
@@ -138,7 +138,7 @@ pub struct PartReport {
 pub enum Check {
     /// Checks that the server can mount NFS.
     Client,
-    /// Checks that the server can export this directory. With `claim`, also creates the directory and allows a part to be
-    /// formatted there once.
+    /// Checks that the server can export this directory. With `claim`, also creates the directory and, for a pool, marks it so
+    /// that it may be formatted once.
     Directory { driver: Driver, source: Name, path: String, port: u16, claim: bool },
 }

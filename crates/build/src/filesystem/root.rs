@@ -20,13 +20,11 @@ const LINKS_MAX: u32 = 40;
 /// The owner and group of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ids {
-    /// The user id.
     pub uid: u32,
-    /// The group id.
     pub gid: u32,
 }
 
-/// Returns the file type bits of a status.
+/// Returns the file type bits of `st_mode`.
 pub fn kind(stat: &FileStat) -> SFlag {
     SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT
 }

@@ -20,7 +20,7 @@ pub struct WorkRoot {
 }
 
 impl WorkRoot {
-    /// Opens the work root below `state`. Leftovers of earlier builds are renamed immediately and deleted in the background.
+    /// Opens the `work` directory in `state`. Leftovers of earlier builds are renamed immediately and deleted in the background.
     pub fn open(state: &Path) -> Result<Self> {
         create_private_dir(state)?;
         let directory = state.join("work");
@@ -62,7 +62,7 @@ impl WorkDir {
         Ok(Self { directory, next: AtomicU64::new(0) })
     }
 
-    /// Creates a nested working directory, which is removed on its own drop.
+    /// Creates a working directory inside this one. It is removed as soon as the returned value is dropped.
     pub fn create_nested(&self) -> Result<Self> {
         Self::create(self.unique_path())
     }

@@ -1,4 +1,5 @@
-//! Downloads the URLs of an `ADD` step. In a sandbox, the download thread enters the network namespace of `RUN` commands.
+//! Downloads the URLs of an `ADD` step. In a sandbox (a simulated cluster on one machine), the download thread enters the network
+//! namespace of `RUN` commands.
 
 use crate::{
     error::{Error, Result, io_context},

@@ -16,7 +16,7 @@ use recipe::{
 struct InputFiles<'a> {
     sources: &'a [Source],
     excludes: &'a Ignore,
-    /// Distinguishes this selection from others of the same stage, in the key under which its digest is cached.
+    /// The part of the digest's cache key that distinguishes this set of files from other sets read from the same stage.
     cache_text: String,
 }
 
@@ -33,7 +33,7 @@ impl InputFiles<'_> {
 }
 
 impl BuildSession<'_> {
-    /// Returns the digests of the files that a step reads. `text` is the step's cache text.
+    /// Returns the digests of the files that a step reads. `text` is the step's [`Effect::cache_text`].
     pub fn inputs(&self, effect: &Effect, text: &str, fetched: &[Download], work: &WorkDir) -> Result<Vec<String>> {
         match effect {
             Effect::Copy(copied) => {
@@ -76,8 +76,8 @@ impl BuildSession<'_> {
         }
     }
 
-    /// Hashes only the files that the step reads from a stage, because a rebuilt stage may contain the same ones. The digest is
-    /// cached for each image of the stage.
+    /// Returns the digest of the files that a step reads from stage `id`. Only those files are hashed, because they may be
+    /// unchanged after the stage is rebuilt. The digest is cached for each image that the stage produces.
     fn stage_input_digest(&self, id: StageId, read: &InputFiles<'_>, work: &WorkDir) -> Result<String> {
         let built = self.built_stage(id)?;
         let Some(image) = &built.chain.image else { return Ok(String::new()) };

@@ -19,7 +19,7 @@ const MATCHES_MAX: usize = 100_000;
 /// A file or directory that was selected for copying.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selected {
-    /// The path relative to the source's root.
+    /// The path relative to the root of the build context, stage or image that is copied from.
     pub path: PathBuf,
     /// The parent directories to recreate below the destination, with `--parents`.
     pub parents: Option<ParentsPath>,

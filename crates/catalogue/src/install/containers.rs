@@ -1,4 +1,4 @@
-//! Converts the parts of an app into container specs and into the app's stored record.
+//! Builds the container specs for an app, its database and its dependencies, and the record that is stored for the installation.
 
 use super::{ConfiguredPart, Exposure, Installation};
 use api::{
@@ -17,7 +17,7 @@ const HEALTH_START_PERIOD: Span = Span::seconds(300);
 
 impl Installation<'_> {
     /// Returns the container specs for `parts`, except those in `existing`, with dependencies first. With `multiple_servers`, an
-    /// app avoids the server of its database.
+    /// app's spec asks the scheduler to avoid the server that runs its database.
     pub fn containers(
         &self,
         parts: &[ConfiguredPart],
@@ -37,7 +37,7 @@ impl Installation<'_> {
         let after = needed.map(|name| StartDependency { name: name.clone(), is: Condition::Healthy }).collect();
         Ok(ContainerSpec {
             template: Arc::new(PodTemplate { publish, after, ..PodTemplate::new(template(configured)?) }),
-            // A container that is pinned to a server, such as the one with its data, cannot avoid its database's server.
+            // Skip this anti-affinity for a container that is pinned to a server, such as the server that holds its data.
             avoid: configured.part.database.iter().filter(|_| multiple_servers && server.is_none()).cloned().collect(),
             name,
             server,
@@ -52,7 +52,7 @@ impl Installation<'_> {
         })
     }
 
-    /// Returns the server that holds a part's volumes, or else the requested server. Fails if the two differ.
+    /// Returns the server that holds the volumes of the container `name`, or else the requested server. Fails if the two differ.
     fn pinned_server(&self, name: &Name, requested: Option<&Name>) -> Result<Option<Name>> {
         let known = self.record.and_then(|record| record.parts.iter().find(|known| known.container == *name));
         let home = known.filter(|known| !known.volumes.is_empty()).and_then(|known| known.server.clone());
@@ -64,7 +64,7 @@ impl Installation<'_> {
         }
     }
 
-    /// Returns the record to store for the app while the containers in `created` are being created.
+    /// Returns the installation record to store for the app. It marks the containers in `created` as still being created.
     pub fn record(&self, parts: &[ConfiguredPart], created: &[ContainerSpec]) -> AppRecord {
         AppRecord {
             name: self.name.clone(),
@@ -83,7 +83,7 @@ impl Installation<'_> {
     }
 }
 
-/// Returns the container template for one part of an app.
+/// Returns the template for one of an app's containers.
 fn template(configured: &ConfiguredPart) -> Result<ContainerTemplate> {
     let instance = &configured.instance;
     let volumes = configured.record.volumes.iter();

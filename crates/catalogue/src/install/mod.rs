@@ -45,9 +45,9 @@ pub struct Exposure {
     pub publish: Vec<PublishedPort>,
     /// The host names that resolve to the app's server.
     pub hosts: Vec<String>,
-    /// Whether a managed web server serves the host names as sites.
+    /// Whether a web server that Roost manages proxies the host names to the app, each as a virtual host.
     pub site: bool,
-    /// Whether the web server serves the sites over HTTPS.
+    /// Whether the managed web server serves the app's host names over HTTPS.
     pub https: bool,
 }
 
@@ -80,7 +80,8 @@ impl<'a> Installation<'a> {
         }
     }
 
-    /// Returns whether a part's image is pulled or built from packages: as before, or else as requested. `None` allows either.
+    /// Returns whether the image of one of the app's containers is pulled or built from packages. An earlier installation decides
+    /// this, or else the request. `None` allows either.
     pub fn origin(&self, part: &Part) -> Result<Option<Origin>> {
         let known = self.record.and_then(|record| record.parts.iter().find(|known| known.container == part.container));
         let before = known.map(|known| if known.packages { Origin::Packages } else { Origin::Image });

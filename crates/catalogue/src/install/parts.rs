@@ -1,4 +1,4 @@
-//! Works out the parts of an app: the app itself, its database and its dependencies.
+//! Works out the parts of an app, which are its containers: the app itself, its database and its dependencies.
 
 use super::Installation;
 use crate::{
@@ -31,7 +31,8 @@ impl Part {
         Self { container: name.clone(), app: app.clone(), packages: false, serves: None, database: None, needs: BTreeMap::new() }
     }
 
-    /// Returns the cluster's name for the image that this part runs.
+    /// Returns the name of the image that this container runs: the image built from packages, or else the one in the catalogue
+    /// entry.
     pub fn image(&self) -> String {
         match self.app.packages.as_ref().filter(|_| self.packages) {
             Some(packages) => packages.image(&self.app.id),
@@ -41,7 +42,7 @@ impl Part {
 }
 
 impl Installation<'_> {
-    /// Returns the parts of the app, with dependencies first and the app itself last.
+    /// Returns the containers that the app consists of, with dependencies first and the app itself last.
     pub fn parts(&self) -> Result<Vec<Part>> {
         let app = self.app()?;
         let mut collector = PartCollector { catalogue: self.catalogue, parts: Vec::new() };
@@ -50,7 +51,7 @@ impl Installation<'_> {
     }
 
     /// Returns the containers of `parts` that already exist from an earlier installation of this app. Fails if the main container
-    /// exists, or if an unrelated container has a part's name.
+    /// exists, or if an unrelated container has one of the names.
     pub fn existing_containers(&self, parts: &[Part], exists: impl Fn(&Name) -> bool) -> Result<BTreeSet<Name>> {
         let mut standing = BTreeSet::new();
         for name in parts.iter().map(|part| &part.container).filter(|name| exists(name)) {
@@ -117,7 +118,7 @@ fn choose_engine(app: &App, requested: Option<Engine>) -> Result<Option<Engine>>
     }
 }
 
-/// Returns the database engine that an installed app uses, according to its record.
+/// Returns the database engine that an installed app uses, according to its stored installation record.
 pub fn recorded_engine(catalogue: &Catalogue, record: &AppRecord) -> Option<Engine> {
     let container = part_name(&record.name, "db").ok()?;
     let part = record.parts.iter().find(|part| part.container == container)?;

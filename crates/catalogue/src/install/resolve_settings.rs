@@ -1,5 +1,5 @@
-//! Resolves the settings of each part of an app. Requested and stored values are used as they are, and missing secrets are
-//! generated.
+//! Resolves the settings of each of an app's containers. Requested and stored values are used as they are, and missing secrets
+//! are generated.
 
 use super::{Installation, Part};
 use crate::{
@@ -21,12 +21,12 @@ const MAX_USER_NAME_CHARS: usize = 32;
 /// A function that returns the given number of random letters and digits.
 pub type SecretGenerator<'a> = &'a mut dyn FnMut(usize) -> String;
 
-/// One part of an app with its settings resolved, and the record to store for it.
+/// One container of an app, with its settings resolved and the record to store for it.
 pub struct ConfiguredPart {
     pub part: Part,
-    /// The image, environment, ports and volumes that the part runs with.
+    /// The image, environment, ports and volumes that the container runs with.
     pub instance: Instance,
-    /// The record from which the part can be recreated with the same settings.
+    /// The stored data from which the container can be recreated with the same settings.
     pub record: AppPart,
     /// The names of the settings that were generated for this request.
     pub generated: BTreeSet<String>,
@@ -40,7 +40,7 @@ impl ConfiguredPart {
 }
 
 impl Installation<'_> {
-    /// Resolves the settings of each part, and generates any missing secrets.
+    /// Resolves the settings of each of the app's containers, and generates any missing secrets.
     pub fn resolve_settings(&self, parts: Vec<Part>, secrets: SecretGenerator<'_>) -> Result<Vec<ConfiguredPart>> {
         let mut accesses = BTreeMap::new();
         let mut out = Vec::new();
@@ -93,8 +93,8 @@ impl Installation<'_> {
     }
 }
 
-/// Converts a part's problem into an API error. For a dependency, the hint is replaced by the container's name, because the
-/// user's flags only apply to the main app.
+/// Converts a problem with one of the app's containers into an API error. For a dependency, the error names the container and
+/// drops the hint, because the flags that a hint suggests apply only to the main app.
 fn part_error(problem: RequestError, part: &Part, is_main: bool) -> Error {
     let error = Error::from(problem);
     if is_main { error } else { Error { hint: None, ..error }.detail(format!("it would be {}", part.container)) }
@@ -110,7 +110,8 @@ fn stored_settings(app: &App, before: Option<&AppPart>) -> BTreeMap<String, Stri
     all.filter(|(name, _)| app.settings.contains_key(*name)).map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-/// Fills in any missing settings that make a database container create a database and a user for the app named `user`.
+/// Sets the database name, user name and password that a database container creates at its first start, unless `settings` has
+/// them. Both names are derived from `user`, the container that uses the database.
 fn add_database_credentials(
     provider: &DatabaseProvider,
     user: &Name,
@@ -141,7 +142,7 @@ fn database_access(provider: &DatabaseProvider, host: String, instance: &Instanc
     }
 }
 
-/// Creates the stored record of a part, with the settings that `should_store` selects.
+/// Creates the stored record of one of an app's containers, with the settings that `should_store` selects.
 fn part_record(part: &Part, instance: &Instance, should_store: impl Fn(&str) -> bool) -> AppPart {
     let kept = instance.env.iter().filter(|(name, _)| should_store(name));
     let (secret, open): (BTreeMap<_, _>, BTreeMap<_, _>) =
@@ -158,7 +159,7 @@ fn part_record(part: &Part, instance: &Instance, should_store: impl Fn(&str) -> 
 }
 
 /// Returns a volume's name: the container's name followed by the mount path, with dots as separators. Container names contain no
-/// dots, which keeps the two apart.
+/// dots, so the first dot marks where the path starts.
 fn volume_name(container: &Name, path: &str) -> String {
     format!("{container}{}", path.replace(|c: char| !(c.is_ascii_alphanumeric() || "._-".contains(c)), "."))
 }

@@ -25,7 +25,7 @@ pub struct Instance {
     pub image: String,
     /// The command that replaces the image's default command.
     pub command: Option<Vec<String>>,
-    /// The environment variables, with all references resolved.
+    /// The environment variables, with all `${…}` references resolved.
     pub env: BTreeMap<String, String>,
     /// The names of the variables in `env` whose values must not be displayed.
     pub secrets: BTreeSet<String>,
@@ -33,7 +33,6 @@ pub struct Instance {
     pub ports: Vec<Port>,
     /// The directories whose content must outlive the app's containers.
     pub volumes: Vec<String>,
-    /// The app's health check.
     pub check: Option<Probe>,
 }
 

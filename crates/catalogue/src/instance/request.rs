@@ -10,7 +10,7 @@ pub struct Request {
     pub name: String,
     /// The app's public address, as a host name or URL. The scheme defaults to `http`.
     pub url: Option<String>,
-    /// Explicit values for settings. They are used literally, without resolving references.
+    /// Explicit values for settings. They are used literally, so `${…}` in them is not expanded.
     pub settings: BTreeMap<String, String>,
     /// The connection details of the database that was created for the app.
     pub database: Option<DatabaseAccess>,
@@ -38,7 +38,6 @@ pub struct DatabaseAccess {
     /// The host name or IP address of the database server.
     pub host: String,
     pub port: u16,
-    /// The database's name.
     pub name: String,
     /// The database user that the app connects as.
     pub user: String,

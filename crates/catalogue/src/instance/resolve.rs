@@ -10,7 +10,6 @@ use crate::{
 use api::spec::limits;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The resolved value of a setting.
 #[derive(Clone, Debug)]
 pub struct Value {
     pub text: String,
@@ -37,8 +36,8 @@ impl<'a> Resolver<'a> {
         Self { app, request, address, secrets, resolved: BTreeMap::new() }
     }
 
-    /// Resolves a setting. Returns `None` if the setting is omitted: it is optional and unset, is for another database engine, or
-    /// refers to something that is omitted.
+    /// Resolves a setting. Returns `None` if the setting is omitted: it is optional and unset, it is for another database engine,
+    /// or it refers to an absent address, database or setting.
     pub fn resolve_setting(&mut self, name: &str) -> Result<Option<Value>, RequestError> {
         if let Some(known) = self.resolved.get(name) {
             return Ok(known.clone());
@@ -70,7 +69,8 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// Substitutes the references in a template. Returns `None` if one of them refers to something that is omitted.
+    /// Substitutes the `${…}` references in a template. Returns `None` if one of them refers to an absent address, database or
+    /// setting.
     fn fill_template(&mut self, name: &str, text: &Template) -> Result<Option<Value>, RequestError> {
         let mut filled = Value { text: String::new(), secret: false };
         for piece in &text.0 {

@@ -154,7 +154,6 @@ pub fn parse_port(text: &str) -> Option<u16> {
     text.parse().ok().filter(|port| *port != 0)
 }
 
-/// Returns the error message for an invalid port number.
 pub fn invalid_port_message(text: &str) -> String {
     format!("port {text} is not a port: 1 to 65535")
 }

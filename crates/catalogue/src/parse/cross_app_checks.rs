@@ -53,8 +53,8 @@ fn duplicate_title_errors(apps: &BTreeMap<String, App>) -> Vec<ValidationError> 
     shared.filter_map(says).collect()
 }
 
-/// Returns the shortest cycle through `start`, with `start` at both ends. `next` returns a name's successors. Cycles with a name
-/// that sorts before `start` are skipped, so that each cycle is found only once.
+/// Returns the shortest cycle through `start`, with `start` at both ends. `next` returns a name's successors. A cycle is skipped
+/// if it contains a name that sorts before `start`, so that each cycle is found only once.
 pub fn find_cycle<'a>(start: &'a str, next: &dyn Fn(&str) -> Vec<&'a str>) -> Option<Vec<&'a str>> {
     let mut waiting = VecDeque::from([vec![start]]);
     let mut seen = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Validates the references in an app's settings: their targets must exist, and they must not form a cycle.
+//! Validates the `${…}` references in an app's settings: their targets must exist, and they must not form a cycle.
 
 use crate::{
     app::{App, Database, Source},

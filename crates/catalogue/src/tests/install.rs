@@ -1,4 +1,4 @@
-//! Tests of planning an installation: its parts, their settings, and conflicts with existing containers.
+//! Tests of planning an app's installation: its containers, their settings, and conflicts with existing containers.
 
 use crate::{Catalogue, ConfiguredPart, Installation, Part};
 use api::{

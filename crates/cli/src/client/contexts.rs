@@ -1,4 +1,5 @@
-//! Stores contexts: one file with the link of each context, and one file that names the current context.
+//! Stores contexts (saved connections to clusters): one file per context with its link, which holds the cluster's addresses and a
+//! token, and one file that names the current context.
 //!
 //! Every change renames or removes one file, so concurrent commands need no lock, and reading works in a read-only directory.
 
@@ -62,7 +63,7 @@ pub fn not_found_error(name: &Name) -> Error {
     Error::not_found(format!("no context {name}")).hint("see: roost context list")
 }
 
-/// Reads the link of a context. Returns `None` for the local context.
+/// Reads a context's link: the cluster's addresses and the token for it. Returns `None` for the built-in `local` context.
 pub fn link(name: &Name) -> Result<Option<Link>> {
     if name.as_str() == LOCAL {
         return Ok(None);

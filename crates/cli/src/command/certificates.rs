@@ -57,7 +57,7 @@ pub struct AcmeArgs {
     /// File with the HMAC key of that binding, or - for standard input. The key is stored encrypted
     #[arg(long, value_name = "FILE", requires = "acme_eab_kid")]
     pub acme_eab_key_file: Option<String>,
-    /// The cached contents of the key file. A change is rebuilt after a conflict, but a pipe can be read only once.
+    /// The cached contents of the key file. The request is built again after an edit conflict, but a pipe can be read only once.
     #[arg(skip)]
     eab_key: OnceLock<String>,
 }
@@ -97,7 +97,8 @@ impl AcmeArgs {
 
 /// Reads and validates the HMAC key of an external account binding.
 fn read_eab_key(file: &str) -> Result<String> {
-    // Other ACME clients take the key itself as an argument, so the name of a missing file is not printed.
+    // Do not print the name of a missing file. Other ACME clients take the key itself as the argument, so the name may be the
+    // key.
     if file != "-" && matches!(std::path::Path::new(file).try_exists(), Ok(false)) {
         let error = Error::usage("the file of --acme-eab-key-file does not exist");
         return Err(error.hint("name a file that contains the key, or - for standard input"));
@@ -125,8 +126,8 @@ impl HttpsArgs {
     }
 }
 
-/// Reads certificates and their key, and checks that they match. The manager checks this too, but it cannot name the files in its
-/// error, and its check may come only after an image has been built.
+/// Reads certificates and their key, and checks that they match. The manager checks this too, but its error cannot name the
+/// files, and may come only after an image has been built.
 fn read_pair(certificate: &str, key_file: Option<&str>) -> Result<(String, Option<String>)> {
     let (certificates, key) =
         site::split_certificates_and_key(&read_files(certificate)?, key_file.map(read_files).transpose()?.as_ref())?;
@@ -146,7 +147,8 @@ fn read_files(files: &str) -> Result<CertificateFile> {
     }
 }
 
-/// Stages the next certificate of a load balancer, and its next key if the files contain one.
+/// Stores the certificate in `files` as the load balancer's `next_certificate`, which waits there until its key is supplied. A
+/// key in the files is stored as `next_key`.
 pub fn stage_certificate(lb: &mut Lb, files: &str) -> Result<()> {
     let (certificates, key) = site::split_certificates_and_key(&read_files(files)?, None)?;
     lb.next_certificate = Some(certificates.into());

@@ -105,7 +105,7 @@ pub async fn exec(client: &Client, args: ExecArgs) -> Result<u8> {
     let stream = client.upgrade(&action_path(&args.target, "exec"), &request).await?;
     let outcome = Session::new(stream).run(manner).await?;
     Ok(match outcome {
-        // A signal ended this process, and the remote command ends with it.
+        // A signal interrupted this CLI process, and the command in the container ends with it.
         Outcome::Interrupted(signal) => u8::try_from(128 + signal).unwrap_or(1),
         Outcome::Detached => {
             message::note(&format!("detached from the command, which keeps running in {}", args.target));

@@ -58,7 +58,7 @@ pub fn run(command: Command) -> Result<u8> {
     validate::check(validate::hosts(std::slice::from_ref(&host), ""))?;
     let failed = |error: io::Error| Error::failed(format!("cannot change {}: {error}", file.display()));
     let real = fs::canonicalize(&file).map_err(failed)?;
-    // The file is replaced, so the lock is on its directory.
+    // Lock the directory, because the hosts file itself is replaced by a new file.
     let directory = real.parent().unwrap_or(Path::new("/"));
     let _lock = File::open(directory).and_then(|open| open.lock().map(|()| open)).map_err(failed)?;
     let before = fs::read(&real).map_err(failed)?;
@@ -69,8 +69,8 @@ pub fn run(command: Command) -> Result<u8> {
     }
 }
 
-/// Returns the hosts file with the entry for `host` set to `address`, or removed if that is `None`. A new block goes at the top,
-/// because the first entry for a name wins and the last line may lack a newline.
+/// Returns the hosts file with the entry for `host` set to `address`, or removed if that is `None`. If Roost's marked block is
+/// missing, it is added at the top, because the first entry for a name wins and the last line may lack a newline.
 fn edit_block(text: &[u8], host: &str, address: Option<IpAddr>) -> Result<Vec<u8>> {
     let lines: Vec<&[u8]> = text.split_inclusive(|byte| *byte == b'\n').collect();
     let find = |mark: &str| lines.iter().position(|line| line.trim_ascii() == mark.as_bytes());
@@ -102,7 +102,7 @@ fn replace_file(file: &Path, directory: &Path, text: &[u8]) -> io::Result<()> {
     new.as_file().set_permissions(old.permissions())?;
     new.as_file().sync_all()?;
     match new.persist(file) {
-        // In a container the file is a mount, which can only be written in place.
+        // In a container the hosts file is a mount point, so it cannot be replaced and must be written in place.
         Err(refused) if refused.error.kind() == ErrorKind::ResourceBusy => {
             let mut open = File::options().write(true).open(file)?;
             open.write_all(text).and_then(|()| open.set_len(text.len() as u64))

@@ -40,7 +40,7 @@ pub struct SetArgs {
 /// Runs `roost ip set`.
 pub async fn run(client: &Client, IpCommand::Set(args): IpCommand) -> Result<u8> {
     let one = format!("{}/{}", path::CONTAINERS, path::segment(&args.container));
-    // Defer a lookup error: the change request below reports an invalid name itself.
+    // Do not fail on a lookup error yet, because the change request below reports an invalid name itself.
     let before = client.get::<ContainerView>(&one).await;
     let body = json!({ "address": args.address, "network": args.network });
     let code = apply_change(client, Route::post(&format!("{one}/address")), &body, args.change.dry_run).await?;

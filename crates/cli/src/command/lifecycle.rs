@@ -88,9 +88,9 @@ impl Action {
         }
     }
 
-    /// Returns the status of the action for a container whose state was `before`. A container that stays in another state has
-    /// exited or received another command. Its server may just be slow, so this counts as a failure only after a short time
-    /// without updates.
+    /// Returns the progress of this action on a container, by comparing `view` with its state `before` the request. A container
+    /// in an unexpected state has exited or received another command, or its server is just slow. The wait therefore fails only
+    /// after a short time without updates.
     fn evaluate(self, before: &ContainerView, view: &ContainerView) -> WaitState {
         match self.expected_state_status(before, view) {
             WaitState::Pending { .. } if matches!(view.phase, Some(Phase::Running | Phase::Frozen | Phase::Exited)) => {
@@ -136,7 +136,6 @@ impl Action {
     }
 }
 
-/// Returns the API path of a container.
 fn container_path(target: &str) -> String {
     format!("{}/{}", path::CONTAINERS, path::segment(target))
 }
@@ -190,8 +189,8 @@ async fn apply_action(client: &Client, order: &BatchAction<'_>, change: &ChangeA
     Ok(all.exit_code())
 }
 
-/// Sends the action for one container. Returns the container's previous state, or `None` if nothing changed and there is nothing
-/// to wait for.
+/// Posts the action for one container to the API path `order`. Returns the container's previous state, or `None` if nothing
+/// changed and there is nothing to wait for.
 async fn send_action(client: &Client, target: &str, order: &str) -> Result<Option<ContainerView>> {
     let before: ContainerView = client.get(&container_path(target)).await?;
     let changed: ChangeSummary = client.send(Method::POST, order, &()).await?;

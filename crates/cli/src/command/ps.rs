@@ -127,8 +127,8 @@ async fn fetch_mounts(client: &Client, rows: &[Row]) -> Result<BTreeMap<String, 
     Ok(all)
 }
 
-/// Compiles the `name` filters as regular expressions. A leading slash, which Docker's names have, is removed, and underscores
-/// become hyphens.
+/// Compiles the `name` filters as regular expressions. A leading slash, which Docker's names have, is removed from each pattern,
+/// and underscores become hyphens.
 fn name_patterns(filters: &[PairArg]) -> Result<Vec<Regex>> {
     let pattern = |text: &str| {
         let bare = text.replacen("^/", "^", 1);

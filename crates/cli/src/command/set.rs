@@ -19,7 +19,7 @@ use http::Method;
 use std::str::FromStr;
 use wire::client::Client;
 
-/// The flags for system containers, and `--privileged`, which applies to both kinds.
+/// The flags for system containers, and `--privileged`, which also applies to application containers.
 #[derive(Args, Clone, Default)]
 pub struct SystemArgs {
     /// Give the container's root user all privileges and devices of the server's root user
@@ -43,8 +43,8 @@ impl SystemArgs {
     /// Converts the flags to the API type.
     pub fn rules(&self) -> SystemRules {
         SystemRules {
-            // `TemplateArgs::template` puts `--privileged` into the container's rights, because it applies to application
-            // containers too.
+            // `TemplateArgs::template` stores `--privileged` in the container's `rights` field instead, because the flag applies
+            // to application containers too.
             privileged: false,
             nesting: self.nesting,
             lxc: self.lxc.iter().map(|PairArg(key, value)| (key.clone(), value.clone())).collect(),

@@ -58,7 +58,7 @@ pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
             other => return other,
         }
     }
-    // The log also has the output from before this command could attach.
+    // Read the output from the log, which also has the lines written before this command could attach.
     let one = format!("{}/{}", path::CONTAINERS, path::segment(&target));
     let begun = client.get::<ContainerView>(&one).await?.started;
     let logs = LogsArgs {

@@ -99,8 +99,8 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     }
 }
 
-/// Deletes floating IPs. Rejects one that belongs to a load balancer or web server: it appears in the list, but is not a resource
-/// of its own.
+/// Deletes floating IPs. Rejects a floating IP that belongs to a load balancer or web server, which appears in `vip list` but is
+/// not a resource of its own.
 async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
     let services = resource::fetch_all(client, &[Kind::Lb, Kind::Webserver]).await?;
     let mut owners = services.iter().map(|view| &view.record).filter(|record| record.spec.floating_ip().is_some());

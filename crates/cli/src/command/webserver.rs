@@ -123,7 +123,7 @@ fn spec(view: &RecordView) -> Option<&Webserver> {
     }
 }
 
-/// Returns the instance that the list describes: the first one with a problem, or else the first one.
+/// Returns the instance whose state `webserver list` shows: the first one with a problem, or else the first one.
 fn representative_instance(view: &RecordView) -> Option<&ResourceContainer> {
     view.instances().min_by_key(|runs| (runs.serves, runs.message.is_none()))
 }
@@ -198,7 +198,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     };
     managed_service::prepare(client, &mut spec, &args.servers, &args.change).await?;
     let name = managed_service::choose_name(client, args.name, Kind::Webserver, APP).await?;
-    // A floating IP is of no use without the ports.
+    // Skip ports that are in use only without `--publish` and `--vip`, because a floating IP is useless without the ports.
     let code = if args.publish.is_empty() && args.vip.is_none() {
         add_with_free_ports(client, &name, spec, &args.change).await?
     } else {
@@ -215,8 +215,8 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     Ok(code)
 }
 
-/// Creates the web server with as many of its default ports as are free. A conflict with another cause also occurs without any
-/// ports, and is then returned.
+/// Creates the web server with as many of its default ports as are free. A conflict that persists even without any ports has
+/// another cause, and is returned as the error.
 async fn add_with_free_ports(client: &Client, name: &Name, mut spec: Webserver, change: &DryRunArgs) -> Result<u8> {
     let all = std::mem::take(&mut spec.publish);
     let mut why = None;

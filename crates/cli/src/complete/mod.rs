@@ -18,7 +18,7 @@ pub async fn complete(mut words: Vec<OsString>) -> ExitCode {
     let word = words.pop().unwrap_or_default().to_string_lossy().into_owned();
     let words: Vec<String> =
         flat_commands::rewrite(words).iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-    // Only the command that was typed has to be defined.
+    // Build the clap definition of only the command that was typed.
     let (root, skip) = words
         .first()
         .and_then(|verb| crate::subcommand_definition(verb))
@@ -141,7 +141,7 @@ impl<'a> CursorState<'a> {
     }
 
     async fn fetch_names(&self, lists: &[String], start: &str) -> Option<Vec<String>> {
-        // Parse the global flags with an arbitrary command.
+        // Only the global flags are needed, but the parser requires a command, so use `version`.
         let line = ["roost", "version"].into_iter().chain(self.globals.iter().map(String::as_str));
         let client = connect::client(&crate::parse_canonical(line.map(OsString::from).collect()).ok()?.global).ok()?;
         Some(names::fetch(&client, lists, start).await)

@@ -9,8 +9,8 @@ use serde::Deserialize;
 use std::collections::BTreeSet;
 use wire::client::Client;
 
-/// Returns the API paths of the lists whose names an argument accepts. They are derived from the argument's name, so most new
-/// commands need no entry here.
+/// Returns the API paths that list the objects whose names an argument accepts. The paths are derived from the argument's name,
+/// so most new commands need no entry here.
 pub fn list_paths(command: &[&str], arg: &Arg) -> Option<Vec<String>> {
     let id = arg.get_long().unwrap_or(arg.get_id().as_str());
     let lists: &[&str] = match (command, id) {

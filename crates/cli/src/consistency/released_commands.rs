@@ -29,8 +29,8 @@ fn collect_lines(command: &Command, name: &str, lines: &mut BTreeSet<String>) {
     }
 }
 
-/// Whether the command, flag or value in a line of `compat/commands.txt` still exists. Aliases and flat commands are resolved as
-/// on a real command line.
+/// Whether the command, flag or value in a line of `compat/commands.txt` still exists. Aliases and one-word forms such as
+/// `addjob` are resolved as on a real command line.
 fn exists(all: &Command, line: &str) -> bool {
     let (words, argument) = match line.rsplit_once(' ') {
         Some((words, last)) if last.starts_with(['-', '<']) => (words, Some(last)),

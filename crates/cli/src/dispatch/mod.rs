@@ -87,7 +87,7 @@ async fn run_without_exit_code(client: &Client, command: Command) -> Result<()> 
         Command::Certificates(args) => certificates::list(client, &args).await,
         Command::Metrics { server } => ls::metrics(client, server).await,
         Command::Version(args) => ls::version(client, args).await,
-        // `run` handles the remaining client commands, and `parse` returns host commands to its caller.
+        // `run` handles the remaining API commands, and `parse` returns the commands that act on this machine to its caller.
         _ => unreachable!("these are run elsewhere"),
     }
 }

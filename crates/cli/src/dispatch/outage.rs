@@ -12,7 +12,7 @@ use wire::client::{
     outage::{self, Outage},
 };
 
-/// How long to wait for the manager before asking the agent. The agent may not have detected yet that the manager is back.
+/// How long to wait for the manager before asking the agent, which may still report an outage after the manager is back.
 const HEAD_START: Duration = Duration::from_secs(1);
 /// The maximum time to wait for the manager or the agent. It exceeds the three seconds without contact after which an agent
 /// declares an outage.
@@ -44,7 +44,8 @@ pub async fn choose_client(manager: Client, command: &mut Command) -> Result<Cli
     Ok(agent)
 }
 
-/// Waits until the manager answers or the agent declares an outage. A manager that restarts is back before the agent does so.
+/// Waits until the manager answers (`None`) or the agent reports an outage. A normal restart of the manager is over before the
+/// agent would report one.
 async fn detect(manager: &Client, agent: &Client) -> Result<Option<Outage>> {
     let failed = Notify::new();
     let declared = async {

@@ -108,7 +108,6 @@ impl<F: FlagSet> IgnoredFlags<F> {
     }
 }
 
-/// Returns the flag's short form, if it has one.
 fn short(flag: &UnsupportedFlag) -> Option<char> {
     (flag.name == "link").then_some('l')
 }

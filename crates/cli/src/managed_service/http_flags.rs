@@ -43,7 +43,7 @@ pub struct HttpArgs {
     /// The name expected in the backend's certificate; none restores the default: the backend's DNS name, or else the host name
     #[arg(long, value_name = "NAME")]
     pub backend_name: Option<String>,
-    /// The cached contents of the CA file. A change is rebuilt after a conflict, but a pipe can be read only once.
+    /// The cached contents of the CA file. The request is built again after an edit conflict, but a pipe can be read only once.
     #[arg(skip)]
     pub authorities: OnceLock<Arc<str>>,
 }
@@ -111,7 +111,7 @@ fn change_rules(rules: &mut HeaderRules, set: &[String], remove: &[String]) -> R
         set_rule(rules, name.trim(), None);
     }
     for text in set.iter().filter(|text| *text != NONE) {
-        // The text may be a credential, so the error does not quote it.
+        // A header may contain a credential, so the error does not quote it.
         let (name, value) = text
             .split_once([':', '='])
             .ok_or_else(|| Error::usage("a header needs a name and a value: write it as 'X-Frame-Options: DENY'"))?;

@@ -42,7 +42,7 @@ pub fn image_or_default(requested: Option<String>, app: &str) -> ImageRef {
 /// Builds or pulls an image unless the cluster has it. Replaces a catalogue placeholder with the image's real name.
 pub async fn ensure_image(client: &Client, image: &mut ImageRef) -> Result<()> {
     if let Some(app) = image.name.strip_prefix(CATALOGUE_PREFIX) {
-        // `app@release` names the Debian release.
+        // In `app@release`, the part after `@` is the Debian release to build the image from.
         let (app, release) = app.split_once('@').map_or((app, None), |(app, release)| (app, Some(release.to_owned())));
         let files = crate::command::apps::local_catalogue::load_with_files()?.files;
         let request = AppImageRequest { app: app.to_owned(), files, from: Some(Origin::Packages), release, login: None };
@@ -68,7 +68,8 @@ pub async fn prepare(
     }
     for image in spec.images() {
         if change.dry_run {
-            // The manager accepts this image name in a dry run even if the image does not exist.
+            // A dry run fetches no image, so substitute Roost's own image, whose name the manager accepts even if the image does
+            // not exist.
             image.name = api::resource::ROOST_IMAGE.to_owned();
         } else {
             ensure_image(client, image).await?;
@@ -138,7 +139,7 @@ pub fn readiness(view: &RecordView) -> WaitState {
     }
 }
 
-/// Changes a service's spec. Fails if none of its containers has applied the change, although the change stays stored.
+/// Changes a managed service's spec. Fails if none of its containers has applied the change; the new spec stays stored even then.
 pub async fn edit<S>(
     client: &Client,
     which: ResourceRef<'_>,
@@ -183,7 +184,7 @@ pub async fn delete(client: &Client, kind: Kind, args: &DeleteArgs) -> Result<u8
     Ok(code)
 }
 
-/// A row in a list of managed services, with the result of probing the service's request chain.
+/// A row in a list of managed services, with the result of probing each hop from the service's address to its backends.
 #[derive(Serialize, PartialEq, Clone)]
 pub struct Row {
     #[serde(flatten)]
@@ -202,7 +203,7 @@ impl Row {
     }
 }
 
-/// The definition of a list of managed services: the records that it includes, and its columns.
+/// The definition of a list of managed services: which resources it includes, and its columns.
 pub struct Table {
     pub kinds: &'static [Kind],
     pub filter: fn(&Spec) -> bool,

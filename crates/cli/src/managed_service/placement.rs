@@ -24,7 +24,6 @@ pub trait MultiServerSpec: Resource + Serialize + DeserializeOwned + Sync {
     fn servers(&self) -> &[Name];
     /// Replaces the servers of the service and of its floating IP.
     fn move_to(&mut self, servers: &[Name]);
-    /// Returns the service's floating IP, if it has one.
     fn vip(&self) -> Option<&Vip>;
     /// Sets or removes the service's floating IP.
     fn set_vip(&mut self, vip: Option<Vip>);
@@ -83,8 +82,8 @@ pub async fn set_servers<S: MultiServerSpec>(
     let view: RecordView = client.get(&resource::resource_path(which.kind, which.name)).await?;
     let leaving = view.record.spec.instance_servers().iter().filter(|server| !servers.contains(server));
     let both: Vec<Name> = servers.iter().chain(leaving).cloned().collect();
-    // The old and new servers together may exceed the number that a floating IP allows. In that case the change is made in one
-    // step.
+    // Run on both the old and the new servers first. If together they exceed the number that a floating IP allows, switch in one
+    // step instead.
     if both.len() > servers.len() && moved(&both).validate().is_empty() {
         store_servers::<S>(client, which, &both, change).await?;
         let kept = format!("{} keeps {} for now", which.name, join_cell(&both[servers.len()..]));

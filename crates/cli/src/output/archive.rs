@@ -10,7 +10,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The size of the write buffer.
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// The destination of an archive.

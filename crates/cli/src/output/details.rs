@@ -167,8 +167,8 @@ fn fields<'a>(all: impl Iterator<Item = (String, Value<'a>)>) -> Option<Node> {
     (!out.is_empty()).then_some(Node::Fields(out))
 }
 
-/// Adds a field without duplicating it. API views repeat fields of the spec that they contain, so a value that equals or extends
-/// an earlier value with the same key replaces it.
+/// Adds a field without duplicating it, because API responses repeat fields of the spec that they contain. If an earlier field
+/// has the same key, and `value` equals or starts with its value, `value` replaces that value.
 fn add_field(fields: &mut Vec<(String, Node)>, key: String, value: Node) {
     let is_repeated = |earlier: &Node| match (earlier, &value) {
         (Node::Text(earlier), Node::Text(later)) => later.starts_with(earlier.as_str()),

@@ -5,7 +5,7 @@ use gotmpl::{MissingKey, TemplateError, Value};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// A template parsed twice, once for each way to handle a missing key.
+/// A Go template parsed twice: one version fails on a missing key, and the other prints `<no value>`.
 struct Parsed {
     /// The version that fails on a missing key, which detects misspelt field names.
     strict: gotmpl::Template,
@@ -20,7 +20,7 @@ impl Parsed {
     }
 
     /// Renders the template. A missing key that starts with a capital letter is a misspelt field, and an error. Other keys are
-    /// user-defined, like label names, and may be missing because scripts test for them.
+    /// user-defined, like label names, and may be missing because scripts test whether they exist.
     fn render(&self, value: &Value) -> Result<String> {
         match self.strict.execute_to_string(value) {
             Err(TemplateError::MissingKey { key }) if !key.starts_with(char::is_uppercase) => {
@@ -161,7 +161,6 @@ fn index_function(args: &[Value]) -> std::result::Result<Value, TemplateError> {
     keys.iter().try_fold(whole.clone(), step)
 }
 
-/// Converts a template value to JSON.
 fn to_json(value: &Value) -> serde_json::Value {
     match value {
         Value::Bool(value) => (*value).into(),

@@ -29,8 +29,8 @@ pub enum Format {
 
 /// Returns a parser for `--output` that offers only the formats in `words`.
 ///
-/// For backward compatibility, the other formats are hidden but still accepted. They print a note and fall back to the first of
-/// `words`.
+/// For backward compatibility, the other formats are hidden but still accepted. Choosing one prints a note and selects the first
+/// of `words` instead.
 pub fn format_parser(words: &'static [&'static str]) -> impl TypedValueParser<Value = Format> {
     let all = Format::value_variants().iter().filter_map(Format::to_possible_value);
     let hidden = all.filter(|value| !words.contains(&value.get_name())).map(|value| value.hide(true));

@@ -22,7 +22,7 @@ use wire::{client::Client, web_request::Get};
 /// The timeout for the test request to a URL.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the chain of the managed service with this name, if it exists.
+/// Returns the request chain (the hops from name to backends) of the managed service with this name, if the service exists.
 pub async fn find(client: &Client, name: &str) -> Result<Option<Chain>> {
     let Ok(name) = name.parse::<Name>() else { return Ok(None) };
     match client.get(&format!("{}/{name}", path::CHAINS)).await {
@@ -61,7 +61,7 @@ pub async fn trace_url(client: &Client, text: &str) -> Result<Chain> {
     let view = meant.unwrap_or(first);
     let own = addresses(view, &servers).first().map(|address| SocketAddr::new(*address, port));
     let mut chain: Chain = client.get(&format!("{}/{}?host={}", path::CHAINS, view.record.name, path::segment(&host))).await?;
-    // Outside a sandbox, its addresses belong to other hosts, so do not send a request to them.
+    // Send no request if the cluster is a sandbox: seen from outside, the sandbox's addresses belong to other hosts.
     if let Some(sandbox) = client.socket().and_then(|socket| socket.strip_prefix(path::SANDBOX_DIR).ok()?.iter().next()) {
         let sandbox = sandbox.display();
         crate::output::message::note(&format!(
@@ -113,12 +113,12 @@ async fn probe_url(url: &str, address: SocketAddr) -> Link {
     }
 }
 
-/// Prints a chain as a diagram, or in a machine-readable format.
+/// Prints a request chain (the hops from a name to its backends) as a diagram, or in a machine-readable format.
 pub fn print(chain: &Chain, format: Format) -> Result<()> {
     if format == Format::Table { output::print(&draw(chain)) } else { output::print_object(chain, &[], format) }
 }
 
-/// Renders a chain as text. Each kind of hop is indented one level more than the previous kind.
+/// Renders a request chain as text. Each kind of hop is indented one level more than the previous kind.
 fn draw(chain: &Chain) -> String {
     let parts: std::collections::BTreeSet<Part> = chain.links.iter().map(|link| link.part).collect();
     let first = chain.links.iter().position(|link| link.fault.is_some());

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 /// The flags that every command accepts.
 #[derive(Args, Clone)]
 pub struct Global {
-    /// Socket of the cluster to connect to, instead of ROOST_SOCKET, this server's or the sandbox's
+    /// Socket of the cluster to connect to (default: ROOST_SOCKET, or the socket of this server or of the sandbox)
     #[arg(long, global = true, value_name = "PATH")]
     pub socket: Option<PathBuf>,
     /// Context to connect to, instead of ROOST_CONTEXT or the current one

@@ -4,9 +4,9 @@
 use api::resource::Kind;
 use std::ffi::OsString;
 
-/// The resource names that can follow a verb in a flat command, as in `addjob` and `listjobs`.
+/// The resource names that can follow a verb in a one-word command, as in `addjob` and `listjobs`.
 const RESOURCES: &[&str] = &["job", "server", "image", "registry", "token", "pub", "snapshot", "service", "check", "volume"];
-/// The verbs that can start a flat command, each with its canonical name.
+/// The verbs that can start a one-word command such as `addjob`, each with the subcommand that it stands for.
 const VERBS: &[(&str, &str)] = &[
     ("add", "add"),
     ("del", "delete"),
@@ -17,7 +17,7 @@ const VERBS: &[(&str, &str)] = &[
     ("upgrade", "upgrade"),
     ("rollback", "rollback"),
 ];
-/// The flat commands that do not follow the verb-plus-resource pattern, each with its canonical form.
+/// The one-word commands that do not follow the verb-plus-resource pattern of `addjob`, each with the words that it expands to.
 const IRREGULAR: &[(&str, &[&str])] = &[
     ("ugradejob", &["job", "upgrade"]),
     ("upgrade", &["job", "upgrade"]),
@@ -66,7 +66,7 @@ const IRREGULAR: &[(&str, &[&str])] = &[
     ("jobs", &["job", "list"]),
 ];
 
-/// The irregular flat commands that come from Docker. Documentation and messages for Docker users may use these forms.
+/// The entries of [`IRREGULAR`] that come from Docker. Documentation and messages for Docker users may use these forms.
 #[cfg(test)]
 pub const FROM_DOCKER: &[&str] = &["history", "images", "import", "load", "pause", "rmi", "save", "tag", "unpause", "update"];
 
@@ -106,7 +106,8 @@ fn expand_share_shortcut(args: &mut Vec<OsString>, first: usize) {
     }
 }
 
-/// Rewrites a flat command or a Docker command group to the canonical form. The other arguments are unchanged.
+/// Rewrites a one-word command (`addjob`) or a Docker command group (`container ls`) to its canonical form (`job add`, `ps`). The
+/// other arguments are unchanged.
 pub fn rewrite(mut args: Vec<OsString>) -> Vec<OsString> {
     let first = command_index(&args);
     ungroup(&mut args, first);
@@ -132,12 +133,12 @@ fn command_index(args: &[OsString]) -> usize {
     }
 }
 
-/// Returns every resource name that a flat command can contain: [`RESOURCES`] and the API's resource kinds.
+/// Returns every resource name that a one-word command such as `addjob` can contain: [`RESOURCES`] and the API's resource kinds.
 fn resource_names() -> impl Iterator<Item = &'static str> {
     RESOURCES.iter().copied().chain(Kind::ALL.iter().map(|kind| kind.as_str()))
 }
 
-/// Returns the names of all flat commands.
+/// Returns the names of all one-word ("flat") commands, such as `addjob` and `rmi`.
 pub fn command_names() -> Vec<String> {
     let glued = VERBS.iter().flat_map(|(verb, _)| resource_names().map(move |noun| format!("{verb}{noun}")));
     glued.chain(IRREGULAR.iter().map(|(word, _)| (*word).to_owned())).collect()

@@ -58,7 +58,8 @@ impl HealthArgs {
         }
     }
 
-    /// Returns the time within which the container must become healthy. By default, the start period is added to it.
+    /// Returns the time within which the container must become healthy: `--healthy-deadline`, or else the default deadline plus
+    /// the start period.
     pub fn deadline(&self) -> Span {
         let usual = spec::default_healthy();
         self.healthy_deadline.unwrap_or_else(|| self.health_start_period.map_or(usual, |start| Span(start.0 + usual.0)))

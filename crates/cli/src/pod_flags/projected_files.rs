@@ -1,4 +1,4 @@
-//! The flags that project configs and secrets into a container as files.
+//! The flags that mount configs and secrets in a container as files ("projected files").
 
 use api::{
     Error, Name, Result,
@@ -7,7 +7,7 @@ use api::{
 use clap::Args;
 use std::str::FromStr;
 
-/// The flags for a container's projected files.
+/// The flags that mount configs and secrets in a container as files.
 #[derive(Args, Clone, Default)]
 pub struct ProjectedFileArgs {
     /// Mount a config as a file, such as nginx:/etc/nginx/nginx.conf (default path: /NAME)
@@ -22,13 +22,13 @@ pub struct ProjectedFileArgs {
 }
 
 impl ProjectedFileArgs {
-    /// Returns the projected files, configs first.
+    /// Returns the files that `--config` and `--secret` mount, configs first.
     pub fn files(&self) -> Vec<ProjectedFile> {
         self.config.iter().chain(&self.secret).map(|FileArg(file)| file.clone()).collect()
     }
 }
 
-/// The flags that change a job's projected files, as in `docker service update`.
+/// The flags that add and remove a job's mounted configs and secrets, as in `docker service update`.
 #[derive(Args)]
 pub struct ProjectedFileChanges {
     /// Add a config as a file, by default at /NAME
@@ -57,7 +57,7 @@ impl ProjectedFileChanges {
     }
 }
 
-/// The default mode of a projected file, the same as in Docker.
+/// The default permissions of a mounted config or secret, the same as in Docker.
 const DEFAULT_MODE: u32 = 0o444;
 
 /// The value of `--config` or `--secret`: `NAME`, `NAME:PATH`, or Docker's `source=…,target=…,uid=…,gid=…,mode=0440`.
@@ -117,7 +117,7 @@ impl<'a> FileFields<'a> {
     }
 }
 
-/// The value of `--on-change`: how a container is notified when a projected file changes.
+/// The value of `--on-change`: how a container is notified when a mounted config or secret changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OnChangeArg(pub OnChange);
 

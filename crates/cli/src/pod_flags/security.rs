@@ -87,7 +87,7 @@ impl FromStr for GpusArg {
                     key = own;
                     value
                 }
-                // A word without `=` continues the previous key's list.
+                // A word without `=` is another value of the previous key, like the `1` in `device=0,1`.
                 None => word,
             };
             match key {

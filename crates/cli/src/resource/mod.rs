@@ -98,7 +98,6 @@ const COLUMNS: &[Column<RecordView>] = &[
     wide("CREATED", |view| view.record.created.to_string()),
 ];
 
-/// Returns the API path of a resource.
 pub fn resource_path(kind: Kind, name: &Name) -> String {
     format!("{}/{name}", path::resources(kind))
 }
@@ -182,7 +181,7 @@ pub async fn set<S: Serialize + Sync>(
 
 /// Fetches a resource's generation and spec. The spec's secret values are omitted.
 pub async fn get<S: DeserializeOwned>(client: &Client, kind: Kind, name: &Name) -> Result<(u64, S)> {
-    /// The fields of the response that are needed here.
+    /// The generation and spec from the API's response for a resource. The other fields are ignored.
     #[derive(Deserialize)]
     struct VersionedSpec<S> {
         generation: u64,
@@ -227,7 +226,7 @@ pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
 /// The maximum time to wait for a resource's container to run.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Waits until the container that a resource expands to is running, and prints its summary.
+/// Waits until the container that the manager creates for a resource is running, and prints its summary.
 pub async fn wait_for_container(client: &Client, container: &Name) -> Result<()> {
     let watch = format!("{}/{container}?watch=true", path::CONTAINERS);
     let (view, _) = progress::wait_until(

@@ -1,4 +1,4 @@
-//! Sends a record to the manager, with the flags that affect its admission.
+//! Sends a resource to the manager, with the flags that affect how it is validated and whether it is stored.
 
 use crate::{
     client::change::{Route, send_dry_run},

@@ -39,7 +39,7 @@ pub struct DeleteArgs {
     /// Names of the shares or pools
     #[arg(required = true)]
     pub names: Vec<Name>,
-    /// Also delete the records of the volumes stored in them, unless a container uses those volumes
+    /// Also delete the cluster's entries for the volumes stored in the shares or pools, unless a container uses those volumes
     #[arg(short, long)]
     pub force: bool,
     #[command(flatten)]
@@ -100,7 +100,7 @@ pub async fn show(client: &Client, kind: Kind, args: &ShowArgs) -> Result<u8> {
     print(client.get(&resource::resource_path(kind, &args.name)).await?, args.output).map(|()| 0)
 }
 
-/// Prints a share or pool with the state of its parts.
+/// Prints a share or pool with the state of each server's part of it.
 pub fn print(view: RecordView, format: Format) -> Result<()> {
     if format != Format::Table {
         return output::print_object(view, COLUMNS, format);

@@ -95,7 +95,6 @@ pub struct ForegroundResult {
 /// A container that runs in the foreground.
 #[derive(Clone, Copy)]
 pub struct ForegroundContainer<'a> {
-    /// The container's name.
     pub name: &'a Name,
     /// Decides how signals are handled: an application container receives them, and a system container is stopped instead.
     pub kind: ContainerKind,
@@ -200,7 +199,7 @@ async fn wait_for_exit(client: &Client, one: &str, name: &Name, timeout: Duratio
         .map(|(view, _)| view)
 }
 
-/// The maximum time to wait for an abandoned container to be removed.
+/// The maximum time to wait for a container to be removed after its foreground run failed or was interrupted.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Cleans up after a foreground run that failed or was interrupted, so that nothing keeps running. Removes the container if

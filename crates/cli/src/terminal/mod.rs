@@ -116,8 +116,8 @@ impl FromStr for DetachKeys {
     }
 }
 
-/// Scans the user's input for the detach sequence. Bytes that may start the sequence are buffered until the following bytes
-/// decide.
+/// Scans the user's input for the detach sequence. Bytes that may start the sequence are held back until later input completes it
+/// or rules it out.
 #[derive(Default)]
 pub struct DetachScanner {
     detach: DetachKeys,

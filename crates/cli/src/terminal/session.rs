@@ -18,7 +18,8 @@ use wire::{client::Upgraded, framing::frames};
 
 /// The number of bytes read from standard input at a time.
 const READ_BUFFER_BYTES: usize = 16 * 1024;
-/// The signal for a process whose output has no reader. `PIPE` is the same number as a byte, for a signal frame.
+/// The signal for a process whose output has no reader. `PIPE` is the same number as a byte, the form in which it is sent on the
+/// session's stream.
 const SIGPIPE: i32 = nix::libc::SIGPIPE;
 const PIPE: u8 = SIGPIPE as u8;
 
@@ -43,17 +44,17 @@ pub struct SessionOptions {
     pub terminal: bool,
     /// Whether to resize the remote terminal briefly at the start, so that a full-screen program redraws itself.
     pub redraw: bool,
-    /// Whether the user can leave without affecting the process: with the detach keys, or with Ctrl-C if that is not sent to the
-    /// process.
+    /// Whether the user can leave an attached container without affecting its process: with the detach keys, or with Ctrl-C if
+    /// that is not sent to the process.
     pub can_leave: bool,
-    /// Whether the detach keys leave the process running. Without them, it ends together with this session.
+    /// Whether the detach keys make an `exec` process keep running. Otherwise the process ends together with this session.
     pub can_release: bool,
     /// The key sequence for detaching.
     pub detach: DetachKeys,
     /// Whether to hide the process's standard output and standard error, in that order.
     pub muted: [bool; 2],
-    /// Whether this command owns the process. If so, the caller forwards signals to it, and it gets SIGPIPE when its output has
-    /// no reader.
+    /// Whether this command runs the process in the foreground. If so, the caller forwards signals to the process, which also
+    /// gets SIGPIPE when its output has no reader.
     pub owns_process: bool,
 }
 
@@ -128,7 +129,7 @@ struct OutputOptions<'a> {
 
 /// Prints the process's output until it exits.
 async fn print_output(reader: &mut ReadHalf<Upgraded>, options: OutputOptions<'_>) -> Result<Outcome> {
-    // Tokio writes these on separate threads, so a reader that blocks cannot delay the handling of signals.
+    // Tokio writes standard output and standard error on separate threads, so a slow reader cannot delay the handling of signals.
     let (mut out, mut err, mut read) = (tokio::io::stdout(), tokio::io::stderr(), true);
     while let Some((kind, bytes)) = frames::read_frame(reader).await? {
         match kind {
@@ -199,7 +200,7 @@ async fn send_input(writer: &mut WriteHalf<Upgraded>, options: SessionOptions, u
                 let bytes = buffer.get(..read.unwrap_or(0)).unwrap_or_default();
                 open = !bytes.is_empty();
                 let (bytes, detach) = if raw && (options.can_leave || options.can_release) { keys.feed(bytes) } else { (bytes.to_vec(), false) };
-                // An empty frame signals the end of input, so send one only then.
+                // An empty frame signals the end of input, so send one only when standard input has closed.
                 if !bytes.is_empty() || (!open && options.closes_stdin) {
                     send(writer, FrameKind::Stdin, &bytes).await;
                 }
@@ -232,8 +233,8 @@ async fn send(writer: &mut WriteHalf<Upgraded>, kind: FrameKind, bytes: &[u8]) {
     let _ = frames::write_frame(writer, kind, bytes).await;
 }
 
-/// Waits for a signal that ends the local side. In raw mode, that is every terminating signal, because the terminal must be
-/// restored. Otherwise it is only Ctrl-C, and only if `can_leave` is set.
+/// Waits for a signal that ends the session locally, and returns its number. In raw mode every terminating signal counts, because
+/// the terminal must be restored. Otherwise only Ctrl-C counts, and only if `can_leave` is set.
 async fn wait_for_signal(raw: bool, can_leave: bool) -> i32 {
     let all = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()];
     let heard = all.into_iter().filter(|kind| raw || (can_leave && *kind == SignalKind::interrupt()));

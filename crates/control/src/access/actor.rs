@@ -72,8 +72,8 @@ impl Actor {
         self.may(Verb::Root).map_err(|error| Error { message: format!("{error}: it runs with {}", powers.join(", ")), ..error })
     }
 
-    /// Checks that the caller may push to a repository. A push chooses the code that every container and job using the repository
-    /// gets with its next upgrade, so the caller must be allowed to control all of them.
+    /// Checks that the caller may push to a repository. Every container and job that uses the repository runs the pushed code
+    /// after its next upgrade, so the caller must pass [`Self::may_control`] for all of them.
     pub fn may_push(&self, state: &ClusterState, name: &str) -> Result<()> {
         self.may_in(Verb::Push, name)?;
         let jobs = state.jobs.values().map(|job| &job.template);
@@ -98,7 +98,7 @@ impl Actor {
         let present = plan::template_of(job, in_force).unwrap_or(&job.template).containers.first();
         let name = request.image.as_ref().or(present.map(|container| &container.image.name)).map_or("", String::as_str);
         self.may_in(Verb::Pull, repository(name))?;
-        // A digest can select any image, whatever name precedes it.
+        // Check ownership by content, because in `name@digest` the digest can select any image, whatever the name is.
         let digest = image::find(state, name).ok().map(|record| &record.digest);
         match state.images.values().any(|record| Some(&record.digest) == digest && self.owns(repository(&record.name))) {
             true => Ok(()),

@@ -12,9 +12,9 @@ use wire::identity::Principal;
 
 /// Checks whether a caller without an API token may request this path.
 ///
-/// Root on the manager's socket and users with a certificate administer the cluster. So does root on any server, through the
-/// tunnel, as long as that server belongs to the cluster. The join paths are open to every caller, because their handlers require
-/// a join token.
+/// Root on the manager's socket, users with a certificate, and callers with the certificate of a server that still belongs to the
+/// cluster are all administrators. The paths for joining the cluster are open to every caller, because their handlers require a
+/// join token.
 pub fn authorise_without_token(state: &ClusterState, peer: &Principal, path: &str) -> Result<()> {
     match peer {
         _ if is_join_path(path) => Ok(()),

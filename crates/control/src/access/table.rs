@@ -3,11 +3,11 @@
 
 use api::cluster::access::Role;
 
-/// Whether a role may use a verb: one cell of the permission table.
+/// Whether a role may perform an action ([`Verb`]): one cell of the permission table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permit {
     Yes,
-    /// Only for the token's own job and repositories.
+    /// Allowed only for the job and the repositories that the caller's token names.
     Own,
     No,
 }

@@ -14,7 +14,8 @@ use wire::certificates::site::{self, CertificateFile, ascii_host, ascii_url};
 /// Decrypts a stored key.
 type Decrypt<'a> = &'a dyn Fn(&Secret) -> Result<String>;
 
-/// Returns the certificate that a record has for a site. `host` is ignored for a load balancer.
+/// Returns the certificate that a stored web server has for the site `host`, or that of a stored load balancer, which ignores
+/// `host`.
 fn stored_certificate<'a>(spec: Option<&'a Spec>, host: &str) -> Option<&'a Tls> {
     match spec? {
         Spec::Lb(lb) => lb.tls.as_ref(),
@@ -42,7 +43,8 @@ fn balancer_error(name: &Name, error: Error) -> Error {
     prefix_error(&format!("{name} refuses this configuration"), error)
 }
 
-/// Converts host names to ASCII, and new certificates and keys to plain PEM. A key in a certificate's text moves to its own field.
+/// Converts host names to ASCII, and new certificates and keys to plain PEM. A private key that is bundled with a certificate
+/// moves to the key field.
 pub fn normalise(mut spec: Spec, name: &Name, before: Option<&Record>) -> Result<Spec> {
     let before = before.map(|before| &before.spec);
     match &mut spec {
@@ -131,7 +133,7 @@ fn sorted_chain(tls: &Tls, known: Option<&Tls>, open: Decrypt<'_>) -> Result<Arc
     Ok(site::chain_for(&tls.certificate, &key)?.into())
 }
 
-/// Rejects an expired certificate that would replace a valid one. The user has picked the wrong file, and it would take the site
+/// Rejects an expired certificate that would replace a valid one. The user has picked the wrong file, which would take the site
 /// down.
 pub fn check_expiry(spec: &Spec, before: Option<&Spec>, now: Timestamp) -> Result<()> {
     for front in spec.frontends() {

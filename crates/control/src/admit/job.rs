@@ -66,8 +66,8 @@ pub fn create(state: &ClusterState, request: JobRequest, now: Timestamp) -> Resu
     Ok(spec)
 }
 
-/// Returns the servers that the slots of a new job must use because their data is there. `base` is the container or image that
-/// the job is created from.
+/// Returns the servers that a new job's slots (numbered replicas) must run on, because their volumes are already there. `base` is
+/// the container or image that the job is created from.
 pub fn homes(state: &ClusterState, spec: &JobSpec, base: &str) -> Result<Vec<Home>> {
     plan::storage::locality::initial_homes(state, spec, state.containers.get(base).map(|container| &container.name))
 }
@@ -124,7 +124,7 @@ pub fn base_container(state: &ClusterState, base: &str) -> Option<Target> {
     one.then(|| Target { server: None, name: name.clone(), slot: None })
 }
 
-/// Returns the cluster state as if the container `base` ran `image`, which was just committed from it.
+/// Returns a copy of the cluster state in which the container `base` runs `image`, which was just committed from that container.
 pub fn with_committed_base(state: &ClusterState, base: &str, image: &ImageRecord) -> ClusterState {
     let mut seen = state.clone();
     seen.images.insert(image.name.clone(), Arc::new(image.clone()));
@@ -172,7 +172,7 @@ pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest, now: 
         fresh.placement.per_server = request.per_server;
     }
     validate::check(validate::job(&fresh))?;
-    // A job that was created without instances has no plan yet, so its existing data is located now.
+    // A job that was created without instances has never been placed, so check now where its existing volumes are.
     if !state.job_plans.contains_key(&spec.name) {
         plan::storage::locality::initial_homes(state, &fresh, None)?;
     }
@@ -198,7 +198,8 @@ pub fn upgrade(state: &ClusterState, spec: &JobSpec, request: &UpgradeRequest, n
     if request.parallel.is_some() {
         fresh.update.parallel = request.parallel;
     }
-    // A rollback skips the monitor time by default: the earlier revision has already worked, and the rollback is urgent.
+    // By default, a rollback skips the period in which new instances are monitored: the earlier revision has already worked, and
+    // the rollback is urgent.
     fresh.update.monitor = request.monitor.or(request.rollback.map(|_| Span(0)));
     let failed = in_force != spec.revision;
     fresh.follow = plan::workload::follow_tag::after_upgrade(state, spec, &template, request.rollback.is_some());
@@ -218,8 +219,8 @@ pub fn upgrade(state: &ClusterState, spec: &JobSpec, request: &UpgradeRequest, n
     Ok(fresh)
 }
 
-/// Returns the job's spec with a slot's data abandoned, so that the slot can start with empty volumes. Only allowed while the
-/// server that has the data is not alive.
+/// Returns the job's spec with the data of one slot (numbered replica) abandoned, so that the slot can start with empty volumes.
+/// Fails if the server that has the data is alive.
 pub fn start_empty(state: &ClusterState, spec: &JobSpec, slot: u32, now: Timestamp) -> Result<JobSpec> {
     let (name, display) = (&spec.name, format!("{}/{slot}", spec.name));
     if slot == 0 || slot > spec.count {

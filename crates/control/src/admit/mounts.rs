@@ -32,7 +32,7 @@ pub fn check_volume_mountable(volume: &Volume, template: &PodTemplate) -> Result
     check_not_deleting(volume)
 }
 
-/// Rejects a standalone system container that mounts a volume with copies. A fail-over preserves only the volume, and unlike an
+/// Rejects a standalone system container that mounts a replicated volume. A fail-over preserves only the volume, and unlike an
 /// application container or a job's instance, a system container keeps its state in its own root file system.
 pub fn check_survives_failover(volume: &Volume, owner: Owner<'_>, template: &PodTemplate) -> Result<()> {
     let is_system = template.containers.iter().any(|one| one.kind == ContainerKind::System);

@@ -6,8 +6,8 @@ use api::{
     spec::{OnChange, PodTemplate, Source},
 };
 
-/// Rejects a user's template that contains rendered files. Only the cluster adds those, to the containers that it creates for
-/// resources.
+/// Rejects a user's template that contains files generated for a managed service. Only the cluster adds those, to the containers
+/// that it creates for such services.
 pub fn check_no_rendered_files(template: &PodTemplate) -> Result<()> {
     let mut files = template.containers.iter().flat_map(|container| &container.files);
     match files.find(|file| matches!(file.from, Source::Rendered(_))) {
@@ -59,7 +59,7 @@ pub fn check(state: &ClusterState, template: &PodTemplate) -> Result<()> {
     }
 }
 
-/// Rejects a direct change to a container or job that belongs to a resource.
+/// Rejects a direct change to a container or job that the cluster created for a resource, such as a managed database.
 pub fn check_not_owned(state: &ClusterState, name: &str) -> Result<()> {
     let Some((kind, owner)) = state.owners.get(name) else { return Ok(()) };
     let error = Error::usage(format!("{name} belongs to {} {owner}, and changes with it", kind.as_str()));

@@ -1,4 +1,5 @@
-//! Admission of resources: checks that the containers, jobs and port forwards that a resource expands to can be created.
+//! Admission of resources, such as databases and load balancers: checks that the containers, jobs and port forwards that a
+//! resource needs can be created.
 
 use super::{container, place};
 use api::{
@@ -10,8 +11,8 @@ use api::{
 use plan::PortScope;
 use std::sync::Arc;
 
-/// The maximum total size of all records as JSON, in bytes. A server receives all of them in one message if its containers use
-/// them all.
+/// The maximum total size of all resource records as JSON, in bytes. A server whose containers use every resource receives all
+/// the records in one message.
 const MAX_TOTAL_BYTES: usize = 32 << 20;
 
 /// Rejects a record that would take the total size of all records over [`MAX_TOTAL_BYTES`].
@@ -31,10 +32,10 @@ pub fn check_total_size(state: &ClusterState, record: &Record) -> Result<()> {
     Err(Error::usage(error).hint("put large files into an image or a volume"))
 }
 
-/// Records up to this size do not count towards the total: ten thousand of them take only a few megabytes.
+/// Resource records up to this size do not count towards [`MAX_TOTAL_BYTES`]: ten thousand of them take only a few megabytes.
 const SMALL_RECORD_BYTES: u64 = 1 << 10;
 
-/// Rejects a record whose containers, jobs or port forwards could not be created as specified.
+/// Rejects a resource whose containers, jobs or port forwards could not be created as specified.
 pub fn check(state: &ClusterState, record: &Record, now: Timestamp) -> Result<()> {
     let (own, before) = ((record.spec.kind(), record.name.clone()), state.records.get(record.spec.kind(), &record.name));
     let state = &plan::with_renames(state, record)?;
@@ -72,7 +73,8 @@ fn check_changed_container(state: &ClusterState, known: &ContainerSpec, spec: Co
         let placed = state.container_plans.get(&spec.name).and_then(|plan| Some(plan.placement.as_ref()?.server.clone()));
         return plan::check_platform(state, &spec.template, placed.as_slice());
     }
-    // A promotion removes both primary and replica, so check first that the new primary can be placed.
+    // Promoting a database's replica removes the containers of both primary and replica, so check first that the new primary can
+    // be placed.
     let (mut trial, name) = (state.clone(), spec.name.clone());
     trial.container_plans.remove(&name);
     trial.containers.insert(name.clone(), Arc::new(spec));

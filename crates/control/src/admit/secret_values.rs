@@ -1,4 +1,4 @@
-//! Admission checks that need a record's decrypted secrets. One unusable certificate would keep all sites of a web server down.
+//! Admission checks that need a resource's decrypted secrets. One unusable certificate would keep all sites of a web server down.
 
 use super::https;
 use api::{

@@ -9,7 +9,8 @@ use api::{
 };
 use std::sync::Arc;
 
-/// The maximum number of transfers that copy at the same time. Each uses a thread and the disk on two servers.
+/// The maximum number of container moves and copies that send data at the same time. Each uses a thread and the disk on two
+/// servers.
 const COPYING_MAX: usize = 16;
 /// The lowest allowed bandwidth limit, per second. Below it, the sender would treat the receiver as stalled.
 const BANDWIDTH_MIN: Bytes = Bytes(256 << 10);
@@ -20,7 +21,7 @@ pub fn current_placement<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a
     state.container_plans.get(name)?.placement.as_ref().filter(|placement| placement.belongs_to(spec.created))
 }
 
-/// Builds the transfer for a request, without validating it.
+/// Builds the record of a container move or copy from a request, without validating it.
 pub fn draft(state: &ClusterState, source: &ContainerSpec, request: &TransferRequest, now: Timestamp) -> Result<Transfer> {
     let container = source.name.clone();
     let unplaced = || Error::not_placed(format!("container {container} is on no server yet"));
@@ -34,7 +35,7 @@ pub fn draft(state: &ClusterState, source: &ContainerSpec, request: &TransferReq
     };
     let power = if request.start { Power::On } else { Power::Off };
     let mut target = ContainerSpec { name: name.clone(), server: Some(to.clone()), address: None, power, ..source.clone() };
-    // No client will attach for the container's first output on the target.
+    // No client will attach when the container starts on the target server, so the container must not expect one.
     Arc::make_mut(&mut target.template).containers.iter_mut().for_each(|container| container.foreground = None);
     let view = TransferView {
         id: InstanceId(state.next_instance.max(1)),
@@ -83,8 +84,8 @@ fn spec_for_copy(mut spec: ContainerSpec, shared: &[String], created: Timestamp)
     ContainerSpec { hosts: Vec::new(), avoid: Vec::new(), offers: Offers::default(), remove_on_exit: false, created, ..spec }
 }
 
-/// Returns the name of a volume in a copy of its container. The copy of an anonymous volume must not be named like a job's
-/// volume.
+/// Returns the name that `volume` gets in the copied container `container`. The dots in an anonymous volume's name are replaced,
+/// so that the copy is not mistaken for a volume of a job.
 pub fn copy_name(container: &Name, volume: &str) -> String {
     match api::volume::anonymous::Slot::from_volume_name(volume) {
         Some(_) => format!("{container}-{}", volume.replace('.', "-")),
@@ -129,7 +130,8 @@ pub fn check_bandwidth(bandwidth: Option<Bytes>) -> Result<()> {
     Ok(())
 }
 
-/// Rejects a transfer that involves a local volume with a record. Only a volume move changes the holder in such a record.
+/// Rejects moving or copying a container whose local volume has a record in the cluster's store. Only a volume move may change
+/// the server that such a record names.
 fn check_no_recorded_volumes(state: &ClusterState, Transfer { view, target, .. }: &Transfer) -> Result<()> {
     let TransferView { container, to, moves, .. } = view;
     match plan::storage::volume::local(state, &target.template).find(|name| state.volumes.contains_key(*name)) {

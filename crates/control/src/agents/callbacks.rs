@@ -1,7 +1,7 @@
-//! Callback connections to agents that accept no inbound connections. Such an agent listens for numbered calls, and opens a
-//! connection to the manager for each.
+//! Callback connections to agents that accept no inbound connections. Such an agent listens to a stream of numbered requests
+//! (calls) from the manager, and opens a connection to the manager for each.
 //!
-//! Every stream has its own TCP connection, so a large copy does not delay a terminal.
+//! Every call has its own TCP connection, so a large copy does not delay a terminal.
 
 use api::{Error, Name, Result};
 use base::sync::IgnorePoison as _;
@@ -31,9 +31,10 @@ pub struct Callbacks(Mutex<HashMap<Name, watch::Sender<Queue>>>);
 struct Queue {
     waiting: BTreeMap<u64, oneshot::Sender<Upgraded>>,
     last_call: u64,
-    /// The number of the newest listener. Older listeners end, because their connections may have died unnoticed.
+    /// The number of the agent's newest subscription to callback requests. Older subscriptions end, because their connections may
+    /// have died unnoticed.
     listener: u64,
-    /// Whether the connection of the newest listener has ended.
+    /// Whether the connection of the agent's newest subscription to callback requests has ended.
     hung_up: bool,
 }
 
@@ -57,7 +58,7 @@ impl Callbacks {
         })
     }
 
-    /// Streams the numbers of a server's pending and future calls. Replaces any earlier listener.
+    /// Streams the ids of a server's pending and future callback requests. Ends any earlier such stream for that server.
     pub fn listen(&self, server: &Name) -> impl Stream<Item = u64> + use<> {
         let mut listener = Listener { queue: self.queue(server), number: 0, last_sent: 0 };
         listener.queue.send_modify(|queue| {
@@ -75,8 +76,8 @@ impl Callbacks {
         caller
     }
 
-    /// Whether the machine of a silent agent is still up. A kernel closes the connections of a process that exits, while a dead
-    /// machine closes nothing.
+    /// Whether the machine of an unresponsive agent is still up: the agent's connection was closed, or the agent calls back. A
+    /// kernel closes the connections of a process that exits, while a dead machine closes nothing.
     pub async fn is_machine_up(&self, server: &Name) -> bool {
         let hung_up = self.queue(server).borrow().hung_up;
         hung_up || self.dial(server).await.is_ok()

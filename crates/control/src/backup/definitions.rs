@@ -1,8 +1,8 @@
 //! The configs, secrets and jobs in a restore point.
 //!
 //! A cluster backup has them in its copy of the store. The backup of a container or job has a store of the same form with only
-//! its own records, so both are read the same way. The secrets in the latter are encrypted with a new key, so that the cluster's
-//! key stays out of its repository.
+//! its own records, so both are read the same way. The secrets in this smaller store are encrypted with a new key, so that the
+//! cluster's key stays out of the backup's repository.
 
 use super::recover;
 use crate::store_codec::encode;
@@ -42,8 +42,8 @@ impl Store {
     }
 }
 
-/// Exports the records that a container or job needs, with a warning for each that cannot be saved. Other subjects have no such
-/// records.
+/// Exports the store records that the backed-up container or job needs, with a warning for each that cannot be saved. Backups of
+/// other objects have no such records.
 pub fn export(cluster: &ClusterState, subject: &Subject, keys: &Keys) -> Result<(Option<ManagerState>, Vec<String>)> {
     let template = match subject {
         Subject::Container(name) => cluster.containers.get(name).map(|spec| &spec.template),
@@ -72,10 +72,11 @@ pub fn export(cluster: &ClusterState, subject: &Subject, keys: &Keys) -> Result<
     Ok(((!state.store.is_empty()).then_some(state), warnings))
 }
 
-/// The records in a restore point. The default value is empty, like a container's restore point from an earlier release.
+/// The store records (configs, secrets and jobs) in a restore point. The default value is empty, as for a container that an
+/// earlier release backed up.
 #[derive(Default)]
 pub struct Definitions {
-    /// The saved records. Resources are not expanded to their containers and jobs.
+    /// The saved store records, without the containers and jobs that the cluster derives from resources.
     pub state: ClusterState,
     keys: Vec<SealKey>,
 }

@@ -1,4 +1,5 @@
-//! Removes expired restore points, and releases held ones.
+//! Removes expired restore points, and releases held ones. A point is held, and does not expire, when it is the last one with a
+//! volume's data.
 
 use super::{BackupContext, Completion, session::Session};
 use crate::clock;
@@ -12,7 +13,8 @@ use plan::backup::{
     retention::{Expiry, Retention},
 };
 
-/// The maximum number of holds listed in a backup's status, whose size is limited. Older holds still apply.
+/// The maximum number of held (non-expiring) restore points listed in a backup's status, whose size is limited. Older ones are
+/// still held.
 const HOLDS_MAX: usize = 200;
 
 pub async fn run(job: &BackupContext) -> Result<Completion> {
@@ -31,8 +33,8 @@ pub async fn run(job: &BackupContext) -> Result<Completion> {
     Ok(Completion { summary: "removed expired restore points".to_owned(), warnings })
 }
 
-/// Lists the repository's restic snapshots. Earlier releases did not tag their volumes, so those tags are filled in from each
-/// snapshot's index.
+/// Lists the repository's restic snapshots. Those of earlier releases have no tags that name their volumes, so these tags are
+/// filled in from each snapshot's index.
 async fn list_with_volume_tags(session: &mut Session<'_>) -> Result<Vec<ResticSnapshot>> {
     let (mut all, series) = (session.list().await?, session.job.series());
     for saved in &mut all {
@@ -44,9 +46,9 @@ async fn list_with_volume_tags(session: &mut Session<'_>) -> Result<Vec<ResticSn
     Ok(all)
 }
 
-/// Releases all current holds, so that the held restore points expire like any others.
+/// Releases the restore points that are held because they are the last with a volume's data, so that they expire like any others.
 pub async fn release(job: &BackupContext, dry_run: bool) -> Result<ChangeSummary> {
-    // A run in progress may add a hold that the user has not seen.
+    // A backup run in progress may put a hold on another restore point, which the user has not seen.
     if let Some(activity) = job.control.backups.activity(job.name.as_str()) {
         return Err(Error::conflict(format!("backup {} is busy: {activity}", job.name)).hint("try again afterwards"));
     }

@@ -1,4 +1,4 @@
-//! Creates and removes the containers that restores and backup proofs need.
+//! Creates and removes the containers needed by restores and by backup proofs (test restores).
 
 use super::session::Session;
 use crate::{
@@ -15,7 +15,7 @@ use api::{
 };
 use std::time::Duration;
 
-/// The longest wait for a container to be placed or removed, and for a report.
+/// The longest wait for a container to be placed or removed, and for an agent's report.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until `condition` is true or [`WAIT_TIMEOUT`] has passed, and returns the cluster state at that time.
@@ -50,7 +50,8 @@ pub async fn create(session: &mut Session<'_>, spec: &ContainerSpec, original: &
     Ok(at)
 }
 
-/// Removes the throw-away proof containers of the backups that match `is_selected`, and waits until they are gone.
+/// Removes the throw-away containers of test restores (proofs) for the backups that match `is_selected`, and waits until they are
+/// gone.
 pub async fn remove_proofs(control: &Control, is_selected: impl Fn(&str) -> bool) -> Result<()> {
     let containers = control.cache.current().state.containers;
     let proofs =

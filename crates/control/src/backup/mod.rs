@@ -30,7 +30,7 @@ use api::{
 use plan::backup::contents;
 use session::Session;
 
-/// A backup's definition as it was when an operation (run, proof, prune or restore) started.
+/// A backup's definition as it was when an operation started: a run, a proof (test restore), a prune or a restore.
 #[derive(Clone)]
 pub struct BackupContext {
     control: Control,
@@ -140,7 +140,8 @@ impl BackupContext {
         self.first_alive(self.status().server.into_iter().chain([self.lead_server(&servers)]))
     }
 
-    /// Lists the restore points of the backup's subject, oldest first, including those that other backups or clusters created.
+    /// Lists the restore points of the object that this backup saves, oldest first, including those that other backups or
+    /// clusters created.
     pub async fn points(&self, server: Option<Name>) -> Result<Vec<Point>> {
         let saved = Session::open(self, &server.unwrap_or_else(|| self.reader_server())).await?.list().await?;
         let (mut points, held) = (Point::from_snapshots(&saved), self.status().held);
@@ -163,12 +164,13 @@ pub fn views(control: &Control) -> Vec<BackupView> {
     BackupContext::all(control).into_iter().map(BackupContext::view).collect()
 }
 
-/// Rejects a backup whose subject is missing or whose repository cannot be opened. For a new backup, creates the repository.
+/// Rejects a backup if the object to save is missing or the repository cannot be opened. For a new backup, creates the
+/// repository.
 pub async fn check_and_init(control: &Control, state: &ClusterState, record: &Record, dry_run: bool) -> Result<()> {
     let Some(job) = BackupContext::from_record(control, record) else { return Ok(()) };
     let (access, before) = (job.access()?, BackupContext::find(control, state, &record.name).ok());
     let is_new = before.as_ref().is_none_or(|before| before.identity != job.identity);
-    // A paused backup may exist only to restore a subject that is gone.
+    // A paused backup may exist only to restore an object that is gone.
     if is_new && !job.spec.paused {
         contents::servers(state, &job.spec.subject)?;
     }

@@ -21,10 +21,11 @@ use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 use store::{Commit, Store};
 use wire::{encryption::SealKey, identity::Authority};
 
-/// The key prefixes that are not restored. They refer to things that no backup contains (the event log, pushed indexes and
-/// transfers), or to join tokens, which may have been used since.
+/// The store key prefixes that are not restored. They refer to things that no backup contains (the event log, pushed image
+/// indexes and container transfers), or to join tokens, which may have been used since the backup.
 const DROPPED_PREFIXES: [&str; 4] = [store_key::WEBHOOKS, store_key::REGISTRY_MANIFESTS, store_key::TRANSFERS, store_key::TOKENS];
-/// How many instance ids are skipped. Surviving servers may have instances that were created after the backup.
+/// How many instance ids a recovered cluster skips, because surviving servers may have instances that were created after the
+/// backup.
 const SKIPPED_IDS: u64 = 1 << 20;
 
 /// Decodes the records and the encryption keys of a saved store.
@@ -38,7 +39,8 @@ pub(super) fn decode(state: &ManagerState) -> Result<(ClusterState, Vec<SealKey>
 /// The contents of a saved store, ready to be adapted and written for a new manager.
 pub struct RecoveredStore {
     entries: BTreeMap<String, Bytes>,
-    /// The saved cluster state, with resources not expanded. [`Self::write`] stores any changes made to it.
+    /// The saved cluster state, without the containers and jobs derived from resources. [`Self::write`] stores any changes made
+    /// to it.
     pub state: ClusterState,
     /// The cluster's CA.
     pub authority: Authority,
@@ -56,8 +58,9 @@ impl RecoveredStore {
         Ok(Self { entries, state: cluster, authority: Authority::from_pem(&state.authority, &state.authority_key)? })
     }
 
-    /// Adapts the state to the data that was saved with it. With `gather`, the manager becomes the only server. Returns notes for
-    /// the user.
+    /// Prepares the saved cluster state for `manager`: drops temporary containers and the images that `parts` lacks, adds the
+    /// containers saved in `parts`, and pauses backups. With `gather`, the manager becomes the only server. Returns notes for the
+    /// user.
     pub fn adapt(&mut self, manager: &ServerSpec, parts: &ServerContents, gather: bool) -> Result<Vec<String>> {
         let (before, state) = (self.state.clone(), &mut self.state);
         state.servers.insert(manager.name.clone(), Arc::new(manager.clone()));

@@ -53,8 +53,8 @@ pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completi
     Ok(Completion { summary: format!("saved {subject} as {id} ({})", point.size), warnings })
 }
 
-/// Returns the cluster state, or an error if the subject is being moved. Its data would then be on two servers and complete on
-/// neither.
+/// Returns the cluster state, or an error if the object to back up is being moved. Its data would then be on two servers and
+/// complete on neither.
 fn state_unless_moving(job: &BackupContext) -> Result<ClusterState> {
     let state = job.cluster_state();
     match &job.spec.subject {
@@ -82,7 +82,7 @@ fn incomplete_error(id: &str, missing: Vec<Error>) -> Error {
 
 async fn export_store(control: &Control) -> Result<ManagerState> {
     keyring::current_key(control)?;
-    // A rotation may add or delete a key while the store is read.
+    // A key rotation may add or delete an encryption key while the store is read.
     let keys = || control.secrets.export(&control.secrets.ids());
     let (before, (_, entries)) = (keys(), control.store.read("").await.map_err(store_error)?);
     let text = |entry: store::Entry| String::from_utf8(entry.value.into()).map(|value| (entry.key, value));

@@ -22,18 +22,18 @@ const STORE_FAILURE_DELAY: Duration = Duration::from_secs(30);
 
 /// A backup operation.
 pub enum Action {
-    /// Creates a restore point, runs a proof if one is due, and removes expired restore points.
+    /// Creates a restore point, runs a proof (test restore) if one is due, and removes expired restore points.
     Run,
     Prove,
     Restore(Box<Restore>),
 }
 
-/// Starts the reconciler.
+/// Starts the task that runs backup operations when they are due.
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("backups", async move {
         wait_for_reports(&own).await;
-        // The previous manager may have left proof containers behind.
+        // The previous manager may have left the containers of test restores (proofs) behind.
         let _ = instance::remove_proofs(&own, |backup| own.backups.activity(backup).is_none()).await;
         reconcile::run(&own.wake_planner, PERIOD, || start_due_backups(&own)).await
     });
@@ -92,7 +92,7 @@ impl BackupContext {
         if plan::backup::is_proof_due(&self.spec, &self.status()) {
             self.prove(entry).await?;
         }
-        // Do not expire restore points while proofs fail, because the old points may be the only good ones.
+        // Do not expire restore points while test restores (proofs) fail, because the old points may be the only good ones.
         if !has_written || self.status().proof.is_some_and(|proof| proof.error.is_some()) {
             return Ok(());
         }
@@ -106,8 +106,8 @@ impl BackupContext {
         self.update_status(|status| status.proof = Some(outcome.clone())).await
     }
 
-    /// Runs one step while holding the repository's lock, and records an event about it. An empty summary means that there was
-    /// nothing to do.
+    /// Runs one step of a backup operation while holding the repository's lock, and records an event about it. An empty summary
+    /// from `work` means that there was nothing to do.
     async fn run_step(&self, entry: &Entry, what: &str, work: impl Future<Output = Result<Completion>>) -> Outcome {
         let (at, limit) = (clock::now(), self.spec.timeout);
         let limited = async {
@@ -127,7 +127,7 @@ impl BackupContext {
         let summary = Some(summary).filter(|summary| !summary.is_empty());
         let failure =
             error.as_ref().map(|error| [vec![format!("{what} failed: {error}")], error.details.clone()].concat().join("; "));
-        // A proof would only repeat the warnings of the run that it checks.
+        // A proof (test restore) would only repeat the warnings of the backup run that it checks.
         let warned = warnings.iter().filter(|_| what != "proof").map(|warning| format!("warning: {warning}"));
         for message in failure.or(summary.clone()).into_iter().chain(warned) {
             self.control.events.record(ObjectKind::Other(Kind::Backup), self.name.as_str(), message);

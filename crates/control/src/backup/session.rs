@@ -35,7 +35,7 @@ impl<'a> Session<'a> {
         Ok(Self { job, server: server.clone(), replies, orders })
     }
 
-    /// Sends an order to the agent and waits for its result. Errors name the server.
+    /// Sends a command to the agent and waits for its result. Errors name the server.
     pub async fn order<T: DeserializeOwned>(&mut self, order: Order) -> Result<T> {
         let answer = self.exchange(&order).await;
         answer.map_err(|error| Error { message: format!("on {}: {}", self.server, error.message), ..error })

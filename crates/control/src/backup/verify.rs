@@ -1,4 +1,5 @@
-//! Proves the newest restore point: checks the repository, restores everything, and runs each check in a throw-away container.
+//! Tests (proves) the newest restore point: checks the repository, restores everything, and runs each check in a throw-away
+//! container.
 
 use super::{BackupContext, Completion, definitions::Definitions, instance, recover::RecoveredStore, session::Session};
 use crate::{clock, proxy};
@@ -29,7 +30,7 @@ const CHECK_RETRY_DELAY: Duration = Duration::from_millis(300);
 pub async fn run(job: &BackupContext) -> Result<Completion> {
     let point = newest_verified_point(job).await?;
     let (mut checked, mut warnings) = (Vec::new(), Vec::new());
-    // The lead server's part comes first, because it has the images.
+    // Start with the part from the server that wrote the last restic snapshot, because that part has the images.
     let mut parts: Vec<_> = point.parts.clone().into_iter().collect();
     parts.sort_by_key(|(server, _)| *server != point.lead);
     for (server, snapshot) in parts {
@@ -51,8 +52,8 @@ async fn newest_verified_point(job: &BackupContext) -> Result<Point> {
     let points = Point::from_snapshots(&session.list().await?);
     session.set_activity("checking the repository");
     session.task::<()>(Task::Check).await?;
-    // Skip restore points that a wrong clock dated in the future, unless one is the last that was saved. They would otherwise be
-    // proven in its place.
+    // Skip restore points that a wrong clock dated in the future, unless one is the last that was saved. Such a point would
+    // otherwise be tested instead of the last one saved.
     let (saved, now) = (job.status().saved, clock::now());
     let is_candidate =
         |point: &Point| point.series == series && point.complete && (point.time <= now || Some(point.time) == saved);

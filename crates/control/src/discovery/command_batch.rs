@@ -1,4 +1,4 @@
-//! A round of discovery commands. Each command sees the effects of the earlier ones, and all are written together.
+//! A batch (round) of discovery commands. Each command sees the effects of the earlier ones, and all are written together.
 
 use super::Feed;
 use crate::{
@@ -13,7 +13,7 @@ use store::{Commit, MAX_WRITES, Write};
 /// The maximum total size of the values in one commit. This is half of the store's limit, because keys count too.
 const BYTES_MAX: usize = store::MAX_COMMIT_BYTES / 2;
 
-/// The state and changes accumulated in one round.
+/// The discovery state and the changes accumulated while one batch of commands is applied.
 pub struct Round {
     state: State,
     now: u64,
@@ -22,7 +22,7 @@ pub struct Round {
 }
 
 impl Round {
-    /// Starts a round from `state`. `now` is the time in milliseconds.
+    /// Starts a batch of commands from `state`. `now` is the time in milliseconds.
     pub fn new(state: &State, now: u64) -> Self {
         Self { state: state.clone(), now, batches: Vec::new(), touched: BTreeSet::new() }
     }
@@ -58,7 +58,7 @@ impl Round {
         }
     }
 
-    /// Writes the round's changes to the store, in one commit unless they exceed the store's limits.
+    /// Writes the changes of this batch of commands to the store, in one commit unless they exceed the store's limits.
     pub async fn write(&self, control: &Control, before: &State) -> Result<()> {
         for writes in split_into_commits(self.writes(before)?) {
             let commit = Commit { guards: vec![control.leader.guard()], writes };
@@ -67,8 +67,8 @@ impl Round {
         Ok(())
     }
 
-    /// Returns the store writes for this round. Derived entries are not stored, and a stored entry that a derived one replaces is
-    /// deleted.
+    /// Returns the store writes for this batch of commands. Entries derived from the cluster's containers are not stored, and a
+    /// stored entry that such an entry replaces is deleted.
     fn writes(&self, before: &State) -> Result<Vec<Write>> {
         let stored = self.touched.iter().filter_map(|name| {
             let key = format!("{}{name}", store_key::DISCOVERY);
@@ -81,7 +81,7 @@ impl Round {
         stored.collect()
     }
 
-    /// Publishes the round's changes to the feed, and returns the new state.
+    /// Publishes the changes of this batch of commands to the feed, and returns the new state.
     pub fn publish(self, feed: &Feed) -> State {
         if !self.batches.is_empty() {
             feed.publish(self.state.clone(), self.batches);

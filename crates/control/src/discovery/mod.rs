@@ -1,8 +1,8 @@
 //! The authoritative state of service discovery. One loop applies commands in order, and replies once their changes are on disk.
 //!
 //! Waiting commands are applied together and written in one commit, so that they share a disk flush. Entries derived from the
-//! cluster's containers arrive through [`Discovery::derive`] and are never stored. Endpoints follow [`feed`], which delivers
-//! every change once and in order.
+//! cluster's containers arrive through [`Discovery::derive`] and are never stored. Discovery endpoints replicate the state
+//! through [`feed`], which delivers every change once and in order.
 
 mod command_batch;
 mod feed;
@@ -27,8 +27,8 @@ const WAITING_MAX: usize = 1024;
 const MAX_BATCH_COMMANDS: usize = 512;
 /// The interval at which deadlines, such as session expiry, are checked.
 const TICK: Duration = Duration::from_millis(100);
-/// The size of each leader's range of indexes. The next leader's range follows it. All indexes stay below 2^53, the largest
-/// integer that JSON parsers represent exactly.
+/// How many discovery indexes (change sequence numbers) each leader may use. The next leader starts after that range. All indexes
+/// stay below 2^53, the largest integer that JSON parsers represent exactly.
 const INDEXES_PER_EPOCH: u64 = 1 << 32;
 
 /// A handle for sending requests to the discovery loop and following its changes. Cheap to clone.
@@ -63,12 +63,13 @@ impl Discovery {
         self.send_request(Request::Commands(commands)).await
     }
 
-    /// Replaces all entries that are derived from the cluster's containers. Endpoints receive only the differences.
+    /// Replaces all discovery entries that are derived from the cluster's containers. The change feed carries only the
+    /// differences.
     pub async fn derive(&self, entries: Vec<Entry>) -> Result<()> {
         self.send_request(Request::Derived(entries)).await.map(drop)
     }
 
-    /// Returns the change feed that endpoints follow.
+    /// Returns the change feed from which discovery endpoints replicate the state.
     pub fn feed(&self) -> Arc<Feed> {
         Arc::clone(&self.feed)
     }
@@ -221,7 +222,7 @@ mod tests {
         assert_eq!(answered.answer, Answer::Written(true));
         let batch = batches.next().await.unwrap();
         assert_eq!((batch.index, batch.begin, batch.changes.len()), (answered.index, false, 1));
-        // An endpoint that reconnects receives only the new changes.
+        // A follower of the feed that reconnects receives only the new changes.
         let mut again = Box::pin(control.discovery.feed().follow(replica.index()));
         assert_eq!(again.next().await.unwrap().changes.len(), 0);
         assert_eq!(*again.next().await.unwrap(), *batch);

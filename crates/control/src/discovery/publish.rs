@@ -9,12 +9,12 @@ use discovery::{Check, Node, Probe, Registration, Request, Service, Tls};
 
 /// The shortest interval of a check, in milliseconds.
 const INTERVAL_MIN: u64 = 100;
-/// The maximum size of a check's CA certificates, in bytes. They are sent to every endpoint with each change of the check's
-/// status.
+/// The maximum size of a check's CA certificates, in bytes. They are sent to every discovery endpoint with each change of the
+/// check's status.
 const AUTHORITY_MAX: usize = 64 * 1024;
 
-/// Validates a request and converts it to a registration. The host becomes a node, so a failing check affects all services on
-/// that host.
+/// Validates a request and converts it to a service discovery registration. The request's host becomes a catalogue node, so a
+/// failing check affects all services on that host.
 pub fn registration(request: &PublishRequest) -> Result<Registration> {
     let PublishRequest { name, host, port, tags, options, .. } = request;
     let node = Some(Node { name: host.clone(), address: host.clone(), ..Node::default() });

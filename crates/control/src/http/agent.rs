@@ -49,7 +49,7 @@ fn calling_server(control: &Control, peer: &Principal) -> api::Result<Arc<Server
     access::calling_server(&control.cache.current().state, peer).cloned()
 }
 
-/// Returns the servers that currently have an image. An agent calls this at the moment when it needs the image.
+/// Returns the servers that currently have an image. An agent calls this just before it fetches the image.
 async fn holders(
     State(control): State<Control>,
     Extension(who): Extension<Principal>,
@@ -137,8 +137,8 @@ async fn hello(
             Ok(Json(ChangeSummary { revision, unchanged: false, summary: Vec::new() }))
         }
         Err(error @ store::StoreError::Refused { .. }) => Err(crate::store_codec::store_error(error).into()),
-        // The server's facts will be stored on a later hello. Until then its reports are accepted and it receives assignments as
-        // usual.
+        // The server's hardware and software details will be stored on a later `hello` request. Until then its reports are
+        // accepted and it receives assignments as usual.
         Err(error) => {
             tracing::warn!(server = %spec.name, %error, "cannot store a server's facts");
             Ok(Json(ChangeSummary { revision: 0, unchanged: true, summary: Vec::new() }))
@@ -146,8 +146,9 @@ async fn hello(
     }
 }
 
-/// Decides a server's current address. A server may take over another server's recorded address only if its request comes from
-/// that address. This proves that the other has moved too, for example after a power cut in which all servers got new addresses.
+/// Returns the address to record for a server. An address recorded for another server is accepted only if the request comes from
+/// that address. This proves that the other server has moved too, for example after a power cut in which all servers got new
+/// addresses.
 fn current_address(control: &Control, spec: &ServerSpec, addresses: &AgentAddresses) -> IpAddr {
     let Some(now) = addresses.advertised.filter(|now| *now != spec.address) else { return spec.address };
     let state = control.cache.current().state;

@@ -19,7 +19,8 @@ use wire::{
     server::{ApiError, Breaker, Certificate},
 };
 
-/// The maximum number of host names from tokens in the manager's certificate. TLS clients reject a very large certificate.
+/// The maximum number of host names that API tokens can add to the manager's certificate. TLS clients reject a very large
+/// certificate.
 const HOSTS_MAX: usize = 100;
 
 enum Refusal {
@@ -59,7 +60,8 @@ fn admit(control: &Control, request: &mut Request) -> Result<(), Refusal> {
 }
 
 fn secret(header: &HeaderValue) -> Result<&str> {
-    // The service discovery of Prometheus 2.42 sends no scheme unless its configuration names one.
+    // Accept a token without `Bearer`: the service discovery of Prometheus 2.42 sends no scheme unless its configuration names
+    // one.
     let parts = header.to_str().ok().map(str::trim).map(|text| text.split_once(' ').unwrap_or(("bearer", text)));
     let secret = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, secret)| secret.trim());
     secret.ok_or_else(|| Error::not_allowed("the Authorization header must be: Bearer <token>"))

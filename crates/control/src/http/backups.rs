@@ -1,5 +1,5 @@
-//! The backup routes other than those for their records. Operations run in the background, and their outcomes appear in the
-//! backup's status.
+//! The backup routes, except the generic ones that create, show and delete a backup's definition. Operations run in the
+//! background, and their outcomes appear in the backup's status.
 
 use super::{
     JsonResult,

@@ -124,8 +124,8 @@ async fn create(
     Ok(Json(changed))
 }
 
-/// Returns the server on which the caller works. For a remote context this is the manager's server, as with a remote Docker
-/// daemon.
+/// Returns the server that the caller's command runs on. For a remote client this is the manager's server, as with a remote
+/// Docker daemon.
 pub fn caller_server(state: &ClusterState, peer: &Principal) -> Option<Name> {
     match peer {
         Principal::Server { name, .. } => Some(name.clone()),
@@ -225,8 +225,7 @@ async fn set_power(
     Query(query): Query<DryRun>,
     power: Power,
 ) -> JsonResult<ChangeSummary> {
-    // If the container's program exited by itself, its spec still has the power on (or frozen), so starting it counts as a
-    // restart.
+    // If the container's program exited by itself, its spec still says running (or frozen), so starting it counts as a restart.
     let cached = control.cache.current();
     let parsed: Target = target.parse()?;
     let ended = find_view(&cached.state, &parsed)

@@ -22,7 +22,7 @@ pub fn routes() -> Router<Control> {
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Seen")]
 pub struct FollowDiscoveryQuery {
-    /// The last index that the calling endpoint has received, or 0 if none.
+    /// The index of the last change that the caller has received, or 0 if none.
     #[serde(default)]
     after: u64,
 }

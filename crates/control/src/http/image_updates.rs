@@ -1,4 +1,5 @@
-//! The routes for image updates: listing outdated images, and setting which jobs follow their tag.
+//! The routes for image updates: listing outdated images, and setting which jobs are upgraded automatically when their image's
+//! tag changes.
 
 use super::{
     JsonResult, images,

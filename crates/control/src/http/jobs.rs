@@ -68,7 +68,7 @@ async fn show(
     }
 }
 
-/// Returns the view of a job, with the values hidden that this caller may not read.
+/// Returns the view of a job, hiding the values that this caller may not read.
 fn redacted_view(actor: &Actor, state: &api::ClusterState, name: &Name) -> Option<JobView> {
     let mut job = view::job(state, name)?;
     actor.redact(&mut job.spec.template);
@@ -122,7 +122,7 @@ async fn create(State(control): State<Control>, Body(request): Body<JobRequest>)
     Ok(Json(JobCreated { changed: changed.await?, name: spec.name }))
 }
 
-/// Adds the image's record to the decision, so that it is stored in the same commit as the job that uses it.
+/// Adds the image's record to the writes in `decision`, so that it is stored in the same commit as the job that uses it.
 fn with_image(decision: Decision, cached: &CachedState, image: Option<&ImageRecord>) -> api::Result<Decision> {
     match image {
         Some(image) => decision.put(cached, format!("{}{}", store_key::IMAGES, image.name), image),
@@ -184,7 +184,8 @@ async fn recommit_base(control: &Control, name: &Name, request: &UpgradeRequest)
     let template = plan::template_of(spec, in_force).unwrap_or(&spec.template);
     let Some(base) = crate::image_commit::base_of(&state, template) else { return Ok(None) };
     let other = !request.env.is_empty() || request.command.is_some() || request.limits.is_some() || request.changes_files();
-    // Without a slot, the name could also resolve to the job that was created from the container.
+    // Check that the base container still exists. A name without an instance number could otherwise resolve to the job that was
+    // created from it.
     let there = base.slot.is_some() || state.containers.contains_key(&base.name);
     let subject = match there {
         true => crate::image_commit::resolve_subject(&state, &base),

@@ -1,4 +1,4 @@
-//! The routes of the key ring: its state, rotation, and the recovery passphrase.
+//! The routes of the key ring, which holds the keys that encrypt secrets: its state, rotation, and the recovery passphrase.
 
 use super::{
     JsonResult,
@@ -41,8 +41,8 @@ pub fn routes() -> Router<Control> {
 }
 
 async fn show(State(control): State<Control>) -> JsonResult<KeyringView> {
-    // Retry if the ring changed meanwhile. A rotation that ends deletes a key, and values read before that would appear
-    // unreadable.
+    // Retry if the key ring changed meanwhile. A rotation deletes the old key when it ends, so values read before that would
+    // appear unreadable.
     let (ring, all) = loop {
         let ring = control.cache.current().state.keyring;
         let all = keyring::scan_encrypted(&control, &ring).await?;
@@ -135,7 +135,7 @@ async fn recover(
         if !is_locked {
             return Ok(Decision::unchanged("the passphrase is right, and no key is missing"));
         }
-        // The lost key file may be in the wrong hands. The rotation also makes every agent fetch the keys.
+        // Request a rotation, because an attacker may have the lost key file. The rotation also makes every agent fetch the keys.
         let ring = Keyring { requested: Some(Request::Rotate), ..Keyring::clone(&cached.state.keyring) };
         Decision::with_summary("recover the key of secrets, and rotate it").put(cached, store_key::KEYRING.to_owned(), &ring)
     });

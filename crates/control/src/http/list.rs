@@ -104,7 +104,7 @@ impl Row for api::resource::RecordView {
     }
 }
 
-/// Returns the sort key of a name: standalone names first, then instances by job and slot number.
+/// Returns the sort key of a name: standalone containers first, then job instances by job and instance number.
 fn sort_key(name: &str) -> (bool, &str, u32) {
     match name.split_once('/') {
         Some((job, slot)) => (true, job, slot.parse().unwrap_or_default()),

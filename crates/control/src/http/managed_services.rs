@@ -1,5 +1,5 @@
-//! The routes of managed services other than those for their records: request chains, certificates, and passwords that are shown
-//! once.
+//! The routes specific to managed services: the state of each hop that a request passes through, certificates, and passwords that
+//! are shown once.
 
 use super::{
     JsonResult,

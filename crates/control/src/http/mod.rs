@@ -122,7 +122,8 @@ fn router(control: Control) -> Router {
         .with_state(control)
 }
 
-/// Counts a request under the name of its operation, so that no caller can add series.
+/// Middleware that counts and times each request. The label is the API operation's id, not the path, so that no caller can add
+/// metric series.
 async fn measure(State(meters): State<Arc<crate::metrics::Meters>>, request: Request, next: Next) -> Response {
     let operation = openapi::operation_id(request.method().as_str(), request.uri().path()).unwrap_or("unknown");
     let begun = base::env::instant();

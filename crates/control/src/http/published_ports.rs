@@ -102,7 +102,8 @@ fn apply_to_managed(cached: &CachedState, record: &Record, target: &Target, requ
     Ok(fresh)
 }
 
-/// Returns the job that a target names, unless the target is one of its instances or a container has the same name.
+/// Returns the job that a target names as a whole. Returns `None` if the target names one instance, or if a container has the
+/// same name.
 pub fn whole_job<'a>(cached: &'a CachedState, target: &Target) -> Option<&'a Arc<JobSpec>> {
     let whole = target.slot.is_none() && target.server.is_none() && !cached.state.containers.contains_key(&target.name);
     cached.state.jobs.get(&target.name).filter(|_| whole)

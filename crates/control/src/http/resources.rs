@@ -214,7 +214,8 @@ async fn replace(
     Ok(Json(changed))
 }
 
-/// Moves the plans of the containers that a change of servers renames, so that they keep running.
+/// Changing the servers of a managed service may rename its containers. This adds the writes that move their plans to the new
+/// names, so that the containers keep running.
 fn rename_containers(mut decision: Decision, cached: &CachedState, record: &Record) -> api::Result<Decision> {
     for (from, to) in plan::renames(&cached.state, record)? {
         decision = decision.delete(cached, store_key::for_name(store_key::CONTAINER_PLANS, &from));
@@ -225,8 +226,8 @@ fn rename_containers(mut decision: Decision, cached: &CachedState, record: &Reco
     Ok(decision)
 }
 
-/// Runs the checks that must contact servers before a record is stored. Returns the promotion of a replica, if one passed them or
-/// is forced.
+/// Runs the checks that must contact servers before a resource is stored. If the change promotes a database's replica, returns
+/// that promotion once it has passed the checks or is forced.
 async fn run_remote_checks(
     control: &Control,
     ResourceId { kind, name }: &ResourceId,

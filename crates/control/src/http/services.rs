@@ -160,8 +160,8 @@ async fn offer(
     Ok(Json(changed.await?))
 }
 
-/// Rejects withdrawing all services when there are none. The user may have meant the similar `docker service rm`, which deletes
-/// the workload.
+/// Rejects a request to withdraw all services of a container or job that offers none. The user may have expected the effect of
+/// `docker service rm`, which deletes the workload.
 fn require_services(offering: &OfferChange, offers: &api::spec::Offers, target: &Target, delete: &str) -> api::Result<()> {
     if matches!(offering, OfferChange::WithdrawService(None)) && offers.services.is_empty() {
         let error = Error::not_found(format!("{target} offers no service, so nothing was removed"));

@@ -35,7 +35,7 @@ pub fn routes() -> Router<Control> {
     Router::new().route("/v1/pools/{name}/promote", post(promote))
 }
 
-/// Stores the share or pool record that `next` derives from the current cluster state.
+/// Stores the record of a share or pool. The closure `next` builds that record from the current cluster state.
 pub async fn put(
     control: &Control,
     dry_run: bool,

@@ -64,8 +64,8 @@ async fn fetch_usage(
     futures_util::future::join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// Builds one row per slot. During an upgrade a slot has several instances with the same name, and the row shows the newest that
-/// is meant to run.
+/// Builds one row per container or job slot (numbered replica). During an upgrade a slot has several instances with the same
+/// name, and the row shows the newest that is meant to run.
 fn rows(
     state: &ClusterState,
     placements: &[(Owner<'_>, &Placement)],

@@ -92,7 +92,7 @@ async fn forward(
     forward_to_instance(&control, &target, request, &format!("{verb}{query}")).await
 }
 
-/// Returns an instance's logs. While a job's slot has no instance, returns the logs of the previous one.
+/// Returns an instance's logs. While a job's slot (numbered replica) has no instance, returns the logs of its previous instance.
 async fn logs(
     state: State<Control>,
     Path(target): Path<String>,
@@ -179,13 +179,13 @@ async fn kill(
     }
     let stays_down = signal == SIGKILL && stop_after_kill(&control, &target).await?;
     let answer = forward_to_instance(&control, &target, request, &format!("signal/{signal}")).await;
-    // The stored spec stops the container without a grace period. If the agent acted on it before the signal arrived, the signal
-    // is rejected, so ignore that result.
+    // If the container was marked as stopped, its agent may have killed it before the signal arrived and so rejected the signal.
+    // Ignore the agent's response in that case.
     if stays_down { Ok(Json(()).into_response()) } else { answer }
 }
 
-/// Marks a killed container as stopped if it would otherwise restart (as in Docker) or is frozen, since a frozen one would exit
-/// only when unfrozen. Returns whether the spec changed.
+/// Marks a killed container as stopped in two cases: if it would otherwise restart (as Docker does), and if it is frozen, because
+/// it would then exit only when unfrozen. Returns whether the spec changed.
 ///
 /// A job's instance is still replaced, and a managed service's container is still restarted.
 async fn stop_after_kill(control: &Control, target: &str) -> api::Result<bool> {

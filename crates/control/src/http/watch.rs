@@ -7,8 +7,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Returns the minimum interval between two responses of a watch of this age. A new watch responds quickly, so that a short wait
-/// stays short. An old one responds less often, because large responses use CPU time that starting instances need.
+/// Returns the minimum interval between two updates of a watch stream that has been open for `age`. A new stream updates quickly,
+/// so that a short wait stays short. An old one updates less often, because large responses use CPU time that starting instances
+/// need.
 fn min_interval(age: Duration) -> Duration {
     (age / 32).clamp(Duration::from_millis(2), Duration::from_millis(50))
 }

@@ -1,4 +1,4 @@
-//! The webhook routes other than those for their records: delivery status and test messages.
+//! The routes specific to webhooks: delivery status and test messages.
 
 use super::{JsonResult, resources::find};
 use crate::{Control, webhooks};

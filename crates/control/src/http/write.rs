@@ -13,7 +13,7 @@ use std::time::Duration;
 use store::{Commit, Guard, StoreError, Write};
 use tokio::time::timeout;
 
-/// How often a change is attempted when it conflicts with concurrent writes.
+/// The maximum number of attempts at a change that conflicts with concurrent writes.
 const MAX_ATTEMPTS: usize = 20;
 
 /// The longest wait for the state cache to catch up with the store before a change is attempted again.
@@ -88,8 +88,8 @@ impl Decision {
     }
 }
 
-/// Returns the cluster state once the liveness of all servers is known, so that a request just after the manager's start is not
-/// rejected for lack of it.
+/// Returns the cluster state once the liveness of all servers is known. A request just after the manager's start could otherwise
+/// be rejected because no server is known to be alive.
 pub async fn state_with_liveness(control: &Control) -> ClusterState {
     let _ = liveness::wait_until_known(control).await;
     control.cache.current().state
@@ -128,7 +128,8 @@ pub async fn wait_until_name_free(control: &Control, name: &Name) {
     let _ = timeout(PLANNER_TIMEOUT, control.cache.subscribe().wait_for(free)).await;
 }
 
-/// Waits until the planner no longer binds a slot to the volumes that were abandoned at time `at`.
+/// Waits until the planner no longer ties a job's slot (numbered replica) to the server with the volumes that the user abandoned
+/// at time `at`.
 pub async fn wait_until_home_released(control: &Control, name: &Name, slot: u32, at: Timestamp) {
     let known = |cached: &CachedState| {
         let plan = cached.state.job_plans.get(name);
@@ -137,8 +138,8 @@ pub async fn wait_until_home_released(control: &Control, name: &Name, slot: u32,
     let _ = timeout(PLANNER_TIMEOUT, control.cache.subscribe().wait_for(known)).await;
 }
 
-/// Rejects a write to a container or job that a resource expands to. Those are never stored, and a stored spec under the same
-/// name would outlive the resource.
+/// Rejects a write to a container or job that the cluster derives from a resource. Derived specs are never stored, and a stored
+/// spec under the same name would outlive the resource.
 fn check_not_owned(state: &ClusterState, write: &Write) -> Result<()> {
     let (Write::Put { key, .. } | Write::Delete { key }) = write;
     let name = key.strip_prefix(api::cluster::store_key::CONTAINERS).or(key.strip_prefix(api::cluster::store_key::JOBS));
@@ -165,8 +166,8 @@ pub async fn change(
 ) -> Result<ChangeSummary> {
     let _ = liveness::wait_until_known(control).await;
     for _ in 0..MAX_ATTEMPTS {
-        // Changes are serialised because guards cover only the written keys, while admission also reads others, such as free
-        // subnets, ports and the users of a secret.
+        // Changes are serialised because commit guards cover only the written keys, while admission also reads others, for
+        // example to find free subnets and ports, or the containers that use a secret.
         let _turn = control.admission_lock.lock().await;
         let cached = control.cache.current();
         let decision = decide(&cached)?;

@@ -114,8 +114,8 @@ fn job(page: &mut Page, job: &JobView) {
     }
 }
 
-/// Counts the instances in a state. Job slots without a server appear in no list of instances, so `unplaced` adds them to the
-/// waiting ones.
+/// Counts the instances that are in `state`. `unplaced` is the number of job replicas without a server, which are missing from
+/// `all` and count as waiting.
 fn count(all: &[ContainerView], unplaced: usize, state: InstanceState) -> f64 {
     (all.iter().filter(|one| one.state == state).count() + if state == InstanceState::Waiting { unplaced } else { 0 }) as f64
 }

@@ -23,7 +23,6 @@ use std::time::Duration;
 const PERIOD: Duration = Duration::from_secs(30);
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Starts the reconcilers.
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("app installations", async move {
@@ -52,8 +51,9 @@ fn is_due(state: &ClusterState) -> bool {
     state.apps.values().flat_map(|record| &record.parts).any(|part| new_home(state, part).is_some())
 }
 
-/// Returns the server of a part's container, if the record names no server or a different one. A move or a promotion takes the
-/// data along. A container of the same name that mounts none of the part's volumes does not change a known server.
+/// Returns the server of one of an app's containers, if the app's record has no server for it or a different one. The data
+/// follows the container in a move or a database promotion. A recorded server is not replaced if the container mounts none of the
+/// recorded volumes.
 fn new_home<'a>(state: &'a ClusterState, part: &AppPart) -> Option<&'a Name> {
     let spec = state.containers.get(&part.container)?;
     let placement = state.container_plans.get(&part.container)?.placement.as_ref().filter(|one| one.belongs_to(spec.created))?;

@@ -1,4 +1,4 @@
-//! Deletes the images that were committed for clones and jobs, a while after their last user is gone.
+//! Deletes the images that were committed for clones and jobs, a while after the last container or job that uses them is gone.
 
 use crate::{
     Control, admit,
@@ -16,7 +16,6 @@ const UNUSED_GRACE: Duration = Duration::from_secs(60);
 /// The time at which this process first saw each image unused.
 type UnusedSince = Mutex<BTreeMap<String, tokio::time::Instant>>;
 
-/// Starts the reconciler.
 pub fn start(control: &Control) {
     let (control_task, signal) = (control.clone(), Signal::new());
     let idle = UnusedSince::default();

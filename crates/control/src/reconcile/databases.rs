@@ -56,7 +56,7 @@ async fn advance(control: &Control, seen: &Record) -> Result<()> {
     let name = &seen.name;
     let state = helper_state(control, name).await;
     let changed = change(control, false, |cached| {
-        // The helper's state belongs to the version of the record that it was read for.
+        // The state read from the upgrade's helper container is valid only if the database's record has not changed since.
         let current = cached.state.records.get(Kind::Db, name).filter(|now| now.changed == seen.changed);
         let next = current.and_then(|record| plan::advance_upgrade(&cached.state, record, state.as_deref(), clock::now()));
         let Some(next) = next else { return Ok(Decision::unchanged("")) };

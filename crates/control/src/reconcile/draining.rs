@@ -10,7 +10,6 @@ use plan::Withdrawal;
 use std::collections::BTreeSet;
 use tokio::time::{sleep, timeout};
 
-/// Starts the reconciler.
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("withdrawals", async move { run(&own).await });
@@ -49,9 +48,10 @@ async fn withdraw(control: &Control, withdrawal: Withdrawal) {
     });
 }
 
-/// Waits until every server that is not lost has the current names and routes, and its balancers have their current configurations.
+/// Waits until every server that is not lost has the current DNS names and routes, and its load balancers have their current
+/// configurations.
 async fn wait_for_servers(control: &Control) {
-    // The balancers of a server keep their old backends while its agent restarts.
+    // The load balancers on a server keep their old backends while the server's agent restarts.
     let agents_answer = |cached: &CachedState| cached.state.liveness.values().all(|liveness| *liveness != Liveness::AgentAway);
     let _ = control.cache.subscribe().wait_for(agents_answer).await;
     while !wait_until_applied(control).await.is_empty() {}

@@ -20,13 +20,13 @@ const MIN_INTERVAL: Duration = Duration::from_millis(200);
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The longest wait for the next progress line from the server that fetches the image.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
-/// The longest wait for the server to report the image. Until it does, it would be asked to fetch the image again.
+/// The longest wait for a server to report an image that it has fetched. Without that report, the server would be asked to fetch
+/// the image again.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The times of failed copies, by digest and server.
 type FailedCopies = Mutex<BTreeMap<(String, Name), Instant>>;
 
-/// Starts the reconciler.
 pub fn start(control: &Control) {
     let (control_task, signal) = (control.clone(), control.wake_planner.clone());
     let failed = FailedCopies::default();

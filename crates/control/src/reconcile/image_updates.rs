@@ -1,5 +1,5 @@
-//! Reconcilers for jobs that follow their image's tag. One pulls tags that have changed in their registry. The other upgrades
-//! jobs whose tag has changed in the cluster, for any reason.
+//! Reconcilers for jobs that are upgraded automatically when their image's tag changes. One pulls tags that have changed in their
+//! registry. The other upgrades jobs whose tag has changed in the cluster, for any reason.
 
 use crate::{
     Control, admit, clock,
@@ -22,7 +22,6 @@ use tokio::{sync::Mutex, time::Instant};
 /// The longest time between two passes. Changes in the store and the jobs' intervals trigger one earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
 
-/// Starts the reconcilers.
 pub fn start(control: &Control) {
     let (own, errors) = (control.clone(), Mutex::default());
     control.scope.component("upgrades of followers", async move {
@@ -78,7 +77,8 @@ struct Poll {
     error: Option<String>,
 }
 
-/// Returns the pulled images that jobs follow, each with the shortest of those jobs' intervals.
+/// Returns the pulled images whose tags jobs track for automatic upgrades, each with the shortest polling interval among those
+/// jobs.
 fn followed_images(state: &ClusterState) -> BTreeMap<String, (&ImageRecord, Duration)> {
     let mut all = BTreeMap::new();
     for job in state.jobs.values() {
@@ -93,7 +93,7 @@ fn followed_images(state: &ClusterState) -> BTreeMap<String, (&ImageRecord, Dura
 
 async fn poll(control: &Control, polls: &mut BTreeMap<String, Poll>) -> Outcome {
     let state = control.cache.current().state;
-    // After a start, wait until the agent that contacts the registries is alive.
+    // After the manager starts, wait until the agent on its server is alive, because that agent contacts the registries.
     if admit::container::check_server_alive(&state, &control.server).is_err() {
         return Outcome::Failed;
     }

@@ -19,7 +19,6 @@ mod wireguard_keys;
 
 use crate::Control;
 
-/// Starts all reconcilers.
 pub fn start(control: &Control) {
     placements::start(control);
     draining::start(control);

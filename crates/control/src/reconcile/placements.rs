@@ -15,7 +15,6 @@ use store::{Commit, Guard, StoreError, Write};
 /// The longest time between two passes.
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// Starts the reconciler.
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("planner", async move {
@@ -24,8 +23,8 @@ pub fn start(control: &Control) {
     });
 }
 
-/// Runs the planner, unless the cached state still has the sequence number `planned_sequence`, for which the last run left
-/// nothing to wait for.
+/// Runs the planner, unless the cached state is unchanged since the last complete run. `planned_sequence` is the cache's sequence
+/// number at the last run that needed no follow-up.
 async fn plan_if_changed(control: &Control, planned_sequence: &AtomicU64) -> Outcome {
     let cached = control.cache.current();
     if planned_sequence.load(Ordering::Relaxed) == cached.sequence {
@@ -81,7 +80,7 @@ async fn write(control: &Control, mut pieces: Vec<PlanUpdate>) -> Result<Vec<Str
             Ok(revision) => {
                 control.cache.wait_for_revision(revision).await;
                 if pieces.len() < whole {
-                    // Plan the omitted updates again.
+                    // Run the planner again for the updates that were left out of the commit.
                     control.wake_planner.wake();
                 }
                 return Ok(pieces.into_iter().map(|update| update.name).collect());
@@ -116,7 +115,7 @@ struct PlanUpdate {
 const MAX_COMMIT_WRITES: usize = store::MAX_WRITES / 4;
 const MAX_COMMIT_BYTES: usize = store::MAX_COMMIT_BYTES / 4;
 
-/// Splits plan updates into commits, in order. The first commit holds the next instance id.
+/// Splits plan updates into commits, in order. The update of the instance id counter comes first, so it is in the first commit.
 fn split_into_commits(pieces: Vec<PlanUpdate>) -> Vec<Vec<PlanUpdate>> {
     let (mut all, mut size) = (vec![Vec::new()], (0, 0));
     for update in pieces {
@@ -136,7 +135,8 @@ fn split_into_commits(pieces: Vec<PlanUpdate>) -> Vec<Vec<PlanUpdate>> {
     all
 }
 
-/// Converts a proposal to plan updates, each guarded by the keys that it was derived from and writes to.
+/// Converts the planner's output to one update per changed plan. Each update is guarded by the store keys that it was derived
+/// from and writes to.
 fn plan_updates(cached: &CachedState, proposal: &Proposal) -> Result<Vec<PlanUpdate>, serde_json::Error> {
     let mut all = Vec::new();
     if proposal.next_instance != cached.state.next_instance {

@@ -1,5 +1,5 @@
-//! Copies the addresses of the registered services that backends name into the state cache. Other registrations do not wake the
-//! reconcilers.
+//! Copies into the state cache the addresses of those registered services that are used as backends. Other registrations do not
+//! wake the reconcilers.
 
 use crate::Control;
 use api::{Name, resource::Records};
@@ -14,7 +14,6 @@ use std::{
 /// The minimum interval between two updates for load balancers. Registrations may arrive thousands of times a second.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Starts the reconciler.
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("registered backends", async move { run(&own).await });
@@ -43,8 +42,8 @@ async fn run(control: &Control) -> Result<(), String> {
     }
 }
 
-/// Returns the addresses of the registered instances of these services. Skips loopback addresses: any client may register one,
-/// and it would route a load balancer's clients to its own administration port.
+/// Returns the addresses of the registered instances of these services. Skips loopback addresses, because any client may register
+/// one, and a load balancer would then forward traffic to its own administration port.
 fn instances(state: &State, names: &BTreeSet<Name>) -> OrdMap<Name, Vec<SocketAddrV4>> {
     let of = |name: &Name| {
         let registered = state.group(name.as_str())?.healthy().iter().filter(|one| one.service.origin != Origin::Cluster);

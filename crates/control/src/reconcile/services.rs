@@ -7,7 +7,6 @@ use plan::{Offering, RunningOffer};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 
-/// Starts the reconciler.
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("services", async move { run(&own).await });

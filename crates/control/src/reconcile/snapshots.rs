@@ -35,7 +35,6 @@ enum Action {
     Unschedule(Name),
 }
 
-/// Starts the reconciler.
 pub fn start(control: &Control) {
     let (own, postponed) = (control.clone(), Mutex::default());
     control.scope.component("snapshots", async move {
@@ -87,7 +86,8 @@ fn pending_actions(cached: &CachedState) -> Vec<(Timestamp, Action)> {
     all
 }
 
-/// Performs an action. Returns the minimum delay before it may run again, which applies even if the server's clock is behind.
+/// Performs a snapshot action. Returns the minimum delay before the action may run again, which applies even if the clock of the
+/// container's server is behind.
 async fn perform(control: &Control, cached: &CachedState, action: &Action) -> Result<Span> {
     match action {
         Action::Expire(image) => {

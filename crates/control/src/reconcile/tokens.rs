@@ -15,7 +15,7 @@ const PERIOD: Duration = Duration::from_secs(600);
 /// How far the stored time of last use may lag, so that a scrape every few seconds causes no writes.
 const PRECISION: Span = Span::seconds(3600);
 
-/// Starts two reconcilers, so that a slow disk delays no revocation.
+/// Starts separate reconcilers for closing connections and for storing last uses, so that a slow disk delays no revocation.
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("token expiry", async move {

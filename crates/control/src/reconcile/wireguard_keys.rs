@@ -13,7 +13,6 @@ use std::time::Duration;
 /// The longest time between two passes. Reports, commands and the age of a key trigger one earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
 
-/// Starts the reconciler.
 pub fn start(control: &Control) {
     let own = control.clone();
     control

@@ -10,8 +10,8 @@ use api::{
     spec::validate,
 };
 
-/// Fills in the digests of images. An image that the record already had keeps its digest even if its tag has moved, because only
-/// an upgrade changes an image.
+/// Fills in the digests of a resource's images. An image that the stored resource already had keeps its digest even if its tag
+/// has moved, because only an upgrade changes an image.
 pub fn with_digests(state: &ClusterState, mut spec: Spec, before: Option<&Record>) -> api::Result<Spec> {
     let mut before = before.map(|before| before.spec.clone());
     let known: Vec<_> = before.iter_mut().flat_map(Spec::images).collect();
@@ -36,7 +36,7 @@ pub fn admit_record(control: &Control, state: &ClusterState, record: Record) -> 
     Ok(fresh)
 }
 
-/// Returns the decision that creates or updates the named resource with this spec.
+/// Returns the store writes that create or update the named resource with this spec.
 pub fn upsert(control: &Control, cached: &CachedState, name: &Name, spec: Spec) -> api::Result<Decision> {
     let kind = spec.kind();
     validate::check(spec.validate())?;

@@ -15,15 +15,16 @@ use api::{
 use std::time::Duration;
 use tokio::{io::AsyncReadExt as _, time::timeout};
 
-/// The time allowed for the replica to apply what it has received, plus the comparison. Clients time out after five minutes.
+/// The time allowed for the replica to apply the transactions that it has received and to be compared with the primary. Clients
+/// time out after five minutes.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 /// The maximum size of the archive with a primary's log position, in bytes. PostgreSQL's control file has 8 KiB.
 const POSITION_MAX: u64 = 1 << 20;
 
-/// The state of a database that a promotion starts from.
+/// The state of a database just before its replica is promoted to primary.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Promotion {
-    /// The generation of the database's record. Starting the primary changes it.
+    /// The generation of the database's record. It changes when the primary is started.
     generation: u64,
     /// The primary's server.
     from: Name,

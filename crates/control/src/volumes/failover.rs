@@ -1,8 +1,9 @@
 //! The manager's side of volume leases, and the fail-over that follows when a lease expires. The rules are in
 //! [`api::volume::lease`].
 //!
-//! A renewal writes the holder's key with a guard on the volume. A fail-over writes the volume with a guard on that key. Both are
-//! also guarded by the leader key. The store therefore commits only one of the two, however many managers there are.
+//! A renewal writes the renewal key of the server that holds the volume, with a guard on the volume's record. A fail-over writes
+//! that record with a guard on the renewal key. Both are also guarded by the leader key. The store therefore commits only one of
+//! the two, however many managers there are.
 
 use super::{diff_decision, inspect, record_event, volume_key};
 use crate::{
@@ -22,7 +23,7 @@ use store::{Commit, Guard, StoreError, Write};
 /// The maximum number of attempts at a renewal when volume records change concurrently.
 const MAX_ATTEMPTS: usize = 3;
 
-/// Returns the time until which a volume's current holder may be writing. If `renews` is set, extends the lease first.
+/// Returns the time until which the server that holds a volume may be writing to it. If `renews` is set, extends the lease first.
 pub fn lease(control: &Control, volume: &Volume, renews: bool) -> TakeoverTimer {
     let (now, length) = (clock::now().0, volume.replication.map(|replication| replication.lease).unwrap_or_default());
     control.volumes.with_entry(&volume.name, |notes| {
@@ -61,17 +62,18 @@ pub async fn renew(control: &Control, server: &Name, mut requested: Epochs) -> R
 /// The outcome of a fail-over attempt.
 pub enum Outcome {
     Done(ChangeSummary),
-    /// The attempt came too early: the current holder may still be writing for this long.
+    /// The attempt came too early: the server that holds the volume may still be writing for this long.
     Early(Span),
 }
 
-/// Promotes a copy of a volume to be its holder, once the previous holder is certain to have stopped. `accepted` is the data loss
-/// that the user accepts even if it exceeds the volume's RPO.
+/// Makes a server that has a copy of a volume its holder (only writer), once the previous holder is certain to have stopped.
+/// `accepted` is the data loss that the user accepts even if it exceeds the volume's RPO.
 pub async fn fail_over(control: &Control, volume: &Volume, accepted: Span, dry_run: bool) -> Result<Outcome> {
     let (state, name) = (control.cache.current().state, &volume.name);
     let group = plan::storage::volume::group(&state, name);
     let (holder, members) = members(&state, volume, &group)?;
-    // Read the renewal key before the leases, so that a renewal which the leases do not show yet fails this guard.
+    // Read the server's renewal key before the in-memory leases. A renewal that those leases do not show yet then fails this
+    // guard.
     let key = store_key::for_name(store_key::RENEWALS, holder);
     let unrenewed =
         Guard::Unchanged { revision: control.store.get(&key).await.map_err(store_error)?.map_or(0, |entry| entry.revision), key };
@@ -106,8 +108,8 @@ pub async fn fail_over(control: &Control, volume: &Volume, accepted: Span, dry_r
     Ok(Outcome::Done(changed))
 }
 
-/// Returns the holder and the records of a group of volumes. Fails unless all are replicated, because a pod must never start with
-/// only part of its data.
+/// Returns the server that holds a group of volumes, and their records. Fails unless all are replicated, because a pod must never
+/// start with only part of its data.
 fn members<'a>(state: &'a ClusterState, volume: &'a Volume, group: &Group) -> Result<(&'a Name, Vec<&'a Volume>)> {
     let name = &volume.name;
     let holder =
@@ -121,8 +123,8 @@ fn members<'a>(state: &'a ClusterState, volume: &'a Volume, group: &Group) -> Re
     Ok((holder, group.iter().map(member).collect::<Result<_>>()?))
 }
 
-/// Returns when a server's promises not to take over these volumes expire. Returns `None` if the server does not respond or lacks
-/// one of the copies.
+/// Returns when `server` may first take over these volumes: a server with a copy can extend the writer's lease by promising not
+/// to take over. Returns `None` if the server does not respond or lacks one of the copies.
 async fn promise_expiry(control: &Control, members: &[&Volume], server: &Name) -> Option<Timestamp> {
     let mut end = Timestamp(0);
     for member in members {

@@ -39,7 +39,7 @@ pub struct VolumeTracker(Mutex<BTreeMap<String, TrackedVolume>>);
 /// The in-memory state of one volume.
 #[derive(Default)]
 pub struct TrackedVolume {
-    /// The epoch of the volume's holder, and the time until which that holder's lease may be valid.
+    /// The volume's epoch, and the time until which the server that holds the volume in that epoch may have a valid lease.
     pub lease: Option<(u64, TakeoverTimer)>,
     pub progress: Option<TransferProgress>,
     /// The current error of each failing task, keyed by task.
@@ -99,7 +99,7 @@ pub fn record_event(control: &Control, name: &str, message: impl Into<String>) {
     control.events.record(api::cluster::event::ObjectKind::Volume, name, message);
 }
 
-/// Returns a decision that writes the volumes, containers, plans and apps that are new or changed in `next`. It commits only if
+/// Returns the store writes for the volumes, containers, plans and apps that are new or changed in `next`. They commit only if
 /// this manager is still the leader.
 pub fn diff_decision(control: &Control, cached: &CachedState, next: &ClusterState) -> Result<Decision> {
     let now = &cached.state;
@@ -110,8 +110,8 @@ pub fn diff_decision(control: &Control, cached: &CachedState, next: &ClusterStat
         .and(put_changed(cached, store_key::JOB_PLANS, &now.job_plans, &next.job_plans)?)
         .and(put_changed(cached, store_key::APPS, &now.apps, &next.apps)?);
     decision.unchanged = decision.writes.is_empty();
-    // Every placement is guarded by this key. Changing it stops the planner from placing an instance on a volume's previous
-    // holder.
+    // Every commit of a placement is guarded by the instance id counter. Incrementing the counter stops the planner from placing
+    // an instance on a volume's previous server.
     let has_moved =
         next.volumes.values().any(|volume| now.volumes.get(&volume.name).is_none_or(|old| old.holder != volume.holder));
     if has_moved {

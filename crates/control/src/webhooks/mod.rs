@@ -76,8 +76,8 @@ pub async fn send_test(control: &Control, name: &Name) -> Result<(), Failure> {
     send(control, name, &Event { sequence: 0, at, noun, name: name.to_string(), message: "test".to_owned() }, "test").await
 }
 
-/// Makes one delivery attempt. The webhook's record is read each time, because a key rotation changes it without creating a new
-/// version.
+/// Makes one delivery attempt. The webhook's record is read each time, because a key rotation re-encrypts its secrets without
+/// creating a new version.
 async fn send(control: &Control, name: &Name, event: &Event, verb: &str) -> Result<(), Failure> {
     let ClusterState { records, cluster, .. } = control.cache.current().state;
     let Some(Spec::Webhook(webhook)) = records.get(Kind::Webhook, name).map(|record| &record.spec) else {

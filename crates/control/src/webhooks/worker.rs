@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use store::Commit;
 
-/// The cursor is also stored at this interval of events when the webhook's filter skips them, so that it stays within the
-/// retained log.
+/// The cursor is stored at every multiple of this many events, even if the webhook's filter skips them, so that it stays within
+/// the retained log.
 const CHECKPOINT_EVENTS: u64 = 1_000;
 
 /// A webhook's position in the event log.

@@ -109,8 +109,8 @@ fn remove_all() -> Result<()> {
         Ok(runtimes) => {
             for runtime in runtimes {
                 for pod in runtime.observe().unwrap_or_default() {
-                    // Stop host-network containers gracefully, so that they can undo their network changes. For example,
-                    // keepalived releases its floating IP.
+                    // Stop host-network containers gracefully, so that they can undo their changes to the host's network. For
+                    // example, keepalived releases its floating IP.
                     if pod.pid.is_some_and(is_in_host_network) {
                         let _ = runtime.stop(pod.id, HOST_NETWORK_GRACE);
                     }

@@ -99,8 +99,8 @@ fn create_cluster(request: &Up) -> Result<Config> {
     Ok(config)
 }
 
-/// Fails if this machine's address is inside the range for containers, which could then take other machines' addresses. Many
-/// clouds' private networks have the same default range.
+/// Fails if this machine's address is inside the range for containers, because containers could then get other machines'
+/// addresses. Many clouds' private networks use the same range as Roost's default.
 fn require_outside_range(range: ipnet::Ipv4Net, address: IpAddr) -> Result<()> {
     if !ipnet::IpNet::V4(range).contains(&address) {
         return Ok(());

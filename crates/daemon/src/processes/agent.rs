@@ -138,7 +138,7 @@ fn kernel_network() -> Result<Arc<net::KernelNetwork>> {
     network.map(Arc::new).map_err(|error| unusable("the network")(error.into()))
 }
 
-/// Returns the facts that this server reports to the cluster, including its public WireGuard key.
+/// Returns the resources and capabilities that this server reports to the cluster, and its public WireGuard key.
 fn facts(network: &net::KernelNetwork) -> ServerFacts {
     let key = network.keys().public(WIREGUARD_INTERFACE);
     let wireguard = key.inspect_err(|error| tracing::warn!(%error, "no encrypted networks here")).ok();

@@ -1,4 +1,5 @@
-//! The `roost daemon` process, which supervises the manager and the agent. Also has the process set-up that those two share.
+//! The `roost daemon` process, which supervises the manager and the agent. This module also has the start-up code that the
+//! manager and the agent share.
 
 use crate::{
     config,

@@ -1,6 +1,7 @@
 //! Readiness and watchdog messages for systemd (sd_notify(3)).
 //!
-//! Both depend only on this machine's processes. A server must finish booting, and must not be restarted, while its manager is away.
+//! Both depend only on this machine's processes, because a server must finish booting, and must not be restarted, while the
+//! cluster's manager is unreachable.
 
 use api::path;
 use nix::sys::signal::{SigSet, SigmaskHow};
@@ -24,7 +25,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of probes per watchdog period. There are several, so that a single miss does not cause a restart.
 const PROBES_PER_PERIOD: u32 = 4;
 
-/// Starts the thread that reports to systemd, if systemd asks for reports.
+/// Starts the thread that sends readiness and watchdog messages, if systemd has asked for them.
 pub fn start(manager: bool) -> io::Result<()> {
     let [Some(name), period, _] = VARIABLES.map(|name| std::env::var(name).ok()) else { return Ok(()) };
     let address = name.strip_prefix('@').map_or_else(|| SocketAddr::from_pathname(&name), SocketAddr::from_abstract_name)?;
@@ -59,14 +60,14 @@ impl Reporter {
         }
     }
 
-    /// Returns the name of the first process that fails its probe.
+    /// Probes this machine's Roost processes, and returns the name of the first that does not respond.
     fn unresponsive_process(&self) -> Option<&'static str> {
         let parts = [Some(("agent", path::AGENT_PORT)), self.manager.then_some(("manager", path::MANAGER_PORT))];
         parts.into_iter().flatten().find(|(_, port)| probe(*port).is_err()).map(|(part, _)| part)
     }
 
     fn send(&self, message: &str) {
-        // systemd's own timeouts deal with a lost message.
+        // Ignore a send error, because systemd's own timeouts handle a lost message.
         let _ = self.socket.send_to_addr(message.as_bytes(), &self.address);
     }
 }

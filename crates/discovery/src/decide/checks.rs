@@ -29,7 +29,8 @@ impl State {
         Ok(put_if_changed(self, Entry::Check(check)).into_iter().chain(changes).collect())
     }
 
-    /// Extends the changes to rewrite the checks whose service or node they modify, which raises those checks' `ModifyIndex`.
+    /// Adds changes that rewrite each check whose service or node is modified by `changes`. This raises the check's
+    /// `ModifyIndex`.
     ///
     /// Traefik watches only the list of service names and the list of checks, and compares each with its last copy. A new address
     /// or port appears in neither list, so the index of a check is the only sign of the change.

@@ -82,7 +82,7 @@ impl State {
         late.collect()
     }
 
-    /// Returns the changes that make `entries` the exact set of entries derived from the cluster's servers and containers.
+    /// Returns the changes that replace all entries derived from the cluster's servers and containers with `entries`.
     pub fn derive(&self, entries: Vec<Entry>, now: u64) -> Vec<Change> {
         let wanted: BTreeMap<String, Entry> =
             entries.into_iter().filter_map(|entry| Some((entry.key()?, mark_derived(entry)))).collect();
@@ -96,15 +96,16 @@ impl State {
         self.end_invalid_sessions(self.touch_checks(changes), now, |_| true)
     }
 
-    /// Extends the changes to destroy the sessions whose node or check they remove or make critical.
+    /// Adds the changes that destroy each session whose node or check is removed or made critical by `changes`.
     ///
-    /// Derived nodes and checks are not stored, so they are absent after a restart of the manager. Sessions that depend on them
-    /// keep their locks until [`Self::derive`] has established whether they still exist.
+    /// Nodes and checks that are derived from the cluster are not stored, so they are absent after a restart of the manager.
+    /// Sessions that depend on them keep their locks until [`Self::derive`] has established whether they still exist.
     fn with_session_invalidation(&self, changes: Vec<Change>, now: u64) -> Vec<Change> {
         self.end_invalid_sessions(changes, now, |session| self.is_session_valid(session))
     }
 
-    /// Extends the changes to destroy each candidate session that, after them, has no node or has a critical check.
+    /// Adds the changes that destroy each session which matches `is_candidate` and which, once `changes` are applied, has no node
+    /// or has a critical check.
     fn end_invalid_sessions(&self, mut changes: Vec<Change>, now: u64, is_candidate: impl Fn(&Session) -> bool) -> Vec<Change> {
         let concerns = |change: &Change| change.key.starts_with("node/") || change.key.starts_with("check/");
         if self.sessions.is_empty() || !changes.iter().any(concerns) {

@@ -44,8 +44,8 @@ impl State {
         self.nodes.get(&session.node).is_some() && session.checks.iter().all(|check| self.is_check_healthy(&session.node, check))
     }
 
-    /// Returns the changes that destroy a session. Its keys cannot be locked again during the lock delay, so that the previous
-    /// holder has time to notice.
+    /// Returns the changes that destroy a session. The keys that it held cannot be locked again during its lock delay, so that
+    /// its client has time to notice the loss.
     pub(super) fn end_session(&self, id: &str, now: u64) -> Vec<Change> {
         let Some(session) = self.sessions.get(id) else { return Vec::new() };
         let mut changes = vec![Change::delete(format!("session/{id}"))];

@@ -216,7 +216,8 @@ fn a_session_expires_twice_its_ttl_after_its_creation_or_a_restart_of_the_manage
 fn a_session_on_a_server_survives_until_the_restarted_manager_knows_its_servers() {
     for (server, survives) in [("s1", true), ("s2", false)] {
         let mut world = world();
-        // After a restart the store has the session, but not its node, because derived nodes are not stored.
+        // After a restart the store has the session but not its node, because nodes that are derived from the cluster are not
+        // stored.
         let session = Session { id: "a".to_owned(), node: "s1".to_owned(), ..Session::default() };
         world.apply(vec![Change::set(Entry::Session(session))]);
         report(&mut world, Status::Passing);

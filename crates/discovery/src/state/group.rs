@@ -53,7 +53,6 @@ impl ServiceGroup {
         self.modified
     }
 
-    /// Whether the service has no instances.
     pub fn is_empty(&self) -> bool {
         self.instances.is_empty()
     }

@@ -30,7 +30,8 @@ pub struct State {
     pub deadlines: Table<u64>,
     /// The instances of each service, keyed by the service's name in lower case.
     groups: OrdMap<String, Arc<ServiceGroup>>,
-    /// The keys of each service instance's checks, by `<node>/<service id>`. A node's own checks have an empty service id.
+    /// The keys of each service instance's checks, by `<node>/<service id>`. A node's own checks are listed under an empty
+    /// service id.
     attached: HashMap<String, NameList>,
     /// The nodes and services that have each address, as `node/<name>` or `service/<name>`.
     addresses: HashMap<String, NameList>,
@@ -40,7 +41,7 @@ pub struct State {
     folded: HashMap<String, String>,
 }
 
-/// A sorted multiset of names. It is a vector because it mostly holds one or two names, and a tree for each would take most of an
+/// A sorted multiset of names. Most lists hold one or two names, so this is a vector: a tree for each list would take most of an
 /// endpoint's memory. A name that was inserted twice, as for two instances of a service at one address, must be removed twice.
 type NameList = Vec<Arc<str>>;
 
@@ -67,7 +68,8 @@ impl State {
         self.index = self.index.max(index);
     }
 
-    /// Applies changes at `index`. They must have been decided on this state, or on the state that it replicates.
+    /// Applies changes at `index`. The changes must have been computed from this state, or from the state that this one
+    /// replicates.
     pub fn apply(&mut self, index: u64, changes: &[Change]) {
         let mut touched = Touched::default();
         for change in changes {
@@ -181,7 +183,7 @@ impl State {
         }
     }
 
-    /// Rebuilds a service instance from its current node, service and checks, and stores it in its group.
+    /// Rebuilds a service instance from its current node, service and checks, and stores it in its service's `ServiceGroup`.
     fn regroup(&mut self, key: &str, index: u64) {
         let Some(service) = self.services.get(key).cloned() else { return };
         let Some(node) = self.nodes.get(&service.node).cloned() else { return self.ungroup(&service, index) };
@@ -269,8 +271,8 @@ impl State {
         origin == Some(Origin::Cluster)
     }
 
-    /// Marks every table as modified at the current index. A replica calls this after receiving a full copy, which carries no
-    /// record of deletions, so that blocking queries are answered again.
+    /// Marks every table as modified at the current index, so that blocking queries are answered again. A replica calls this
+    /// after receiving a full copy of the state, because such a copy does not show what was deleted.
     pub fn touch_all(&mut self) {
         let index = self.index;
         self.nodes.touch(index);

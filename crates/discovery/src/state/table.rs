@@ -42,12 +42,10 @@ impl<T> Table<T> {
         self.rows.get(name)
     }
 
-    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// Whether the table has no entries.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }

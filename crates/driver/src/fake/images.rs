@@ -160,7 +160,7 @@ impl Images for FakeImages {
     }
 }
 
-/// Digests are not verified.
+/// The fake does not verify the digests of uploads.
 impl Uploads for FakeImages {
     fn begin(&self) -> Result<String, OciError> {
         self.record_call("begin", "")?;
@@ -196,7 +196,7 @@ impl Uploads for FakeImages {
     }
 }
 
-/// Manifests are not parsed, so none of them is runnable.
+/// The fake does not parse manifests, so it treats none of them as a runnable image.
 impl Content for FakeImages {
     fn hold(&self, manifest: &[u8], media_type: &str) -> Result<HeldManifest, OciError> {
         self.record_call("hold", media_type)?;

@@ -41,7 +41,7 @@ struct FaultState {
 }
 
 impl Faults {
-    /// The next `times` calls of `verb` fail with `error`.
+    /// Makes the next `times` calls of the operation named `verb` fail with `error`.
     pub fn fail(&self, verb: &str, times: u32, error: DriverError) {
         lock(&self.state).fail.insert(verb.to_owned(), (times, error));
     }
@@ -70,7 +70,7 @@ impl Faults {
         lock(&self.state).calls.iter().filter(|call| call.starts_with(prefix)).count()
     }
 
-    /// Records a call, then applies any delay and failure that were injected for `verb`.
+    /// Records a call of the operation named `verb`, then applies any delay and failure that were injected for that operation.
     pub fn enter(&self, verb: &str, argument: impl std::fmt::Display) -> Result<()> {
         let mut state = lock(&self.state);
         let argument = argument.to_string();

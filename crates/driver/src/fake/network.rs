@@ -39,7 +39,7 @@ impl FakeNetwork {
         Self::default()
     }
 
-    /// Returns the dataplane that was applied last.
+    /// Returns the server-wide network state that was applied last.
     pub fn dataplane(&self) -> Option<Dataplane> {
         lock(&self.state).dataplane.clone()
     }

@@ -103,8 +103,8 @@ struct PendingState {
     state: State,
     /// Whether the state is complete. It is false while a full copy is arriving in several batches.
     is_complete: bool,
-    /// The entries derived from containers, as the previous manager sent them. They are kept because a newly started manager has
-    /// none until its servers have reported, and clients would drop every route in that time.
+    /// The entries derived from containers, as the manager sent them before it restarted. A newly started manager has no such
+    /// entries until its servers have reported, and without these copies clients would drop every route in that time.
     inherited: Vec<Change>,
 }
 
@@ -125,7 +125,8 @@ impl PendingState {
         }
     }
 
-    /// Removes the inherited entries that the new manager's first list of containers does not have.
+    /// Removes the entries kept from before the manager's restart, unless `batch` lists them too. `batch` is the first one in
+    /// which the restarted manager sends its containers.
     fn drop_inherited(&mut self, batch: &Batch) {
         let current: BTreeSet<&str> = batch.changes.iter().map(|change| change.key.as_str()).collect();
         let keys = std::mem::take(&mut self.inherited).into_iter().map(|change| change.key);
@@ -135,7 +136,8 @@ impl PendingState {
     }
 }
 
-/// Whether a change adds a server of the cluster. The manager sends its servers together with their containers' services.
+/// Whether a change adds a node for one of the cluster's servers. The manager sends these nodes in the same batch as their
+/// containers' services.
 fn is_server(change: &Change) -> bool {
     matches!(&change.entry, Some(Entry::Node(node)) if node.origin == Origin::Cluster)
 }

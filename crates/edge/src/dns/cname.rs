@@ -10,8 +10,8 @@ use hickory_proto::{
     rr::{RData, RecordType},
 };
 
-/// Whether a locally built reply ends in a CNAME whose target must be resolved upstream. The fast check assumes that the name of
-/// the first answer is a two-byte pointer to the question.
+/// Whether a locally built reply ends in a CNAME whose target must be resolved upstream. The initial test of the raw bytes
+/// assumes that the name of the first answer is a two-byte pointer to the question.
 pub fn has_external_target(reply: &[u8]) -> bool {
     let begins_with_alias = question_end(reply).and_then(|end| reply.get(end + 2..end + 4)) == Some(&[0, 5]);
     begins_with_alias && Message::from_vec(reply).is_ok_and(|message| next_question(&message).is_some())
@@ -31,7 +31,7 @@ pub async fn complete(forwarder: &Forwarder, reply: Vec<u8>, how: Transport) -> 
 }
 
 /// Builds the query for the addresses of a reply's CNAME target. Returns `None` for a target in the same top-level domain as the
-/// question, because that query would come back here and could loop.
+/// question, because that query would come back to this server and could loop.
 fn next_question(reply: &Message) -> Option<Vec<u8>> {
     let (asked, RData::CNAME(target)) = (reply.queries.first()?, &reply.answers.last()?.data) else { return None };
     if !matches!(asked.query_type(), RecordType::A | RecordType::AAAA) || asked.name().trim_to(1) == target.0.trim_to(1) {

@@ -62,7 +62,7 @@ pub struct Forwarder {
     own: Vec<SocketAddr>,
     /// The domains that are forwarded to their own servers instead of the upstream resolvers.
     domains: RwLock<Vec<Domain>>,
-    /// The addresses that are removed from the answers for `domains`.
+    /// The addresses of dead backends, which are removed from the answers for `domains`.
     withheld: RwLock<BTreeSet<Ipv4Addr>>,
     permits: Arc<Semaphore>,
     resolver_cache: Mutex<ResolverCache>,

@@ -4,7 +4,7 @@
 //! `<name>.<domain>` has A records with a time to live of [`TTL`]. An answer for a job has all its addresses, in round-robin
 //! order. The server is authoritative for the domain: other record types get an empty answer and unknown names get `NXDOMAIN`,
 //! both with an SOA record. Addresses in the cluster's range have a PTR record or get `NXDOMAIN`. Everything else is forwarded to
-//! the host's own resolvers. Every reply repeats its question.
+//! the host's own resolvers. Every reply includes the query's question section.
 
 pub(crate) mod answer;
 pub(crate) mod cname;
@@ -34,8 +34,8 @@ use std::{
 };
 use zone::Zone;
 
-/// The time to live of answers about the cluster, in seconds. An instance is removed from DNS before it is drained and stopped,
-/// which takes longer than this. A client that respects the TTL therefore never connects to an address that is gone.
+/// The time to live of answers about the cluster, in seconds. An instance is removed from DNS first, and draining and stopping it
+/// then takes longer than this TTL. A client that respects the TTL therefore never connects to an address that is gone.
 pub const TTL: u32 = 1;
 /// The listen backlog of each TCP socket.
 const BACKLOG: i32 = 128;
@@ -144,8 +144,8 @@ impl DnsServer {
 /// ip(7)).
 pub(crate) fn bind_sockets(address: SocketAddr) -> Result<(UdpSocket, TcpListener, SocketAddr), Error> {
     let failed = |source: io::Error| Error::Bind { address, source };
-    // For port 0 the kernel picks a port that is free for UDP, but may be in use for TCP. Such sockets are kept open, so that the
-    // same port is not picked again.
+    // For port 0 the kernel picks a port that is free for UDP, but that port may be in use for TCP. The UDP socket of each failed
+    // attempt is kept open, so that the same port is not picked again.
     let mut unfit = Vec::new();
     loop {
         let udp = UdpSocket::from(bind_socket(address, SockType::Datagram).map_err(failed)?);

@@ -72,7 +72,8 @@ pub struct Edns {
 }
 
 impl<'a> Question<'a> {
-    /// Parses a standard query with exactly one question. For any other message, the error is the verdict on it.
+    /// Parses a standard query with exactly one question. For any other message, `Err` says whether to ignore it or which error
+    /// reply to send.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, Verdict> {
         // The highest bit of the third byte is the QR flag, which marks a response.
         if bytes.len() < HEADER_LEN || bytes[2] & 0x80 != 0 {

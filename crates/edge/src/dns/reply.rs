@@ -63,8 +63,8 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// Starts a reply to a query. If the query's EDNS version or class is not supported, the error is the finished reply to send
-    /// instead.
+    /// Starts a reply to a query. If the query's EDNS version or class is not supported, `Err` holds the finished error reply to
+    /// send instead.
     pub fn start(question: &Question<'_>, transport: Transport) -> Result<Self, Vec<u8>> {
         let asked = &question.bytes[..question.end];
         let mut bytes = Vec::with_capacity(SAFE_UDP_LEN.into());
@@ -98,8 +98,8 @@ impl Reply {
         self.counts[0] == 0
     }
 
-    /// Adds a record with a time to live of [`TTL`] seconds. A record that does not fit is left out, and for the answer section
-    /// that sets the truncation flag.
+    /// Adds a record with a time to live of [`TTL`] seconds. A record that does not fit is left out. If it belongs to the answer
+    /// section, the truncation flag is set.
     pub fn add(&mut self, section: Section, owner: Owner<'_>, kind: u16, data: &[u8]) {
         let begin = self.bytes.len();
         match owner {

@@ -78,7 +78,7 @@ async fn send(socket: &UdpSocket, mut answers: &[Outgoing]) -> io::Result<()> {
         match socket.try_io(Interest::WRITABLE, || Ok(send_some(socket.as_raw_fd(), answers)?)) {
             Ok(sent) => answers = &answers[sent..],
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => socket.writable().await?,
-            // The error concerns the first reply, so skip it and continue with the rest.
+            // The error applies only to the first unsent reply, so skip that reply and continue with the rest.
             Err(error) => {
                 tracing::debug!(%error, "send an answer");
                 answers = &answers[1..];

@@ -13,8 +13,8 @@ use std::{
     },
 };
 
-/// The number of round-robin counters. Names are assigned to counters by hash. Sharing one is harmless, and a new name table
-/// needs no new counters.
+/// The number of round-robin counters. Names are assigned to counters by hash, so a new name table needs no new counters. It is
+/// harmless if two names share a counter.
 const ROTATION_COUNTERS: usize = 256;
 
 /// The cluster's DNS zone: its domain, address range and current name table.
@@ -51,7 +51,7 @@ pub enum Content<'a> {
     Apex,
     /// The name's addresses in table order, and the round-robin offset of the first one to return.
     Addresses(&'a [Ipv4Addr], usize),
-    /// The name for a reverse lookup, relative to the domain.
+    /// The name that a reverse lookup resolves to, without the cluster's domain.
     Pointer(&'a str),
 }
 
@@ -80,7 +80,7 @@ impl Zone {
     pub fn for_client(self: Arc<Self>, address: IpAddr) -> Arc<Self> {
         let IpAddr::V4(address) = address.to_canonical() else { return self };
         let Some(table) = self.names.as_ref().filter(|names| !names.networks.is_empty()) else { return self };
-        // If the client has a DNS name, it counts as being in the networks of all that name's addresses.
+        // If the client has a DNS name, the client counts as a member of every network in which that name has an address.
         let name = self.reverse.get_or_init(|| reverse_map(table)).get(&address);
         let own = name.and_then(|name| table.names.get(name)).map_or_else(|| vec![address], |own| own.clone());
         let client_networks: Vec<_> = own.iter().map(|own| self.network_of(*own)).collect();
@@ -102,8 +102,8 @@ impl Zone {
         self.names.as_ref()?.networks.iter().find(|network| network.contains(&address)).copied()
     }
 
-    /// Returns a filter for the addresses of a name. It keeps those in one of the client's networks, or all of them if there are
-    /// none.
+    /// Returns a filter that keeps those of `addresses` that are in one of the client's networks. If no address is, the filter
+    /// keeps all of them.
     pub fn address_filter<'a>(&'a self, addresses: &[Ipv4Addr]) -> impl Fn(&Ipv4Addr) -> bool + 'a {
         let is_near = |address: &Ipv4Addr| self.client_networks.contains(&self.network_of(*address));
         let any = addresses.iter().any(is_near);
@@ -145,7 +145,8 @@ impl Zone {
         }
     }
 
-    /// Looks up a reverse name for IPv4. A full address resolves to its name, and a shorter prefix exists but has no records.
+    /// Looks up a reverse name for IPv4. A full address resolves to its DNS name. The name of a shorter prefix exists, but has no
+    /// records.
     fn find_net(&self, net: Ipv4Net) -> ZoneLookup<'_> {
         if net.prefix_len() == 32 { self.find_address(net.addr()) } else { ZoneLookup::Known(Content::Addresses(&[], 0)) }
     }

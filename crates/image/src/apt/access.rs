@@ -53,18 +53,19 @@ impl Access {
         self.write_into(dir, dir)
     }
 
-    /// Writes the settings, and copies of the files that they name, for an apt that sees `dir` at `target`.
+    /// Writes the settings, and copies of the files that they name, into `dir`. A build step mounts `dir` at `target`.
     pub fn write_for_build(mut self, dir: &Path, target: &Path) -> Result<()> {
         self.settings.insert(0, ("Acquire::https::CaInfo".to_owned(), AUTHORITIES.to_owned()));
         for (index, (_, path)) in self.settings.iter_mut().enumerate().filter(|(_, (key, _))| ends_in(key, &FILE_SETTINGS)) {
-            // apt reports a missing file when it needs it.
+            // Skip an unreadable file. apt reports the error itself if it needs the file.
             if let Ok(content) = fs::read(&*path) {
                 let name = format!("tls-{index}.pem");
                 write(&dir.join(&name), content, 0o600)?;
                 *path = target.join(name).display().to_string();
             }
         }
-        // By default, an unreachable source is only a warning, and the step then fails with a package that seems not to exist.
+        // By default, apt only warns about an unreachable source. The build step would then fail with a misleading error about a
+        // missing package.
         self.settings.push(("APT::Update::Error-Mode".to_owned(), "any".to_owned()));
         self.write_into(dir, target).map(drop)
     }
@@ -88,7 +89,7 @@ impl Access {
     fn write_into(&self, dir: &Path, target: &Path) -> Result<PathBuf> {
         write(&dir.join("auth.conf"), &self.logins, 0o600)?;
         let mut text: String = self.settings.iter().map(|(key, value)| format!("{key} \"{value}\";\n")).collect();
-        // Only root can read these files, so apt cannot download as its own user.
+        // Only root can read these files, so apt must download as root instead of as its unprivileged user.
         text += &format!("Dir::Etc::netrc \"{}/auth.conf\";\nAPT::Sandbox::User \"root\";\n", target.display());
         write(&dir.join("apt.conf"), text, 0o600)
     }

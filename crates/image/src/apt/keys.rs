@@ -19,8 +19,8 @@ fn package(distribution: &str) -> &'static str {
     if distribution == "ubuntu" { "ubuntu-keyring" } else { "debian-archive-keyring" }
 }
 
-/// The keyring that signs a distribution's archive. A server that lacks it, as Ubuntu lacks Debian's, downloads the package from its own
-/// signed sources and unpacks it into `work`. Nothing is installed.
+/// Returns the keyring that signs a distribution's archive. If the server lacks it, as Ubuntu lacks Debian's, the keyring package
+/// is downloaded from the server's signed sources and unpacked into `work`. Nothing is installed.
 pub fn distribution_keyring(distribution: &str, work: &Path, network: Option<&Path>) -> Result<Vec<u8>> {
     let read = |root: &Path| {
         let path = |extension| root.join(format!("usr/share/keyrings/{distribution}-archive-keyring.{extension}"));

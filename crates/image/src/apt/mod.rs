@@ -1,9 +1,9 @@
 //! Reads the server's apt configuration, to build base images from the same mirrors.
 //!
-//! The server may run another release or distribution than the image, so its sources only suggest mirrors ([`sources`]). apt
-//! itself checks each candidate ([`probe`]), and the distribution's signature distinguishes a mirror from a third-party
-//! repository ([`select`]). Proxies, logins and certificates ([`access`]) apply while an image is built, and never become part of
-//! it.
+//! The server may run another release or distribution than the image, so its package sources are only candidate mirrors
+//! ([`sources`]). apt itself checks each candidate ([`probe`]), and the distribution's signature distinguishes a mirror from a
+//! third-party repository ([`select`]). Proxies, logins and certificates ([`access`]) apply while an image is built, and never
+//! become part of it.
 
 mod access;
 mod keys;
@@ -27,7 +27,7 @@ use std::{
 
 /// The directory of apt's configuration.
 pub const DEFAULT_DIR: &str = "/etc/apt";
-/// The file of the new root that lists third-party sources. It is left out of the image.
+/// The file that lists third-party package sources, relative to the root file system being built. It is left out of the image.
 pub const EXTRA_SOURCES: &str = "etc/apt/sources.list.d/roost-extra.list";
 /// The certificate authorities that the server's administrator added (update-ca-certificates(8)).
 const LOCAL_AUTHORITIES: &str = "usr/local/share/ca-certificates";
@@ -35,13 +35,13 @@ const LOCAL_AUTHORITIES: &str = "usr/local/share/ca-certificates";
 /// The files that mmdebstrap needs to build one base system on this server.
 #[derive(Debug, Default)]
 pub struct Setup {
-    /// The list of sources, which stays in the image. Without one, mmdebstrap uses its default mirror.
+    /// The `sources.list` file, which stays in the image. Without one, mmdebstrap uses its default mirror.
     pub sources: Option<PathBuf>,
     /// apt's settings for proxies, logins and TLS.
     pub settings: PathBuf,
     /// A directory with the keys that may sign the sources.
     pub keys: PathBuf,
-    /// A tree to copy into the new root before apt runs.
+    /// A directory tree to copy into the image's root file system before apt runs.
     pub files: PathBuf,
     /// Whether a source uses HTTPS, so that apt in the image needs certificate authorities.
     pub https: bool,
@@ -55,7 +55,8 @@ pub fn prepare(apt_dir: &Path, network: Option<&Path>, request: &BootstrapReques
     let settings = Access::read(apt_dir, &all, work)?.write_for_server(work)?;
     let keyring = keys::distribution_keyring(&request.distribution, &work.join("keyring"), network);
     let prober = Prober { apt_dir, work, settings: &settings, network, keyring: keyring.as_deref().ok() };
-    // Managed services request no extra packages here, so a third-party repository never decides the version of a database.
+    // The base images of managed services, such as databases, have no extra packages. A third-party repository therefore never
+    // decides the version of a database.
     let wants_extras = !request.include.is_empty();
     let checked = prober.classify(sources::candidates(&all, &request.release), &request.release, wants_extras);
     let chosen = select::choose(&checked, &request.release);
@@ -102,8 +103,8 @@ fn copy_local_authorities(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes the server's proxy, login and TLS settings into `dir`, which a build step sees at `target`. The main file is `apt.conf`.
-/// Returns the directories of local mirrors, which the step needs at the same paths.
+/// Writes the server's proxy, login and TLS settings into `dir`, which is mounted at `target` in a build step. The main file is
+/// `apt.conf`. Returns the directories of local mirrors, which must be mounted in the step at their host paths.
 pub fn share(apt_dir: &Path, network: Option<&Path>, dir: &Path, target: &Path) -> Result<Vec<PathBuf>> {
     let all = sources::read(apt_dir)?;
     let mut access = Access::read(apt_dir, &all, dir)?;

@@ -36,8 +36,9 @@ pub struct Prober<'a> {
 }
 
 impl Prober<'_> {
-    /// Checks all candidates against the distribution's keys. Those that fail are checked against their own keys only if
-    /// `wants_extras` is set or the release was not found, because that check downloads their package lists.
+    /// Classifies the candidate sources, first by checking them against the distribution's keys. A source that fails is checked
+    /// against its own keys only if `wants_extras` is set or no official mirror has `release`, because that check downloads its
+    /// package lists.
     pub fn classify(&self, candidates: Vec<Source>, release: &str, wants_extras: bool) -> Vec<Checked> {
         let official = in_parallel(&candidates, |index, source| self.is_official(index, source));
         let is_found = candidates.iter().zip(&official).any(|(source, signed)| source.suite == release && signed.is_ok());

@@ -18,19 +18,19 @@ pub enum Verdict {
     Unusable(String),
 }
 
-/// A candidate and its verdict.
+/// A candidate package source and its classification.
 #[derive(Debug)]
 pub struct Checked {
     pub source: Source,
     pub verdict: Verdict,
 }
 
-/// The sources of one base system.
+/// The package sources that were chosen for building one base image.
 #[derive(Debug)]
 pub struct Chosen<'a> {
     /// The sources for the release, its updates and its security fixes. If empty, mmdebstrap's default mirror is used.
     pub archive: Vec<&'a Source>,
-    /// The source of the release, if that is a private mirror. The image needs its keys.
+    /// The package source that provides the release, if it is a private mirror. The image then needs that mirror's keys.
     pub private: Option<&'a Source>,
     /// The other usable sources that the server has for this release.
     pub extras: Vec<&'a Source>,

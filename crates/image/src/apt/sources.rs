@@ -1,4 +1,4 @@
-//! Reads apt's sources in both formats of sources.list(5), and derives from them where a release might be.
+//! Reads apt's sources in both formats of sources.list(5), and derives from them the mirrors that might serve a given release.
 
 use super::config_files;
 use crate::error::{Result, io_error};
@@ -15,10 +15,10 @@ const MAX_MIRRORS: usize = 4;
 const MAX_CANDIDATES: usize = 48;
 /// The suffixes of the suites that hold a release's updates and security fixes.
 pub const UPDATES: [&str; 3] = ["-updates", "-security", "/updates"];
-/// The options of a source that are passed on. The others refer to files or architectures of the server.
+/// The options that are copied from the server's package sources. The others refer to the server's own files or architectures.
 const OPTIONS: [&str; 6] = ["trusted", "allow-insecure", "allow-weak", "check-valid-until", "check-date", "by-hash"];
 
-/// One suite of binary packages at one address.
+/// An apt source of binary packages: one suite at one URI.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Source {
     /// The address, without a login.
@@ -32,7 +32,7 @@ pub struct Source {
     pub signed_by: Option<String>,
     /// The login that was part of the address, as a line of apt_auth.conf(5).
     pub login: Option<String>,
-    /// Whether this source was derived from one that the server uses for another release, by replacing the suite.
+    /// Whether this source was made from one of the server's sources for another release, by replacing the suite.
     pub derived: bool,
 }
 
@@ -171,8 +171,8 @@ fn mirrors(list: &str) -> Vec<String> {
     mirrors.into_iter().take(MAX_MIRRORS).map(|(_, uri)| uri).collect()
 }
 
-/// Returns a copy of the source with this URI. The login is split off, and `file:` becomes `copy:`, because dpkg runs in another
-/// root.
+/// Returns a copy of the source with this URI. A login in the URI moves to the `login` field. `file:` becomes `copy:`, because
+/// dpkg runs in another root directory.
 fn with_uri(source: &Source, uri: &str) -> Source {
     let uri = uri.strip_prefix("file:").map_or(uri.to_owned(), |path| format!("copy:{path}"));
     let split = uri.split_once("://").and_then(|(scheme, rest)| {
@@ -198,8 +198,8 @@ fn percent_decode(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The sources that might serve a release: first those that name it or no release, then the mirrors of other releases with the suite
-/// replaced. Entries for the same address and suite are merged.
+/// Returns the sources that might serve `release`. Sources for that release and flat repositories come first, followed by the
+/// mirrors of other releases with their suite replaced. Entries for the same address and suite are merged.
 pub fn candidates(sources: &[Source], release: &str) -> Vec<Source> {
     let candidate = |source: &Source| {
         let ending = UPDATES.into_iter().find(|ending| source.suite.ends_with(ending)).unwrap_or_default();

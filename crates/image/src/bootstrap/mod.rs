@@ -33,7 +33,7 @@ const ERROR_TAIL_LINES: usize = 8;
 const MAX_LINE: u64 = 4096;
 /// The directory with each distribution's table of releases, from Debian's package distro-info-data. The tables are optional.
 const RELEASE_TABLES: &str = "/usr/share/distro-info";
-/// The number of times, `GRACE_STEP` apart, that mmdebstrap is polled for its exit after the import of its archive has failed.
+/// How many times mmdebstrap is polled for its exit after the import of its archive has failed. The polls are `GRACE_STEP` apart.
 const GRACE_CHECKS: u32 = 40;
 const GRACE_STEP: Duration = Duration::from_millis(50);
 const DISTRIBUTIONS: [&str; 2] = ["debian", "ubuntu"];
@@ -83,14 +83,14 @@ pub fn bootstrap(store: &ContentStore, request: &BootstrapRequest, progress: Pro
 }
 
 impl ContentStore {
-    /// Writes the server's apt settings into `dir`, for a build step that sees it at `target` and installs packages on a base system.
-    /// Returns the directories of local mirrors, which the step needs at the same paths.
+    /// Writes the server's apt settings into `dir`, which is mounted at `target` in a build step that installs packages. Returns
+    /// the directories of local mirrors, which must be mounted in the step at their host paths.
     pub fn share_apt_settings(&self, dir: &Path, target: &Path) -> driver::Result<Vec<PathBuf>> {
         Ok(apt::share(&self.apt_dir(), self.options().network.as_deref(), dir, target)?)
     }
 }
 
-/// Adds the origin of the packages to mmdebstrap's error, and the remedy for a keyring that is older than the release.
+/// Extends mmdebstrap's error `why` with the mirror in use (`note`), and with advice if the keyring is older than the release.
 fn explain_failure(why: &str, note: &str, distribution: &str) -> String {
     let remedy = format!("; this server's keyring may be older than the release: install a newer {distribution}-archive-keyring");
     format!("{why}; {note}{}", if why.contains("is not signed") { remedy.as_str() } else { "" })
@@ -214,8 +214,8 @@ impl Mmdebstrap {
         Ok((self.child.stdout.take().ok_or_else(lost)?, self.child.stderr.take().ok_or_else(lost)?))
     }
 
-    /// Kills mmdebstrap after the import of its archive has failed. It first gets a grace period to exit, because its own failure
-    /// may be the cause, and its error is then more useful.
+    /// Kills mmdebstrap after the import of its archive has failed. The process first gets a grace period to exit, because it may
+    /// have caused the failure, and its own error is then more useful.
     fn stop(&mut self) {
         for _ in 0..GRACE_CHECKS {
             if !matches!(self.child.try_wait(), Ok(None)) {
@@ -268,7 +268,7 @@ fn relay(errors: ChildStderr, progress: Progress<'_>) -> VecDeque<String> {
             Ok(1..) => {}
             _ => return last,
         }
-        // A progress bar rewrites its line.
+        // A progress bar redraws itself with carriage returns, so one line may contain several updates.
         let text = String::from_utf8_lossy(&line);
         let Some(text) = text.split('\r').map(str::trim).rfind(|part| !part.is_empty()) else { continue };
         progress(ImageProgress::Working { message: text.strip_prefix("I: ").unwrap_or(text).to_owned() });

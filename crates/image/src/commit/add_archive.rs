@@ -72,7 +72,6 @@ pub fn unpack(store: &ContentStore, archive: &mut dyn Read, into: &Path, what: &
     }
 }
 
-/// A reader that counts the bytes read through it.
 struct CountingReader<'a> {
     inner: &'a mut dyn Read,
     count: &'a Cell<u64>,

@@ -89,8 +89,8 @@ impl Lower {
         Ok(all)
     }
 
-    /// Whether the directory has the same mode and owner as in the image. If so, overlayfs only copied it up because of an entry
-    /// in it.
+    /// Whether a directory of the writable layer, with the status `now`, has the same mode and owner as in the image. If so,
+    /// overlayfs copied it up only because an entry in it changed.
     fn has_same_attributes(&self, now: &FileStat, ids: Option<IdMap>) -> bool {
         let before = self.0.first().and_then(|path| fs::symlink_metadata(path).ok());
         let owner = (xattrs::container_id(now.st_uid, ids), xattrs::container_id(now.st_gid, ids));

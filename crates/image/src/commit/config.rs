@@ -94,8 +94,8 @@ fn update_labels(execution: &mut Object, change: &ConfigChange) -> Result<()> {
     Ok(())
 }
 
-/// Appends history entries. `below` is the base's layer count, and `layer` is whether a layer is added. Tools match non-empty
-/// entries to layers, so placeholders are inserted if the base has too few.
+/// Appends `lines` to the image's history. `below` is the base's layer count, and `layer` is whether a layer is added. Tools
+/// expect one history entry without `empty_layer` for each layer, so placeholders are inserted if the base has too few.
 fn append_history(config: &mut Object, lines: &[HistoryLine], below: usize, layer: bool) -> Result<()> {
     if lines.is_empty() && !layer {
         return Ok(());

@@ -3,7 +3,6 @@
 use crate::error::{Error, Result};
 use std::io::{self, BufRead, Read};
 
-/// How a stream is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
     /// No compression.
@@ -68,7 +67,6 @@ impl<R: BufRead> Decoder<R> {
         })
     }
 
-    /// Returns a reference to the underlying compressed reader.
     pub fn get_ref(&self) -> &R {
         match self {
             Self::Plain(reader) => reader,

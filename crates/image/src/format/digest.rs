@@ -24,7 +24,6 @@ impl Digest {
         &self.0
     }
 
-    /// Computes the digest of `bytes`.
     pub fn compute(bytes: &[u8]) -> Self {
         let mut hash = Hasher::default();
         hash.update(bytes);
@@ -71,7 +70,6 @@ pub struct Hasher {
 }
 
 impl Hasher {
-    /// Adds bytes to the hash.
     pub fn update(&mut self, bytes: &[u8]) {
         self.hash.update(bytes);
         self.bytes += bytes.len() as u64;
@@ -95,7 +93,6 @@ impl Hasher {
 
 /// A writer that computes the digest of the bytes written through it.
 pub struct HashWriter<W> {
-    /// The underlying writer.
     pub inner: W,
     /// The hash of the bytes written so far.
     pub hash: Hasher,

@@ -51,8 +51,8 @@ impl Healthcheck {
     }
 }
 
-/// Parses a health check from the label that a recipe writes: `tcp 80`, `http 80 /path` or `grpc 80 service`. A label is needed
-/// because `Healthcheck` supports only commands.
+/// Parses a health check from the `roost.check` image label: `tcp 80`, `http 80 /path` or `grpc 80 service`. Roost's build
+/// recipes need this label because Docker's `Healthcheck` supports only commands.
 pub fn parse_label(text: &str) -> Option<HealthCheck> {
     let mut words = text.splitn(3, ' ');
     let (form, port, path) = (words.next()?, words.next()?.parse().ok()?, words.next());

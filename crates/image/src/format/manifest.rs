@@ -26,7 +26,7 @@ pub const MAX_LAYERS: usize = 500;
 /// container.
 pub const KIND_LABEL: &str = "roost.kind";
 const SYSTEM: &str = "system";
-/// The image label in which a recipe stores a TCP, HTTP or gRPC health check.
+/// The image label in which a build recipe (Roost's alternative to a Dockerfile) stores a TCP, HTTP or gRPC health check.
 const CHECK_LABEL: &str = "roost.check";
 
 /// The media type of an OCI image manifest, which is the type that this crate writes.
@@ -76,7 +76,7 @@ pub struct Platform {
     /// The CPU variant, such as `v7` or `v3`. Empty for the architecture's baseline.
     #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub variant: String,
-    /// Features that the operating system must have. A Linux server claims none.
+    /// Features that the operating system must have. A platform that lists any never matches a Linux server.
     #[serde(default, rename = "os.features", deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub os_features: Vec<String>,
 }
@@ -97,7 +97,7 @@ impl Platform {
     }
 }
 
-/// An image that names no operating system counts as one for Linux.
+/// Whether an image's `os` field means Linux. An empty field counts as Linux.
 fn is_linux(os: &str) -> bool {
     os.is_empty() || os.eq_ignore_ascii_case("linux")
 }
@@ -204,8 +204,8 @@ impl Descriptor {
     }
 }
 
-/// Chooses the index entry for this server: the best platform that it can run, or else the only entry without a platform.
-/// Attestations and further names of the same image are ignored.
+/// Chooses the index entry for this server: the one with the best runnable platform, or else the only one without a platform.
+/// Attestations and duplicate entries for the same digest are ignored.
 pub fn choose<'a>(manifests: &'a [Descriptor], what: &str) -> Result<&'a Descriptor> {
     let mut seen = BTreeSet::new();
     let images: Vec<&Descriptor> = manifests.iter().filter(|d| !d.is_attestation() && seen.insert(&d.digest)).collect();
@@ -239,7 +239,6 @@ pub fn architecture() -> &'static str {
     }
 }
 
-/// An image's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Configuration {
     /// The CPU architecture, such as `amd64`.

@@ -238,7 +238,7 @@ impl<'a> UnpackPass<'a> {
             Stop::Undecodable(e) => Err(Error::content(format!("{what} is damaged: it cannot be decompressed: {e}"))),
             _ => self.helper.finish().and_then(|outcome| outcome_to_result(outcome, what, self.by_disk, self.work)),
         };
-        // A wrong size or digest explains any other content error, so check for those first.
+        // A wrong size or digest is the root cause of any other content error, so check the size and digest first.
         if outcome.is_ok() || matches!(&outcome, Err(Error::Content(_))) && meter.expected.digest.is_some() {
             meter.drain()?;
             meter.verify()?;

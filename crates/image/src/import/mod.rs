@@ -30,7 +30,7 @@ pub fn import(store: &ContentStore, archive: &mut dyn Read, name: &str, progress
     all.pop().map(|one| one.image).ok_or_else(|| Error::content(format!("{name} holds no image")))
 }
 
-/// Imports every image in an archive. Images without a name are named after `name`.
+/// Imports every image in an archive. Images that have no name in the archive get one that is based on `name`.
 pub fn load(store: &ContentStore, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<LoadedImage>> {
     let mut all = import_archive(&store.start_work(progress)?, archive, name, ImageLimit::All)?;
     let single = all.len() == 1;

@@ -60,7 +60,7 @@ fn list_images(manifests: &[Descriptor], what: &str) -> Result<Vec<(Vec<String>,
     let fits = manifests.iter().any(Descriptor::matches_platform);
     for one in manifests.iter().filter(|one| !one.is_attestation() && (!fits || one.matches_platform())) {
         let name = name(one);
-        // An entry without a name and a platform is a separate image.
+        // An entry with neither a name nor a platform is an image of its own, not a platform variant of another.
         let alone = (name.is_none() && one.platform.is_none()).then(|| one.digest.clone());
         called.entry((name, alone)).or_default().push(one.clone());
     }

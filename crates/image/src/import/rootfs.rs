@@ -22,8 +22,8 @@ pub fn import_layer(work: &Work<'_>, input: impl Read, name: &str, keep: BlobMod
     Ok(layer)
 }
 
-/// Creates the image from the layer. Without `command`, it is a system image if the layer has an init system, and otherwise runs
-/// a shell.
+/// Creates an image from the layer. If `command` is empty, a layer with an init system becomes a system container image, and any
+/// other layer runs a shell.
 pub fn create_image(work: &Work<'_>, layer: Layer, command: &[String]) -> Result<LocalImage> {
     let shell = [DEFAULT_COMMAND.to_owned()];
     let (kind, command) = match (command, layer.summary.init) {

@@ -77,8 +77,8 @@ impl<'a> Authenticator<'a> {
         self.login.map(|login| login.password.as_str())
     }
 
-    /// Records the authentication challenge in the reply to a request that was sent with `used`. Returns whether a retry with
-    /// another credential is possible.
+    /// Records the authentication challenge in `reply`. `used` is the credential that the rejected request carried. Returns
+    /// whether a retry with another credential is possible.
     pub fn record_challenge(&self, reply: &Reply, used: Option<&Credential>) -> bool {
         let Some(challenge) = reply.headers(WWW_AUTHENTICATE).filter_map(parse).max_by_key(|one| *one != Challenge::Basic) else {
             return false;

@@ -35,7 +35,7 @@ pub enum Cause {
     Other,
 }
 
-/// A failed attempt.
+/// A failed attempt at a registry request: its error, and whether to retry.
 #[derive(Debug)]
 pub struct Failure {
     /// The error that is reported if this attempt is the last.

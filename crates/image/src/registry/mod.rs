@@ -61,7 +61,7 @@ const CONTENT_DIGEST: &str = "docker-content-digest";
 pub enum Access {
     /// Read manifests, blobs and tags.
     Pull,
-    /// Read and write them.
+    /// Read and write manifests, blobs and tags.
     Push,
 }
 
@@ -169,7 +169,8 @@ impl<'a> Registry<'a> {
             match existing.status() {
                 status if status.is_success() => return Ok(()),
                 status if failure::is_temporary(status) => return Err(self.session.status_failure(existing)),
-                // A permission error also occurs in the next request, whose response has a body with the message.
+                // Ignore a permission error here. The next request fails in the same way, and its response body has the error
+                // message.
                 _ => drop(existing),
             }
             let begun = self.require_success(self.session.send(&Request::new(Method::POST, self.url("blobs/uploads/")?))?)?;
@@ -232,7 +233,7 @@ impl<'a> Registry<'a> {
         }
         let reply = self.session.send(&request)?;
         let start = match reply.status() {
-            // The connection broke after the last byte.
+            // The previous attempt received the whole blob before its connection broke, so nothing is left to read.
             StatusCode::RANGE_NOT_SATISFIABLE if offset > 0 => return Ok(Box::new(io::empty())),
             StatusCode::PARTIAL_CONTENT => reply.header(CONTENT_RANGE).and_then(headers::range_start).unwrap_or(offset),
             // A registry without support for ranges sends everything again.

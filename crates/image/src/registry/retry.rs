@@ -10,10 +10,10 @@ use std::{
     time::Duration,
 };
 
-/// The pauses between the five attempts of a lookup, as multiples of the first.
+/// The pauses between the five attempts of a lookup, such as a manifest request, as multiples of the first pause.
 const LOOKUP_PAUSES: &[u32] = &[1, 2, 4, 8];
-/// The pauses between the five attempts of a transfer, as multiples of the first. Docker also makes five attempts, with 50 s of
-/// pauses in total.
+/// The pauses between the five attempts of a transfer, as multiples of the first pause. Docker also makes five attempts, with 50
+/// s of pauses in total.
 const TRANSFER_PAUSES: &[u32] = &[1, 5, 15, 30];
 /// The longest `Retry-After` delay that is honoured. A longer one, such as the end of a daily quota, is reported as an error.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
@@ -30,7 +30,7 @@ pub enum Schedule {
 /// Retries requests with pauses between attempts. The threads of one pull or push share one retrier.
 pub struct Retrier<'a> {
     first_pause: Duration,
-    /// Whether lookups are retried. False for a mirror, because trying the next registry is quicker than waiting.
+    /// Whether lookups, such as manifest requests, are retried. False for a mirror, because trying the next registry is quicker.
     repeats_lookups: bool,
     progress: Progress<'a>,
     /// Set when a request has failed permanently, so that other threads stop waiting for their next attempt.

@@ -39,7 +39,7 @@ pub struct Endpoint<'a> {
     pub login: Option<&'a Login>,
     /// The cluster's settings for the registry.
     pub connection: &'a RegistryConnection,
-    /// Whether failed lookups are repeated. Transfers always are.
+    /// Whether failed lookups, such as manifest requests, are retried. Blob transfers are always retried.
     pub repeats_lookups: bool,
 }
 
@@ -95,8 +95,8 @@ impl<'a> Session<'a> {
             .map_err(|error| Error::request(format!("{path:?} is no path in a registry: {error}")))
     }
 
-    /// Retries `attempt` according to `schedule`. The registry was reachable before, so an unreachable error is reported as a
-    /// temporary outage.
+    /// Retries `attempt` according to `schedule`. The registry has already responded once, so [`Error::Unreachable`] is reported
+    /// as the retryable [`Error::Remote`].
     pub fn retry<T>(&self, schedule: Schedule, attempt: impl Fn(usize) -> Attempt<T>) -> Result<T> {
         self.retrier.run(schedule, attempt).map_err(|error| match error {
             Error::Unreachable(message) => Error::Remote(message),
@@ -104,7 +104,8 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Sends a request. If the registry challenges it, which it also does when a token has expired, it is sent once more.
+    /// Sends a request. If the registry responds with an authentication challenge, as it does for an expired token, the request
+    /// is sent once more.
     pub fn send(&self, request: &Request<'_>) -> Attempt<Reply> {
         let send = |credential: Option<&Credential>| {
             self.transport.send(request, &Service { name: &self.name, url: &self.base, credential })
@@ -154,7 +155,7 @@ fn ping(transport: &Transport, name: &str, host: &str, security: Security) -> At
     let get = |scheme: &str| -> Attempt<(Url, Reply)> {
         let request = Request { timeout: PING_TIMEOUT, ..Request::new(Method::GET, url(scheme)?) };
         let reply = transport.send(&request, &Service { name, url: &request.url, credential: None })?;
-        // A host may redirect all of plain HTTP to TLS.
+        // A host may redirect every plain HTTP request to HTTPS. The HTTPS URL then becomes the base URL.
         let is_upgraded =
             reply.url().scheme() == "https" && reply.url().host() == request.url.host() && reply.url().path() == "/v2/";
         Ok((if is_upgraded { reply.url().clone() } else { request.url }, reply))

@@ -96,8 +96,8 @@ fn client_identity(certificate: &Path) -> Result<(Certificates, PrivateKeyDer<'s
     Ok((certificates(&read(certificate)?, &shown)?, PrivateKeyDer::from_pem_slice(&read(&key)?).map_err(invalid)?))
 }
 
-/// Verifies a server's certificate against the machine's CAs and the private ones. Unlike rustls's verifier, it accepts a trusted
-/// self-signed certificate that is marked as a CA, as `openssl req -x509` creates.
+/// Verifies a server's certificate against the system's CAs and the registry's private CAs. Unlike rustls's verifier, it accepts
+/// a trusted self-signed certificate that is marked as a CA, such as those from `openssl req -x509`.
 #[derive(Debug)]
 struct Verifier {
     /// Whether certificates are verified. If false, every certificate is accepted.
@@ -134,7 +134,8 @@ impl ServerCertVerifier for Verifier {
         }
         let (certificate, (all, roots)) = (ParsedCertificate::try_from(end_entity)?, self.trusted());
         match verify_server_cert_signed_by_trust_anchor(&certificate, roots, intermediates, now, self.algorithms.all) {
-            // The dates are checked before the CA flag and the issuer, so these errors imply that the certificate is current.
+            // Accept a certificate that is itself in the trusted list. Validity dates are checked before the CA flag and the
+            // issuer, so these errors imply that it has not expired.
             Err(rustls::Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::UnknownIssuer))
                 if all.iter().any(|trusted| trusted.as_ref() == end_entity.as_ref()) => {}
             outcome => outcome?,
@@ -150,7 +151,8 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         match self.verifies {
             true => verify_tls12_signature(message, certificate, signature, &self.algorithms),
-            // Skip the check, because rustls cannot parse X.509 version 1 certificates, which old scripts still create.
+            // Verification is off, so skip the signature check too: rustls cannot parse the X.509 version 1 certificates that old
+            // scripts still create.
             false => Ok(HandshakeSignatureValid::assertion()),
         }
     }

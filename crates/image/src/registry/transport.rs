@@ -51,7 +51,6 @@ pub enum Credential {
     Bearer(String),
 }
 
-/// An HTTP request.
 pub struct Request<'a> {
     pub method: Method,
     pub url: Url,
@@ -90,12 +89,12 @@ pub struct Transport {
     /// Whether the proxy was set for this registry. A proxy from the environment is not used for loopback addresses.
     proxy_is_explicit: bool,
     handle: Handle,
-    /// Always present until the transport is dropped.
+    /// The Tokio runtime for the HTTP clients. It is `None` only while the transport is being dropped.
     runtime: Option<Runtime>,
 }
 
 impl Transport {
-    /// Without a `proxy`, the variables `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` apply.
+    /// Creates the HTTP clients. Without a `proxy`, the variables `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` apply.
     pub fn new(tls: &ClientConfig, proxy: Option<&str>) -> Result<Self> {
         let unusable =
             |error: reqwest::Error| Error::request(format!("cannot set up a registry client: {}", error.without_url()));

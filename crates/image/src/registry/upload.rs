@@ -29,7 +29,6 @@ const STORE_RATE: u64 = 10 << 20;
 
 /// A file to be uploaded.
 pub struct Upload<'a> {
-    /// The path of the file.
     pub path: &'a Path,
     /// The file's size in bytes.
     pub size: u64,

@@ -2,12 +2,12 @@
 //!
 //! - `blobs/sha256/<hex>`: manifests, configurations and compressed layers, as received.
 //! - `layers/<hex of the diff id>/fs`: unpacked layers.
-//! - `images/<hex of the manifest>.json`: markers of complete images, written last.
+//! - `images/<hex of the manifest>.json`: marker files, written last to record that an image is complete.
 //! - `staging/`: work in progress.
 //! - `old/`: staging directories of earlier processes, waiting to be deleted.
 //! - `held/<hex>.json`: markers of manifests that are stored verbatim.
 //! - `uploads/<name>`: unfinished blob uploads.
-//! - `arrived/<hex>`: an empty file whose age is the time since a client last used a blob that no manifest references yet.
+//! - `arrived/<hex>`: an empty file for a blob that no manifest references yet. It is touched whenever a client uses the blob.
 //! - `lock`: locked by the process that has the store open.
 
 use crate::{
@@ -67,7 +67,6 @@ impl Layout {
         make_dir(&staging).or_else(|_| remove_tree(&aside).and_then(|()| make_dir(&staging)))
     }
 
-    /// Whether `old/` is empty.
     pub fn is_old_empty(&self) -> Result<bool> {
         is_empty(&self.dir.join("old"))
     }
@@ -81,7 +80,6 @@ impl Layout {
         Ok(())
     }
 
-    /// Returns the path of a blob.
     pub fn blob(&self, digest: &Digest) -> PathBuf {
         self.dir.join("blobs/sha256").join(digest.hex())
     }
@@ -111,20 +109,19 @@ impl Layout {
         self.dir.join("arrived").join(hex)
     }
 
-    /// Protects a blob from pruning for the next hour, by touching its arrival file.
+    /// Protects a blob from pruning for the next hour, by touching its file in `arrived/`.
     pub fn record_arrival(&self, digest: &Digest) -> Result<()> {
         let path = self.arrival_file(digest.hex());
         let open = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&path);
         open.and_then(|file| file.set_modified(now())).map_err(io_error("write", &path))
     }
 
-    /// Removes a blob's arrival file, once a manifest references the blob and keeps it alive.
+    /// Removes a blob's file in `arrived/`, which is no longer needed to prevent pruning once a manifest references the blob.
     pub fn clear_arrival(&self, digest: &Digest) {
         // The file usually does not exist. If it cannot be removed, it expires after an hour anyway.
         let _ = fs::remove_file(self.arrival_file(digest.hex()));
     }
 
-    /// Creates a staging directory.
     pub fn staging(&self) -> Result<Staging> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let name = format!("{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
@@ -145,7 +142,7 @@ impl Layout {
         }
         let dir = self.dir.join("staging").join(format!("{}-spare", std::process::id()));
         match fs::rename(&spare, &dir) {
-            // A process crashed while it was using the spare directory. Report the original error, the full disk.
+            // The spare directory is missing because a process crashed while using it. Report the original error, the full disk.
             Err(e) if e.kind() == ErrorKind::NotFound => made,
             moved => {
                 moved.map_err(io_error("remove content by way of", &spare))?;
@@ -194,7 +191,7 @@ fn make_dir(path: &Path) -> Result<()> {
 pub struct Staging {
     pub dir: PathBuf,
     next: AtomicU64,
-    /// If this is the spare trash directory, the path at which it is recreated on drop.
+    /// Set if this is the spare directory that lets content be deleted on a full disk. It is recreated at this path on drop.
     spare: Option<PathBuf>,
 }
 

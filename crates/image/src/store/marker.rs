@@ -28,7 +28,7 @@ pub struct Marker {
     pub configuration: Digest,
     /// The layers, lowest first, as in the manifest.
     pub layers: Vec<MarkedLayer>,
-    /// The index of the lowest visible layer. It completely hides the layers below it.
+    /// The index of the lowest visible layer. That layer's root is an opaque directory, which hides any layers below it.
     pub lowest: usize,
     /// The settings for running the image.
     pub config: ImageConfig,
@@ -101,7 +101,8 @@ impl Marker {
         let settled = Self { boot: None, ..self.clone() };
         let staging = layout.staging()?;
         let fresh = staging.write_synced(&manifest::write(&settled)?)?;
-        // Use an exchange, because a plain rename would restore the marker of an image that was removed in the meantime.
+        // Use `RENAME_EXCHANGE`, which fails if the target is gone. A plain rename would restore the marker of an image that was
+        // just removed.
         match renameat2(AT_FDCWD, &fresh, AT_FDCWD, &path, RenameFlags::RENAME_EXCHANGE) {
             Ok(()) | Err(Errno::ENOENT) => Ok(()),
             Err(e) => Err(io_error("write", &path)(e.into())),

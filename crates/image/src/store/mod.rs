@@ -1,5 +1,5 @@
-//! The content store: an in-memory index of the complete images, loaded from their markers, and of the content that must not be
-//! pruned.
+//! The content store: an in-memory index of the complete images, loaded from their marker files, and of the content that must not
+//! be pruned.
 
 pub mod driver_api;
 pub mod layout;
@@ -76,7 +76,7 @@ pub struct ContentStore {
     layout: Layout,
     options: Options,
     state: Mutex<State>,
-    /// Notified when a claim on an image or layer is released.
+    /// Notified when a thread releases its claim (its exclusive right to fetch or create an image or layer).
     claim_released: Condvar,
     uploads: uploads::Table,
     /// Serialises the background threads that flush new images to disk.
@@ -91,9 +91,9 @@ struct State {
     claims: BTreeSet<ClaimKey>,
     /// Reference counts of the blobs and layers that running operations depend on. They are not pruned.
     pins: BTreeMap<Digest, usize>,
-    /// The manifests and indexes that are stored verbatim.
+    /// The manifests and indexes that are stored byte for byte as they were pushed or pulled, by digest.
     held: BTreeMap<Digest, HeldMarker>,
-    /// The time of the last hourly sweep for unused content, from `base::env::now_millis`.
+    /// The time of the last hourly removal of unused content, from `base::env::now_millis`.
     last_sweep: u64,
 }
 
@@ -105,7 +105,7 @@ impl State {
         images.chain(held).chain(self.pins.keys()).map(|d| d.hex().to_owned()).collect()
     }
 
-    /// Returns `keep` plus the content that the stored indexes in it reference.
+    /// Returns the digests in `keep`, plus those that the stored manifests and indexes among them reference.
     fn with_references(&self, keep: &BTreeSet<Digest>) -> BTreeSet<Digest> {
         let mut all = keep.clone();
         let mut next: Vec<&Digest> = keep.iter().collect();
@@ -116,7 +116,8 @@ impl State {
     }
 }
 
-/// Deletes swept content and old staging directories on a background thread, so that opening the store is not delayed.
+/// Deletes the trash directory `swept` and old staging directories on a background thread, so that opening the store is not
+/// delayed.
 fn discard_later(layout: Layout, swept: Staging) {
     let work = move || {
         drop(swept);
@@ -170,7 +171,8 @@ impl ContentStore {
         self.state().held.keys().cloned().collect()
     }
 
-    /// Records a verbatim manifest. `put` writes its files while the state lock prevents a concurrent sweep.
+    /// Records a manifest that is stored verbatim. `put` writes its files under the state lock, so that they cannot be pruned
+    /// meanwhile.
     pub(crate) fn hold_with<E>(&self, held: HeldMarker, put: impl FnOnce(&HeldMarker) -> Result<(), E>) -> Result<(), E> {
         let mut state = self.state();
         put(&held)?;
@@ -231,8 +233,8 @@ impl ContentStore {
         prune::discard(&self.layout, trash).map(drop)
     }
 
-    /// Flushes an image to disk on a background thread, because that can be slow, and then marks it durable. Until then the
-    /// marker is valid only for this boot, in which the page cache has the content.
+    /// Flushes an image to disk on a background thread, because that can be slow, and then marks it durable. Until then, the
+    /// image's marker file is valid only until the next reboot, because the content may exist only in the page cache.
     fn flush_in_background(&self, marker: Marker) {
         let (layout, settling) = (self.layout.clone(), Arc::clone(&self.flush_lock));
         let work = move || {
@@ -270,7 +272,7 @@ impl ContentStore {
         self.state.lock().ignore_poison()
     }
 
-    /// Returns the marker of a stored image.
+    /// Returns a stored image's marker: the record that the image is complete, with its layers and configuration.
     pub(crate) fn marker(&self, digest: &Digest) -> Option<Marker> {
         self.state().images.get(digest).cloned()
     }
@@ -292,7 +294,8 @@ impl ContentStore {
         }
     }
 
-    /// Removes all images and manifests except `keep`, and moves the content that is then unused to the returned trash directory.
+    /// Removes all images and manifests except `keep`. Content that is no longer used moves to a trash directory, which is
+    /// returned.
     pub(crate) fn keep_only(&self, keep: &BTreeSet<Digest>) -> Result<Staging> {
         let mut state = self.state();
         let keep = state.with_references(keep);
@@ -354,7 +357,7 @@ impl ContentStore {
         }
     }
 
-    /// Converts a marker to the `LocalImage` that callers use.
+    /// Converts a stored image's record to the `LocalImage` that callers use.
     pub(crate) fn local_image(&self, marker: &Marker) -> LocalImage {
         let mut layers: Vec<PathBuf> = Vec::new();
         // overlayfs rejects a duplicate lower directory. Keep the topmost occurrence of a repeated layer, which gives the same

@@ -27,7 +27,7 @@ use std::{
     },
 };
 
-/// The result of trying to claim an image.
+/// The result of asking for the exclusive right to fetch or create an image.
 pub(crate) enum ImageClaim<'a> {
     /// The image is already stored.
     Stored(Box<LocalImage>),
@@ -35,8 +35,8 @@ pub(crate) enum ImageClaim<'a> {
     Acquired(ClaimGuard<'a>),
 }
 
-/// The subject of a claim. Images and layers have separate keys, because a configuration may give a layer any digest, even that
-/// of a manifest.
+/// The image or layer that a thread has the exclusive right to create. The two have separate keys, because an image configuration
+/// may declare any digest for a layer, even that of a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ClaimKey {
     /// An image, by manifest digest.
@@ -101,10 +101,10 @@ pub(crate) struct Layer {
     pub(crate) summary: Summary,
 }
 
-/// A layer of an image to be committed.
+/// A layer of an image that is about to be added to the store.
 #[derive(Debug)]
 pub(crate) enum Part {
-    /// The layer is already in the store, and pinned.
+    /// The layer is already in the store, and is pinned so that it cannot be pruned.
     Present(MarkedLayer),
     /// The layer is in the staging directory.
     New(Box<Layer>),
@@ -151,13 +151,14 @@ impl<'a> Work<'a> {
         Error::NoSpace(self.store.layout.dir.display().to_string())
     }
 
-    /// Pins and returns a layer if a stored image has this pair of blob and diff id. The pin lasts until this operation ends.
+    /// Returns the layer with this blob digest and diff id, if a stored image has it. The layer cannot be pruned until this
+    /// operation ends.
     pub(crate) fn pin_layer(&self, blob: &Digest, diff_id: &Digest) -> Option<MarkedLayer> {
         let layout = &self.store.layout;
         let mut state = self.store.state();
         let size = fs::metadata(layout.blob(blob)).ok()?.len();
-        // Only accept a pair that was verified before. Otherwise a configuration could pair any blob with another image's layer
-        // and gain access to its files.
+        // Accept only a blob and diff id that were verified together before. Otherwise a configuration could pair any blob with
+        // another image's layer and gain access to its files.
         let mut verified = state.images.values().flat_map(|marker| &marker.layers);
         if !verified.any(|layer| layer.digest == *blob && layer.diff_id == *diff_id) || !layout.layer(diff_id).is_dir() {
             return None;
@@ -169,7 +170,7 @@ impl<'a> Work<'a> {
         Some(MarkedLayer { digest: blob.clone(), diff_id: diff_id.clone(), size })
     }
 
-    /// Pins a stored blob until this operation ends, and returns its path.
+    /// Protects a stored blob from pruning until this operation ends, and returns its path.
     pub(crate) fn pin_blob(&self, blob: &Digest) -> Option<PathBuf> {
         let mut state = self.store.state();
         let path = self.store.layout.blob(blob);
@@ -180,7 +181,8 @@ impl<'a> Work<'a> {
         })
     }
 
-    /// Writes configuration and manifest for these layers and commits the image.
+    /// Creates a manifest from `config` and the layer descriptors `described`, and adds the image to the store unless it is
+    /// there.
     pub(crate) fn compose(&self, config: &[u8], described: Vec<Descriptor>, parts: Vec<Part>) -> Result<LocalImage> {
         let descriptor = Descriptor::new(manifest::CONFIG_TYPE, Digest::compute(config), config.len() as u64);
         let manifest = Document::write(descriptor, described)?;
@@ -191,7 +193,8 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Moves the manifest, configuration and new layers into the store, and writes the image's marker last.
+    /// Moves the manifest, configuration and new layers into the store. The marker file that declares the image complete is
+    /// written last.
     pub(crate) fn commit(&self, manifest: &[u8], config: &[u8], parts: Vec<Part>) -> Result<LocalImage> {
         let layout = &self.store.layout;
         let summary = Configuration::parse(config, parts.len())?.summary();

@@ -6,7 +6,7 @@ use crate::{
 };
 use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt as _, path::Path, time::Duration};
 
-/// How long a pushed blob is retained without a manifest, and an upload without a new chunk.
+/// How long a pushed blob is retained while no manifest references it, and how long an idle upload is retained.
 pub const UPLOAD_TTL: Duration = Duration::from_secs(3600);
 
 /// Returns the time since a file was last modified, or `None` if it does not exist.
@@ -15,7 +15,8 @@ pub fn age(path: &Path) -> Option<Duration> {
     Some(now().duration_since(written).unwrap_or_default())
 }
 
-/// Whether a blob was pushed recently, so that its manifest may still follow. Deletes an expired arrival file.
+/// Whether a blob was pushed recently, so that its manifest may still follow. Deletes the blob's file in `arrived/` if it has
+/// expired.
 fn is_awaiting_manifest(layout: &Layout, hex: &str) -> bool {
     let note = layout.arrival_file(hex);
     match age(&note) {
@@ -54,7 +55,7 @@ pub fn discard(layout: &Layout, trash: Staging) -> Result<u64> {
 
 /// Returns the disk usage of a directory tree, in bytes. The size of a hard-linked file is divided among its links.
 fn usage(path: &Path) -> std::io::Result<u64> {
-    // The size of the blocks in `st_blocks` (stat(2)).
+    // The size in bytes of the blocks that `st_blocks` counts (stat(2)).
     const UNIT: u64 = 512;
     let mut sum = 0;
     for entry in fs::read_dir(path)? {

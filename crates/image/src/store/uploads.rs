@@ -32,7 +32,7 @@ const UPLOADS_MAX: usize = 1024;
 const BLOB_MAX: u64 = 64 << 30;
 /// The maximum age of an upload, even if it still makes progress.
 const MAX_UPLOAD_AGE: Duration = Duration::from_secs(24 * 3600);
-/// Unfinished uploads together may use the disk's size divided by this number.
+/// Limits unfinished uploads: together they may use at most the disk's size divided by this number.
 const DISK_SHARE_DIVISOR: u64 = 4;
 /// The number of bytes that an upload receives between two checks of the disk quota.
 const QUOTA_CHECK_BYTES: u64 = 64 << 20;
@@ -173,7 +173,6 @@ impl Upload {
         Ok(Some(Self { path, hash, ended: false }))
     }
 
-    /// Returns the number of bytes received so far.
     pub const fn received(&self) -> u64 {
         self.hash.bytes()
     }

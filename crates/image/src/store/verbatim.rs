@@ -37,14 +37,16 @@ fn normalise_media_type(media_type: &str) -> String {
     media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
-/// Stores the index from which an image was chosen, and retains those of its manifests that are in the store.
+/// Stores the multi-platform index from which a pulled image was chosen. The index retains those of its manifests that are in the
+/// store.
 pub fn hold_index(store: &ContentStore, bytes: &[u8]) -> Result<(), Error> {
     let document = Document::parse(bytes, "the index")?;
     let here = document.descriptors().filter(|descriptor| store.blob_size(&descriptor.digest).is_some()).collect();
     store_manifest(store, bytes, here).map_err(|refusal| Error::content(refusal.message))
 }
 
-/// Stores the manifest and its marker. Fails unless all blobs in `named` are in the store.
+/// Stores a manifest, and the marker file that protects it and the blobs in `named`. Fails unless all those blobs are in the
+/// store.
 fn store_manifest(store: &ContentStore, bytes: &[u8], named: Vec<&Descriptor>) -> Result<(), OciError> {
     let layout = store.layout();
     let staging = layout.staging()?;

@@ -73,8 +73,8 @@ fn referenced_blobs(work: &Work<'_>, digest: &Digest) -> Result<Option<Vec<Diges
     Ok(Some(all.into_iter().collect()))
 }
 
-/// Returns the manifest to export and all its blobs. If `digest` is an index whose images are not all in the store, this server's
-/// platform image is returned instead.
+/// Returns the digest of the manifest to export, and those of all its blobs. If `digest` is an index whose images are not all in
+/// the store, the image for this server's platform is chosen instead.
 pub fn resolve_exportable(work: &Work<'_>, digest: &Digest) -> Result<(Digest, Vec<Digest>)> {
     work.pin_blob(digest).ok_or_else(|| incomplete_error(digest))?;
     if let Some(all) = referenced_blobs(work, digest)? {

@@ -80,7 +80,7 @@ pub fn ensure(store: &ContentStore, digest: &Digest, source: &dyn BlobSource, pr
 
 /// A blob source that tries the local store first. Blobs may already be there from a push or from another image.
 pub struct LocalFirst<'a> {
-    /// Pins the blobs that are found locally, so that they are not pruned.
+    /// The current store operation. It pins the blobs that are found locally, so that they are not pruned.
     pub work: &'a Work<'a>,
     /// The source for blobs that the store lacks.
     pub fallback: &'a dyn Source,
@@ -103,8 +103,8 @@ impl Source for LocalFirst<'_> {
     }
 }
 
-/// Fetches the configuration and layers of a verified manifest, and adds the image to the store. The caller must hold the claim
-/// on the image.
+/// Fetches the configuration and layers of a verified manifest, and adds the image to the store. The caller must hold the
+/// exclusive claim from `ContentStore::claim_image`.
 pub fn fetch_image(work: &Work<'_>, bytes: &[u8], source: &dyn Source) -> Result<LocalImage> {
     let manifest = Document::parse(bytes, "the manifest")?.manifest("the manifest")?;
     let config = read_verified(source, &manifest.config.digest, MAX_CONFIG, "the configuration")?;

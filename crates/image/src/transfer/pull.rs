@@ -19,8 +19,8 @@ pub fn pull(store: &ContentStore, request: &PullRequest, progress: Progress<'_>)
     try_mirrors_then_origin(request, progress, |endpoint| pull_from(store, request, endpoint, progress))
 }
 
-/// Returns the manifest digest that a pull would fetch, or `None` if the tag still points to `known`. That case takes one HEAD
-/// request, which registries do not count as a pull.
+/// Returns the manifest digest that a pull would fetch, or `None` if the tag still points to `known`. An unchanged tag costs only
+/// one HEAD request, which registries do not count as a pull.
 pub fn check_for_update(store: &ContentStore, request: &PullRequest, known: &str) -> Result<Option<String>> {
     try_mirrors_then_origin(request, &|_| {}, |endpoint| {
         let registry = Registry::connect(&store.options().registry, endpoint, Access::Pull, &|_| {})?;
@@ -42,7 +42,7 @@ pub fn tags(store: &ContentStore, request: &PullRequest) -> Result<Vec<String>> 
 
 /// Calls `ask` once for each mirror, and then for the image's own registry, until one succeeds.
 ///
-/// If that registry is unreachable, a mirror that failed only temporarily is tried again, this time with retries.
+/// If the image's own registry is unreachable, a mirror that failed only temporarily is tried again, this time with retries.
 fn try_mirrors_then_origin<T>(
     request: &PullRequest,
     progress: Progress<'_>,
@@ -69,7 +69,7 @@ fn try_mirrors_then_origin<T>(
     }
 }
 
-/// Returns the endpoint of the image in the registry that its name specifies.
+/// Returns the endpoint of the image in its own registry, as opposed to a mirror.
 fn origin(request: &PullRequest) -> Result<Endpoint<'_>> {
     Ok(Endpoint::new(reference(&request.image)?, request.insecure, request.login.as_ref(), &request.connection))
 }
@@ -119,7 +119,8 @@ pub fn reference(text: &str) -> Result<Reference> {
     let bad = |why: &dyn std::fmt::Display| Error::request(format!("{text:?} is not an image in a registry: {why}"));
     api::image::normalise(text).map_err(|e| Error::request(e.to_string()))?;
     let reference: Reference = text.parse().map_err(|e| bad(&e))?;
-    // The parser treats an upper-case first component without a dot or port as part of the repository name, so reject it here.
+    // Reject upper case here. The parser accepts an upper-case first component without a dot or port as part of the repository
+    // name.
     if !api::image::registry::is_repository(reference.repository()) {
         return Err(bad(&format_args!("{:?} is not the name of a repository, which has small letters", reference.repository())));
     }

@@ -67,7 +67,7 @@ fn push_blob(work: &Work<'_>, registry: &Registry<'_>, descriptor: &Descriptor) 
     let size = path.metadata().map_err(io_error("read", &path))?.len();
     let (what, reported) = (format!("layer {digest}"), Cell::new(0_u64));
     let report = |sent: u64| {
-        // The count goes back when an upload starts over.
+        // Use the absolute difference, because `sent` drops when an upload starts over.
         if sent.abs_diff(reported.get()) >= PROGRESS_STEP || (sent == size && reported.get() != size) {
             reported.set(sent);
             report_progress(work.progress, &what, sent, size);

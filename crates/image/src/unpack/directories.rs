@@ -30,7 +30,6 @@ pub struct Directories {
     last: Option<(Vec<u8>, OwnedFd)>,
 }
 
-/// Converts bytes to an `OsStr` file name.
 pub fn os_str(name: &[u8]) -> &OsStr {
     OsStr::from_bytes(name)
 }
@@ -121,7 +120,7 @@ pub fn stat_entry(dir: BorrowedFd<'_>, name: &[u8]) -> Result<Option<FileStat>, 
     }
 }
 
-/// Returns the file type bits of a status.
+/// Returns the file type bits of `st_mode`.
 pub fn kind(stat: &FileStat) -> SFlag {
     SFlag::from_bits_truncate(stat.st_mode & SFlag::S_IFMT.bits())
 }
@@ -156,7 +155,7 @@ pub fn entry_error<'a>(doing: &'a str, path: &'a [u8]) -> impl Fn(Errno) -> Fail
     move |e| Failure::Call { what: format!("{doing} {}", path.escape_ascii()), source: e.into() }
 }
 
-/// Converts the error from opening one of the archive's directories to a failure that explains it.
+/// Converts the error from opening a directory of the archive into a [`Failure`] with an explanatory message.
 fn directory_error(path: &[u8], error: Errno) -> Failure {
     let shown = path.escape_ascii();
     match error {

@@ -27,12 +27,12 @@ use std::{
 
 /// The maximum number of entries in one layer. A whole distribution has about 500,000.
 const MAX_ENTRIES: u64 = 2_000_000;
-/// The paths of init programs. A layer with any of them is a system image.
+/// The paths of init programs. An image whose layer has any of them is for a system container.
 const INIT_PATHS: [&[u8]; 5] = [b"sbin/init", b"usr/sbin/init", b"bin/init", b"lib/systemd/systemd", b"usr/lib/systemd/systemd"];
-/// Multi-call binaries. They always provide an `init` link, so such a link alone does not indicate a system image.
+/// Multi-call binaries. They always provide an `init` link, so such a link alone does not indicate a system container image.
 const MULTI_CALL_BINARIES: [&[u8]; 2] = [b"busybox", b"toybox"];
-/// Files that a multi-call binary's init would start: OpenRC, or BusyBox's default script. With one of them, the layer is a
-/// system image.
+/// Files that BusyBox-style init would start: OpenRC, or BusyBox's default script. Such an init counts as an init system only if
+/// the layer also has one of these.
 const INIT_SCRIPTS: [&[u8]; 3] = [b"sbin/openrc", b"usr/sbin/openrc", b"etc/init.d/rcS"];
 /// The character devices that the runtime gives every container (OCI runtime specification, "Default Devices", plus the console).
 /// These are skipped if an archive lists them. Any other device is rejected.

@@ -1,11 +1,12 @@
 //! The confined process that unpacks one layer. Archives are untrusted, so their paths are resolved in a process that can reach
 //! only the layer's directory.
 //!
-//! The helper process runs `main`. The rest of the crate only starts it and reads its reply. It reads an uncompressed tar archive
-//! from standard input, and prints one line of JSON ([`Outcome`]) to standard output.
+//! This helper process runs `main`. It reads an uncompressed tar archive from standard input, and prints one line of JSON
+//! ([`Outcome`]) to standard output. The rest of the crate only starts the helper and reads its reply.
 //!
-//! Setting `trusted.*` extended attributes needs CAP_SYS_ADMIN, which the helper must not have. It only reports which directories
-//! are opaque. The parent marks them, resolving each path strictly inside the layer and without following links.
+//! Setting `trusted.*` extended attributes needs CAP_SYS_ADMIN, which the helper must not have. The helper therefore only reports
+//! which directories are opaque. The parent marks them, resolving each path strictly inside the layer and without following
+//! links.
 
 mod confine;
 mod directories;
@@ -29,14 +30,12 @@ pub enum Outcome {
     Done(Summary),
     /// The archive was rejected, or unpacking failed.
     Failed {
-        /// The error message.
         message: String,
         /// The category of the failure.
         reason: Reason,
     },
 }
 
-/// The category of an unpack failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reason {
@@ -56,7 +55,7 @@ pub struct Summary {
     /// The opaque directories, which hide the contents of lower layers. Paths are relative to the layer's root and hex-encoded,
     /// because they need not be UTF-8.
     pub opaque: Vec<String>,
-    /// Whether the layer contains a usable init system, which makes it a system image.
+    /// Whether the layer contains a usable init system, so that the image runs as a system container.
     pub init: bool,
     /// The number of entries in the archive.
     pub entries: u64,

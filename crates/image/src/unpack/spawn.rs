@@ -20,8 +20,7 @@ use std::{
 
 /// The maximum size of the helper's reply, a JSON line that lists the opaque directories.
 const MAX_REPLY_BYTES: u64 = 64 << 20;
-/// The capacity of the pipe to the helper, in bytes. The kernel's default is 64 KiB, and only privileged processes may exceed
-/// this value.
+/// The capacity of the pipe to the helper, in bytes. It is the most that an unprivileged process may set; the default is 64 KiB.
 const PIPE_CAPACITY: i32 = 1 << 20;
 
 /// A running unpack helper process. It is killed if dropped before [`Self::finish`].

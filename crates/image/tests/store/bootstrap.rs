@@ -25,7 +25,7 @@ fn request(release: &str, include: &[&str], command: &[&str]) -> BootstrapReques
     }
 }
 
-/// The packages by which Roost recognises a mirror.
+/// The packages that a source must have for Roost to treat it as a distribution mirror.
 const BASE_SYSTEM: [&str; 4] = ["apt", "base-files", "dpkg", "sed"];
 
 /// Writes an unsigned repository that lists these packages.
@@ -84,7 +84,7 @@ fn a_base_system_is_made_in_the_network_that_is_given() {
 fn leftovers(dir: &TempDir) -> Vec<PathBuf> {
     let staging = dir.path().join("images/staging");
     let list = || -> Vec<PathBuf> { fs::read_dir(&staging).unwrap().map(|e| e.unwrap().path()).collect() };
-    // Poll, because the background flush of a marker briefly uses a staging directory.
+    // Poll, because flushing an image to disk in the background briefly uses a staging directory.
     let pause = || std::thread::sleep(std::time::Duration::from_millis(10));
     (0..500)
         .find_map(|_| {

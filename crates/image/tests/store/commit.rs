@@ -266,7 +266,8 @@ fn owners_are_mapped_to_container_ids() {
             fs::write(dir.join(file), file).unwrap();
             chown(dir.join(file), Some(owner), Some(owner)).unwrap();
         }
-        // A file capability as set by root inside a user namespace: revision 3, with the host id of that root.
+        // A file capability as root sets it inside a user namespace: revision 3, which ends with the host uid of that namespace's
+        // root.
         let capability = [0x0300_0001u32, 0x400, 0, 0, 0, 100_000];
         let bytes: Vec<u8> = capability.iter().flat_map(|n| n.to_le_bytes()).collect();
         set_xattr(&dir.join("root"), "security.capability", &bytes);

@@ -91,7 +91,7 @@ fn a_pushed_image_is_run_from_what_was_pushed() {
     assert_eq!((held.digest.as_str(), held.size), (digest.as_str(), manifest.len() as u64));
     let Runnable::Image { digest: runs, config, .. } = held.runs else { panic!("{held:?}") };
     assert_eq!((runs.as_str(), config.command.as_slice()), (digest.as_str(), &["/bin/run".to_owned()][..]));
-    // The source is empty, so this succeeds only if the pushed blobs are used.
+    // The remote blob source is empty, so this succeeds only if the pushed blobs are used.
     let image = fixture.store.ensure(&digest, &Blobs::default(), &no_progress).unwrap();
     assert_eq!(fs::read(top(&image, "more")).unwrap(), b"more");
     // The image survives a restart, and is pruned only when its digest is not in the keep list.
@@ -116,7 +116,7 @@ fn blobs_wait_an_hour_for_their_manifest() {
     let note = store.root().join("arrived").join(&sha(b"early")[7..]);
     let long_ago = UNIX_EPOCH + Duration::from_millis(base::env::now_millis()) - Duration::from_secs(3700);
     fs::File::options().write(true).open(&note).unwrap().set_modified(long_ago).unwrap();
-    // Checking a blob's size protects it for another hour.
+    // Checking a blob's size protects the blob from pruning for another hour.
     assert_eq!(store.store.size(&sha(b"early")), Some(5));
     store.store.prune(&[]).unwrap().discard().unwrap();
     assert_eq!(store.store.size(&sha(b"early")), Some(5));

@@ -255,7 +255,7 @@ fn a_store_opens_repeatedly_on_a_full_disk() {
         open();
         fill(round);
     }
-    // Simulate a process that crashed while it was using the spare trash directory.
+    // Simulate a crash during the use of the spare trash directory, which lets the store delete content on a full disk.
     fs::remove_dir(root.join("spare")).unwrap();
     fill(4);
     open();

@@ -75,7 +75,7 @@ fn a_token_that_expires_during_a_push_is_renewed() {
             assert!(head.target.contains("scope=repository%3Aempty%3Apull%2Cpush"), "{head:?}");
             return Some(response(200, &[], format!(r#"{{"token":"t{current}","expires_in":300}}"#)));
         }
-        // Expire the token at the first upload, and again at the manifest.
+        // Expire the token at the first blob upload, and again at the manifest upload.
         if head.method == "PUT" && head.repeat == 0 {
             valid.fetch_add(1, Ordering::SeqCst);
         }

@@ -7,11 +7,11 @@ use std::{fs, time::Duration};
 const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
 
 impl Lab {
-    /// Adds the image that the app store builds from an app's packages to the cluster. The first test that needs the image builds
-    /// and caches it.
+    /// Imports an app's image, which the app store builds from Debian packages, into the cluster. The first test that needs the
+    /// image builds and caches it.
     ///
-    /// The image's name is a digest of its recipe. If the app store returns a different name from the cached one, the new image
-    /// replaces the cached image.
+    /// The image's name is a digest of its build recipe. If the app store returns a different name from the cached one, the new
+    /// image replaces the cached image.
     #[track_caller]
     pub fn import_app_image(&self, app: &str) {
         let file = cache_dir().unwrap_or_else(|| self.files().to_owned()).join(format!("app-{app}.tar"));
@@ -33,8 +33,8 @@ impl Lab {
         if kept_name.as_deref() == Some(name) {
             return;
         }
-        // Remove the name file first. An interrupted test may leave an archive without a name, but never a name without an
-        // archive.
+        // Remove the file with the image's name first. An interrupted test may then leave an archive without that file, but never
+        // the reverse.
         let _ = fs::remove_file(&named);
         let _ = fs::remove_file(&file);
         self.command(&["image", "export", name, &file]).timeout(BUILD_TIMEOUT).run().assert_code(0);

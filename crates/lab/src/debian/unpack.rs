@@ -1,4 +1,4 @@
-//! Debian packages that a test needs and the machine should not install, or has only in an older version.
+//! Unpacks Debian packages that a test needs, but that should not be installed on the host or are too old there.
 
 use crate::{TestCommand, debian::base_cache::cache_dir};
 use std::{path::PathBuf, process::Command, time::Duration};

@@ -86,9 +86,7 @@ pub fn frame(to: [u8; 6], from: [u8; 6], kind: u16, content: &[u8]) -> Vec<u8> {
 /// The MAC and IP address of a host on a link.
 #[derive(Clone, Copy)]
 pub struct Station {
-    /// The link-layer address.
     pub mac: [u8; 6],
-    /// The IP address.
     pub address: Ipv4Addr,
 }
 

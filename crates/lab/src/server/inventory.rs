@@ -1,9 +1,10 @@
-//! Lists a server's processes, links, rules, mounts and files, so that tests can detect what containers leave behind.
+//! Lists a server's processes, network links, firewall rules, mounts and files, so that tests can detect what containers leave
+//! behind.
 
 use crate::Lab;
 use std::{collections::BTreeSet, time::Duration};
 
-/// The interval between two inventories. Each one runs several programs.
+/// The interval between two listings of a server's resources. Each listing runs several programs.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A list of everything on a server that containers could leak, with one line of text per item.
@@ -12,7 +13,7 @@ pub struct Inventory {
     items: BTreeSet<String>,
 }
 
-/// The first arguments of the Roost processes that may run on a server without any container.
+/// The subcommands of the Roost processes that may run on a server that has no containers.
 const ROOST_PROCESSES: [&str; 4] = ["sandbox-init", "daemon", "manager", "agent"];
 /// A script that prints one line for each link, address, forwarding entry, nftables rule, mount, cgroup and state file. It lists
 /// only mounts below Roost's directories, because a restarted server inherits the host's current mounts, including those of other

@@ -32,7 +32,7 @@ impl Process {
     /// Sends a signal if the process is still running.
     pub fn try_signal(&self, signal: Signal) {
         if self.is_alive() {
-            // The process may exit just now, so errors are ignored.
+            // Ignore errors, because the process may exit at any moment.
             let _ = kill(Pid::from_raw(self.pid), signal);
         }
     }

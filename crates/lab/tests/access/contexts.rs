@@ -1,4 +1,4 @@
-//! Tests a remote client that is set up with nothing but a context link.
+//! Tests a remote client that is set up from nothing but a context link, which holds the settings for connecting to a cluster.
 
 use crate::{API, TIMEOUT, add_context, assert_fails, check_streams, curl, file, laptop, ok, save_ca, with_contexts, words};
 use api::view::Token;
@@ -6,7 +6,7 @@ use lab::{Lab, OUTSIDE, binary, eventually, is_long};
 use nix::sys::signal::Signal;
 use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
 
-/// An additional address of the manager. The link lists it first.
+/// An additional address of the manager. The link that sets up the client lists this address first.
 const FIRST_ADDRESS: &str = "10.200.0.99";
 const APP: &str = r#"title = "Page"
 summary = "A page, for tests"
@@ -98,7 +98,7 @@ fn other_clients_verify_the_certificate(lab: &Lab) {
     let token = ok(lab, "token create --role metrics --address api.example --description scraper");
     assert_eq!(curl(lab, &token, &by_name).0, 200);
     assert_eq!(curl(lab, &token, &[&format!("{API}/metrics")]).0, 200);
-    // Python uses strict X.509 verification since version 3.13.
+    // Check that the certificate passes strict X.509 verification, which Python uses since version 3.13.
     let strict = format!("openssl s_client -connect 10.200.0.1:7443 -x509_strict -verify_return_error -CAfile {ca}");
     lab.exec_on(OUTSIDE, &words(&strict)).run().assert_code(0);
 }

@@ -54,8 +54,8 @@ fn a_digest_gives_no_access_to_other_repositories(lab: &Lab, token: &str, admin:
     assert_eq!(attempts(admin), [201, 201, 200]);
 }
 
-/// Pushes a manifest that lists only the token's own blobs, but whose configuration refers to another repository's layer by its
-/// diff ID. Running the image must fail.
+/// Checks that a token cannot reach another repository's layer through an image configuration. The pushed manifest lists only the
+/// token's own blobs, but its configuration names that layer by diff ID. Running the image must fail.
 fn a_copied_configuration_gives_no_layer_access(lab: &Lab, token: &str, admin: &str, foreign: &str) {
     let own = format!("{REGISTRY}/v2/team/web");
     let mut forged: Value = serde_json::from_str(&curl(lab, token, &[&format!("{own}/manifests/2")]).1).unwrap();

@@ -1,4 +1,4 @@
-//! Servers that accept no inbound connection: s2 is behind a firewall, s3 behind NAT.
+//! Tests servers that accept no inbound connections: s2 is behind a firewall, and s3 behind NAT.
 
 use crate::{TIMEOUT, assert_fails, check_streams, file, ok, words};
 use api::cluster::server::Liveness;
@@ -22,7 +22,8 @@ fn put_s3_behind_nat(lab: &Lab) {
     lab.exec_on(OUTSIDE, &["nft", "-f", "-"]).stdin(ROUTER).run().assert_code(0);
     shell(lab, OUTSIDE, "ip link set p3 nomaster; ip address add 172.16.3.1/24 dev p3");
     shell(lab, "s3", "ip address flush eth0; ip address add 172.16.3.2/24 dev eth0; ip route add default via 172.16.3.1");
-    // A bridge takes the MAC address of one of its ports, so removing a port may have changed it.
+    // Flush the neighbour cache. A bridge takes the MAC address of one of its ports, so removing a port may have changed that
+    // address.
     shell(lab, "s1", "ip neighbour flush dev eth0");
     lab.command_on("s3", &["join", &ok(lab, "token create"), "--name", "s3"]).run().assert_code(0);
 }
@@ -53,7 +54,8 @@ fn the_agent_opens_every_connection() {
     run("s2:two", "from-s3");
     assert_fails(lab.roost(&["logs", "two"]), 8, "roost server set s2 roost.inbound=false");
     ok(&lab, "server set s2 roost.inbound=false");
-    // A connection opened before the label was set, for example to copy the image, retransmits its SYN until it times out.
+    // A connection that was opened before `roost.inbound=false` was set, for example to copy the image, retransmits its SYN until
+    // it times out.
     let is_calling = || !lab.exec_on("s1", &words("ss -Htn state syn-sent")).run().assert_code(0).stdout.is_empty();
     eventually(TIMEOUT, "earlier connection attempts have ended", || !is_calling());
     let captures = ["s1", "s2", "s3"].map(|server| capture_syns(&lab, server));

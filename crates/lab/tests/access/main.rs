@@ -1,4 +1,5 @@
-//! Tests of remote access: contexts, API tokens and their roles, and servers that accept no inbound connections.
+//! Tests of remote access: contexts (a client's saved connections to clusters), API tokens and their roles, and servers that
+//! accept no inbound connections.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
@@ -30,7 +31,8 @@ fn file(lab: &Lab, name: &str) -> String {
     lab.files().join(name).display().to_string()
 }
 
-/// Builds a `roost` command for a remote client, which runs in another network namespace and has only its saved contexts.
+/// Builds a `roost` command for a remote client, which runs in another network namespace and can reach the cluster only through
+/// its saved contexts.
 fn laptop(lab: &Lab, line: &str) -> TestCommand {
     with_contexts(lab, lab.command_on(OUTSIDE, &words(line)))
 }

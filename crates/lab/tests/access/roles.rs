@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const ROLES: [&str; 4] = ["admin", "read", "metrics", "deploy:web"];
 const CANARY: &str = "canary-5f3a";
 
-/// A request to test, with its access verb and whether it refers only to resources of `deploy:web`.
+/// A request to test, with the verb that it needs in the role table and whether it refers only to resources that the role
+/// `deploy:web` owns.
 struct Call {
     method: String,
     url: String,

@@ -9,7 +9,7 @@ const JOBS: [(&str, &str); 4] =
 /// The names of the standalone containers that the test creates and deletes.
 const STANDALONE: [&str; 4] = ["u", "v", "w", "x"];
 const MAX_INSTANCES: u64 = 4;
-/// A program that handles no signal specially and runs until it is stopped.
+/// The arguments for a program that has no signal handlers and runs until it is stopped.
 const PROGRAM: &str = "-- /bin/sleep 100000";
 
 /// Applies one random change to a job or a standalone container.

@@ -11,8 +11,8 @@ use std::time::Duration;
 pub enum FaultScope {
     /// Faults may kill any process.
     All,
-    /// The manager and all agents except the one on `s2` are paused and disconnected but never killed, so they run until the end
-    /// of the test.
+    /// Faults may pause and disconnect the manager and the agents, but kill only those on `s2`. The others therefore run until
+    /// the end of the test.
     Sparing,
 }
 
@@ -23,11 +23,11 @@ const MAX_FAULT_MILLIS: u64 = 2500;
 const MAX_PAUSE_MILLIS: u64 = 700;
 
 fn sleep_randomly(rng: &mut Rng, most: u64) {
-    // The sleep is deliberate: it randomises the timing and waits for no condition.
+    // This sleep is deliberate: it randomises the timing, so there is no condition to wait for.
     std::thread::sleep(Duration::from_millis(rng.next_below(most)));
 }
 
-/// Injects one random fault and, unless it ends by itself, ends it after a while. During the fault, a process on another server
+/// Injects one random fault, and ends it after a while unless it ends by itself. During the fault, a process on another server
 /// may be killed.
 pub fn inject_random(lab: &Lab, scope: FaultScope, rng: &mut Rng) {
     let mut servers = lab.servers();

@@ -1,6 +1,6 @@
 //! Injects random faults while jobs and containers are created, scaled, upgraded, renamed, stopped and removed. It then checks
-//! these properties: every acknowledged change took effect, no slot runs twice, nothing is leaked, and Roost's own processes have
-//! not grown.
+//! these properties: every acknowledged change took effect, no replica of a job runs twice, nothing is leaked, and Roost's own
+//! processes have not grown in memory or file descriptors.
 //!
 //! `ROOST_CHAOS_SECONDS` sets the duration and `ROOST_CHAOS_SEED` the seed. The same seed gives the same changes and faults, but
 //! not the same timing.
@@ -28,7 +28,7 @@ const DEFAULT_SECONDS: u64 = 18;
 const DEFAULT_SEED: u64 = 10;
 /// The size of each server's disk, in megabytes and inodes. It is large enough for the test and small enough to fill quickly.
 const DISK: (u32, u32) = (256, 12_000);
-/// The maximum duration of one round of faults. The properties are checked after each round.
+/// The maximum duration of one round of fault injection. The cluster's state is checked after each round.
 const MAX_ROUND_SECONDS: u64 = 45;
 /// A generous timeout for any step on a loaded machine.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
@@ -58,8 +58,8 @@ fn after_any_faults_everything_is_as_acknowledged_and_nothing_is_left() {
     let length = Duration::from_secs(seconds) / u32::try_from(rounds).unwrap();
     let (mut rng, mut model, mut sizes) = (Rng(seed), Model::default(), Vec::new());
     for round in 0..rounds {
-        // The first third of the rounds may kill any process. Later rounds spare some processes, so that their growth can be
-        // measured.
+        // Faults in the first third of the rounds may kill any process. Later rounds spare some processes, so that their memory
+        // growth can be measured.
         let mood = if round * 3 < rounds { FaultScope::All } else { FaultScope::Sparing };
         log(&format!("round {round}, {mood:?}"));
         run_round(&lab, (&mut rng, &mut model), (mood, length));
@@ -90,7 +90,8 @@ fn run_round(lab: &Lab, (rng, model): (&mut Rng, &mut Model), (mood, length): (F
             fault::inject_random(lab, mood, &mut faults);
         }
         done.store(true, Ordering::Relaxed);
-        // The thread with the changes may be waiting for a manager that was just paused or disconnected.
+        // Recover before joining, because the thread that applies the changes may be waiting for a manager that was just paused
+        // or disconnected.
         fault::recover(lab);
         changes.join().unwrap();
     });

@@ -1,5 +1,5 @@
 //! A model of the expected cluster state. After an acknowledged change only the new state is valid. After an interrupted change
-//! both the old and the new state are.
+//! both the old and the new state are valid.
 
 use crate::{TIMEOUT, log};
 use api::view::{ContainerView, InstanceState, JobView};
@@ -33,9 +33,10 @@ pub struct State {
 /// The states that the cluster may be in, given the responses so far.
 pub struct Model {
     candidates: Vec<State>,
-    /// Whether each container should be running, by mark. There is no entry after an interrupted start or stop.
+    /// Whether each container should be running, keyed by its unique label (`Container::mark`). There is no entry after an
+    /// interrupted start or stop.
     pub should_run: BTreeMap<String, bool>,
-    /// The number of marks issued so far.
+    /// The number of unique labels (marks) that have been given to containers and job templates so far.
     pub marks: u64,
     pub acknowledged: u64,
     pub interrupted: u64,
@@ -78,8 +79,8 @@ impl Model {
         self.should_run.clear();
     }
 
-    /// Reads the actual state, waiting for the manager if necessary, and asserts that it is one of the candidates. It then
-    /// becomes the only candidate.
+    /// Reads the cluster's actual state, waiting for the manager if necessary, and asserts that the model allows it. From then
+    /// on, the model allows only that state.
     #[track_caller]
     pub fn observe(&mut self, lab: &Lab) -> State {
         let is = eventually_some(TIMEOUT, "the manager responds", || read_state(lab));
@@ -88,14 +89,14 @@ impl Model {
         is
     }
 
-    /// Runs a command that should result in the state `next`, updates the candidates, and returns the outcome.
+    /// Runs a command that should result in the state `next`, updates the set of possible states, and returns the outcome.
     #[track_caller]
     pub fn change(&mut self, lab: &Lab, line: &str, next: State) -> Outcome {
         let out = lab.roost(&line.split(' ').collect::<Vec<_>>());
         let answer = match out.code {
             0 => Outcome::Acknowledged,
-            // The change was rejected: there is no capacity while servers are lost, a predecessor is still being removed, or the
-            // manager is not listening.
+            // The change was rejected: there is no capacity while servers are lost, an earlier job or container of the same name
+            // is still being removed, or the manager is not listening.
             4 | 6 => Outcome::Rejected,
             8 if out.stderr.contains("nothing listens") => Outcome::Rejected,
             // The request was interrupted, so the change may or may not have been applied.
@@ -118,7 +119,7 @@ impl Model {
     }
 }
 
-/// The outcome of a change.
+/// Whether a change was acknowledged, rejected or interrupted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Acknowledged,

@@ -31,8 +31,8 @@ fn is_running(one: &ContainerView) -> bool {
     one.phase == Some(Phase::Running) && one.health == Some(Health::Healthy) && one.wanted == Some(Wanted::Run)
 }
 
-/// Asserts that the cluster converges on the acknowledged state: each slot runs once, each container is running or stopped as
-/// requested, and the number of processes matches.
+/// Asserts that the cluster converges on the acknowledged state: each replica of a job runs once, each container is running or
+/// stopped as requested, and the number of processes matches.
 pub fn assert_converges(lab: &Lab, model: &mut Model) {
     let state = model.observe(lab);
     // After an interrupted start or stop the container's desired state is unknown, so start it.
@@ -141,11 +141,12 @@ impl Footprint {
     }
 }
 
-/// The growth that is tolerated when there are few samples. It covers pooled connections and pages that the allocator has not
-/// released.
+/// The number of additional file descriptors that is tolerated when there are few samples. This slack, like that for memory,
+/// covers pooled connections and pages that the allocator has not released.
 const DESCRIPTOR_SLACK: u64 = 8;
 const KIBIBYTE_SLACK: u64 = 1024;
-/// From this number of samples on, one outlier cannot affect the median, so the 20 % limit applies without slack.
+/// With at least this many samples, one outlier cannot affect the median, so the limit of 20 % growth applies without extra
+/// tolerance.
 const SAMPLES_WITHOUT_SLACK: usize = 9;
 
 /// Returns the median of one measurement of a process over the samples.

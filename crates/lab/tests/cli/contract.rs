@@ -1,5 +1,5 @@
-//! Tests the command line's stable contract: output formats, dry runs, flat and canonical command forms, help, and the OpenAPI
-//! document.
+//! Tests the command line's stable contract: output formats, dry runs, one-word and two-word command forms (`addjob` and
+//! `job add`), help, and the OpenAPI document.
 
 use api::cluster::server::Liveness;
 use lab::{Lab, Output, TestCommand, binary, command_line::words, eventually};
@@ -156,7 +156,7 @@ fn dry_runs_report_changes_without_applying_them() {
     ];
     for line in changes.into_iter().map(str::to_owned).chain(more) {
         let out = lab.roost(&[&words(&line)[..], &["--dry-run"]].concat());
-        // A subnet that containers use is reported as a conflict, just as without `--dry-run`.
+        // Changing a subnet that containers use is reported as a conflict, just as without `--dry-run`.
         let expected = if line.starts_with("setsubnet") { 4 } else { 2 };
         assert!(out.code == expected && out.stdout.is_empty() == (expected == 4), "{out}");
         assert_eq!(state(), before, "it changed something\n{out}");
@@ -259,7 +259,7 @@ fn flat_canonical_and_flockport_forms_are_equivalent() {
     ];
     let flockport = lab.files().join("flockport");
     std::os::unix::fs::symlink(binary(), &flockport).unwrap();
-    // Drop the lines with resource usage and image age, because they change between two runs.
+    // Drop the lines with resource usage, because they change between two runs.
     let without_volatile = |text: String| -> String {
         text.lines().filter(|line| !["usage", "memory", "cpu", "load"].iter().any(|word| line.contains(word))).collect()
     };
@@ -365,7 +365,8 @@ fn the_api_describes_itself() {
     let ask = |method: &str, path: &str| {
         let mut command = Command::new("curl");
         if path == api::cluster::install::BINARY {
-            // Discard the body: the binary contains every API error message, so it would match the checks below.
+            // Discard the body: it is the `roost` binary, which contains every API error message and so would match the checks
+            // below.
             command.args(["-o", "/dev/null"]);
         }
         let data = ["--max-time", "5", "-X", method, "-H", "content-type: application/json"];

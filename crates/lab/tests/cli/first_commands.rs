@@ -1,5 +1,5 @@
-//! Tests the commands that a new user tries first: `show` and `stats` with any name, a server prefix on a container's name, and
-//! other tools' commands.
+//! Tests the commands that a new user tries first: `show` and `stats` with the name of any resource, a container name with a
+//! server prefix such as `s2:web`, and commands known from other tools.
 
 use lab::{
     Lab,

@@ -1,12 +1,12 @@
-//! A command that names something which does not exist fails with exit code 3.
+//! Tests that a command fails with exit code 3 if it names something that does not exist.
 
 use lab::{
     Lab,
     command_line::{fails, ok, words},
 };
 
-/// Command lines, separated by semicolons and line ends. The container `c`, the job `j`, the volume `v`, the config `cf`, the secret `se` and
-/// the network `net` exist. `c` and `j` offer no service.
+/// Command lines that each name something that does not exist, separated by semicolons and line ends. The container `c`, the job
+/// `j`, the volume `v`, the config `cf`, the secret `se` and the network `net` do exist. `c` and `j` register no service.
 const MISSING: &str = "
     ls nope; ls -f server=nope; ps nope; ps -f server=nope; show nope; show j/9; show s2:nope; show nope:c
     inspect nope; inspect c nope; inspect nope:c; start nope; stop nope; stop j/9; stop nope:c

@@ -73,7 +73,7 @@ impl Model {
                 *may = BTreeSet::from([new]);
                 self.acknowledged += 1;
             }
-            // Nothing changes if the job's predecessor is still being removed, or if the manager was not listening.
+            // Nothing changes if an earlier job of the same name is still being removed, or if the manager was not listening.
             4 if out.stderr.contains("still being removed") => {}
             8 if out.stderr.contains("nothing listens") => {}
             // The request was interrupted, so the change may or may not have been applied.
@@ -91,7 +91,7 @@ fn first_duplicate<T: Ord + Clone>(mut all: impl Iterator<Item = T>) -> Option<T
     all.find(|one| !seen.insert(one.clone()))
 }
 
-/// Asserts that the manager's list has no duplicate id, address or running slot.
+/// Asserts that the manager's list has no duplicate id or address, and that no replica of a job runs twice.
 fn assert_unique(all: &[ContainerView]) {
     assert_eq!(first_duplicate(all.iter().filter_map(|one| one.id)), None, "an id twice: {all:?}");
     assert_eq!(first_duplicate(all.iter().filter_map(|one| one.address)), None, "an address twice: {all:?}");

@@ -1,6 +1,7 @@
 //! Tests full disks: the container that fills a disk is stopped, Roost keeps running, and everything recovers once space is free.
 //!
-//! With `ROOST_LONG=1` each server's disk is filled twenty times in turn, and the promised recovery time is enforced.
+//! With `ROOST_LONG=1` each server's disk is filled twenty times in turn, and recovery must take no longer than
+//! `PROMISED_RECOVERY`.
 
 use api::{
     report::Phase,
@@ -16,10 +17,11 @@ use std::{
 
 /// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The promised time to recover after space becomes free.
+/// The time within which Roost promises to recover after disk space becomes free.
 const PROMISED_RECOVERY: Duration = Duration::from_secs(5);
 
-/// Returns the promised recovery time, doubled in the short form because other tests run in parallel.
+/// Returns the time allowed for recovery from a full disk. Without `ROOST_LONG` it is twice the promised time, because other
+/// tests run in parallel.
 fn recovery_timeout() -> Duration {
     if is_long() { PROMISED_RECOVERY } else { 2 * PROMISED_RECOVERY }
 }

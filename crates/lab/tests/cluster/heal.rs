@@ -1,4 +1,5 @@
-//! Tests that jobs heal when servers die, are partitioned or become slow, and that no slot is duplicated in the plan or in DNS.
+//! Tests that jobs heal when servers die, are partitioned or become slow, and that no replica is scheduled twice or listed twice
+//! in DNS.
 
 use api::{
     plan::Wanted,
@@ -20,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The arguments for BusyBox's web server, without the document root.
 const HTTPD: [&str; 6] = ["--", "/bin/httpd", "-f", "-p", "80", "-h"];
 
-/// Returns how long a fault lasts: `seconds` normally, or the full `promised` time with `ROOST_LONG`.
+/// Returns how long a fault lasts: `seconds` normally, or the longer `promised` seconds if `ROOST_LONG` is set.
 fn fault_duration(seconds: u64, promised: u64) -> Duration {
     Duration::from_secs(if lab::is_long() { promised } else { seconds })
 }
@@ -35,7 +36,7 @@ fn add_web(lab: &Lab, count: &str, more: &[&str]) {
     .concat());
 }
 
-/// Returns the slot, server and address of each instance that is reported as running and healthy.
+/// Returns the replica number, server and address of each instance that is reported as running and healthy.
 fn running(job: &JobView) -> Vec<(u32, String, Ipv4Addr)> {
     let all = job.instances.iter().filter(|one| one.wanted == Some(Wanted::Run) && one.health == Some(Health::Healthy));
     all.filter(|one| one.state == InstanceState::Running)
@@ -88,7 +89,7 @@ fn an_image_outlives_the_server_that_imported_it() {
     let copied = |to: &str| lab.ok(&["events"]).stdout.contains(&format!("copied to {to}"));
     eventually(TIMEOUT, "two copies", || ["s1", "s3", "s4"].iter().filter(|to| copied(to)).count() == 2);
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
-    // The server without a copy fetches the image from the servers that have one.
+    // The server without a copy of the image fetches it from the servers that have one.
     for server in ["s1", "s3", "s4"] {
         let answer = lab.ok(&["run", "--rm", "--server", server, "kept", "--", "/bin/cat", "/kept"]);
         assert_eq!(answer.stdout, "here\n", "{server}");
@@ -146,7 +147,8 @@ fn a_partition_never_duplicates_a_slot_and_heals_quickly() {
     );
     lab.sandbox(&["heal", "s2"]).run().assert_code(0);
     let healed = base::env::instant();
-    // The web server ignores SIGTERM. It must be killed before its default grace period of ten seconds is over.
+    // The replaced web server ignores SIGTERM. The reconnected server must kill it before the default grace period of ten seconds
+    // is over.
     before.assert_no_leaks(&lab, "s2", Duration::from_secs(10));
     let job = lab.job("web");
     assert!(is_complete(&job, "") && job.instances.len() == 6, "{:?}", job.instances);

@@ -110,7 +110,7 @@ fn a_server_whose_address_changes_stays_in_its_cluster() {
     eventually(TIMEOUT, "other containers reach it", || page(&near, (before.address.unwrap(), 80).into()));
     eventually(TIMEOUT, "clients reach it", || page(&outside, "10.200.0.77:8080".parse().unwrap()));
     lab.ok(&[&["run", "-d", "s2:new", "tiny"], &HTTPD[..]].concat());
-    // Now move the manager. It must contact the other servers, because they only have its old address.
+    // Now change the manager's address. It must contact the other servers, because they only have its old address.
     move_to(&lab, "s1", "10.200.0.78");
     eventually(TIMEOUT, "s2 follows its manager", || lab.server_views().iter().all(|view| view.liveness == Liveness::Alive));
     eventually(TIMEOUT, "root on s2 finds it", || lab.command_on("s2", &["server", "list"]).run().code == 0);
@@ -119,7 +119,7 @@ fn a_server_whose_address_changes_stays_in_its_cluster() {
     assert_eq!(lab.container("on-s2").pid, before.pid);
 }
 
-/// The typical case is a laptop that moves to another network.
+/// Checks that a cluster of one server survives an address change, as when a laptop moves to another network.
 #[test]
 fn a_single_server_cluster_survives_an_address_change() {
     let lab = Lab::with_tiny(1);

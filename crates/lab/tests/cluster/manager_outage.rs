@@ -10,14 +10,14 @@ use std::{
     time::Duration,
 };
 
-/// The timeout for detecting a dead backend. Five seconds are promised. This adds a margin for load, but is less than TCP needs
-/// to detect a dead manager.
+/// The timeout for detecting a dead backend. Roost promises five seconds. This value adds a margin for load, but is less than TCP
+/// needs to detect a dead manager.
 const DETECT_TIMEOUT: Duration = Duration::from_secs(8);
 /// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// A request that takes longer went to a dead backend.
+/// The timeout for one request. A request that takes longer is assumed to have gone to a dead backend.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
-/// Serves the instance's host name, and is healthy while `/tmp/ready` exists.
+/// A script that serves the instance's host name over HTTP. The instance is healthy while `/tmp/ready` exists.
 const SERVE: &str = "hostname >/srv/index.html; touch /tmp/ready; echo started; exec httpd -f -p 80 -h /srv";
 
 fn words(line: &str) -> Vec<&str> {
@@ -75,7 +75,7 @@ fn kill_without_restart(lab: &Lab, server: &str, part: &str) -> lab::Process {
     daemon
 }
 
-/// UDP clients that keep their sockets, one for each instance of `web`, and the sockets of those instances.
+/// UDP flows to the job `web`: one long-lived client socket for each instance, and the instances' receiving sockets.
 struct Flows {
     clients: Vec<UdpSocket>,
     receivers: Vec<UdpSocket>,

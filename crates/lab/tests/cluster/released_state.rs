@@ -42,12 +42,12 @@ fn a_server_starts_on_the_state_of_format_1() {
     lab.sandbox(&["kill", "s1"]).run().assert_code(0);
     let replace = r#"find "$1" -mindepth 1 -delete && cp -a "$0/state/." "$1""#;
     lab.exec_on(OUTSIDE, &["sh", "-c", replace, &folder, &state]).run().assert_code(0);
-    // The server's certificate in the fixture expires after a year.
+    // Reissue the server's certificate, because the one in the fixture expires after a year.
     crate::certificate::reissue(lab, "s1", "365");
     lab.sandbox(&["start", "s1"]).run().assert_code(0);
     assert_data_is_intact(lab);
 
-    // This passphrase was stored with a byte order mark and a trailing space.
+    // In the fixture, this passphrase was stored with a byte order mark and a trailing space.
     lab.command(&["secret", "key", "recover", "-"]).stdin("correct horse battery\n").run().assert_code(0);
     for list in ["volume snapshots data", "snapshot list one"] {
         assert!(ok(lab, list).stdout.contains("first"), "{list}");

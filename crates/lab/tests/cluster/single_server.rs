@@ -9,7 +9,8 @@ use std::{collections::BTreeSet, path::Path, process::Command, time::Duration};
 
 /// A generous timeout for the whole script on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// The cgroup of a Roost that runs directly on the host. The test must not touch it, so it waits until the cgroup is gone.
+/// The cgroup of a Roost installation that runs directly on the host. The test must not touch that cgroup, so it waits until the
+/// cgroup is gone.
 const HOST_CGROUP: &str = "/sys/fs/cgroup/pids/roost";
 
 /// Defines the shell function `look`, which lists every kind of resource that Roost creates on a machine.

@@ -64,7 +64,7 @@ fn a_commit_captures_the_current_files() {
     lab.ok(&[&["run", "-d", "four", "web:4", "--server", "s1"], &SLEEP[..], &["3600"]].concat());
     assert_eq!(file_state(&lab, "four"), "two\nfresh\n");
     assert!(images(&lab, &[]).iter().any(|image| image.name == "web:4"));
-    // A container that never ran commits to an unchanged image.
+    // Committing a container that never ran gives an image with no changes.
     lab.ok(&["create", "s3:new", "tiny", "/bin/sleep", "9"]);
     lab.ok(&["commit", "new", "plain"]);
     lab.ok(&[&["run", "-d", "plain1", "plain", "--server", "s2"], &SLEEP[..], &["3600"]].concat());

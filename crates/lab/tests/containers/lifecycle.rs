@@ -326,8 +326,8 @@ fn ports_and_bind_mounts_place_a_container_on_the_local_server() {
         assert_eq!(home(server, &format!("{server}-own"), &["-p", "127.0.0.1:8081:80"]), server);
         assert_eq!(home(server, &format!("{server}-files"), &["-v", "/srv:/srv"]), server);
     }
-    // If the port is taken on this server, the container is placed on another. That is not possible for a port bound to this
-    // server's address.
+    // If the port is taken on the server where the command runs, the container is placed on another. That is not possible for a
+    // port that is bound to one of this server's addresses.
     assert_ne!(home("s2", "other", &["-p", "8080:80"]), "s2");
     lab.command_on("s2", &["run", "-d", "none", "tiny", "-p", "127.0.0.1:8081:80", "--", "/bin/sleep", "600"])
         .run()

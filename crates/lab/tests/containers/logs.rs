@@ -16,8 +16,8 @@ fn logs_of_a_crashed_instance_survive_its_replacement() {
         out.stdout + &out.stderr
     };
     eventually(TIMEOUT, "the previous log is kept", || output(&["logs", "--previous", "broken/1"]).contains("DB_URL is missing"));
-    // `logs` must show output whether or not the slot has an instance right now. A new instance may not have printed anything
-    // yet.
+    // `logs` must show output whether or not the job's replica has an instance right now. A new instance may not have printed
+    // anything yet.
     for _ in 0..5 {
         eventually(TIMEOUT, "the log has output", || output(&["logs", "broken/2"]).contains("on broken-2"));
         std::thread::sleep(Duration::from_millis(200));

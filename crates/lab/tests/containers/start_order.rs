@@ -57,7 +57,7 @@ fn a_failed_dependency_is_reported_without_waiting() {
         let out = lab.fails(line, 6);
         assert!(out.stderr.contains("it comes after db, which has ended with exit code 3"), "{out}");
     }
-    // The dependants were still created, and start once `db` runs.
+    // The containers that depend on `db` were still created, and start once `db` runs.
     lab.fails(&["rename", "db", "base"], 4);
     lab.ok(&["rm", "db"]);
     lab.ok(&["run", "-d", "--name", "db", "tiny", "/bin/sleep", "600"]);

@@ -142,7 +142,7 @@ fn long_and_unterminated_lines_are_logged_unchanged() {
     eventually(TIMEOUT, "the prompt is followed", || following.stderr() == "Sure? ");
 }
 
-/// An open request whose response is read no further than its status.
+/// An open HTTP request whose response is read only as far as its status line.
 struct IdleRequest<S>(S);
 
 impl<S: std::io::Read + std::io::Write> IdleRequest<S> {
@@ -160,7 +160,7 @@ impl<S: std::io::Read + std::io::Write> IdleRequest<S> {
     }
 }
 
-/// Returns the number of streams to open of each kind. It exceeds an agent's limit for one client.
+/// Returns the number of streams to open of each kind. The number exceeds an agent's limit for one client.
 fn stream_count() -> usize {
     if is_long() { 500 } else { 140 }
 }
@@ -226,12 +226,13 @@ fn idle_streams_never_block_containers_or_dns() {
     };
     let get = |rest: &str| format!("GET /v1/containers/c1/{rest} HTTP/1.1\r\nHost: x\r\n\r\n");
     let kinds = [post("exec", r#"{"command":["/bin/cat"],"stdin":true}"#), post("attach", "null"), get("logs?follow=true")];
-    // Copies over the limit are queued instead of rejected, so they get no response yet.
+    // `cp` requests over the stream limit are queued instead of rejected, so they get no response yet.
     let copy = get("archive?path=/srv/big");
     let begin = |request: &str| IdleRequest::send(UnixStream::connect(lab.socket("s1")).unwrap(), request);
     let mut held: Vec<_> = (0..stream_count()).map(|_| begin(&copy)).collect();
     for kind in &kinds {
-        // Open a few at a time until one is rejected because of the limit. On a loaded machine, others may fail with a timeout.
+        // Open a few streams at a time until one is rejected because of the limit. On a loaded machine, others may fail with a
+        // timeout.
         let (mut opened, mut full) = (0, false);
         while !full || opened < stream_count() {
             assert!(opened < 2 * stream_count(), "too many of these were accepted: {kind}");

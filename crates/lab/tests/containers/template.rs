@@ -117,7 +117,7 @@ fn host_names_aliases_and_dns_settings_apply() {
     for line in [format!("{address}\tdb.example.org db"), format!("{server}\tup"), "10.9.9.9\told".to_owned()] {
         assert!(hosts.lines().any(|known| known == line), "{line}: {hosts}");
     }
-    // An alias cannot take a container's name, and a container cannot take an alias.
+    // A DNS alias cannot have the name of an existing container, and a container cannot have the name of an existing alias.
     let alias = |alias: &str| template("sleep 600", &json!({}), &json!({"naming": {"aliases": [alias]}}));
     assert!(create_rejected(&lab, "x", &alias("db")).contains("cannot be an alias"));
     assert!(create_rejected(&lab, "store", &template("sleep 600", &json!({}), &json!({}))).contains("is an alias of"));
@@ -194,7 +194,7 @@ fn a_job_runs_to_completion_and_does_nothing_twice() {
     eventually(TIMEOUT, "two have done their work", || lab.job("sum").completed == 2);
     let logs = lab.ok(&["logs", &format!("sum/{}", third[0])]).stdout;
     assert_eq!(logs, "begun\nworked\n", "it is not started again, and its logs are there");
-    // When a server is lost, only its uncompleted slots are started elsewhere.
+    // When a server is lost, only its replicas that have not completed are started elsewhere.
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     eventually(TIMEOUT, "four are running", || {
         // Read the instances on s2 first. Until the server is declared lost, its instances count as running.
@@ -213,7 +213,7 @@ fn a_job_runs_to_completion_and_does_nothing_twice() {
 #[test]
 fn an_upgrade_waits_until_new_instances_are_ready() {
     let lab = Lab::with_tiny(3);
-    // An instance returns the wrong page until it is ready.
+    // Each instance serves a placeholder page until it is ready.
     let serve = |word: &str| {
         let warm = format!("echo early > /www/index.html; httpd -f -p 80 -h /www & sleep 2; echo {word} > /www/index.html");
         format!("trap 'exit 0' TERM; {warm}; touch /tmp/ready; while :; do sleep 0.1; done")

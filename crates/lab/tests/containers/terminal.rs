@@ -153,7 +153,7 @@ fn without_i_nothing_is_read_and_with_it_input_stays_open() {
     assert_eq!(out.stdout, "");
     lab.ok(&["run", "-di", "--stop-timeout", "300ms", "c2", "tiny", "--", "/bin/cat"]);
     for word in ["one", "two"] {
-        // The client's input ends, but the container's standard input stays open.
+        // The client's input ends here, but the container's standard input must stay open.
         let mut attached = lab.command(&["attach", "c2"]).stdin(format!("{word}\n")).start();
         eventually(TIMEOUT, word, || attached.stdout() == format!("{word}\n"));
         assert!(attached.is_running() && is_running(&lab, "c2"));
@@ -333,7 +333,7 @@ fn a_client_that_does_not_read_holds_nothing_up_and_costs_the_shim_little() {
         let last = format!("that was {count}\n");
         eventually(TIMEOUT, "the log has all of it", || lab.ok(&["logs", "--tail", "1", "c1"]).stdout == last);
     };
-    // Once attached, this client receives the output that other clients trigger.
+    // Once attached, this client also receives the output that other clients' input triggers.
     eventually(TIMEOUT, "attached", || {
         send(3);
         stuck.screen().contains("that was 3")

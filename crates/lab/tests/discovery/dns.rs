@@ -88,7 +88,8 @@ fn resolved_addresses_accept_connections_while_a_job_is_scaled() {
         if found.is_empty() {
             return Err("no address of a job that always runs".to_owned());
         }
-        // Connect to only one address per lookup. Otherwise the answer could be a second old on a busy machine.
+        // Connect to only one address per DNS lookup. Otherwise, on a busy machine, the answer could be a second old by the time
+        // its last address is used.
         let address = found[usize::try_from(number).unwrap_or(0) % found.len()];
         let asked = base::env::instant();
         let met = TcpStream::connect_timeout(&(address, 80).into(), CONNECT_TIMEOUT);

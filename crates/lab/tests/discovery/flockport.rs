@@ -1,5 +1,5 @@
-//! Runs the command lines from Flockport's description of service discovery, verbatim and in order, and checks their documented
-//! effects.
+//! Runs the service discovery commands from the guide of Flockport, a container manager whose commands Roost accepts. They run
+//! verbatim and in order, and their documented effects are checked.
 
 use lab::{Lab, OUTSIDE, eventually};
 use std::{net::Ipv4Addr, time::Duration};
@@ -7,7 +7,7 @@ use std::{net::Ipv4Addr, time::Duration};
 /// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const TEXT: &str = include_str!("flockport/discovery.txt");
-/// The address at which Flockport's text adds the endpoint to server s1.
+/// The address that Flockport's guide gives to the discovery endpoint on server s1.
 const ENDPOINT: &str = "10.0.4.10";
 
 /// Starts three servers with the subnets from Flockport's text, and its five containers, each of which serves a page on port 80.
@@ -50,7 +50,7 @@ fn every_flockport_command_line_works_as_documented() {
     assert_eq!(lines.len(), 13);
     for line in lines {
         let words: Vec<&str> = line.split(' ').collect();
-        // One command line ends a sentence and includes its full stop.
+        // In Flockport's guide, one command line ends a sentence, so it has a trailing full stop.
         let out = match line.strip_suffix('.') {
             Some(whole) => {
                 assert!(lab.fails(&words, 2).stderr.contains("leave out the full stop"));

@@ -11,11 +11,11 @@ use std::{
 
 /// Longest wait for a database to start or to take over, on a loaded machine.
 const START_TIMEOUT: Duration = Duration::from_secs(240);
-/// How long the former leader is watched after the partition has healed: four of Patroni's cycles.
+/// How long the former leader is watched after the partition has healed: four iterations of Patroni's main loop.
 const AFTER_HEALING: Duration = Duration::from_secs(40);
 /// The user and group `nobody`. PostgreSQL refuses to run as root.
 const UNPRIVILEGED_ID: u32 = 65_534;
-/// The endpoints on s1, which has the manager, and on s2.
+/// The addresses of the discovery endpoints on s1, which runs the manager, and on s2.
 const ENDPOINTS: [&str; 2] = ["10.0.4.10", "10.0.5.10"];
 
 /// Patroni with its PostgreSQL on one server. Its log is printed if the test fails.
@@ -37,7 +37,7 @@ impl Member {
             [("SERVER", server), ("ENDPOINT", endpoint), ("ADDRESS", &address), ("PROGRAMS", &programs), ("FOLDER", &path)];
         let config = values.iter().fold(include_str!("patroni.yml").to_owned(), |text, (name, value)| text.replace(name, value));
         fs::write(dir.join("patroni.yml"), config).unwrap();
-        // The packages appear at their usual paths, in a mount namespace of their own.
+        // Overlay the unpacked packages on `/usr` in a private mount namespace, so that their files appear at the usual paths.
         let script = format!(
             "mount -t overlay -o lowerdir=$0/usr:/usr overlay /usr && cd $1 && exec setpriv --reuid={UNPRIVILEGED_ID} --regid={UNPRIVILEGED_ID} \
              --clear-groups env -i PATH=/usr/bin LC_ALL=C.UTF-8 patroni patroni.yml"
@@ -117,7 +117,8 @@ fn patroni_has_one_primary_when_its_leader_loses_the_endpoint() {
     fail_over(ENDPOINTS[0]);
 }
 
-/// The leader's endpoint still answers, and its replica still shows the leader as the holder of the lock.
+/// Checks the case in which the leader is partitioned together with its discovery endpoint. That endpoint still answers, and its
+/// stale copy of the state still shows the leader as the holder of the lock.
 #[test]
 #[ignore = "long: Patroni fails over with its default times"]
 fn patroni_has_one_primary_when_its_leader_is_cut_off_with_its_endpoint() {

@@ -50,11 +50,11 @@ fn flags_take_effect_inside_the_container() {
         ("--add-host up:host-gateway", "grep -c -w up /etc/hosts", "1"),
         ("--dns 9.9.9.9 --dns-search example.org --dns-option ndots:3", "cat /etc/resolv.conf", RESOLV_CONF),
         ("--cpuset-cpus 0", "grep Cpus_allowed_list /proc/self/status | cut -f 2", "0"),
-        // The quota is scaled to the period that all containers use, 100000.
+        // Roost scales the quota to the period that all containers use, 100000 microseconds.
         ("--cpu-period 50000 --cpu-quota 20000", QUOTA, "40000"),
         ("--network none", "ls /sys/class/net; ip route | wc -l", "lo\n0"),
     ] {
-        // `--entrypoint` replaces the stand-in's entrypoint, so the command becomes its arguments.
+        // `--entrypoint` replaces the test image's entrypoint, so the command becomes the new entrypoint's arguments.
         let out = shell(&lab, &format!("docker run --rm {flags} stand-in sh -c '{script}'")).run();
         let said = out.stdout.trim().replace("sh -c x", "-c x");
         if out.code != 0 || said != expected {

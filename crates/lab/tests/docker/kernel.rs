@@ -41,7 +41,8 @@ fn limits_reach_the_kernel() {
         let memory = "cat /sys/fs/cgroup/memory/memory.swappiness; head -n 1 /sys/fs/cgroup/memory/memory.oom_control";
         assert_eq!(run_script(&lab, "-m 32m --memory-swappiness 7 --oom-kill-disable", memory), "7\noom_kill_disable 1");
     }
-    // With the host's cgroup namespace, the container finds its own cgroup in the host's tree by the host's path for it.
+    // With the host's cgroup namespace, the container sees the host's whole cgroup tree, and `/proc/self/cgroup` gives its own
+    // path in that tree.
     let group = "own=$(grep -E \"pids|^0::\" /proc/self/cgroup | head -n 1 | sed \"s/.*://\"); echo ${own##*/}; \
                  cat /sys/fs/cgroup/pids$own/pids.max /sys/fs/cgroup$own/pids.max 2>/dev/null; true";
     assert_eq!(run_script(&lab, "--pids-limit 77", group), "77", "its own group is all it sees");

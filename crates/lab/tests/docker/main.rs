@@ -31,7 +31,8 @@ fn with_images(names: &[&str]) -> Lab {
     lab
 }
 
-/// Builds a shell command in which `docker` runs Roost. Its working directory is `here` in the lab's temporary directory.
+/// Builds a shell command in which `docker` runs Roost. Its working directory is the subdirectory `here` of the lab's temporary
+/// directory.
 fn shell(lab: &Lab, line: &str) -> TestCommand {
     let here = lab.files().join("here");
     fs::create_dir_all(&here).unwrap();

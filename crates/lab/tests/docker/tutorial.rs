@@ -6,9 +6,9 @@ use lab::{Lab, Terminal, Window};
 use std::{fs, path::Path};
 
 const PAGE: &str = "docs/from-docker.md";
-/// The prefix of the lines that are typed inside a container.
+/// The shell prompt that marks the tutorial's lines that are typed inside a container.
 const PROMPT: &str = "/ # ";
-/// The page's notation for pressing Ctrl-C.
+/// The tutorial's notation for pressing Ctrl-C.
 const INTERRUPT: &str = "^C";
 /// A window that is wide enough for every table.
 const WINDOW: Window = Window { columns: 110, rows: 50 };

@@ -13,7 +13,7 @@ use std::{
 /// The error that buildah prints when it fails to seal its in-memory copy of itself. This happens occasionally and is unrelated
 /// to the build.
 const MEMFD_BUSY_ERROR: &str = "sealing memfd copy: Device or resource busy";
-/// How often a build is retried after that error before it counts as a real failure.
+/// How often a build is retried after [`MEMFD_BUSY_ERROR`] before it counts as a real failure.
 const MEMFD_BUSY_RETRIES: u32 = 4;
 /// A generous timeout for one build on a loaded machine.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(60);
@@ -59,10 +59,11 @@ fn display(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// Both builders, each with the base image.
+/// The two image builders, Roost and buildah, each of which has the base image.
 pub struct Builders {
     lab: Lab,
-    /// The address of the web server. It runs on the host, which a sandbox's servers use for external access.
+    /// The address of the web server from which cases download files. It runs on the host, through which a sandbox's servers
+    /// reach external addresses.
     web: String,
     _server: Background,
 }
@@ -83,7 +84,7 @@ impl Builders {
         let server = TestCommand::new(command).start();
         eventually(WEB_START_TIMEOUT, "the web server answers", || TcpStream::connect(&web).is_ok());
         let builders = Self { lab, web, _server: server };
-        // Include buildah's mount points in the base image, so that it does not add them in unrelated cases.
+        // Include buildah's mount points in the base image, so that buildah does not add them to the images of unrelated cases.
         let root =
             RootFs::tiny().dir("run").dir("root").file("etc/hosts", "").file("etc/hostname", "").file("etc/resolv.conf", "");
         root.write(&base.join("root.tar"));
@@ -120,8 +121,8 @@ impl Builders {
     fn buildah(&self, words: &[&str]) -> Output {
         let store = self.lab.files().join("buildah");
         let (root, runs) = (display(&store.join("root")), display(&store.join("run")));
-        // buildah keeps cache mounts below its temporary directory. Use a private one, so that another test run does not find
-        // them.
+        // buildah keeps cache mounts below its temporary directory. Use a private directory, so that another test run does not
+        // reuse these caches.
         let temporary = store.join("tmp");
         fs::create_dir_all(&temporary).unwrap();
         let mut command = Command::new("buildah");
@@ -129,8 +130,8 @@ impl Builders {
         TestCommand::new(command).env("TMPDIR", &display(&temporary)).timeout(BUILD_TIMEOUT).run()
     }
 
-    /// Runs `buildah build`. It uses Docker's format, because OCI's has no health checks, `ONBUILD` triggers or shells. It builds
-    /// a single layer, which is three times faster, unless the case tests layers or the cache.
+    /// Runs `buildah build` with Docker's image format, because OCI's has no health checks, `ONBUILD` triggers or shells. The
+    /// image gets a single layer, which is three times faster, unless the case tests layers or the cache.
     pub fn build_with_buildah(&self, request: &Request<'_>) -> Output {
         let words = request.words(self);
         let layers = format!("--layers={}", request.case.layers || !request.case.then.is_empty());

@@ -60,7 +60,6 @@ fn dockerfile() -> String {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Prerequisite {
-    /// The image's name.
     pub name: String,
     /// The Dockerfile, relative to the case's directory.
     pub file: String,
@@ -92,7 +91,6 @@ pub struct Rebuild {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExpectedError {
-    /// The exit code.
     pub code: i32,
     /// The message after `error: `. `…` matches any text.
     pub says: String,

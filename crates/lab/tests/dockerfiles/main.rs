@@ -26,7 +26,7 @@ use std::{
 
 /// The minimum number of cases that must exist.
 const MIN_CASES: usize = 40;
-/// The short form builds one case out of this many.
+/// Without `ROOST_LONG=1`, only one case out of this many is built.
 const SHORT_STRIDE: usize = 3;
 const MILLIS_PER_SECOND: u64 = 1000;
 

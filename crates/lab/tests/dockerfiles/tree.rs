@@ -24,7 +24,6 @@ pub struct Node {
     pub owner: (u64, u64),
     /// The modification time in Unix seconds, or `None` for an implicit directory that has no entry in any layer.
     pub mtime: Option<i64>,
-    /// Extended attributes.
     pub xattrs: BTreeMap<String, Vec<u8>>,
 }
 
@@ -76,7 +75,6 @@ fn is_inside(path: &str, dir: &str) -> bool {
 }
 
 impl Tree {
-    /// Returns the file at `path`.
     pub fn get(&self, path: &str) -> Option<&Node> {
         self.names.get(path).and_then(|number| self.nodes.get(*number))
     }

@@ -370,7 +370,7 @@ fn a_build_ends_when_its_client_or_agent_is_killed() {
 #[test]
 fn outside_of_sandboxes_commands_have_a_network_of_their_own() {
     let lab = Lab::with_tiny(1);
-    // Simulate a real machine by removing the outer network that a sandbox gives the agent for builds.
+    // Simulate a real machine by removing the host's network namespace, which a sandbox gives the agent for builds.
     lab.exec_on("s1", &["umount", api::path::OUTER_NETWORK]).run().assert_code(0);
     lab.exec_on("s1", &["rm", api::path::OUTER_NETWORK]).run().assert_code(0);
     lab.roost_process("s1", "agent").unwrap().signal(Signal::SIGKILL);
@@ -438,8 +438,8 @@ fn builds_can_share_a_tag_and_run_on_another_server() {
     assert_eq!(lab.fails(&["build", &one_path, "--server", "s9"], 3).stdout, "");
 }
 
-/// Runs more builds at once than a server has build slots. Each build moves an existing tag, so content is constantly being
-/// copied to other servers and removed from them.
+/// Runs more builds at once than a server runs in parallel. Each build points an existing tag at a new image, so content is
+/// constantly being copied to other servers and removed from them.
 #[test]
 fn builds_in_a_row_and_at_once_are_never_refused() {
     let lab = Lab::with_tiny(3);

@@ -10,7 +10,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 #[test]
 fn a_server_of_another_architecture_gets_no_instances_and_errors_explain_why() {
     let lab = Lab::up(2);
-    // With this personality, uname reports a 32-bit machine, which does not run 64-bit images.
+    // Restart the daemon of s2 under `setarch linux32`, so that uname reports a 32-bit machine, which does not run 64-bit images.
     let daemon = eventually_some(TIMEOUT, "the daemon", || lab.roost_process("s2", "daemon"));
     daemon.signal(Signal::SIGTERM);
     eventually(TIMEOUT, "the daemon's end", || !daemon.is_alive());

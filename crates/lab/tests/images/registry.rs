@@ -350,7 +350,7 @@ fn uploads_can_be_chunked_and_resumed() {
     assert_eq!(done.header("Location"), Some(format!("/v2/web/blobs/{digest}").as_str()));
     assert_eq!(fixture.request(&format!("/v2/web/blobs/{digest}"), &[]).assert_status(200).body, "hello, world");
     fixture.request(&place, &[]).assert_error(404, "BLOB_UPLOAD_UNKNOWN");
-    // Upload in one request, then with POST and PUT but content that does not match its digest.
+    // Upload one blob in a single request. Then use POST and PUT to upload content that does not match its digest.
     fixture.push_blob("web", "at once");
     let again =
         fixture.request("/v2/web/blobs/uploads/", &["-X", "POST"]).assert_status(202).header("Location").unwrap().to_owned();
@@ -579,7 +579,8 @@ fn cluster_images_are_pulled_by_name_from_any_server() {
         .run()
         .assert_code(0);
     let out = fixture.lab.fails(&["image", "push", "again", "127.0.0.1:7445/copy:2"], 1);
-    let sentence = "error: registry 127.0.0.1:7445 denies access to copy:2: it does not exist there, or needs a login (roost login)\n";
+    let sentence =
+        "error: registry 127.0.0.1:7445 denies access to copy:2: it does not exist there, or needs a login (roost login)\n";
     assert!(out.stderr.ends_with(sentence), "{out}");
     for name in ["again", "127.0.0.1:7445/team/tiny:1", "copy:1"] {
         assert_eq!(fixture.lab.json(&["image", "show", name])["digest"].as_str(), Some(digest.as_str()), "{name}");

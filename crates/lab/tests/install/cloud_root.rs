@@ -70,7 +70,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // Waiting closes the first process's standard input, which makes it clean up and exit.
+        // `wait` closes the standard input of the machine's first process, which then cleans up and exits.
         let _ = self.unshare.wait();
     }
 }

@@ -65,7 +65,7 @@ fn check_shell(lab: &Lab, shell: &str, setup: &str) {
     terminal.send_keys("exit 0\n");
 }
 
-/// Presses Tab, checks the line by echoing it, and returns the time until the rest of the word appeared.
+/// Types `roost <start>` and Tab, and asserts that the shell completes it with `rest`. Returns the time until `rest` appeared.
 fn press_tab(terminal: &mut Terminal, start: &str, rest: &str) -> Duration {
     let began = base::env::instant();
     terminal.send_keys(&format!("roost {start}\t"));

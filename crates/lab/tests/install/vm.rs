@@ -93,7 +93,7 @@ fn one_command_joins_a_bare_debian() {
     let debian = DebianVm::boot("bookworm", &[]);
     let installed = || debian.sh("dpkg-query --show --showformat '${Package} '; find /etc/systemd/system -type l | sort");
     let before = installed();
-    // Debug information would take minutes to decrypt and hash under emulation.
+    // Strip the binary, because its debug information would take minutes to decrypt and hash under emulation.
     let stripped = format!("{}/roost", debian.lab.files().display());
     host_command(&["strip", "-o", &stripped, binary().to_str().unwrap()]).run().assert_code(0);
     debian.server(&format!("add vm {ADDRESS} --binary {stripped}"));
@@ -119,7 +119,7 @@ fn the_package_on_debian_13() {
 
 fn install_upgrade_and_purge(release: &str) {
     let debian = DebianVm::boot(release, &["1", "2"]);
-    // apt would first compute four digests of the file, which takes a minute under emulation.
+    // Unpack with dpkg, because apt would first compute four digests of the package, which takes a minute under emulation.
     debian.sh("mount /dev/vdb /mnt; dpkg --unpack /mnt/*-1_*.deb; apt-get install -fy --no-install-recommends");
     debian.sh(&format!("roost up -d --advertise {ADDRESS}; roost image import /mnt/tiny.tar --name tiny"));
     debian.sh("roost run -d web tiny -p 8080:80 -v data:/srv -- /bin/httpd -f -h /www");

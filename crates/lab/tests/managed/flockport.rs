@@ -30,13 +30,14 @@ fn start_example_cluster() -> Lab {
 fn every_flockport_command_line_works_as_documented() {
     let lab = &start_example_cluster();
     let [cert, key] = certificate(lab, "own", "DNS:mywordpress.org,DNS:myminio.org");
-    // Maps the text's placeholders to real values: certificate files, and generated names that are read from the list commands.
+    // Map the placeholders in Flockport's text to real values: certificate files, and generated names that are read from the list
+    // commands.
     let mut real = BTreeMap::from([("cert", cert), ("key", key)]);
     let lines: Vec<&str> = TEXT.lines().filter_map(|line| line.strip_prefix("flockport ")).collect();
     assert_eq!(lines.len(), 29);
     for line in lines {
         if line.ends_with("-n ha1") {
-            // The text starts a new example here, whose web server needs port 80 of s1.
+            // Flockport's text starts a new example here, whose web server needs port 80 of s1.
             ok(lab, &format!("dellb {}", real.remove("ha1").unwrap()));
         }
         let meant =

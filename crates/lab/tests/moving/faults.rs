@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 use std::{fs, io::Write as _, process::Command, time::Duration};
 
 /// A script that continues a counter stored in its volume, and also appends each number to a file that all servers share. A lost
-/// write or a second writer shows as a repeated number there. It does not exit while `/test/Stopping` exists.
+/// write or a second writer shows as a repeated number in that file. The script does not exit while `/test/Stopping` exists.
 const COUNTER: &str = "trap stop=1 TERM; n=$(tail -n 1 /data/count); while [ -z $stop ] || [ -e /test/Stopping ]; do \
     n=$((n+1)); echo $n >>/data/count; echo $n >>/test/count; echo >/data/t$n; rm -f /data/t$((n-1)); sleep 0.1; done";
 
@@ -100,7 +100,8 @@ fn is_counter_running(lab: &Lab, server: &str) -> bool {
     lab.processes(server).iter().any(|process| process.argv.contains(&COUNTER.to_owned()))
 }
 
-/// Starts a move and returns once it has reached `state`. A file named after the state holds the move there.
+/// Starts a move and returns once it has reached `state`. For `Stopping` and `Starting`, a marker file named after the state
+/// keeps the move in that state.
 fn start_move_and_hold(lab: &Lab, to: &str, state: State) -> Background {
     // Hold the source in `Stopping` first, so that the `Starting` file fails only the target's health check.
     let hold = |state: State| lab.files().join(format!("{state:?}"));
@@ -116,7 +117,8 @@ fn start_move_and_hold(lab: &Lab, to: &str, state: State) -> Background {
     wait_for_transfer(lab, "the point is reached", |view| match state {
         _ if view.to.as_str() != to => false,
         State::Copying => view.progress.sent.0 > 2 * MEGABYTE,
-        // `Cleaning` is too short to observe. Once the downtime is recorded, it is the only step left.
+        // The `Cleaning` state is too short to observe, so wait until the move has recorded its downtime, after which only
+        // `Cleaning` is left.
         State::Cleaning => view.down.is_some(),
         state => view.state == state,
     });
@@ -146,7 +148,7 @@ fn move_with_fault(lab: &Lab, [from, to]: [&str; 2], (state, victim): (State, Vi
     wait_until_ended(lab)
 }
 
-/// Tests the worst case: all data is in one file that keeps changing, so the last round must read all of it.
+/// Tests the worst case for a move: all data is in one file that keeps changing, so the final copy pass must read all of it.
 #[test]
 fn a_large_file_moves_under_writes() {
     let (lab, megabytes) = (Lab::with_tiny(3), if lab::is_long() { 2048 } else { 24 });

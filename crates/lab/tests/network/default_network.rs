@@ -15,8 +15,8 @@ fn can_fetch(lab: &Lab, from: &str, to: &str) -> bool {
     lab.roost(&["exec", from, "--", "/bin/wget", "-q", "-O", "-", &format!("http://{to}/secret")]).code == 0
 }
 
-/// Captures the traffic between servers during `work`. Returns the number of frames that contain the secret, of VXLAN frames and
-/// of WireGuard frames.
+/// Captures the traffic between servers during `work`. Returns three counts: frames that contain `SECRET` in plain text, VXLAN
+/// frames and WireGuard frames.
 fn count_frames(lab: &Lab, work: impl FnOnce()) -> [usize; 3] {
     let wire = Link::open(&lab.netns("s1"), "eth0");
     work();
@@ -26,8 +26,8 @@ fn count_frames(lab: &Lab, work: impl FnOnce()) -> [usize; 3] {
     [read, port(PORTS[0]), port(PORTS[1])]
 }
 
-/// Checks a cluster whose default network has this type. Returns the frame counts for a request between containers on different
-/// servers, and for external requests to a job that runs on both servers.
+/// Checks a cluster whose default network has this type. Returns two results of `count_frames`: one for a request between
+/// containers on different servers, and one for external requests to a job that runs on both servers.
 fn check_network_type(network: &str) -> [[usize; 3]; 2] {
     let lab = Lab::up_with(2, &["--network", network]);
     lab.import("tiny", RootFs::tiny());

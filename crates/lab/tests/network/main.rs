@@ -200,7 +200,8 @@ fn ports_in_use_on_the_server_are_rejected(lab: &Lab) {
     }
     assert_eq!(lab.containers(), before);
     assert_eq!(page().text(), "404");
-    // Without a fixed server, the container is placed where the port is free. Other programs there can then no longer bind it.
+    // Without a fixed server, the container is placed on a server where the port is free. Other programs on that server can then
+    // no longer bind the port.
     lab.ok(&[&["run", "-d", "--stop-timeout", "300ms", "-p", "9100:80", "elsewhere", "tiny"], &HTTPD[..]].concat());
     assert_eq!(lab.container("elsewhere").server.unwrap().as_str(), "s1");
     assert_eq!(http_get(lab, OUTSIDE, (lab.address("s1"), 9100).into()).unwrap(), "tiny\n");

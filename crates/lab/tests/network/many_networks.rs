@@ -1,5 +1,5 @@
-//! Tests a server with many networks. It applies only the change that a container's start needs, and repairs the other networks
-//! afterwards.
+//! Tests a server with many networks. When a container starts, the server applies only the network change that the container
+//! needs, and repairs the other networks afterwards.
 
 use crate::custom_networks::run_httpd;
 use lab::{Lab, eventually};

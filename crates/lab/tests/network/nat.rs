@@ -6,8 +6,8 @@ use std::time::Duration;
 
 /// A timeout that is generous on a loaded machine, but shorter than a WireGuard session.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The NAT router's nftables rules. It masquerades with random ports and drops all inbound connections, even from its other inner
-/// network.
+/// The NAT router's nftables rules. The router masquerades with random ports and drops all inbound connections, even those
+/// between its two inner networks.
 const ROUTER: &str = r#"table ip router {
   chain out { type nat hook postrouting priority srcnat; ip saddr 172.16.0.0/16 masquerade random; }
   chain in { type filter hook forward priority filter; ip daddr 172.16.0.0/16 ct state new drop; }
@@ -17,8 +17,8 @@ fn shell(lab: &Lab, on: &str, script: &str) {
     lab.exec_on(on, &["sh", "-ec", script]).run().assert_code(0);
 }
 
-/// Starts three servers and moves two behind the NAT router. s2 stays a member, with a private address. s3 joins from behind the
-/// router, so the manager sees the router's address.
+/// Starts three servers and moves two behind the NAT router. s2 stays in the cluster and changes to a private address. s3 leaves
+/// and rejoins from behind the router, so the manager sees the router's address.
 fn cluster(network: &str) -> Lab {
     let lab = Lab::up_with(3, &["--network", network]);
     lab.command_on("s3", &["leave"]).run().assert_code(0);

@@ -1,16 +1,18 @@
-//! Tests volumes with copies and an RPO: failover, when it is rejected, and the lease that prevents a second writer.
+//! Tests replicated volumes with a recovery point objective (RPO): failover, the cases in which failover is refused, and the
+//! lease that prevents a second writer.
 
 use crate::{TIMEOUT, details, fails, ok, rounds, script, snapshots, tree, volume_dir, words};
 use lab::{Lab, eventually, eventually_some};
 use nix::sys::signal::Signal;
 use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
 
-/// A script that keeps appending the current time to its volume. It also appends a line to a log that all servers share, with its
-/// start time, the last time that it found in the volume at start, and the current time.
+/// A script that keeps appending the current time to a file in its volume. Each write also adds a line to a log that all servers
+/// share. The line has the script's start time, the newest timestamp that the volume held at that start, and the current time.
 const WRITER: &str = "trap exit TERM; found=$(tail -n 1 /data/times); me=$EPOCHREALTIME; while :; do \
     now=$EPOCHREALTIME; echo $now >>/data/times; echo $me ${found:-0} $now >>/test/log; sleep 0.1; done";
 
-/// One run of the writer: its start, the last time that it found in the volume, and its last write, all in Unix seconds.
+/// One run of the writer script: its start time, the newest timestamp that the volume held at that start, and the time of its
+/// last write. All are in Unix seconds.
 #[derive(Clone, Copy, Debug)]
 struct WriterRun {
     began: f64,
@@ -28,8 +30,8 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Starts a cluster with a replicated volume and its writer. The writer first changes its user, as database images do, which
-    /// clears the parent-death signal.
+    /// Starts a cluster with a replicated volume and a container that writes to it. The writer first switches user, as database
+    /// images do, which clears its parent-death signal.
     fn new(add: &str, lease: u8, rpo: u8) -> Self {
         let lab = Lab::with_tiny(3);
         fs::write(lab.files().join("writer"), WRITER).unwrap();
@@ -67,7 +69,8 @@ impl Fixture {
         self.lab.sandbox(&[verb, server]).run().assert_code(0);
     }
 
-    /// Waits until the writer is writing and a server other than the manager has a fresh copy. Returns the volume's holder.
+    /// Waits until the writer is writing and a server other than the manager has a fresh copy. Returns the server that has the
+    /// volume's active data.
     fn wait_until_copied(&self) -> String {
         let since = now();
         eventually(TIMEOUT, "the writer is writing", || self.runs().last().unwrap().last > since);
@@ -79,7 +82,7 @@ impl Fixture {
         holder
     }
 
-    /// Waits for a run that started after `since`, and returns the previous run and that one.
+    /// Waits for the writer to restart after the time `since`. Returns the writer's previous run and its new run.
     fn wait_for_takeover(&self, since: f64) -> [WriterRun; 2] {
         eventually_some(TIMEOUT, "the writer runs again", || {
             self.runs().last_chunk().copied().filter(|[_, next]| next.began > since)
@@ -94,7 +97,7 @@ fn a_copy_takes_over_from_a_holder_that_is_killed() {
     for round in rounds(20) {
         let holder = fixture.wait_until_copied();
         fails(lab, "volume failover data --accept-loss 1h", 4, "may still be writing");
-        // Vary the delay between the last copy and the kill from round to round.
+        // Vary the delay between the last copy and the kill from one iteration to the next.
         std::thread::sleep(Duration::from_millis(300 + round * 14_000 / rounds(20).end));
         let killed = now();
         fixture.fault("kill", &holder);
@@ -117,8 +120,8 @@ fn a_copy_takes_over_from_a_holder_that_is_killed() {
 fn the_kernel_ends_the_lease_and_an_old_copy_needs_consent() {
     let fixture = Fixture::new("--driver dir", 4, 8);
     let (lab, holder) = (&fixture.lab, fixture.wait_until_copied());
-    // Copies pass through the manager, so they become stale while it is stopped. The writer continues, because the other server
-    // keeps promising not to take over.
+    // Replication passes through the manager, so the copies become stale while it is stopped. The writer continues, because the
+    // server with the copy keeps renewing its promise not to take over.
     let (manager, paused) = (lab.roost_process("s1", "manager").unwrap(), now());
     manager.signal(Signal::SIGSTOP);
     eventually(TIMEOUT, "the writer continues past one lease period", || {
@@ -147,7 +150,8 @@ fn the_kernel_ends_the_lease_and_an_old_copy_needs_consent() {
     fixture.runs();
 }
 
-/// Tests partitions that heal before, around and after the lease expires. The simulation in `api` covers thousands more.
+/// Tests network partitions that heal before, around and after the volume's lease expires. The simulation in `api` covers
+/// thousands more cases.
 #[test]
 fn partitions_never_give_two_writers() {
     let (fixture, mut rng) = (Fixture::new("--driver dir", 4, 60), lab::Rng(base::env::seed()));

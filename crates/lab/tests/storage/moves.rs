@@ -1,4 +1,5 @@
-//! Tests that instances stay with their volume's data, while its holder is down and while a move suffers faults.
+//! Tests that instances stay with their volume's data, both while the server with that data is down and when faults interrupt a
+//! move.
 
 use crate::{TIMEOUT, details, drivers::stored_paths, fails, ok, rounds, script, tree, volume_dir, words};
 use api::volume::request::VolumeDetails;
@@ -7,7 +8,7 @@ use nix::sys::signal::Signal;
 use std::fs;
 
 /// A script that continues a counter stored in its volume, and also appends each number to a file that all servers share. A lost
-/// write or a second writer shows as a repeated number there. It does not exit while `/test/hold` exists.
+/// write or a second writer shows as a repeated number in that file. The script does not exit while `/test/hold` exists.
 const COUNTER: &str = "trap stop=1 TERM; n=$(tail -n 1 /data/count); while [ -z $stop ] || [ -e /test/hold ]; do \
     n=$((n+1)); echo $n >>/data/count; echo $n >>/test/count; sleep 0.1; done";
 
@@ -69,7 +70,7 @@ fn an_instance_waits_for_the_holder_of_its_volume() {
     for round in rounds(100) {
         fault(&lab, "kill", "s2");
         if round == 0 {
-            // Restart the manager, so that it has never received a report from the holder.
+            // Restart the manager, so that the new process has no report from the server that has the volume.
             lab.roost_process("s1", "manager").unwrap().signal(Signal::SIGKILL);
         }
         for name in ["db/1", "lone"] {

@@ -55,7 +55,7 @@ fn put(lab: &Lab, path: &str, spec: &Value) {
     .assert_code(0);
 }
 
-/// Kills the manager or an agent and waits for it to exit. The daemon then restarts it.
+/// Kills the manager or agent process on a server, and waits for it to exit. The server's daemon then restarts the process.
 fn kill(lab: &Lab, server: &str, part: &str) {
     let process = eventually_some(TIMEOUT, part, || lab.roost_process(server, part));
     process.signal(Signal::SIGKILL);

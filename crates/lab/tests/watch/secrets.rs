@@ -8,8 +8,8 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 use std::{fs, time::Duration};
 
-/// A secret value that must never appear in plain text. Its length is a multiple of 3, so the Base64 of any text that starts with
-/// it also starts with its Base64.
+/// A secret value that must never appear in plain text. Its length is a multiple of 3, so its Base64 form stays the same when
+/// more text follows it.
 const CANARY: &str = "canary-51c7e0a94d3b86";
 const PASSPHRASE: &str = "canary-51c7e0a94d3b86 horse battery";
 const KEY_FILES: [(&str, &str); 3] =

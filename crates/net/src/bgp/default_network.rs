@@ -1,14 +1,15 @@
 //! BIRD's configuration for the cluster's default network. This module does no I/O.
 //!
-//! The network works like the type `routed`, except that BIRD fills the routing table for traffic between containers. The main
-//! table keeps its routes through the tunnel. Those carry the packets of external clients, and all traffic to a server that has
-//! no BGP route.
+//! With the type `bgp`, the network works as with `routed`, except that BIRD fills the routing table for traffic between
+//! containers. The main table keeps its routes through the VXLAN tunnel. They carry the packets of external clients, and all
+//! traffic to a server that has no BGP route.
 
 use crate::links::routing::DIRECT_TABLE;
 use api::network::dataplane::{Dataplane, Segment, Uplink};
 use ipnet::Ipv4Net;
 
-/// Returns the default network as a [`Segment`], the form that additional networks have, if its type is `bgp`.
+/// If the default network's type is `bgp`, describes it as a [`Segment`], so that it can be configured like an additional
+/// network.
 pub fn segment(dataplane: &Dataplane) -> Option<Segment> {
     let beyond = Uplink::Announced(dataplane.speaker.clone()?);
     Some(Segment {
@@ -22,8 +23,8 @@ pub fn segment(dataplane: &Dataplane) -> Option<Segment> {
     })
 }
 
-/// Returns BIRD's filters for the main table, and the protocols that put the routes of the default network's `range` into a
-/// separate table.
+/// Returns two pieces of BIRD's configuration: the filters for the main routing table, and the `protocol` blocks that fill a
+/// separate table with the routes to `range`, the default network.
 pub fn kernel(range: Option<Ipv4Net>, metric: u32) -> (String, String) {
     let Some(range) = range.map(|range| range.trunc()) else {
         return ("import all; export where source = RTS_BGP;".to_owned(), String::new());

@@ -1,5 +1,5 @@
-//! BGP networks: renders BIRD's configuration from the server's segments, so that servers announce their routes to each other and
-//! to external routers.
+//! BGP networks: renders the configuration of BIRD, the BGP daemon, from the server's networks, so that servers announce their
+//! routes to each other and to external routers.
 
 pub mod bird;
 mod default_network;
@@ -17,8 +17,8 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// BIRD settings for every BGP session. An unreachable server loses its routes after nine seconds. A server whose BIRD restarts
-/// keeps them (graceful restart, RFC 4724).
+/// BIRD's settings for every BGP session. Routes to an unreachable server are withdrawn after nine seconds. They stay while that
+/// server's BIRD only restarts (graceful restart, RFC 4724).
 const SESSION_OPTIONS: &str = "  hold time 9;
   keepalive time 3;
   connect delay time 1;
@@ -31,7 +31,8 @@ const SESSION_OPTIONS: &str = "  hold time 9;
 const METRIC: u32 = 0x5253;
 
 impl KernelNetwork {
-    /// Runs BIRD with the configuration for this dataplane, or stops it if no network uses BGP. Returns the number of changes.
+    /// Runs BIRD with the configuration for the server's networks, or stops it if no network uses BGP. Returns the number of
+    /// changes.
     pub(crate) fn apply_bgp(&self, state: &mut State, dataplane: &Dataplane) -> usize {
         let config = config(default_network::segment(dataplane).iter().chain(&dataplane.segments), dataplane.range);
         let config = config.map(|ipv4| ipv4 + &crate::ipv6::bgp::config(&dataplane.segments, SESSION_OPTIONS, METRIC));
@@ -40,8 +41,8 @@ impl KernelNetwork {
         state.bgp.reconcile("networks of the type bgp", config.is_some(), actions)
     }
 
-    /// Stops BIRD and removes the routes that it leaves behind. A recently started BIRD may not have recognised all of its routes
-    /// yet.
+    /// Stops BIRD and removes any routes that it leaves in the kernel. That happens if BIRD was started recently and has not yet
+    /// recognised all its routes.
     pub(crate) fn stop_bgp(&self) -> Result<usize> {
         let changes = self.bird.stop()?;
         if changes > 0 {
@@ -127,8 +128,8 @@ protocol kernel {{
     Some(out)
 }
 
-/// Derives a session's name from the peer's address. Stable names ensure that adding or removing a session does not restart the
-/// others.
+/// Derives a BGP session's name from the peer's address. Stable names ensure that adding or removing a session does not restart
+/// the others.
 fn name(address: Ipv4Addr) -> String {
     address.to_string().replace('.', "_")
 }

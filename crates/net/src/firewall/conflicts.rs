@@ -13,8 +13,8 @@ struct DropChain {
     hook: String,
 }
 
-/// Returns a message for each foreign chain that drops pod or tunnel traffic by default, unless its table mentions Roost's bridge
-/// or port.
+/// Returns a message for each chain of another program that drops pod or tunnel traffic by default, unless its table mentions
+/// Roost's bridge or the tunnel's port.
 pub fn find(nft: &Path, bridge: &str, port: u16) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     for dropper in drop_chains(&table::run(nft, &["-j", "list", "chains"], "")?) {
@@ -26,7 +26,7 @@ pub fn find(nft: &Path, bridge: &str, port: u16) -> Result<Vec<String>> {
     Ok(problems)
 }
 
-/// Returns the foreign base chains in nft's JSON listing that drop by default.
+/// Returns the base chains of other programs in nft's JSON listing that drop by default.
 fn drop_chains(listing: &str) -> Vec<DropChain> {
     let parsed: Value = serde_json::from_str(listing).unwrap_or_default();
     let chains = parsed["nftables"].as_array().into_iter().flatten().filter_map(|object| object.get("chain"));

@@ -43,8 +43,8 @@ impl Table {
         Ok(Self { nft, netfilter: Netfilter::open()?, applied: None, rewrite_delay, bridge_error: None })
     }
 
-    /// Whether a rewrite can wait although another program has changed rules, as many firewalls do constantly. It can if the last
-    /// transaction is recent, `wanted` is unchanged and the table still exists.
+    /// Whether rewriting Roost's rules can wait after another program has changed nftables, as many firewalls do constantly. It
+    /// can wait if the last transaction is recent, `wanted` is unchanged and the table still exists.
     fn can_defer_rewrite(&mut self, wanted: &Ruleset) -> Result<bool> {
         let Some(applied) = &self.applied else { return Ok(false) };
         let same = applied.ruleset == *wanted && base::env::instant().duration_since(applied.at) < self.rewrite_delay;
@@ -90,8 +90,8 @@ impl Table {
         Ok(steps > 0)
     }
 
-    /// Applies `text` and `bridge` in one transaction. If that fails, applies `text` alone, because some kernels have no nftables
-    /// support for bridges.
+    /// Applies the `inet` rules in `text` and the `bridge` rules in one transaction. If that fails, applies `text` alone, because
+    /// some kernels have no nftables support for bridges.
     fn replace(&mut self, text: &str, bridge: &str) -> Result<()> {
         let whole = apply(&self.nft, &format!("{text}{bridge}"));
         self.bridge_error = whole.as_ref().err().map(ToString::to_string);
@@ -109,7 +109,7 @@ impl Table {
         Some(format!("containers of this server can pose as each other, for this kernel has no nftables for bridges: {why}"))
     }
 
-    /// Removes the tables.
+    /// Removes Roost's nftables tables.
     pub fn clear(&mut self) -> Result<()> {
         self.applied = None;
         self.replace("add table inet roost\ndelete table inet roost\n", CLEAR_BRIDGE)

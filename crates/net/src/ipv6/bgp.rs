@@ -1,7 +1,7 @@
 //! Renders BIRD's configuration for IPv6. This module does no I/O.
 //!
-//! IPv6 has its own BGP sessions between the servers' transit addresses, because adding a channel to the IPv4 sessions would
-//! restart them.
+//! IPv6 has its own BGP sessions, because adding an IPv6 channel to the IPv4 sessions would restart them. The sessions use the
+//! transit addresses, which servers use as IPv6 next hops for each other.
 
 use api::network::{
     dataplane::{Segment, Uplink},

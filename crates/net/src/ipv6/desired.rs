@@ -21,7 +21,7 @@ pub enum Interface {
     Underlay(Ipv4Addr),
 }
 
-/// Returns the desired IPv6 items for each interface of a server.
+/// Returns the desired IPv6 addresses, neighbours and routes for each interface of a server.
 pub fn server_items(dataplane: &Dataplane) -> BTreeMap<Interface, Vec<Item>> {
     let mut all = dataplane.ipv6.map(|prefix| default_network_items(dataplane, prefix)).unwrap_or_default();
     let local = dataplane.overlay.as_ref().and_then(|overlay| ipv4(overlay.local));
@@ -48,8 +48,8 @@ pub fn server_items(dataplane: &Dataplane) -> BTreeMap<Interface, Vec<Item>> {
     all
 }
 
-/// Returns the IPv6 items of the default network. Its IPv6 traffic uses the tunnel whatever the network's type, so the underlay
-/// interface needs no items.
+/// Returns the IPv6 addresses, neighbours and routes of the default network. Its IPv6 traffic uses the tunnel whatever the
+/// network's type, so the underlay interface needs none.
 fn default_network_items(Dataplane { bridge, overlay, .. }: &Dataplane, prefix: Prefix) -> BTreeMap<Interface, Vec<Item>> {
     let to = |remote: &Remote| {
         let via = LINK_LOCAL.address(remote.address);
@@ -61,8 +61,8 @@ fn default_network_items(Dataplane { bridge, overlay, .. }: &Dataplane, prefix: 
     tunnel.chain([(Interface::Named(bridge.name.clone()), own)]).collect()
 }
 
-/// Returns the IPv6 items of a pod's interface. An interface without the default route gets its own routing table, and the second
-/// value is then the source address that selects that table.
+/// Returns the IPv6 addresses and routes of a pod's interface. An interface without the default route gets its own routing table,
+/// and the second value is then the source address that selects that table.
 pub fn pod_items(interface: &PodInterface<'_>, LinkIpv6 { prefix, routes }: &LinkIpv6) -> (Vec<Item>, Option<Ipv6Addr>) {
     let gateway = prefix.address(interface.gateway);
     let mut items = addresses(*prefix, interface.address, interface.prefix);
@@ -76,7 +76,7 @@ pub fn pod_items(interface: &PodInterface<'_>, LinkIpv6 { prefix, routes }: &Lin
     (items, Some(own.addr()))
 }
 
-/// Adds the IPv6 counterpart of each address and allowed subnet to an encrypted link.
+/// Returns the WireGuard link with the IPv6 counterpart of each of its addresses and allowed subnets added.
 pub fn extend_wireguard_link(mut link: WireGuardLink, segments: &[Segment]) -> WireGuardLink {
     let networks: Vec<(Ipv4Net, Prefix)> = segments.iter().filter_map(|segment| Some((segment.range, segment.ipv6?))).collect();
     let counterpart = |subnet: &IpNet| {
@@ -90,7 +90,7 @@ pub fn extend_wireguard_link(mut link: WireGuardLink, segments: &[Segment]) -> W
     link
 }
 
-/// The routable and the link-local address that go with an IPv4 address and its prefix length.
+/// Returns the routable and the link-local IPv6 address that are derived from an IPv4 address and its prefix length.
 fn addresses(prefix: Prefix, address: Ipv4Addr, length: u8) -> Vec<Item> {
     let own = prefix.subnet(Ipv4Net::new_assert(address, length));
     vec![Item::Address(own), Item::Address(Ipv6Net::new_assert(LINK_LOCAL.address(address), 64))]

@@ -76,8 +76,8 @@ fn apply(netlink: &Netlink, seen: &BTreeSet<(u32, Item)>, wanted: &BTreeSet<(u32
     netlink.batch(requests).map(|()| count)
 }
 
-/// Lists the IPv6 items that Roost manages: everything on its bridges and tunnels, and on other interfaces only the items with
-/// its prefixes or protocol number.
+/// Lists the IPv6 addresses, neighbours and routes that Roost manages: all of those on its bridges and tunnels, and on other
+/// interfaces only those with its prefixes or protocol number.
 fn observe(netlink: &Netlink, links: &[Link]) -> Result<BTreeSet<(u32, Item)>> {
     let ours: BTreeSet<u32> = links.iter().filter(|link| is_ours(link)).map(|link| link.index).collect();
     let addresses = netlink.addresses()?.into_iter().filter_map(|(index, address, length)| {

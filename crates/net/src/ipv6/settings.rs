@@ -1,4 +1,4 @@
-//! The kernel's IPv6 settings, changed so that the server's own IPv6 works as before.
+//! Changes the kernel's IPv6 sysctls for Roost, without disrupting the server's own IPv6 configuration.
 
 use crate::{
     error::Result,
@@ -36,8 +36,8 @@ pub fn enable(interface: &str, is_ours: bool) -> Result<()> {
     Ok(())
 }
 
-/// Enables IPv6 forwarding. The kernel then deletes default routes from router advertisements and ignores new ones. To prevent
-/// that, interfaces that accept advertisements now, and future interfaces, are first set to always accept them.
+/// Enables IPv6 forwarding. By default, that makes the kernel delete default routes from router advertisements and ignore new
+/// ones. So `accept_ra` is first set to "always" for future interfaces and for those that accept advertisements now.
 pub fn enable_forwarding(links: &[Link]) -> Result<usize> {
     if has_value("all", "forwarding", 1) {
         return Ok(0);

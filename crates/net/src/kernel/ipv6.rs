@@ -31,7 +31,7 @@ pub enum Item {
     Route { table: u32, to: Ipv6Net, via: Option<Ipv6Addr> },
 }
 
-/// Builds a request that adds an item to the interface `index`, or removes it.
+/// Builds a request that adds an IPv6 address, neighbour or route to the interface `index`, or removes it.
 pub fn request(change: Change, index: u32, item: Item) -> Request {
     match item {
         Item::Address(own) => address(change, index, own),
@@ -52,9 +52,9 @@ pub fn request(change: Change, index: u32, item: Item) -> Request {
     }
 }
 
-/// Builds the request for an IPv6 address. The planner allocates unique addresses, so they skip duplicate address detection and
-/// work at once. A transit address is marked as deprecated, so that the server does not use it as the source of its own
-/// connections.
+/// Builds the request for an IPv6 address. Roost allocates unique addresses, so they skip duplicate address detection and work at
+/// once. A transit address (the server's next-hop address for other servers) is marked as deprecated, so that the server does not
+/// use it as the source of its own connections.
 fn address(change: Change, index: u32, own: Ipv6Net) -> Request {
     let mut request = address_request(change, index, own.addr(), own.prefix_len());
     if let RouteNetlinkMessage::NewAddress(message) = &mut request.message {

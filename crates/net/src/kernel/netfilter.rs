@@ -28,7 +28,7 @@ const PROTOCOL: u32 = 1 << 3;
 /// The status bit of a flow that has seen a reply (`IPS_SEEN_REPLY`).
 const IPS_SEEN_REPLY: u32 = 1 << 1;
 const UDP: u8 = 17;
-/// The maximum number of flows that are examined. The rest are left to expire.
+/// The maximum number of conntrack entries that are checked for an outdated backend. The rest are left to expire.
 const FLOWS_MAX: usize = 65_536;
 
 /// A netfilter netlink socket in the namespace in which it was opened.
@@ -125,8 +125,9 @@ impl Flow {
         Some(Self { to, translated_to, answered: status & IPS_SEEN_REPLY != 0 })
     }
 
-    /// Whether the flow goes to a pod that is no longer a backend of its port, or goes unanswered to the server itself although
-    /// the port has backends. An answered flow without NAT belongs to another program and is not stale.
+    /// Whether the flow must be deleted. That is the case if it goes to a pod that is no longer a backend of its port, or if it
+    /// goes unanswered to the server itself although the port has backends. An answered flow without NAT belongs to another
+    /// program and is kept.
     fn is_stale(&self, ports: &UdpTargets) -> bool {
         let Some(targets) = ports.get(&(Some(*self.to.ip()), self.to.port())).or_else(|| ports.get(&(None, self.to.port())))
         else {

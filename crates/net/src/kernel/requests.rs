@@ -23,9 +23,7 @@ use std::net::{IpAddr, Ipv4Addr};
 /// Whether a request adds or removes an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Creates the object.
     Add,
-    /// Deletes the object.
     Remove,
 }
 

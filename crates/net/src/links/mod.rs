@@ -37,8 +37,8 @@ const EXTERNAL_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 /// The smallest MTU for a pod. Every IPv4 host must accept packets of 576 bytes (RFC 791).
 const MIN_MTU: u32 = 576;
 
-/// Reconciles the bridge, tunnel, routes and sysctls with `dataplane`. Returns the number of changes. `known` lists the segments
-/// of additional networks that were checked recently.
+/// Reconciles the bridge, tunnel, routes and sysctls with `dataplane`. Returns the number of changes. `known` lists the
+/// additional networks that were checked recently and need no new check.
 pub fn ensure(netlink: &Netlink, dataplane: &Dataplane, known: Option<&[Segment]>) -> Result<usize> {
     let overlay = dataplane.overlay.as_ref();
     check_interface(&dataplane.bridge.name)?;
@@ -61,8 +61,8 @@ pub fn ensure(netlink: &Netlink, dataplane: &Dataplane, known: Option<&[Segment]
     Ok(changes)
 }
 
-/// Returns the interfaces through which other machines reach this server. The one with its underlay address comes first, followed
-/// by the one for external traffic. A server without an overlay has only the latter.
+/// Returns the interfaces through which other machines reach this server: first the one with its underlay address, then the one
+/// for external traffic. A server without an overlay network has only the second.
 fn uplinks(netlink: &Netlink, overlay: Option<&Overlay>) -> Result<Vec<Link>> {
     let mut found = Vec::new();
     if let Some(Overlay { local, .. }) = overlay {

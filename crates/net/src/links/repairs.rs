@@ -94,8 +94,9 @@ pub fn address_repairs(netlink: &Netlink, link: &Link, address: Ipv4Addr, prefix
     Ok(gone.chain(new).collect())
 }
 
-/// Sets a link's `rp_filter`, `forwarding` and `route_localnet`. The last is needed to forward the server's connections to
-/// 127.0.0.1 to a pod. Roost's rules drop packets with a loopback address from pods or the tunnel before they are routed.
+/// Sets a link's `rp_filter`, `forwarding` and `route_localnet`. `route_localnet` lets the server's own connections to 127.0.0.1
+/// be forwarded to a pod. Roost's rules drop packets with a loopback address that come from pods or the tunnel before they are
+/// routed.
 pub fn ensure_settings(name: &str) -> Result<usize> {
     let filter = reverse_path_filter(sysctl::read("net/ipv4/conf/all/rp_filter")?);
     let set = |setting: &str, value| sysctl::ensure(&format!("net/ipv4/conf/{name}/{setting}"), value).map(usize::from);

@@ -21,7 +21,8 @@ pub const MAIN_TABLE: u32 = 254;
 pub const MAX_PACKET_BYTES: u32 = 65_535;
 /// The routing table that reaches remote containers through their server's address, without the tunnel.
 pub const DIRECT_TABLE: u32 = 9_999;
-/// The base number of the return tables. Table 10000 + n routes replies back through server n.
+/// The first number of the routing tables for replies. Table 10000 + n routes the replies of connections that entered through
+/// server n back through that server.
 pub const RETURN_TABLES: u32 = 10_000;
 /// The priorities of Roost's policy rules: after the local table's rule (0) and before the main table's (32766).
 const PRIORITY_DIRECT: u32 = 5251;
@@ -111,14 +112,14 @@ impl Paths {
     }
 }
 
-/// Returns the rule that routes traffic between containers directly. Other traffic still uses the tunnel, which identifies the
-/// server where a client's packets entered.
+/// Returns the policy rule that routes traffic between containers without the tunnel. Other traffic still uses the tunnel,
+/// because its source MAC address shows through which server a client's packets entered.
 fn direct_rule(range: Ipv4Net) -> Policy {
     let action = PolicyAction::Table(DIRECT_TABLE);
     Policy { priority: PRIORITY_DIRECT, from: Some(range.trunc()), mark: None, invert: false, action }
 }
 
-/// Returns the rule that lets packets without a Roost mark skip the per-server rules in one step, however many there are.
+/// Returns the policy rule that makes packets without one of Roost's marks jump over all the per-server rules for replies.
 const fn skip_rule() -> Policy {
     Policy {
         priority: PRIORITY_SKIP,
@@ -163,11 +164,11 @@ pub fn tunnel_mtu(underlay: u32, local: IpAddr) -> u32 {
 }
 
 /// Returns the `rp_filter` value for the bridge and tunnel, given `net.ipv4.conf.all.rp_filter`. The kernel uses the greater of
-/// the two.
+/// the global and the per-link value.
 ///
 /// Clients' packets arrive through the tunnel although the route to the client uses another interface. Strict mode (1) would drop
-/// them, so it is overridden with loose mode (2). Otherwise no check is added: a server without a default route must still reply
-/// to clients behind another server, and Roost's own rules check source addresses.
+/// them, so it is overridden with loose mode (2). Otherwise the filter is left off: a server without a default route must still
+/// reply to clients behind another server, and Roost's own rules check source addresses.
 pub const fn reverse_path_filter(all: u8) -> u8 {
     if all == 1 { 2 } else { 0 }
 }

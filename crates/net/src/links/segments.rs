@@ -31,9 +31,9 @@ use std::{
 
 /// The desired state of all additional networks.
 pub struct DesiredSegments<'a> {
-    /// The desired segment of each additional network.
+    /// This server's part of each additional network.
     pub segments: &'a [Segment],
-    /// The segments that were recently verified or repaired. With `None`, all segments are checked against the kernel.
+    /// The networks that were recently verified or repaired. With `None`, all networks are checked against the kernel.
     pub known: Option<&'a [Segment]>,
     /// The link through which other servers are reached.
     pub underlay: Option<&'a Link>,
@@ -69,7 +69,7 @@ fn repair(netlink: &Netlink, segment: &Segment, mtu: u32) -> Result<usize> {
     Ok(count + ensure_tunnel(netlink, segment, *local, mtu)? + ensure_remotes(netlink, &segment.tunnel(), remotes)?)
 }
 
-/// The kernel's links, addresses and tunnel entries, queried once for all segments.
+/// The kernel's links, addresses and tunnel entries, queried once for all additional networks.
 struct KernelState {
     links: BTreeMap<String, Link>,
     addresses: BTreeMap<u32, BTreeSet<(IpAddr, u8)>>,
@@ -91,7 +91,7 @@ impl KernelState {
         })
     }
 
-    /// Whether a segment exists in the kernel exactly as desired.
+    /// Whether an additional network's bridge and tunnel exist in the kernel exactly as desired.
     fn has(&self, segment: &Segment, mtu: u32) -> bool {
         let bridge = segment.bridge();
         let Some(link) = self.links.get(&bridge.name) else { return false };
@@ -114,7 +114,8 @@ fn vxlan(segment: &Segment, local: IpAddr) -> Vxlan {
     Vxlan { vni: segment.number, port: VXLAN_PORT, local: Some(local), learning: false }
 }
 
-/// Returns the MAC address of a segment's tunnel. Nothing sends from it, so any address that no container has will do.
+/// Returns the MAC address of an additional network's tunnel. Nothing sends from it, so any address that no container has will
+/// do.
 fn tunnel_mac(segment: &Segment) -> [u8; 6] {
     address_mac(segment.subnet.network())
 }
@@ -125,14 +126,14 @@ fn entries(remotes: &BTreeMap<Ipv4Addr, IpAddr>) -> (BTreeSet<Neighbour>, BTreeS
     (neighbours, remotes.iter().map(|(address, underlay)| (address_mac(*address), *underlay)).collect())
 }
 
-/// Parses the network's number from the name of a segment's bridge or tunnel.
+/// Parses an additional network's number from the name of its bridge or tunnel.
 pub fn parse_network_number(name: &str) -> Option<u32> {
     let digits = name.strip_prefix(SEGMENT_PREFIX).or_else(|| name.strip_prefix(SEGMENT_TUNNEL_PREFIX))?;
     let number = u32::from_str_radix(digits, 16).ok()?;
     (format!("{number:x}") == digits).then_some(number)
 }
 
-/// Names of the bridges and tunnels of these segments.
+/// Returns the names of the bridges and tunnels of these additional networks.
 fn names(segments: &[Segment]) -> BTreeSet<String> {
     let tunnels = segments.iter().filter(|segment| matches!(segment.beyond, Uplink::Tunnel { .. })).map(Segment::tunnel);
     segments.iter().map(|segment| segment.bridge().name).chain(tunnels).collect()
@@ -150,8 +151,8 @@ fn remove_others(netlink: &Netlink, segments: &[Segment], known: Option<&[Segmen
     Ok(count)
 }
 
-/// Returns a segment's MTU: the largest that the path to other servers allows, or the network's configured MTU if that is
-/// smaller.
+/// Returns an additional network's MTU on this server: the largest that the path to other servers allows, or the configured MTU
+/// if that is smaller.
 fn mtu(segment: &Segment, underlay: Option<&Link>) -> u32 {
     let outer = underlay.map_or(DEFAULT_MTU, |link| link.mtu);
     let most = match &segment.beyond {

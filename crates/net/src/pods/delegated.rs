@@ -52,8 +52,9 @@ pub fn create() -> io::Result<File> {
     namespace
 }
 
-/// Runs in the child: creates the two namespaces, and stops after each. The ids must be mapped in between, or root in the container
-/// would not own the files in `/proc/net` and `/proc/sys/net`. The exit code is the error number of a failed step.
+/// Runs in the child: creates the user namespace and then the network namespace, and stops after each. The parent must map the
+/// ids in between, or root in the container would not own the files in `/proc/net` and `/proc/sys/net`. The exit code is the
+/// errno of a failed step.
 fn unshare_in_steps() -> ! {
     // SAFETY: these system calls take only numbers.
     unsafe {
@@ -68,7 +69,7 @@ fn unshare_in_steps() -> ! {
     }
 }
 
-/// Waits until the child has stopped after a step. After an error the child is gone.
+/// Waits until the child has stopped after creating a namespace. If this fails, the child has exited.
 fn wait_for_step(child: Pid) -> io::Result<()> {
     match wait(child)? {
         WaitStatus::Stopped(..) => Ok(()),

@@ -9,7 +9,7 @@ use api::{
 use ipnet::Ipv4Net;
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-/// The number of bits for a link's number in the name of a link to an additional network.
+/// The number of bits that hold the interface's number within its pod, in the name of a link to an additional network.
 const NUMBER_BITS: u32 = 3;
 /// The name prefix of the host's ends of links to additional networks.
 pub const ADDITIONAL_PREFIX: &str = "rx";
@@ -45,7 +45,8 @@ pub struct PodInterface<'a> {
 }
 
 impl PodInterface<'_> {
-    /// Whether the interface belongs to an additional network. Another network may have used its number before.
+    /// Whether the interface belongs to an additional network. If so, the pod may have used the same interface number for another
+    /// network before.
     pub fn is_additional(&self) -> bool {
         self.host.starts_with(ADDITIONAL_PREFIX)
     }

@@ -56,7 +56,7 @@ pub struct Pods<'a> {
     pub directory: &'a Path,
     /// A netlink socket in the server's namespace.
     pub netlink: &'a Netlink,
-    /// The namespace from which new ones are created.
+    /// The network namespace from which the pods' namespaces are created.
     pub parent_ns: &'a ParentNamespace,
     /// The path of the `nft` program.
     pub nft: &'a Path,
@@ -129,9 +129,9 @@ impl Pods<'_> {
         self.directory.join(format!("{id}.relay"))
     }
 
-    /// Opens or creates the pod's LAN relay if it needs one, and removes unneeded relay interfaces. The decision follows the
-    /// namespace's actual owner, because a container that an earlier release started still runs in a namespace that the server
-    /// owns.
+    /// Opens or creates the namespace that filters the pod's LAN traffic (the relay), and removes unneeded interfaces from it.
+    /// Only a pod whose network namespace belongs to its own user namespace needs one. The actual owner is checked, because a
+    /// container that an earlier release started still runs in a namespace that the server owns.
     fn ensure_relay(&self, pod: &PodLink, namespace: &Namespace, wires: &[PodInterface<'_>]) -> Result<Option<Namespace>> {
         if !(is_on_lan(pod) && delegated::is_delegated(&namespace.file)?) {
             return self.remove_relay(pod.id).map(|()| None);
@@ -141,7 +141,8 @@ impl Pods<'_> {
         Ok(Some(relay))
     }
 
-    /// Removes a pod's relay, if it has one. Its interfaces go first, because the kernel removes a namespace only later.
+    /// Removes a pod's LAN relay namespace, if it has one. The relay's interfaces are deleted first, because the kernel destroys
+    /// a namespace asynchronously.
     fn remove_relay(&self, id: InstanceId) -> Result<()> {
         let path = self.relay_path(id);
         let Some(file) = namespace::open(&path)? else { return Ok(()) };
@@ -178,7 +179,8 @@ impl Pods<'_> {
         namespace::open(&self.path(id))?.map(|file| namespace::run_inside(&file, Netlink::open)).transpose()
     }
 
-    /// Removes a pod's links except those in `kept`. Tries the links of `former`, or every possible link name if that is unknown.
+    /// Removes a pod's links except those in `kept`. The candidates are the links of the previous configuration `former` or,
+    /// without one, every link name that the pod can have.
     fn remove_others(&self, id: InstanceId, former: Option<&PodLink>, kept: &[PodInterface<'_>]) -> Result<()> {
         let all = former
             .map_or_else(|| names(id).collect(), |pod| pod_interfaces(pod).into_iter().map(|interface| interface.host).collect());
@@ -190,7 +192,8 @@ impl Pods<'_> {
     fn ensure_link(&self, namespace: &Namespace, interface: &PodInterface<'_>, bridge: &Link) -> Result<()> {
         let known = || -> Result<bool> {
             let inside = namespace.netlink.link(&interface.inside)?;
-            // A MAC address that Roost did not derive reveals nothing about the link's IP address, so it is corrected in place.
+            // The link's MAC address shows whether it had another IP address. A MAC address that Roost did not derive shows
+            // nothing, so it is corrected without recreating the link.
             let mac = address_mac(interface.address);
             let same = |link: Link| link.mac == mac || !(interface.is_additional() || link.mac.starts_with(&mac[..2]));
             Ok(self.netlink.link(&interface.host)?.is_some() && inside.is_some_and(same))
@@ -234,7 +237,8 @@ impl Pods<'_> {
     pub fn remove(&self, id: InstanceId, former: Option<&PodLink>) -> Result<()> {
         self.remove_others(id, former, &[])?;
         self.remove_relay(id)?;
-        // The kernel destroys a namespace asynchronously, and a macvlan would keep its address until then.
+        // Delete LAN interfaces explicitly. The kernel destroys a namespace asynchronously, and a macvlan would keep its address
+        // until then.
         if former.is_none_or(is_on_lan)
             && let Some(inside) = self.open_netlink(id)?
         {

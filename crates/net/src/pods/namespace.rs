@@ -41,23 +41,24 @@ pub enum Owner {
 }
 
 /// The number of buckets in a pod's private hash table of TCP sockets. To list a namespace's sockets, the kernel walks its whole
-/// table. By default that is the machine's table with 250,000 buckets, which takes tens of milliseconds. A table of this size is
-/// walked in 0.1 ms, uses 128 KiB, and suits tens of thousands of connections.
+/// table. By default a namespace shares the machine's table of 250,000 buckets, and that walk takes tens of milliseconds. A table
+/// of this size is walked in 0.1 ms, uses 128 KiB, and suits tens of thousands of connections.
 const SOCKET_BUCKETS: &str = "16384";
 /// The highest group id that `ping_group_range` accepts (icmp(7)).
 const GROUPS_MAX: u32 = 2_147_483_647;
 
-/// The namespace from which the others are created. The size of a new namespace's TCP hash table can only be set in its parent.
+/// The network namespace from which the pods' namespaces are created. It exists because the size of a new namespace's TCP hash
+/// table can only be set in the namespace that creates it.
 pub struct ParentNamespace {
     file: Option<File>,
-    /// The namespace directories that are known to be mount points. The lock is held while a directory is mounted, because a
-    /// second mount would hide the namespaces on the first.
+    /// The directories of namespace files that are known to be mount points. The lock is held while a directory is being mounted,
+    /// because a second mount would hide the namespaces in the first.
     mounted_dirs: Mutex<BTreeSet<PathBuf>>,
 }
 
 impl ParentNamespace {
-    /// Creates the parent namespace. Kernels before 6.1 lack the sysctl for the table size, and pods then share the machine's
-    /// table.
+    /// Creates the parent namespace. Kernels before 6.1 lack the sysctl for the size of the TCP hash table, and pods then share
+    /// the machine's table.
     pub fn new() -> Result<Self> {
         let failed = |e: io::Error| Error::kernel("make a network namespace", e);
         on_own_thread(|| {
@@ -135,8 +136,8 @@ fn create(path: &Path, parent_ns: &ParentNamespace, owner: Owner) -> Result<Netl
     made
 }
 
-/// Bind-mounts the directory on itself, so that a starting container can unmount all namespaces in it at once. Otherwise every
-/// start would read and copy the mounts of all pods. A directory that is not empty is left as it is.
+/// Bind-mounts the directory of namespace files on itself, so that a starting container can unmount all of them at once.
+/// Otherwise every start would read and copy the mounts of all pods. A directory that is not empty is left as it is.
 fn make_mount_point(directory: &Path) -> io::Result<()> {
     let mounts = fs::read_to_string("/proc/self/mountinfo")?;
     let held = mounts.lines().any(|line| line.split(' ').nth(4).is_some_and(|point| Path::new(point) == directory));

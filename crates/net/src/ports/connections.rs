@@ -7,7 +7,8 @@ use std::{collections::BTreeSet, fs, io, path::Path};
 const ESTABLISHED: &str = "01";
 const FIN_WAIT1: &str = "04";
 const LISTEN: &str = "0A";
-/// The most processes of one pod whose sockets are read. A drain counts ten times a second, and servers listen in their first processes.
+/// Maximum number of a pod's processes whose sockets are read. Draining a pod counts its connections ten times a second, and
+/// programs usually listen in their first processes.
 const PROCESSES_MAX: usize = 256;
 
 /// Counts the established inbound connections in the calling thread's network namespace.
@@ -22,7 +23,7 @@ pub fn count_of_process(pid: u32) -> u32 {
     count_established(&read_tables().unwrap_or_default(), |inode| sockets.contains(inode))
 }
 
-/// The inode numbers of the sockets that a process and its descendants have open.
+/// Returns the inode numbers of the sockets that a process and its descendants have open.
 fn socket_inodes(pid: u32) -> BTreeSet<String> {
     let entries = |path: String| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
     let inode = |link: &Path| Some(link.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.to_owned());
@@ -42,7 +43,7 @@ fn read_tables() -> Result<String> {
     for table in ["/proc/thread-self/net/tcp", "/proc/thread-self/net/tcp6"] {
         match fs::read_to_string(table) {
             Ok(text) => tables += &text,
-            // A kernel without IPv6 has no second table.
+            // A kernel without IPv6 has no `tcp6` table.
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(e) => return Err(Error::kernel(format!("read {table}"), e)),
         }
@@ -53,8 +54,8 @@ fn read_tables() -> Result<String> {
 /// Counts the established inbound connections in `/proc/net/tcp` tables, which are those on a listening port. Outbound and
 /// loopback connections are ignored, because they should not delay a pod's stop.
 ///
-/// A connection that the program has closed counts until the client has acknowledged the rest of the response, because removing
-/// the pod's network would cut that off. `is_own` selects the listening sockets by their inode numbers.
+/// A connection that the program has closed still counts until the client has acknowledged all data, because removing the pod's
+/// network would truncate the response. `is_own` selects the listening sockets by their inode numbers.
 fn count_established(tables: &str, is_own: impl Fn(&str) -> bool) -> u32 {
     let rows = || {
         tables.lines().filter_map(|line| {

@@ -92,7 +92,7 @@ fn accepts_ipv4(address: &str) -> bool {
         || (address.starts_with("0000000000000000") && address[16..].starts_with(&mapped))
 }
 
-/// Maps the inode of each socket that a process in this network namespace has open to that process's pid and program name.
+/// Returns the pid and program name of each socket's owner, by socket inode, for the processes in this network namespace.
 fn owners(own: u32) -> BTreeMap<u64, (u32, String)> {
     let here = fs::read_link("/proc/thread-self/ns/net").ok();
     let mut owners = BTreeMap::new();
@@ -100,15 +100,15 @@ fn owners(own: u32) -> BTreeMap<u64, (u32, String)> {
         let (process, Some(pid)) = (entry.path(), entry.file_name().to_str().and_then(|name| name.parse::<u32>().ok())) else {
             continue;
         };
-        // One `readlink` is enough to skip a container's process. This process is never skipped, because its threads may be in
-        // several namespaces.
+        // Skip processes in other network namespaces, at the cost of one `readlink` each. Our own process is never skipped,
+        // because its threads may be in several namespaces.
         if pid != own && fs::read_link(process.join("ns/net")).ok() != here {
             continue;
         }
         let program = fs::read_to_string(process.join("comm")).unwrap_or_default().trim().to_owned();
         for inode in sockets(&process) {
-            // For an inherited socket, report the process with the highest pid. Users recognise the service, not the init system
-            // that opened the socket.
+            // If several processes share a socket, report the one with the highest pid. That is the service, which users
+            // recognise, and not the init system that opened the socket for it.
             let last = owners.entry(inode).or_insert_with(|| (pid, program.clone()));
             if last.0 < pid {
                 *last = (pid, program.clone());

@@ -19,8 +19,8 @@ use std::{
     sync::Mutex,
 };
 
-/// The DNS port, which is never reserved. Roost's DNS server uses it on the bridge's address, where traffic is never forwarded,
-/// and a wildcard socket would conflict with that server.
+/// The DNS port, which is never reserved. A socket on all addresses would conflict with Roost's DNS server, which listens on the
+/// bridge's address. Traffic to that address and port is never forwarded.
 const DNS: u16 = 53;
 /// The program name that is reported for Roost's own ports.
 const OWN_PROGRAM: &str = "roost";
@@ -48,8 +48,8 @@ impl driver::Ports for ServerPorts {
             }
         }
         let ours = own.into_iter().map(|(port, protocol)| HeldPort { port, protocol, program: OWN_PROGRAM.to_owned() });
-        // A port that cannot be bound may only be the local end of an outbound connection. That is no conflict, so report only
-        // listeners.
+        // A port that could not be reserved may just be the local end of an outbound connection. That is no conflict, so report
+        // only ports with a listener.
         let theirs = if open.is_empty() { Vec::new() } else { self.bound_ports() };
         ours.chain(theirs.into_iter().filter(|held| open.contains(&(held.port, held.protocol)))).collect()
     }

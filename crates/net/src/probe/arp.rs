@@ -18,13 +18,13 @@ use std::{
     time::Duration,
 };
 
-/// The number of probes to send, and below it the wait after each. A reply on a local link takes about a millisecond.
+/// The number of ARP probes to send, and how long to wait after each. A reply on a local link takes about a millisecond.
 const PROBES: u32 = 3;
 const REPLY_TIMEOUT: Duration = Duration::from_millis(150);
 /// The Ethernet type of ARP, and the start of a request about IPv4 over Ethernet (RFC 826).
 const REQUEST: [u8; 10] = [8, 6, 0, 1, 8, 0, 6, 4, 0, 1];
 
-/// The addresses of the server's links, without those that Roost has made.
+/// Returns the addresses of the server's interfaces, except for the interfaces that Roost created.
 fn own_links() -> io::Result<Vec<InterfaceAddress>> {
     let is_ours = |name: &str| name == BRIDGE || name.starts_with(SEGMENT_PREFIX) || name.starts_with("roost-");
     Ok(getifaddrs()?.filter(|one| one.flags.contains(InterfaceFlags::IFF_BROADCAST) && !is_ours(&one.interface_name)).collect())

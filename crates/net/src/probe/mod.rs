@@ -109,7 +109,7 @@ fn echo(id: [u8; 2], number: u16, length: usize) -> Vec<u8> {
     message
 }
 
-/// The ones' complement of the ones' complement sum of all pairs of bytes (RFC 1071).
+/// Computes the Internet checksum of a message (RFC 1071).
 fn checksum(message: &[u8]) -> [u8; 2] {
     let pairs = message.chunks(2).map(|pair| u32::from(pair[0]) << 8 | u32::from(pair.get(1).copied().unwrap_or(0)));
     let mut sum: u32 = pairs.sum();

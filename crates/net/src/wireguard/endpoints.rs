@@ -1,7 +1,7 @@
 //! Persists the last endpoints of peers behind NAT.
 //!
-//! Such a peer does not notice that this server has restarted until its session expires, minutes later. Its keepalives hold the
-//! NAT mapping open meanwhile, so this server can start a new session at the saved endpoint.
+//! Such a peer does not notice that this server has restarted until its session expires, minutes later. Meanwhile the peer's
+//! keepalives hold the NAT mapping open, so this server can start a new session by sending to the saved endpoint.
 
 use api::network::wireguard::PublicKey;
 use std::{collections::BTreeMap, fs, net::SocketAddr, path::PathBuf};

@@ -60,7 +60,6 @@ impl Kernel {
         Ok(Self(Mutex::new(socket)))
     }
 
-    /// Returns the current state of a link.
     pub fn state(&self, name: &str) -> Result<LinkState> {
         let mut socket = self.0.lock().ignore_poison();
         let asked = family(&mut socket).and_then(|family| {
@@ -74,7 +73,6 @@ impl Kernel {
         Ok(state)
     }
 
-    /// Applies an update to a link.
     pub fn update(&self, name: &str, order: &LinkUpdate) -> Result<()> {
         let mut socket = self.0.lock().ignore_poison();
         let mut done = || -> io::Result<()> {

@@ -21,7 +21,6 @@ use std::{
 pub struct PrivateKey([u8; 32]);
 
 impl PrivateKey {
-    /// Generates a new random key.
     pub fn random() -> Self {
         Self(x25519::StaticSecret::from(base::env::random_bytes()).to_bytes())
     }
@@ -71,8 +70,8 @@ impl Keys {
         Ok(self.ensure(&format!("{link}.next"))?.public())
     }
 
-    /// Replaces the current key pair with the next one, if there is one. The link uses it after its next `ensure`. Returns the
-    /// current public key.
+    /// Replaces the current key pair with the one prepared by [`Keys::next`], if there is one. The link switches to it when it is
+    /// next reconciled. Returns the public key that is now current.
     pub fn promote_next(&self, link: &str) -> Result<PublicKey> {
         let (next, own) = (self.directory.join(format!("{link}.next")), self.directory.join(format!("{link}.key")));
         match fs::rename(&next, own).and_then(|()| self.sync_directory()) {

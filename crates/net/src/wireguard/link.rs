@@ -34,7 +34,7 @@ pub fn ensure(netlink: &Netlink, wanted: &WireGuardLink) -> Result<usize> {
     requests.extend(settings(&link, wanted.mtu));
     let count = requests.len();
     netlink.batch(requests)?;
-    // Add the routes only now, because a link that is down cannot have any.
+    // Add the routes only after the link is up, because a link that is down cannot have any.
     let routes = requests_for_routes(netlink, &link, wanted)?;
     let count = count + routes.len();
     netlink.batch(routes)?;
@@ -64,7 +64,7 @@ fn requests_for_routes(netlink: &Netlink, link: &Link, wanted: &WireGuardLink) -
 }
 
 /// Returns the peers' subnets that need a route. The kernel already routes the subnets of the link's own addresses. A default
-/// route is left out, because it would capture WireGuard's own datagrams.
+/// route is left out, because it would send WireGuard's own datagrams into the link.
 fn routes(wanted: &WireGuardLink) -> BTreeSet<IpNet> {
     let behind = wanted.peers.iter().flat_map(|peer| &peer.allowed).map(IpNet::trunc);
     behind.filter(|to| to.prefix_len() > 0 && !wanted.addresses.iter().any(|own| own.trunc().contains(to))).collect()

@@ -9,7 +9,8 @@ use api::network::{
 
 /// Seconds between keepalives through NAT. Routers forget an idle UDP flow after 30 seconds at the earliest.
 const KEEP_ALIVE: u16 = 25;
-/// Seconds between handshakes with a key that its server may have switched to: WireGuard's own retry time.
+/// Seconds between handshake attempts with the new key of a peer that is rotating its key. This is WireGuard's own retry
+/// interval.
 const PROBE: u16 = 5;
 
 /// Adjusts `link`, which describes a plain full mesh, for NAT and key rotation. `seen` holds the current sessions.
@@ -22,7 +23,7 @@ pub fn adapt(link: WireGuardLink, mesh: &Mesh, seen: &LinkState) -> WireGuardLin
 }
 
 /// Adjusts the peers for NAT. A server behind NAT initiates its sessions and keeps them alive. It reaches other servers behind
-/// NAT through the relay.
+/// NAT through a relay server, which forwards its packets.
 fn adapt_for_nat(peers: Vec<WireGuardPeer>, mesh: &Mesh) -> Vec<WireGuardPeer> {
     let (hidden, mut peers): (Vec<_>, Vec<_>) = peers.into_iter().partition(|peer| mesh.behind_nat.contains(&peer.public_key));
     let keep_alive = Some(KEEP_ALIVE);
@@ -42,8 +43,8 @@ fn adapt_for_nat(peers: Vec<WireGuardPeer>, mesh: &Mesh) -> Vec<WireGuardPeer> {
 }
 
 /// Returns the peer entries for a server that is rotating its key. A subnet can belong to only one key, so the new key starts
-/// without subnets. A handshake with the new key proves that the server has switched. That key then gets the subnets and keeps
-/// them, even if the manager is unreachable.
+/// without subnets. A handshake with the new key proves that the server has switched. The subnets then move to the new key for
+/// good, even if the manager is unreachable.
 fn adapt_for_rotation(old: WireGuardPeer, new: PublicKey, seen: &LinkState) -> Vec<WireGuardPeer> {
     if seen.peers.get(&new).is_some_and(|peer| peer.session_seconds.is_some() || !peer.allowed.is_empty()) {
         return vec![WireGuardPeer { public_key: new, ..old }];

@@ -1,7 +1,7 @@
 //! Encrypted links between servers: [`WireGuard`] reconciles an interface with an [`api::network::wireguard::WireGuardLink`].
 //!
-//! The kernel's WireGuard is used if available. Otherwise a Roost process serves each link ([`userspace`]). Both backends accept the
-//! same updates and report the same state (`state`), so the changes are computed in one place.
+//! The kernel's WireGuard is used if available. Otherwise a Roost process serves each link ([`userspace`]). Both backends use the
+//! update and state types of the module `state`, so the changes are computed in one place.
 //!
 //! Private keys are generated on the server and never leave it ([`Keys`]). Other servers need only [`Keys::public`].
 
@@ -84,8 +84,9 @@ impl WireGuard {
         &self.keys
     }
 
-    /// Reconciles a link with `wanted`, and returns the number of changes. Call it periodically, from threads in the network
-    /// namespace where this value was created. It reverts external changes, and restarts the link's process if that has exited.
+    /// Reconciles a link with `wanted`, and returns the number of changes. This reverts external changes, and restarts the link's
+    /// user-space process if it has exited. Call it periodically, from threads in the network namespace where this `WireGuard`
+    /// was created.
     pub fn ensure(&self, wanted: &WireGuardLink) -> Result<usize> {
         check_interface(&wanted.name)?;
         wanted.validate().map_or(Ok(()), |complaint| Err(Error::BadLink(complaint)))?;
@@ -146,14 +147,15 @@ impl WireGuard {
         }
     }
 
-    /// Removes a link with its process, saved endpoints and keys. Succeeds if the link does not exist.
+    /// Removes a link with its user-space process, saved peer endpoints and keys. Succeeds if the link does not exist.
     pub fn remove(&self, name: &str) -> Result<()> {
         self.close(name)?;
         self.endpoints.save(name, &BTreeMap::new());
         self.keys.remove(name)
     }
 
-    /// Removes a link and its process, but keeps its key for when it is recreated. Returns whether the link existed.
+    /// Removes a link and its user-space process, but keeps the key so that a recreated link can use it. Returns whether the link
+    /// existed.
     pub fn close(&self, name: &str) -> Result<bool> {
         check_interface(name)?;
         let was_there = self.netlink.link(name)?.is_some();

@@ -1,7 +1,6 @@
-//! Derives the one WireGuard interface that carries all of a server's encrypted networks from its dataplane.
+//! Derives a server's WireGuard interface from its desired network state. One interface carries all encrypted networks.
 //!
-//! One interface is enough. Each peer's allowed IPs are its subnets of those networks, and the firewall rules decide which
-//! networks may reach each other.
+//! Each peer's allowed IPs are its subnets of those networks, and the firewall rules decide which networks may reach each other.
 
 use crate::{
     KernelNetwork, State,
@@ -33,7 +32,7 @@ fn link(dataplane: &Dataplane, outer: u32) -> Option<WireGuardLink> {
     if let Some(overlay) = encrypted_overlay(dataplane) {
         longest = longest.min(encrypted_mtu(outer, overlay.remotes.iter().map(|remote| remote.underlay)));
         addresses.push(overlay.source().into());
-        // A server without a known key runs another version, and cannot be a peer.
+        // A server without a known key runs another version of Roost, and cannot be a peer.
         for remote in &overlay.remotes {
             remote
                 .key

@@ -85,8 +85,8 @@ pub enum Request {
 /// The response of a link's process: the state if it was requested, or an error message.
 pub type Response = Result<Option<LinkState>, String>;
 
-/// Computes the update that turns `seen` into `wanted`. `before` holds the endpoints of the previous call. A peer that has roamed
-/// keeps its new endpoint, unless its configured endpoint has changed or its session has expired.
+/// Computes the update that turns `seen` into `wanted`. `before` holds the peers' endpoints at the previous reconciliation. A
+/// peer that has roamed keeps its new endpoint, unless its configured endpoint has changed or its session has expired.
 pub fn compute_update(wanted: &WireGuardLink, private_key: &PrivateKey, seen: &LinkState, before: &PeerHistory) -> LinkUpdate {
     let gone = seen.peers.keys().filter(|key| wanted.peers.iter().all(|peer| peer.public_key != **key));
     let changed = wanted.peers.iter().filter_map(|peer| peer_update(peer, seen.peers.get(&peer.public_key), before));
@@ -102,7 +102,8 @@ fn peer_update(wanted: &WireGuardPeer, seen: Option<&PeerState>, before: &PeerHi
     let allowed: BTreeSet<_> = wanted.allowed.iter().map(IpNet::trunc).collect();
     let is_elsewhere = before.wanted.get(&key).is_some_and(|before| *before != wanted.endpoint);
     let endpoint = match seen {
-        // If the peer was seen before, the link's process has restarted, so use the peer's last endpoint.
+        // The link lacks this peer. If the peer was seen before, the link's process has restarted, so reuse the last observed
+        // endpoint.
         None => before.observed.get(&key).copied().filter(|_| !is_elsewhere).or(wanted.endpoint),
         Some(seen) => {
             let is_lost = seen.session_seconds.is_none_or(|seconds| seconds >= SESSION_SECONDS);
@@ -113,8 +114,8 @@ fn peer_update(wanted: &WireGuardPeer, seen: Option<&PeerState>, before: &PeerHi
     (!is_so).then(|| PeerUpdate::Put { key, endpoint, allowed: allowed.into_iter().collect(), keep_alive })
 }
 
-/// Returns an update that makes the kernel start a session with every peer, so that they notice a new private key. The kernel has
-/// no command for that, but it sends a packet when a keepalive is enabled.
+/// Returns an update that makes the kernel start a session with every peer, so that the peers notice this server's new key. The
+/// kernel has no command for a handshake, but it sends a packet when a keepalive is enabled.
 pub fn handshakes(link: &WireGuardLink) -> LinkUpdate {
     let toggle = |peer: &WireGuardPeer| {
         let put =

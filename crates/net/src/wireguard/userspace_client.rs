@@ -43,7 +43,6 @@ impl Processes {
         self.send_request(link, &Request::State).ok().flatten()
     }
 
-    /// Applies an update to a link.
     pub fn update(&self, link: &str, order: &LinkUpdate) -> Result<()> {
         self.send_request(link, &Request::Order(order.clone())).map(drop)
     }
@@ -57,7 +56,7 @@ impl Processes {
                 Err(Error::kernel(format!("remove {}", socket.display()), error))
             }
             _ => {
-                // Removing the directory succeeds only after the last socket is gone.
+                // This fails, harmlessly, while the directory still holds the sockets of other links.
                 let _ = fs::remove_dir(&self.directory);
                 Ok(())
             }

@@ -183,7 +183,7 @@ pub fn run(argv: &[&str]) -> Result<String, String> {
     if output.status.success() { Ok(text) } else { Err(text + &String::from_utf8_lossy(&output.stderr)) }
 }
 
-/// Returns the dataplane of the server `number` in a cluster of `servers` servers.
+/// Returns the desired network state of the server `number` in a cluster of `servers` servers.
 pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
     let subnet = |n: u16| format!("10.88.{n}.0/24").parse().unwrap();
     let remote = |n: u16| Remote {

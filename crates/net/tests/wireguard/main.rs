@@ -194,8 +194,8 @@ fn an_invalid_link_is_rejected() {
     assert_eq!(link(1, &[]).validate(), None);
 }
 
-/// Reruns three of these tests in a virtual machine, with the kernel's WireGuard at one end. With `ROOST_LONG`, reruns all of
-/// them.
+/// Reruns three of this file's tests in a virtual machine, with the kernel's WireGuard at one end. If `ROOST_LONG` is set, reruns
+/// all of them.
 #[test]
 fn all_of_it_holds_with_the_kernels_own_wireguard() {
     if is_in_vm() {

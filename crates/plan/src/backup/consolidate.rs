@@ -1,4 +1,5 @@
-//! Rewrites a restored cluster state so that the manager is the only server and receives the data of all other servers.
+//! Rewrites a restored cluster state so that the manager is the only server, and takes over the workloads and data of all the
+//! others.
 
 use api::{
     ClusterState, Error, Name, Result,
@@ -14,18 +15,18 @@ use std::{
     sync::Arc,
 };
 
-/// The saved contents of each server.
+/// The contents that each server saved in a restore point, by server name.
 pub type ServerContents = BTreeMap<Name, Contents>;
 
-/// Returns the name of a server's volume after consolidation. If several servers have a volume of the same name, the first server
-/// by name keeps it and the others get a suffix.
+/// Returns the name that a server's volume gets when all volumes move to the manager. If several servers have a volume of the
+/// same name, the first server in name order keeps that name, and the others' volumes get a suffix.
 pub fn volume_name(parts: &ServerContents, server: &Name, volume: &str) -> String {
     let is_taken = parts.iter().any(|(other, contents)| other < server && contents.volumes.contains(volume));
     if is_taken { format!("{volume}.{server}") } else { volume.to_owned() }
 }
 
-/// Moves everything in the cluster state onto `manager`. The resource records in the state must not have been expanded. Returns
-/// notes about changes that the administrator should review.
+/// Moves everything in the cluster state onto `manager`. Call it before resources such as databases are expanded into containers.
+/// Returns notes about changes that the administrator should review.
 pub fn consolidate(state: &mut ClusterState, manager: &ServerSpec, parts: &ServerContents) -> Result<Vec<String>> {
     let before = state.clone();
     let asked = before.containers.values().filter_map(|spec| spec.address);
@@ -128,8 +129,8 @@ impl Consolidation<'_> {
         state.jobs.insert(spec.name.clone(), Arc::new(spec));
     }
 
-    /// Makes the manager the volume's holder, even if the volume's data is missing. In that case its containers wait for the
-    /// data.
+    /// Records the manager as the server that has the volume's data. This is done even if the data is missing, in which case the
+    /// volume's containers wait for it.
     fn move_volume(&mut self, mut volume: Volume) -> Volume {
         let is_shared = volume.capabilities().shared;
         volume.holder = (is_shared || volume.holder.is_some()).then(|| self.manager.name.clone());

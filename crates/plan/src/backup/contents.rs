@@ -25,16 +25,16 @@ use std::{
     sync::Arc,
 };
 
-/// The part of a backup run that one server performs.
+/// The share of a backup run that one server performs: what it saves, and which containers it freezes meanwhile.
 pub struct Part {
     /// The contents of the server's snapshot, excluding images.
     pub contents: Contents,
-    /// The server's data, split into groups that share no writer, so that each container is frozen only while its own data is
-    /// captured.
+    /// The server's data, split into groups so that no container writes to two of them. Each container is then frozen only while
+    /// its own group is captured.
     pub captures: Vec<Capture>,
 }
 
-/// Returns the servers that have data of the backup's subject.
+/// Returns the servers that have data of `subject`, the object that is backed up.
 pub fn servers(state: &ClusterState, subject: &Subject) -> Result<Vec<Name>> {
     let all = state.servers.keys().cloned();
     let found: Vec<_> = match subject {
@@ -68,7 +68,7 @@ fn job_servers(state: &ClusterState, name: &Name) -> Vec<Name> {
     if found.is_empty() { any.into_iter().cloned().collect() } else { found }
 }
 
-/// The managed database of this name.
+/// Returns the spec of the managed database with this name.
 pub fn database<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Db> {
     match &state.records.get(Kind::Db, name)?.spec {
         Spec::Db(db) => Some(db),
@@ -89,8 +89,8 @@ fn volumes(state: &ClusterState, server: &Name) -> BTreeSet<String> {
     all
 }
 
-/// Returns the server that saves a volume with a record. For a shared volume it prefers a server that runs a container using the
-/// volume, because the container can be frozen there.
+/// Returns the server that saves a volume which is registered in the cluster state. For a shared volume, a server that runs a
+/// container using the volume is preferred, because the container can be frozen there.
 fn saving_server(state: &ClusterState, volume: &Volume) -> Option<Name> {
     let (servers, user) = (accessible_from(state, volume)?, first_server(state, &volume.name));
     let best = servers.iter().min_by_key(|server| (state.liveness(server) != Liveness::Alive, Some(*server) != user));
@@ -111,7 +111,7 @@ pub fn digests(template: &PodTemplate) -> impl Iterator<Item = String> {
     template.containers.iter().filter_map(|member| member.image.digest.clone())
 }
 
-/// The images that a restore or a proof needs.
+/// Returns the images that are needed to restore `subject`, including in a test restore.
 pub fn images(state: &ClusterState, subject: &Subject, parts: &BTreeMap<Name, Part>) -> BTreeSet<String> {
     if *subject != Subject::Cluster {
         let all = parts.values().flat_map(|part| &part.contents.workloads);
@@ -160,7 +160,8 @@ impl Survey<'_> {
         if spec.is_none() && !mounts.any(|mount| !mount.read_only && self.volumes.contains(&mount.source)) {
             return None;
         }
-        // A container that only shares a volume with the subject is frozen with its own hooks, but not checked.
+        // A container that only shares a volume with the backed-up workload is frozen with its own hooks, but is not checked in a
+        // test restore.
         let is_subject = match &self.backup.subject {
             Subject::Container(_) => spec.is_some(),
             Subject::Job(name) => owner == Owner::Job(name),
@@ -196,8 +197,8 @@ impl Survey<'_> {
         Some(ContainerSpec { power: if has_ended { Power::Off } else { spec.power }, ..ContainerSpec::clone(spec) })
     }
 
-    /// Returns the hooks for an instance. The backup's own hooks take precedence over the container's labels, and those over the
-    /// image's labels.
+    /// Returns the backup hooks for an instance. Hooks in the backup's spec override those in the container's labels, which
+    /// override those in the image's labels.
     fn hooks(&self, template: &PodTemplate, is_subject: bool) -> Hooks {
         let image = digests(template).next().and_then(|digest| self.state.images.values().find(|image| image.digest == digest));
         let hook = |given: &Option<String>, label: &str| {
@@ -224,14 +225,15 @@ impl Survey<'_> {
         given.map(with).unwrap_or_default()
     }
 
-    /// Returns the proof checks for a managed database: the engine must start, and every database must be dumped in full.
+    /// Returns the checks for a test restore of a managed database: the engine must start, and every database must be dumped in
+    /// full.
     fn database_checks(&self, owner: Owner<'_>) -> Option<Vec<Check>> {
         let dumps = database(self.state, owner.name())?.databases.iter().map(|name| control_command(&["dump", name]));
         Some([control_command(&["ready"])].into_iter().chain(dumps).map(Check::Command).collect())
     }
 
-    /// Returns the container's health check as a proof check. Cluster backups get none: many programs cannot become healthy
-    /// without a network, and would make every proof of the cluster fail.
+    /// Returns the container's health check as a check for a test restore. Cluster backups get none: many programs cannot become
+    /// healthy without a network, and would make every test restore of the cluster fail.
     fn health_check(&self, template: &PodTemplate) -> Option<Check> {
         let is_whole = template.dangerous_flags().is_empty() && template.volumes().all(|volume| self.volumes.contains(volume));
         let main = template.containers.first().filter(|_| is_whole && self.backup.subject != Subject::Cluster)?;

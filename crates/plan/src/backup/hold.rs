@@ -11,17 +11,18 @@ const SHRINK_FACTOR: u64 = 10;
 /// A volume below this size counts as emptied only when nothing is left, because a single edit can shrink it by `SHRINK_FACTOR`.
 const SHRINK_BYTES_MIN: u64 = 64 << 10;
 const SHRINK_FILES_MIN: u64 = 20;
-/// How long a cluster backup holds the last restore point of a deleted volume. Volumes are deleted routinely in a cluster, so an
-/// unlimited hold would stop all expiry.
+/// How long a cluster backup keeps the last restore point of a deleted volume from expiring. Volumes are deleted routinely in a
+/// cluster, so without this limit no restore point would expire.
 const DELETED_VOLUME_HOLD: Span = Span::seconds(30 * 86_400);
 
-/// A restore point with its volumes, by name and then by server.
+/// A restore point with its volumes, indexed by volume name and then by server.
 pub(super) struct Inventory<'a> {
     pub point: &'a Point,
     volumes: BTreeMap<String, BTreeMap<Name, VolumeStats>>,
 }
 
-/// A hold on a restore point, with the later restore point (the witness) that shows that the data was lost.
+/// A detected loss of data: the hold that keeps the last restore point with the data from expiring, and the later restore point
+/// (the witness) that shows the loss.
 pub(super) struct Finding<'a> {
     pub hold: Hold,
     pub witness: &'a Point,
@@ -42,8 +43,8 @@ impl<'a> Inventory<'a> {
         self.volumes.get(name).into_iter().flatten()
     }
 
-    /// Returns how one of this point's volumes was lost, and the later point that shows the loss. Returns `None` if a later point
-    /// still has the volume's data.
+    /// Returns how the volume `old` of this restore point was lost, and the later restore point that shows the loss. Returns
+    /// `None` if a later one still has the volume's data.
     fn loss(&self, server: &Name, old: &VolumeStats, later: &[&Self]) -> Option<(Loss, &'a Point)> {
         let successor = later.iter().find_map(|next| {
             let (_, new) = next.volumes_named(&old.name).find(|(holder, new)| is_same_volume(old, new, *holder == server))?;
@@ -56,7 +57,7 @@ impl<'a> Inventory<'a> {
         }
         let is_new = |holder: &Name| holder == server || self.volumes_named(&old.name).all(|(former, _)| former != holder);
         let replaced = later.iter().find(|next| next.volumes_named(&old.name).any(|(holder, _)| is_new(holder)));
-        // An incomplete restore point is no evidence about a server that is missing from it.
+        // If a server is missing from an incomplete restore point, that does not show that the server's volume is gone.
         let gone = later.iter().find(|next| next.point.complete || next.point.parts.contains_key(server));
         match (successor, gone, replaced) {
             (Some((_, point)), ..) => Some((Loss::Emptied, point)),
@@ -86,7 +87,7 @@ fn has_shrunk(old: &VolumeStats, new: &VolumeStats) -> bool {
         || old.files.zip(new.files).is_some_and(|(old, new)| fell(old, new, SHRINK_FILES_MIN))
 }
 
-/// Finds every loss of data between the restore points of one series. Both the points and the result are ordered oldest first.
+/// Finds every loss of data between the restore points of one backup. Both `points` and the result are ordered oldest first.
 pub(super) fn find_losses<'a>(points: &[&Inventory<'a>]) -> Vec<Finding<'a>> {
     let mut all = Vec::new();
     for (at, inventory) in points.iter().enumerate() {
@@ -103,8 +104,8 @@ pub(super) fn find_losses<'a>(points: &[&Inventory<'a>]) -> Vec<Finding<'a>> {
     all
 }
 
-/// Whether a hold can be dropped in favour of others. For a volume that is emptied repeatedly, such as a queue, only the newest
-/// and the largest point are held.
+/// Whether other holds make this one unnecessary, so that its restore point may expire. For a volume that is emptied repeatedly,
+/// such as a queue, only the newest and the largest restore point are held.
 pub(super) fn is_superseded(hold: &Hold, all: &[Hold]) -> bool {
     let others =
         || all.iter().filter(|other| (other.loss, &other.volume, &other.server) == (hold.loss, &hold.volume, &hold.server));

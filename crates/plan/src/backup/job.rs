@@ -23,8 +23,8 @@ pub fn template<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Arc<PodT
     template_of(spec, effective_revision(spec, state.job_plans.get(name).map(AsRef::as_ref)))
 }
 
-/// Returns the volumes in `present` that belong to the job on this server, including the anonymous volumes of its slots. A volume
-/// without a record is skipped if the job does not use the server, because it is then an unrelated volume of the same name.
+/// Returns the volumes in `present` that belong to the job on this server, including its replicas' anonymous volumes. If the job
+/// does not use the server, a volume that is not registered in the cluster state is skipped, because it merely has the same name.
 pub fn volumes(state: &ClusterState, name: &Name, server: &Name, present: &BTreeSet<String>) -> BTreeSet<String> {
     let is_used = servers_of(state, Owner::Job(name)).contains(server);
     let mounted: BTreeSet<_> = template(state, name).into_iter().flat_map(|template| template.volumes()).collect();
@@ -33,7 +33,8 @@ pub fn volumes(state: &ClusterState, name: &Name, server: &Name, present: &BTree
     present.iter().filter(|volume| is_own(volume) && (is_used || state.volumes.contains_key(*volume))).cloned().collect()
 }
 
-/// Returns the server that has the local data of each slot. The map is empty if the job keeps no local data.
+/// Maps each slot (a job's numbered replica) to the server that has its local data. The map is empty if the job keeps no local
+/// data.
 pub fn homes(state: &ClusterState, name: &Name) -> BTreeMap<u32, Name> {
     let has_data = template(state, name).is_some_and(|template| crate::storage::locality::has_data(state, template));
     let Some(plan) = state.job_plans.get(name).filter(|_| has_data) else { return BTreeMap::new() };
@@ -52,7 +53,7 @@ pub struct VolumeRestore {
     pub volumes: BTreeMap<String, String>,
 }
 
-/// A saved job, adapted to the cluster in which it is restored.
+/// A job from a backup, with its spec and data locations adjusted to the servers of the cluster that it is restored into.
 #[derive(Clone, Debug)]
 pub struct RestoredJob {
     /// The job's spec, with only the revision that was in effect at the time of the backup.
@@ -64,8 +65,8 @@ pub struct RestoredJob {
 }
 
 impl RestoredJob {
-    /// Returns a plan that binds the slots to their restored volumes. It keeps the placements of the `replaced` job, so that the
-    /// planner stops those instances.
+    /// Returns a job plan that pins each slot to the server with its restored volumes. The placements of the `replaced` job are
+    /// kept, so that the planner stops those instances.
     pub fn plan(&self, replaced: Option<&JobPlan>, now: Timestamp) -> JobPlan {
         JobPlan {
             placements: replaced.map(|plan| plan.placements.clone()).unwrap_or_default(),
@@ -181,8 +182,8 @@ impl Request<'_> {
         Ok(all)
     }
 
-    /// Finds a shared volume that has been deleted since the backup and is restored as a local one, and returns it with its
-    /// server. An instance on any other server would get an empty volume.
+    /// Finds a volume that was shared when the backup was made, has been deleted since, and is therefore restored as a local
+    /// volume. Returns it with its new server, because an instance on any other server would get an empty volume.
     fn find_unshared_volume<'d>(&self, deliveries: &'d [VolumeRestore]) -> Result<Option<(&'d String, &'d Name)>> {
         let mut all = deliveries.iter().flat_map(|delivery| delivery.volumes.iter().map(move |names| (names, &delivery.server)));
         match all.find(|((old, new), _)| is_shared(self.saved, old) && !is_shared(self.cluster, new)) {
@@ -194,8 +195,8 @@ impl Request<'_> {
         }
     }
 
-    /// Adapts a saved spec by dropping the servers that this cluster does not have. A copy is also scaled to 0 and gets none of
-    /// the original's ports or addresses.
+    /// Removes the servers that this cluster does not have from a saved job spec. A job that is restored as a copy is also scaled
+    /// to 0, and gets none of the original's ports or addresses.
     fn adapt_spec(&self, mut spec: JobSpec, homes: &BTreeMap<u32, Name>) -> JobSpec {
         let servers = &mut spec.placement.servers;
         if !servers.is_empty() {

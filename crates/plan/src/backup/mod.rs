@@ -27,7 +27,7 @@ pub fn next_run(spec: &Backup, status: &Status) -> Timestamp {
     }
 }
 
-/// Whether the newest restore point is due for a proof (a test restore).
+/// Whether the newest restore point is due for a test restore (a proof).
 pub fn is_proof_due(spec: &Backup, status: &Status) -> bool {
     let is_after =
         |saved: Timestamp, last: &Outcome| saved > last.at && (last.error.is_some() || saved.since(last.at) >= spec.prove_every);

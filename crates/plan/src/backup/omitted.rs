@@ -1,4 +1,4 @@
-//! Warns about data and dependencies that a backup's subject needs but the backup does not save.
+//! Warns about data and dependencies that a backed-up object needs, but that the backup does not save.
 
 use super::{contents::Part, job};
 use api::{
@@ -42,7 +42,7 @@ pub fn warnings(state: &ClusterState, subject: &Subject, parts: &BTreeMap<Name, 
     truncate(all)
 }
 
-/// Truncates a list of warnings to a length that can be stored.
+/// Truncates a list of warnings so that it fits into the backup's status.
 pub fn truncate(mut warnings: Vec<String>) -> Vec<String> {
     if warnings.len() > WARNINGS_MAX {
         let more = warnings.split_off(WARNINGS_MAX).len();
@@ -78,8 +78,8 @@ pub fn unsaved_data(
     places.into_iter().map(|place| sanitise_message(format!("{place} of {} is not saved", as_subject(owner)))).collect()
 }
 
-/// Returns the anonymous volumes that a job's slots should have. An instance started by an earlier release keeps that data in its
-/// writable layer, which is not saved. A standalone container does too, but its writable layer is saved.
+/// Returns the anonymous volumes that a job's instances should have. An instance started by an earlier release keeps that data in
+/// its writable layer instead, which is not saved. The list is empty for a standalone container, whose writable layer is saved.
 fn anonymous_volumes(state: &ClusterState, owner: Owner<'_>, member: &ContainerTemplate) -> Vec<Mount> {
     let Owner::Job(name) = owner else { return Vec::new() };
     let image = state.images.values().find(|image| member.image.digest.as_ref() == Some(&image.digest));

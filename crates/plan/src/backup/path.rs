@@ -11,8 +11,8 @@ pub struct VolumePath {
     pub path: String,
 }
 
-/// Resolves a user's path to a volume and a path inside it. If the subject is a volume, the path is relative to its root. If it
-/// is a container or job, the path is the one seen inside the container.
+/// Resolves a user's path to a volume and a path inside that volume. For a backup of a volume, `text` is relative to the volume's
+/// root. For a backup of a container or job, `text` is the path as seen inside the container.
 pub fn resolve(subject: &Subject, template: Option<&PodTemplate>, text: &str) -> Result<VolumePath> {
     let path = normalized(text)?;
     let (volume, inside) = match (subject, template) {

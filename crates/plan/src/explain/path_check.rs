@@ -32,7 +32,7 @@ pub struct PathCheck {
     from: String,
     to: String,
     steps: Vec<Step>,
-    /// Whether the steps are alternatives, so that one success is enough.
+    /// Whether the steps are alternatives, so that the path works if any one of them succeeds.
     any: bool,
     /// The result, if it follows from the configuration without any probe.
     known: Option<PathCheckView>,
@@ -180,8 +180,8 @@ impl<'a> PathEnd<'a> {
         Some(PathCheck { any: true, ..steps.fold(path, PathCheck::step) }).filter(|check| !check.steps.is_empty())
     }
 
-    /// Builds the check of a path to a container, either from another container or from a server that the container's firewall
-    /// blocks.
+    /// Builds the check of a path to a container. The source must be another container, or a server that the destination's
+    /// firewall blocks. Otherwise the result is `None`.
     fn to_container(&self, state: &ClusterState, to: &PathEnd<'_>) -> Option<PathCheck> {
         to.container?;
         let check = PathCheck::new(self.server, self.target, to.target).with_problems(state, &to.server.name);

@@ -1,5 +1,5 @@
-//! Builds the chain of a managed service: the hops of a request as `roost show` draws them, based on the cluster state and live
-//! probe results.
+//! Lists the hops of a request to a managed service, as `roost show` draws them. This chain of hops is built from the cluster
+//! state and from live probe results.
 
 use crate::resource::{
     config_dir::Https,
@@ -39,10 +39,10 @@ pub struct ProbeResults {
     pub probes: BTreeMap<SocketAddrV4, Outcome>,
 }
 
-/// The inputs for building the chain of one managed service.
+/// The inputs for listing the hops of a request to one managed service.
 pub struct ChainBuilder<'a> {
     pub state: &'a ClusterState,
-    /// The record of the managed service.
+    /// The resource that defines the managed service.
     pub record: &'a Record,
     /// The service's containers.
     pub runs: &'a [ResourceContainer],
@@ -50,7 +50,7 @@ pub struct ChainBuilder<'a> {
     pub host: Option<&'a str>,
 }
 
-/// A site or one of its paths.
+/// A destination of requests: a whole site of a web server, or one path of that site.
 struct Route {
     link: Link,
     backends: Vec<Backend>,
@@ -77,7 +77,7 @@ impl ChainBuilder<'_> {
         self.state.containers.get(&runs.name).is_some_and(|spec| spec.template.network == NetworkMode::Host)
     }
 
-    /// Builds the chain from the cluster state and the probe results.
+    /// Builds the chain of a request's hops from the cluster state and the probe results.
     pub fn build(&self, found: &ProbeResults) -> Chain {
         let mut chain = self.record.spec.floating_ip().map(|vip| self.floating_ip_chain(vip, found)).unwrap_or_default();
         chain.connections = found.statuses.values().filter_map(|status| status.connections).reduce(|a, b| a + b);
@@ -229,8 +229,8 @@ impl ChainBuilder<'_> {
         members.iter().map(link).collect()
     }
 
-    /// Explains which firewall blocks the service from a backend, if any: a database's client list, or the isolation of a network
-    /// other than the default one.
+    /// Explains what blocks connections from the service to the backend `member`, if anything does: a database's list of allowed
+    /// clients, or the lack of a rule that allows traffic into the backend's network.
     fn firewall_fault(&self, member: &Member) -> Option<String> {
         let at = member.address()?;
         if let Some(refusal) = self.main_containers().find_map(|runs| explain::refusal_at(self.state, *at.ip(), &runs.name)) {

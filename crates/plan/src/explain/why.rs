@@ -71,7 +71,7 @@ fn plan_of(state: &ClusterState, job: &Name) -> JobPlan {
     state.job_plans.get(job).map(|plan| plan.as_ref().clone()).unwrap_or_default()
 }
 
-/// Explains one slot of a job.
+/// Explains the state of one slot (a job's numbered replica).
 fn explain_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32) -> Result<Explanation> {
     let display = format!("{}/{slot}", spec.name);
     let plan = plan_of(view.state, &spec.name);
@@ -101,7 +101,7 @@ fn explain_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32) -> Result<Exp
     })
 }
 
-/// Explains a slot above the job's instance count. Its instance is either being removed or does not exist.
+/// Explains a slot whose number is above the job's instance count. Its instance is either being removed or does not exist.
 fn explain_surplus_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32, last: Option<&Placement>) -> Result<Explanation> {
     let (name, count) = (&spec.name, spec.count);
     let display = format!("{name}/{slot}");

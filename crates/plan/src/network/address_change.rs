@@ -31,8 +31,8 @@ fn grant(state: &ClusterState, proposal: &mut Proposal) -> bool {
     granted
 }
 
-/// Returns the containers that request a different address in their server's subnet. Containers that belong to a resource are
-/// skipped, because nothing would restart them.
+/// Returns the containers that request a different address in their server's subnet. Containers of a managed resource, such as a
+/// database, are skipped, because nothing would restart them.
 fn address_requests(state: &ClusterState) -> impl Iterator<Item = (&Name, &ContainerPlan, Ipv4Addr)> {
     state.containers.iter().filter_map(|(name, spec)| {
         let (address, plan) = (spec.address?, state.container_plans.get(name)?);

@@ -125,8 +125,8 @@ fn forwarded_domains(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> 
     if all.is_empty() { BTreeMap::new() } else { [(SERVICE_DOMAIN.to_owned(), all.into_iter().flatten().collect())].into() }
 }
 
-/// Maps each external host name to the addresses of the web server that has it as a site, or else to the address of its
-/// container's server. If the container is not ready, the name is listed without addresses, so that queries for it are not
+/// Maps each external host name of a container to addresses: those of the web server that has a site of that name, or else that
+/// of the container's server. If the container is not ready, the name is listed without addresses, so that queries for it are not
 /// forwarded upstream.
 fn host_names(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
     let state = view.state;

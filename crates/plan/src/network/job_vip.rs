@@ -39,8 +39,8 @@ pub fn virtual_address(state: &ClusterState, mut vip: Vip, template: &PodTemplat
     Ok(vip)
 }
 
-/// Returns the subnet for virtual addresses: the first one of the cluster's range, which is the last that a server would get.
-/// Fails if a server uses it.
+/// Returns the subnet for virtual addresses. This is the first subnet of the cluster's range, which a server gets only when no
+/// other is left. Fails if a server uses it.
 fn vip_subnet(state: &ClusterState) -> Result<Ipv4Net> {
     let cluster = state.cluster.as_ref().ok_or_else(|| Error::failed("the cluster has not been started: run roost up"))?;
     let first = Ipv4Net::new(cluster.range.network(), cluster.server_prefix).map_err(|error| Error::failed(error.to_string()))?;

@@ -20,8 +20,8 @@ use api::{
 use ipnet::Ipv4Net;
 use std::{collections::HashMap, net::Ipv4Addr};
 
-/// Adds to the proposal the leases that instances gain and release. Returns immediately if the cluster has only the default
-/// network.
+/// Adds to the proposal the leases (addresses in additional networks) that instances gain and release. Returns immediately if the
+/// cluster has only the default network.
 pub(crate) fn update_leases(state: &ClusterState, proposal: &mut Proposal) {
     if state.records.of_kind(Kind::Network).next().is_none() {
         return;
@@ -30,7 +30,7 @@ pub(crate) fn update_leases(state: &ClusterState, proposal: &mut Proposal) {
     while update_once(state, proposal) {}
 }
 
-/// Updates every instance's leases once. Returns `true` if an address was released.
+/// Updates every instance's addresses in additional networks once. Returns `true` if an address was released.
 fn update_once(state: &ClusterState, proposal: &mut Proposal) -> bool {
     let next = apply(state, proposal);
     let mut allocator = Allocator::new(&next);
@@ -71,7 +71,7 @@ struct Allocator<'a> {
     state: &'a ClusterState,
     pools: HashMap<Ipv4Net, AddressPool>,
     taken: HashMap<&'a Name, Vec<Ipv4Addr>>,
-    /// Whether an address was released. This allocator still treats it as in use.
+    /// Whether any address was released. This allocator still treats released addresses as in use.
     has_released: bool,
 }
 
@@ -109,7 +109,7 @@ impl<'a> Allocator<'a> {
         Some(address)
     }
 
-    /// Returns the leases that an instance should have, or `None` if they are unchanged.
+    /// Returns the leases (addresses in additional networks) that an instance should have, or `None` if they are unchanged.
     fn updated_leases(&mut self, template: &'a PodTemplate, placement: &Placement) -> Option<Vec<Lease>> {
         let idle = template.attachments.is_empty() && placement.leases.is_empty();
         if idle || placement.wanted != Wanted::Run {
@@ -197,7 +197,7 @@ pub fn validate_attachments(state: &ClusterState, workload: Owner<'_>, template:
         if let Some(address) = attachment.address {
             validate_address(state, workload, &AddressRequest { name, network, address })?;
         } else if let Some((lan, subnet)) = network.lan.as_ref().zip(network.subnet) {
-            // Ranges on a LAN are small, and fill up.
+            // A LAN's address range is small and can run out, so check that an address is free.
             let mut pool = lan::pool(state, lan, subnet);
             let others = state.placements().filter(|(owner, _)| *owner != workload);
             others.flat_map(|(_, placement)| &placement.leases).for_each(|lease| pool.reserve(lease.address));

@@ -12,8 +12,8 @@ use api::{
 
 /// Returns one message for each conflict between the ports that the workload `name` would publish and those of other workloads.
 ///
-/// A job needs its ports on every server, and a standalone container only on its own. While a container has no server yet, only
-/// the ports of jobs and load balancers conflict with it, because the planner will choose a server where its ports are free.
+/// A job needs its ports on every server, and a standalone container only on its own server. A container that has no server yet
+/// conflicts only with jobs and load balancers, because the planner will choose a server where its ports are free.
 pub fn port_conflicts(state: &ClusterState, template: &PodTemplate, name: &Name, reach: PortScope<'_>) -> Vec<String> {
     ports_taken(state, &template.publish, name, reach)
 }
@@ -24,7 +24,7 @@ pub fn ports_taken(state: &ClusterState, ports: &[PublishedPort], name: &Name, r
 }
 
 /// Returns one message for each conflict with Roost's own ports, or with a program that listens on one of the servers in `reach`.
-/// Call this only for newly published ports, because a port that is already published was there before the program.
+/// Call this only for newly published ports, because an already published port was claimed before the program began to listen.
 pub fn ports_in_use(state: &ClusterState, wanted: &[PublishedPort], reach: PortScope<'_>) -> Vec<String> {
     wanted.iter().flat_map(|port| host_conflicts(state, port.host_ports(), reach)).map(Conflict::message).collect()
 }
@@ -32,9 +32,9 @@ pub fn ports_in_use(state: &ClusterState, wanted: &[PublishedPort], reach: PortS
 /// A conflict between requested ports and ports that already have an owner.
 struct Conflict {
     wanted: PortRange,
-    /// The owner's whole port range, including the ports that were not requested.
+    /// The whole port range of the existing owner, including the ports that were not requested.
     other: PortRange,
-    /// The middle of the message, which names the owner and precedes the advice.
+    /// The part of the conflict's error message that names the ports' existing owner. Advice for the user follows it.
     cause: String,
 }
 

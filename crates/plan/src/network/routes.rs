@@ -19,7 +19,7 @@ use std::{
 /// The routes of one server, by port. The first workload to claim a port keeps it.
 type RouteTable<'a> = BTreeMap<Port, Claim<'a>>;
 
-/// A port range, either of the server or of a virtual address.
+/// A port range with its virtual address, or with `None` if the ports are the server's own.
 type Port = (Option<Ipv4Addr>, PortRange);
 
 /// The owner of a published port, the address that it is bound to, and the targets that it forwards to.

@@ -16,7 +16,7 @@ use api::{
 };
 use std::net::Ipv4Addr;
 
-/// The services and checks that one instance offers.
+/// The discovery services and health checks that one instance declares.
 pub struct Offering<'a> {
     /// The instance's name, such as `c1` or `web/3`. For a job without instances it is the job's name.
     pub container: String,
@@ -30,7 +30,7 @@ pub struct Offering<'a> {
 
 /// The address and health of a running instance that offers services.
 pub struct RunningOffer<'a> {
-    /// The id of the instance. Its replacement has another id, but the same name.
+    /// The id of the instance. An instance that replaces this one has another id, but the same name.
     pub instance: InstanceId,
     /// The address at which the instance is reached.
     pub address: Ipv4Addr,
@@ -42,7 +42,7 @@ pub struct RunningOffer<'a> {
     pub report: &'a InstanceReport,
 }
 
-/// Returns an offering for every instance that declares services or checks, including those that are not running.
+/// Returns the services and checks of every instance that declares any, including instances that are not running.
 pub fn offerings(state: &ClusterState) -> Vec<Offering<'_>> {
     let view = ClusterView::new(state, Timestamp::default());
     let mut all = Vec::new();

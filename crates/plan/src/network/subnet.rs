@@ -25,8 +25,8 @@ pub fn next_subnet(state: &ClusterState) -> Result<Ipv4Net> {
     })
 }
 
-/// Whether `subnet` overlaps none of the `taken` subnets. Those never overlap each other, so only the last one that starts before
-/// the end of `subnet` has to be checked.
+/// Whether `subnet` overlaps none of the `taken` subnets. The taken subnets never overlap each other, so only the last one that
+/// starts before the end of `subnet` has to be checked.
 fn is_free(taken: &BTreeMap<Ipv4Addr, Ipv4Addr>, subnet: &Ipv4Net) -> bool {
     taken.range(..=subnet.broadcast()).next_back().is_none_or(|(_, end)| *end < subnet.network())
 }

@@ -22,8 +22,8 @@ use std::{
     sync::Arc,
 };
 
-/// Builds the assignment of one server. Its generation is 0; the agent's session sets the real number. Returns `None` if the
-/// server or the cluster is not in the store yet.
+/// Builds the assignment (the complete desired state) of one server. Its generation is 0 until the agent's session sets the real
+/// number. Returns `None` if the server or the cluster is not in the store yet.
 ///
 /// For many servers use [`assignments`], which scans the plan only once.
 pub fn assignment(state: &ClusterState, server: &Name, names: &Arc<NameTable>) -> Option<Assignment> {
@@ -128,7 +128,8 @@ fn pods(state: &ClusterState) -> impl Iterator<Item = Pod<'_>> {
     planned.chain(parked_pods(state))
 }
 
-/// Returns the source pods of moves in progress. Each stays on its old server, stopped, until the target is running.
+/// Returns the original pod of each container that is being moved to another server. That pod stays on its old server, stopped,
+/// until the new one is running.
 fn parked_pods(state: &ClusterState) -> impl Iterator<Item = Pod<'_>> {
     state.transfers.values().filter(|transfer| transfer.view.state == TransferState::Starting).filter_map(|transfer| {
         let (spec, placement) = (&transfer.source, transfer.parked.as_ref()?);

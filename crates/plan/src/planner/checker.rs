@@ -14,7 +14,7 @@ use std::{
 
 /// Returns one message for each violation in the plan, or nothing if the plan is valid.
 ///
-/// Call it after the result of [`crate::planner::propose`] has been applied. Before that, a server that was just lost or a label that was
+/// Call it after the result of [`crate::propose`] has been applied. Before that, a server that was just lost or a label that was
 /// just removed would be reported as a violation.
 pub fn check(state: &ClusterState) -> Vec<String> {
     let mut out = Vec::new();
@@ -241,8 +241,8 @@ fn check_anti_affinity(state: &ClusterState, out: &mut Vec<String>) {
     }
 }
 
-/// Reports groups that are split across servers although the server with most of the group has capacity for the rest. Groups that
-/// are being moved or upgraded are skipped, because they are split temporarily.
+/// Reports placement groups (jobs that must share a server) that are split, although the server with most of the group has
+/// capacity for the rest. Groups that are being moved or upgraded are skipped, because they are split temporarily.
 fn check_groups(state: &ClusterState, sums: &Reservations<'_>, out: &mut Vec<String>) {
     let mut members: BTreeMap<&Name, Vec<(&JobSpec, &Placement)>> = BTreeMap::new();
     let mut busy: BTreeSet<&Name> = BTreeSet::new();
@@ -267,12 +267,13 @@ fn check_group(state: &ClusterState, sums: &Reservations<'_>, group: &Name, memb
     let on = |server: &Name| members.iter().filter(|(_, one)| one.server == *server).count();
     let Some(most) = members.iter().map(|(_, one)| on(&one.server)).max() else { return out };
     let mains: BTreeSet<&Name> = members.iter().map(|(_, one)| &one.server).filter(|server| on(server) == most).collect();
-    // If two servers tie, the planner may have chosen either one, and that one may be full.
+    // If two servers have equally many of the group's instances, the planner may have chosen either one, and that one may be
+    // full.
     let [main] = Vec::from_iter(mains)[..] else { return out };
     let (held, used) = sums.get(main.as_str()).copied().unwrap_or_default();
     let Some(facts) = state.servers.get(main).map(|server| &server.facts) else { return out };
     for (spec, one) in members.iter().filter(|(spec, one)| one.server != *main && !is_excluded(state, spec, main)) {
-        // Use the larger reservation, because the instance could be recreated with either revision.
+        // Use the larger reservation, because the instance could be recreated with either its own revision or the job's newest.
         let (now, next) = (template(spec, one.revision).map_or((0, 0), reserved_by), reserved_by(&spec.template));
         let (memory, cpu) = (now.0.max(next.0), now.1.max(next.1));
         if held + memory <= facts.memory.0 && used + cpu <= u64::from(facts.cpu.0) {
@@ -285,7 +286,7 @@ fn check_group(state: &ClusterState, sums: &Reservations<'_>, group: &Name, memb
     out
 }
 
-/// Whether the job's other placement rules may keep it off this server.
+/// Whether a placement rule other than the job's group may keep the job off this server.
 fn is_excluded(state: &ClusterState, spec: &JobSpec, server: &Name) -> bool {
     let stranger = |(name, one): (&Name, &Placement)| {
         let shuns = state.jobs.get(name).is_some_and(|other| other.placement.avoid.contains(&spec.name));

@@ -139,8 +139,8 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    /// Returns the next desired state (drain or stop) for an instance that is no longer needed. Returns `None` if it is already
-    /// gone and its address is free.
+    /// Returns the next desired state (drain or stop) for an instance that is no longer needed. Returns `None` if the instance is
+    /// already gone and its address is free.
     pub fn retire(&self, placement: &Placement) -> Option<Wanted> {
         if self.is_gone(placement, Wanted::Stop) {
             return None;
@@ -152,8 +152,8 @@ impl<'a> ClusterView<'a> {
         Some(next.max(placement.wanted))
     }
 
-    /// Whether the instance's assignment may not have reached its server yet. It has arrived if the server has ever reported the
-    /// instance.
+    /// Whether the server may not have received the order to run this instance yet. The order has arrived if the server has ever
+    /// reported the instance.
     pub fn may_be_in_transit(&self, placement: &Placement) -> bool {
         self.now.since(placement.placed) < REPORT_GRACE && !self.state.departed.contains(&placement.id)
     }

@@ -1,4 +1,5 @@
-//! One planning pass: its view of the cluster, the proposal that it produces, the checker for that result, and the servers' assignments.
+//! One planning pass: its view of the cluster, the plan changes that it proposes, an independent plan checker, and the desired
+//! state (assignment) that results for each server.
 
 pub(crate) mod assignment;
 pub(crate) mod checker;

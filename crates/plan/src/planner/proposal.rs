@@ -42,7 +42,8 @@ impl Proposal {
     }
 }
 
-/// Returns the cluster state as it will be after the proposal is written. Tests, the plan checker and dry runs use this.
+/// Returns the cluster state as it will be once the proposed plan changes are stored. Tests, the plan checker and dry runs use
+/// this.
 pub fn apply(state: &ClusterState, proposal: &Proposal) -> ClusterState {
     let mut next = state.clone();
     for (name, plan) in &proposal.jobs {

@@ -50,7 +50,7 @@ pub fn propose(state: &ClusterState, now: Timestamp, seed: u64) -> Proposal {
 pub(crate) struct Drafts<'a> {
     jobs: Vec<Draft<'a>>,
     containers: Vec<container::Draft<'a>>,
-    /// The remaining plans of deleted jobs.
+    /// The plans of deleted jobs, which are kept until their last instance is gone.
     orphans: Vec<(&'a Name, JobPlan)>,
 }
 
@@ -85,7 +85,8 @@ impl<'a> Drafts<'a> {
             draft.place(view, fleet);
         }
         for draft in &mut self.jobs {
-            // One retry is enough: an upgrade fails at most once, because its rollback is not an upgrade.
+            // An upgrade that cannot be placed fails, so the job is planned and placed again. The second attempt cannot fail in
+            // that way, because a rollback is not an upgrade.
             if job::place(draft, view, fleet, groups) {
                 draft.reconcile(view, groups);
                 job::place(draft, view, fleet, groups);
@@ -126,7 +127,8 @@ fn deleted_job_plan(view: &ClusterView<'_>, plan: &JobPlan) -> JobPlan {
     JobPlan { placements, ..JobPlan::default() }
 }
 
-/// Collects the finished drafts into a proposal.
+/// Builds the result of a planning pass. It compares the working copy of each plan with the stored one, and collects those that
+/// changed.
 struct ProposalBuilder<'l, 'a> {
     view: &'l ClusterView<'a>,
     proposal: Proposal,
@@ -182,7 +184,7 @@ impl ProposalBuilder<'_, '_> {
     }
 }
 
-/// Places everything that is waiting, and returns the number of server visits that this took and the number of instances placed.
+/// Places all waiting instances. Returns how many times a server was examined, and how many instances were placed.
 #[cfg(test)]
 pub(crate) fn placement_cost(state: &ClusterState, now: Timestamp) -> (u64, u64) {
     let view = ClusterView::new(state, now);
@@ -193,7 +195,8 @@ pub(crate) fn placement_cost(state: &ClusterState, now: Timestamp) -> (u64, u64)
     (fleet.visits(), fleet.next_instance() - state.next_instance.max(1))
 }
 
-/// Builds the fleet's capacity model, reserving resources for every placement that the drafts have not released.
+/// Builds the scheduler's model of each server's free capacity. Every placement reserves its resources, unless this planning pass
+/// has already removed it in `drafts`.
 pub(crate) fn build_fleet<'a>(view: &ClusterView<'a>, drafts: &Drafts<'_>, seed: u64) -> Fleet<'a> {
     let state = view.state;
     let mut fleet = Fleet::new(view, seed);
@@ -240,8 +243,8 @@ fn reserve(view: &ClusterView<'_>, fleet: &mut Fleet<'_>, Reservation { name, pl
     }
 }
 
-/// Reserves the address, resources and ports of each instance that a transfer has taken out of the plan, so that the move can be
-/// undone.
+/// Reserves the address, resources and ports of each instance that a container's move has taken out of the plan, so that the move
+/// can be undone.
 fn reserve_parked(view: &ClusterView<'_>, fleet: &mut Fleet<'_>) {
     for transfer in view.state.transfers.values() {
         let Some(placement) = &transfer.parked else { continue };

@@ -64,8 +64,11 @@ impl ConfigDir {
         self.0.iter().map(|file| (file.name.clone(), file.text.clone())).collect()
     }
 
-    /// Returns the template of a container that runs the control script to start, and again to apply each change of these files.
-    /// The file contents are added to the expansion `into`, keyed by `name`, which is a container's or resource's name.
+    /// Returns the template of a container that mounts these files. The container starts by running the control script with
+    /// `start`, and runs it with `apply` whenever a file changes.
+    ///
+    /// The files' contents are added to `into.texts`, under keys that include `name`, the name of the container or of its
+    /// resource.
     pub fn into_container(self, name: &Name, image: &ImageRef, into: &mut Expansion) -> ContainerTemplate {
         let given = |File { name: file, text, mode }| {
             let key = format!("folder/{name}/{file}");

@@ -17,7 +17,8 @@ pub fn expand(state: &ClusterState, record: &Record, spec: &Endpoint) -> Expansi
     let mut command = vec!["/roost".to_owned(), "endpoint-serve".to_owned(), "--upstream".to_owned(), socket];
     // Clients with a cluster address may also use the endpoint to resolve names outside its domain.
     command.extend(state.cluster.iter().flat_map(|cluster| ["--clients".to_owned(), cluster.range.to_string()]));
-    // Two clusters may have the same name, so the creation time in milliseconds is added to identify this one.
+    // Two clusters may have the same name, so this cluster's id in the external Consul includes its creation time in
+    // milliseconds.
     let outside = spec.consul.as_deref().and_then(consul_agent_address).zip(state.cluster.as_ref());
     command.extend(
         outside

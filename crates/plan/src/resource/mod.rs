@@ -19,7 +19,7 @@ use imbl::OrdMap;
 use proxy::backends::{Member, Resolver};
 use std::{net::Ipv4Addr, sync::Arc};
 
-/// The containers, jobs and files that one resource record expands to.
+/// The containers, jobs and files that implement one resource, such as a database or a load balancer.
 #[derive(Default)]
 pub struct Expansion {
     /// The resource's containers, each with a unique name. Like any other container, each keeps its placement and files for as
@@ -27,15 +27,16 @@ pub struct Expansion {
     pub containers: Vec<ContainerSpec>,
     /// The resource's jobs, used for workloads that may move between servers.
     pub jobs: Vec<JobSpec>,
-    /// A port that the kernel forwards.
+    /// The port that the kernel forwards, if the resource is a layer 4 load balancer.
     pub forward: Option<Forward>,
-    /// Configuration files, by name, that a running container of the resource can validate before they replace its current ones.
+    /// New configuration files, by name, that a running container of the resource can validate before they replace its current
+    /// files.
     pub checked: Vec<(String, ProjectedText)>,
     /// The rendered file contents, by the key that [`api::spec::Source::Rendered`] refers to.
     texts: Vec<(String, ProjectedText)>,
 }
 
-/// Expands one resource record against the current cluster state.
+/// Computes the containers, jobs and files that implement one resource in the current cluster state.
 pub fn expand_record(state: &ClusterState, record: &Record) -> Expansion {
     expand_with_resolver(&Resolver::new(state), record)
 }
@@ -59,8 +60,8 @@ fn expand_with_resolver(resolver: &Resolver<'_>, record: &Record) -> Expansion {
     }
 }
 
-/// Everything that expansions read from plans and reports. Expansions do not change as long as this value, the records, the
-/// servers and the certificates stay the same.
+/// The values from plans and reports, such as backend addresses, on which the containers and files of resources depend. Resources
+/// need not be expanded again while these values, the resource specs, the servers and the certificates stay the same.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ExpansionInputs {
     members: Vec<Vec<Member>>,
@@ -69,7 +70,7 @@ pub struct ExpansionInputs {
     checked_by_keepalived: Vec<Option<Ipv4Addr>>,
 }
 
-/// Collects the current values that expansions read from plans and reports.
+/// Collects the current values from plans and reports on which the containers and files of resources depend.
 pub fn expansion_inputs(state: &ClusterState) -> ExpansionInputs {
     let resolver = Resolver::new(state);
     ExpansionInputs {
@@ -80,8 +81,8 @@ pub fn expansion_inputs(state: &ClusterState) -> ExpansionInputs {
     }
 }
 
-/// Validates a new or changed record against the cluster state, and fills in the values that the user did not specify. `before`
-/// is the record that it replaces.
+/// Validates a new or changed resource against the cluster state, and fills in the values that the user did not specify. `before`
+/// is the stored version that `record` replaces.
 pub fn admit_record(state: &ClusterState, record: Record, before: Option<&Record>) -> Result<Record> {
     proxy::instances::check(state, &record, before)?;
     let before = before.map(|before| &before.spec);
@@ -108,7 +109,8 @@ pub fn builtin(state: &ClusterState, kind: Kind) -> Option<Record> {
     if kind == Kind::Network { network::default_network(state) } else { None }
 }
 
-/// Expands all resource records into the cluster state, replacing the result of the previous expansion.
+/// Generates the containers, jobs and files of all resources, and puts them into the cluster state in place of those generated
+/// before.
 pub fn expand(state: &mut ClusterState) {
     let seen = state.clone();
     let resolver = Resolver::new(&seen);
@@ -137,7 +139,7 @@ fn insert_if_changed<T: PartialEq>(all: &mut OrdMap<Name, Arc<T>>, name: Name, s
     }
 }
 
-/// Returns `NAME-PART`, the name of one of a resource's containers. Fails if that is too long.
+/// Returns `NAME-PART`, the name of one of a resource's containers. Fails if the resulting name is too long.
 fn part_name(name: &Name, part: impl std::fmt::Display) -> Result<Name> {
     let long = |_| api::Error::usage(format!("{name}-{part} is too long for a container: choose a shorter name than {name}"));
     Name::parse("container", &format!("{name}-{part}")).map_err(long)
@@ -172,8 +174,8 @@ fn main_name() -> Name {
 /// The length, in digits, of the random nonce at the start of an encrypted text.
 const NONCE_DIGITS: usize = 24;
 
-/// Hashes a file's content to detect changes. For a secret only the nonce is hashed. Key rotation keeps the nonce, so it does not
-/// reload any service.
+/// Hashes a file's content to detect changes. For an encrypted secret only the nonce is hashed. Rotating the encryption key keeps
+/// the nonce, and so does not reload any service.
 fn content_version(text: &ProjectedText) -> u64 {
     match text {
         ProjectedText::Plain(text) => fingerprint(text.as_bytes()),

@@ -11,9 +11,9 @@ use std::{
 /// The state of a `binpack` search, which persists across the placements of one job.
 pub(crate) struct BinpackSearch {
     index: usize,
-    /// For each bucket of free CPU, the key up to which all servers have been ruled out.
+    /// For each bucket of servers with similar free CPU, the sort key up to which all servers have been ruled out.
     passed: HashMap<u8, Key>,
-    /// The key up to which all empty servers have been ruled out.
+    /// The sort key up to which all empty servers have been ruled out.
     passed_empty: Option<Key>,
     /// The servers chosen earlier in this search that may still have capacity. They have only become fuller, so they are tried
     /// first.
@@ -50,8 +50,8 @@ impl BinpackSearch {
                 self.passed.insert(*number, key);
             }
             best = walked.found.or(best);
-            // If the request reserves no memory, the fullest server is the one with the least free CPU, so the first matching
-            // bucket wins.
+            // If the request reserves no memory, the fullest server is the one with the least free CPU. The buckets are visited
+            // in that order, so the first one with a fitting server wins.
             if room.memory == 0 && best.is_some() {
                 break;
             }
@@ -77,7 +77,7 @@ impl BinpackSearch {
 /// The result of scanning one ordered range of servers.
 struct ScanResult {
     found: Option<Key>,
-    /// The key up to which no server fits, now or later in this search.
+    /// The sort key up to which no server fits. Later scans in this search can start after it.
     passed: Option<Key>,
 }
 
@@ -85,7 +85,7 @@ struct ScanResult {
 struct ScanRange<'a> {
     members: &'a BTreeSet<Key>,
     from: Bound<Key>,
-    /// The best server found in other ranges. The scan stops there, because no later server is better.
+    /// The sort key of the best server found in other ranges. The scan stops at this key, because no later server is better.
     best: Option<Key>,
 }
 

@@ -9,10 +9,10 @@ use crate::schedule::fleet::Unschedulable;
 use api::{Bytes, Cpu, spec::PortRange};
 use std::collections::BTreeSet;
 
-/// The maximum number of owners that a message about a port conflict lists.
+/// The maximum number of port owners that a message about a port conflict lists.
 const OWNERS_MAX: usize = 3;
 
-/// One reason for rejection, with the servers that it applies to.
+/// One reason why an instance cannot be placed, with the servers that it rules out.
 struct Rejection<'v> {
     reason: Reason<'v>,
     servers: Vec<usize>,

@@ -16,13 +16,13 @@ pub(crate) enum Reason<'r> {
     NotListed,
     /// The server's platform cannot run one of the images.
     Platform(&'r Requirement, &'r Platform),
-    /// The slot's volumes are on another server, which has this index.
+    /// The instance's volumes are on another server, which has this index.
     Data(usize),
     /// The server cannot mount this volume.
     Volume(&'r VolumeAffinity<'r>),
     /// The server lacks this required label.
     Label(&'r str, &'r str),
-    /// The job's group runs on another server, which has this index.
+    /// The job's placement group runs on another server, which has this index.
     Group(usize),
     /// The server runs this job or container, and an `avoid` rule keeps the two apart.
     Avoid(&'r Name),

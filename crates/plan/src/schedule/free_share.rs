@@ -1,5 +1,5 @@
-//! The server search for the `resource` and `spread` strategies. Within each size class of machines, it tries the server with the
-//! largest free share first.
+//! The server search for the `resource` and `spread` strategies. Among machines of similar size, it first tries the server with
+//! the largest fraction of its capacity free.
 
 use super::{SchedulingContext, Slot, SlotCounts, fit};
 use crate::schedule::fleet::{ByServer, Fleet, Key, share_key};
@@ -8,13 +8,13 @@ use std::{collections::BTreeSet, ops::Bound};
 /// The state of a `resource` or `spread` search, which persists across the placements of one job.
 pub(crate) struct ShareSearch {
     index: usize,
-    /// For each size class, the key up to which all servers have been ruled out.
+    /// For each class of similarly sized servers, the sort key up to which all servers have been ruled out.
     passed: Vec<Option<Key>>,
     /// For `spread`, the servers that already run slots of this job, those with the fewest first. The main scan skips them.
     occupied: Option<OccupiedServers>,
 }
 
-/// The servers that run slots of the job, ordered by slot count and then by free share.
+/// The servers that already run the job, ordered by their number of its slots and then by their fraction of free capacity.
 #[derive(Default)]
 struct OccupiedServers {
     order: BTreeSet<(u32, Key)>,
@@ -56,7 +56,7 @@ impl ShareSearch {
         best.map(|key| view.fleet.at_rank(key.rank())).or_else(|| self.among_occupied(view, slot))
     }
 
-    /// Returns the first server of a size class that fits, if it is better than `best`.
+    /// Returns the sort key of the first server in the size class `size` that fits, if that server is better than `best`.
     fn scan_size_class(&mut self, view: SchedulingContext<'_, '_>, slot: &Slot, size: usize, best: Option<Key>) -> Option<Key> {
         let class = &view.fleet.index_at(self.index).sizes[size];
         let from = self.passed[size].map_or(Bound::Unbounded, Bound::Excluded);
@@ -96,7 +96,8 @@ impl ShareSearch {
             }
             full.push(*place);
         }
-        // These servers will not fit again in this search. The slot's current servers are checked separately.
+        // Servers only fill up during a search, so those in `full` need not be tried again. The servers that already run this
+        // slot are checked separately, in `Search::find_best`.
         for place in full {
             occupied.order.remove(&place);
         }

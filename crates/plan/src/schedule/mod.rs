@@ -35,7 +35,7 @@ pub(crate) struct Request<'r> {
     pub rules: &'r PlacementRules,
     /// The only servers that the instance may run on. `None` allows all.
     pub allowed: Option<ServerSet>,
-    /// The server that the job's group runs on.
+    /// The position of the server that runs the job's placement group (jobs that must share a server).
     pub anchor: Option<usize>,
     /// The host ports that a standalone container needs to be free on its server.
     pub ports: &'r [PublishedPort],
@@ -43,13 +43,13 @@ pub(crate) struct Request<'r> {
     pub address: Option<Ipv4Addr>,
     /// Whether this is a standalone container rather than an instance of a job.
     pub standalone: bool,
-    /// Whether the instance replaces one that stops first and frees its address, so that no other free address is needed.
+    /// Whether the instance being replaced stops first. That frees its address, so the server needs no other free address.
     pub stops_first: bool,
 }
 
 impl Request<'_> {
-    /// Returns the strategy to use. A request that reserves nothing uses `spread` instead of `resource`: it would not change any
-    /// server's free share, so all its instances would go to one server.
+    /// Returns the placement strategy to use. An instance that reserves nothing uses `spread` instead of `resource`. Placing it
+    /// would not reduce any server's free capacity, so `resource` would put all such instances on one server.
     pub fn strategy(&self) -> Strategy {
         match self.rules.strategy {
             Strategy::Resource if self.resources.memory == 0 && self.resources.cpu == 0 => Strategy::Spread,
@@ -58,7 +58,7 @@ impl Request<'_> {
     }
 }
 
-/// The number of the job's slots that each server runs.
+/// The number of a job's slots (numbered replicas) that each server runs.
 #[derive(Clone, Default)]
 pub(crate) struct SlotCounts(pub ByServer<u32>);
 
@@ -78,7 +78,7 @@ impl SlotCounts {
     }
 }
 
-/// The placement constraints of the slot that is being filled.
+/// The placement constraints of the slot (a job's numbered replica) for which a server is being chosen.
 #[derive(Clone, Default)]
 pub(crate) struct Slot {
     /// The servers that already run an instance of this slot. A replacement there does not count as an additional slot.
@@ -90,13 +90,12 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
-    /// Whether this slot skips a server that may still suit another slot of the same job.
+    /// Whether this slot avoids the server because it failed there. The server may still suit another slot of the same job.
     pub fn skips(&self, server: usize) -> bool {
         self.avoid.contains(&server)
     }
 
-    /// Whether this slot is already included in the server's slot count, because it runs there or will return to its volumes
-    /// there.
+    /// Whether this slot is already included in the server's slot count, because the slot runs there or has its volumes there.
     pub fn is_counted(&self, server: usize) -> bool {
         self.current.contains(&server) || self.homes.contains(&server)
     }
@@ -114,12 +113,13 @@ pub(crate) struct SchedulingContext<'v, 'f> {
 pub(crate) type Score = (u64, Key);
 
 impl SchedulingContext<'_, '_> {
-    /// Returns the number of the job's slots on this server, not counting the one being filled.
+    /// Returns the number of the job's slots on this server, not counting the slot that is being placed.
     pub fn other_slots_on(&self, server: usize, slot: &Slot) -> u32 {
         self.slot_counts.count_on(server).saturating_sub(u32::from(slot.is_counted(server)))
     }
 
-    /// Scores a server by the job's strategy. The server orders in [`crate::schedule::fleet::Index`] are consistent with this score.
+    /// Scores a server by the job's strategy. [`crate::schedule::fleet::Index`] sorts servers in orders that are consistent with
+    /// this score.
     pub fn score(&self, server: usize, slot: &Slot) -> Score {
         let host = &self.fleet.hosts[server];
         match self.request.strategy() {

@@ -44,7 +44,7 @@ fn platform_of(state: &ClusterState, image: &ImageRef) -> Option<Platform> {
     if let Some(record) = named.into_iter().chain(state.images.values()).find(|record| record.digest == *digest) {
         return Platform::from_image(&record.config);
     }
-    // The tag now points to other content, and no image record describes this digest. Use the platform of a server that has the
+    // The tag now points to another image, and no image record describes this digest. Use the platform of a server that has the
     // image, because an agent accepts only images that its server can run.
     let holders = state.reports.iter().filter(|(_, report)| report.images.contains(digest));
     holders.filter_map(|(name, _)| state.servers.get(name)).find_map(|server| Platform::from_server(&server.facts))
@@ -58,7 +58,7 @@ pub fn runs_image(server: &ServerSpec, image: &ImageRecord) -> bool {
 /// Rejects a template whose images can run on none of the `allowed` servers, or on no server of the cluster if `allowed` is
 /// empty.
 ///
-/// This check is for changes to an existing container or job, which get no trial placement.
+/// This check is for changes to an existing container or job, because those are not validated by a trial run of the scheduler.
 pub fn check_platform(state: &ClusterState, template: &PodTemplate, allowed: &[Name]) -> Result<()> {
     let required = requirements(state, template);
     let mut refusal = None;

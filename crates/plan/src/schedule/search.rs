@@ -51,7 +51,8 @@ impl Search {
             Self::Share(walk) => walk.next(view, slot),
             Self::Binpack(walk) => walk.next(view, slot),
         };
-        // The slot's current servers have one slot fewer when scored for this slot, so the scan may have skipped them wrongly.
+        // The scan may have wrongly skipped the servers that already run this slot, because their slot count is one lower when
+        // this slot is the one being placed.
         let own = best_among(view, slot, &slot.current);
         walked.into_iter().chain(own).min_by_key(|server| view.score(*server, slot))
     }

@@ -37,8 +37,8 @@ pub struct ImageCopy {
     pub server: Name,
 }
 
-/// Returns the most urgent missing copy: the newest of the images that are on the fewest servers. Skips the pairs of digest and
-/// server in `backing_off`, which failed recently.
+/// Returns the image copy to make next. It picks the image that is on the fewest servers, and the newest one in a tie. The pairs
+/// of digest and server in `backing_off` failed recently and are skipped.
 ///
 /// Returns `None` while the liveness of any server is unknown. A lost server may come back, so its copy still counts while two
 /// other servers have one.

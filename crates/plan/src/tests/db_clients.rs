@@ -17,7 +17,7 @@ fn allow(world: &mut World, clients: &[&str]) -> api::Result<()> {
     put(world, "db", "db", spec)
 }
 
-/// Returns the DNS names, other than the database's, for which the database's firewall allows every address.
+/// Returns the DNS names, except that of the database, that resolve only to addresses which its firewall allows.
 fn admitted(world: &World) -> Vec<String> {
     let firewall = &world.state.containers["db"].template.allow;
     assert!(!firewall.is_empty(), "an empty list would admit every client");

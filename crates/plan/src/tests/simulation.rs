@@ -390,8 +390,8 @@ impl World {
         proposal
     }
 
-    /// Asserts that an instance's desired state only moves forward, and that nothing else in its placement changes except its
-    /// leases.
+    /// Asserts that an instance's desired state only moves forward, from running to draining to stopped. Nothing else in its
+    /// placement may change, except its addresses in additional networks.
     fn assert_forward_only(&self, job: &Name, plan: Option<&JobPlan>) {
         let Some(old) = self.state.job_plans.get(job) else { return };
         for one in plan.iter().flat_map(|plan| &plan.placements) {
@@ -412,7 +412,7 @@ impl World {
         }
     }
 
-    /// Lets every running agent take one step towards its assignment, and send a report.
+    /// Lets every running agent take one step towards its server's desired state, and send a report.
     fn run_agents(&mut self) {
         let table = Arc::new(name_table(&self.state));
         for server in self.up.clone() {

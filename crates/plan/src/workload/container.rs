@@ -32,7 +32,8 @@ pub(crate) struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    /// Creates the draft and applies every change that needs no new placement. Returns `None` if there is nothing to change.
+    /// Creates the working copy of the container's plan, and applies every change that needs no new placement. Returns `None` if
+    /// there is nothing to change.
     pub fn prepare(
         view: &ClusterView<'_>,
         name: &'a Name,
@@ -134,8 +135,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Returns the waiting reason for a recreated container, which cannot be placed until the old instance of the same name is
-    /// gone.
+    /// Returns the reason why a recreated container is waiting: it cannot be placed until the old instance of the same name is
+    /// gone. The list is empty if there is no such instance.
     fn predecessor_reasons(&self) -> Vec<String> {
         let leaving = self.plan.placement.as_ref().filter(|placement| placement.wanted != Wanted::Run);
         match leaving.filter(|_| self.spec.is_some() && !self.remove) {

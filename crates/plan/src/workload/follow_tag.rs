@@ -1,4 +1,4 @@
-//! Decides when a job that follows its image's tag is upgraded.
+//! Decides when to upgrade a job that automatically follows its image's tag to each new digest.
 
 use crate::workload::template::{effective_revision, template_of};
 use api::{
@@ -30,15 +30,15 @@ fn digests(template: &PodTemplate) -> impl Iterator<Item = &String> {
     template.containers.iter().filter_map(|container| container.image.digest.as_ref())
 }
 
-/// The digests that a job was rolled back from, including those of an upgrade that has just failed.
+/// Returns the image digests that a job was rolled back from, including those of an upgrade that has just failed.
 pub fn rejected_digests(state: &ClusterState, job: &JobSpec) -> Vec<String> {
     let stored = job.follow.iter().flat_map(|follow| &follow.rejected);
     let running = effective_template(state, job);
     stored.chain(digests(&job.template)).filter(|digest| digests(running).all(|own| own != *digest)).cloned().collect()
 }
 
-/// Returns the job's follow setting for when `next` becomes its template. A manual rollback marks the current digests as
-/// rejected; otherwise the job would upgrade to them again immediately.
+/// Returns the settings with which the job follows its image's tag once `next` is its template. A manual rollback marks the
+/// current image digests as rejected, because the job would otherwise upgrade to them again immediately.
 pub fn after_upgrade(state: &ClusterState, job: &JobSpec, next: &PodTemplate, rollback: bool) -> Option<Follow> {
     let follow = job.follow.clone()?;
     let mut rejected = rejected_digests(state, job);

@@ -31,7 +31,7 @@ pub(crate) struct Workload<'a> {
 enum WorkloadKind<'a> {
     /// A standalone container. Its single instance keeps its server, its address and its files until it is removed.
     Container(&'a ContainerSpec, Option<&'a ContainerPlan>),
-    /// A job. Its instances are replaced, on another server if necessary, and a replacement inherits only the slot number.
+    /// A job. Its instances are replaced, on another server if necessary. A replacement inherits only the replica number (slot).
     Job(&'a JobSpec, Option<&'a JobPlan>),
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn workloads(state: &ClusterState) -> impl Iterator<Item = Workload<'
 }
 
 impl<'a> Workload<'a> {
-    /// Returns the job or container as the owner of its instances.
+    /// Returns the `Owner` value that identifies this job or container.
     pub fn owner(self) -> Owner<'a> {
         match self.kind {
             WorkloadKind::Container(..) => Owner::Container(self.name),
@@ -123,8 +123,8 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Whether the placement belongs to an earlier container of the same name. The planner will stop that instance. Until then it
-    /// must not get the new container's lifecycle settings, which would restart a database's stopped primary.
+    /// Whether the placement belongs to an earlier container of the same name, which the planner will stop. Until then, that
+    /// instance must not get the new container's lifecycle settings, because they would restart a database's stopped primary.
     pub fn is_predecessor(self, placement: &Placement) -> bool {
         matches!(self.kind, WorkloadKind::Container(spec, _) if !placement.belongs_to(spec.created))
     }

@@ -4,9 +4,10 @@ use crate::workload::{Workload, projected_files};
 use api::{ClusterState, InstanceId, cluster::server::Liveness, plan::Wanted, report::InstanceReport};
 use std::collections::BTreeSet;
 
-/// Returns the instances that must keep running with their old files for now. The batch size is the same as for an upgrade.
+/// Returns the instances that must keep running with their old config files and secrets for now. Instances restart in batches of
+/// the same size as in an upgrade.
 ///
-/// Every slot that is not ready counts against the batch, so a change that breaks the first batch reaches no other instance.
+/// Every slot that is not ready reduces the next batch by one, so a change that breaks the first batch reaches no other instance.
 pub(crate) fn deferred_restarts(state: &ClusterState, workload: Workload<'_>) -> BTreeSet<InstanceId> {
     let wanted = workload.placements().iter().filter(|one| one.wanted == Wanted::Run);
     let alive = wanted.filter(|one| state.liveness(&one.server) == Liveness::Alive);

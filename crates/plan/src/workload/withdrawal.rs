@@ -23,12 +23,12 @@ const NAMES_TIMEOUT: Span = Span::seconds(1);
 /// The time for which clients may still use an address that was removed from DNS. A resolver may cache an answer for one second,
 /// and the rest allows for the connection that follows.
 const DNS_DELAY: Span = Span::millis(1_250);
-/// The time for which a proxy that watches the catalog or DNS may still use a removed address. Traefik applies a catalog change
-/// up to 2 s late, because it pauses for that long after each one. Nginx rounds the age of a DNS answer to whole seconds, so it
-/// also keeps one for up to 2 s.
+/// The time for which a proxy that watches the service catalog or DNS may still use a removed address. Traefik applies a catalog
+/// change up to 2 s late, because it pauses for that long after each change. Nginx rounds the age of a DNS answer to whole
+/// seconds, so it also keeps an answer for up to 2 s.
 const WATCHER_DELAY: Span = Span::seconds(3);
 
-/// The removal from traffic of one job's instances that have started to drain.
+/// The draining instances of one job that must stop receiving traffic, and how long to wait for that.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Withdrawal {
     /// The ids of the draining instances.
@@ -43,14 +43,14 @@ pub struct Withdrawal {
     pub delay: Span,
 }
 
-/// Returns one withdrawal for each job that has draining instances which are not in `known`.
+/// Returns the draining instances that must be taken out of traffic, grouped by job. Instances in `known` are skipped.
 pub fn withdrawals(state: &ClusterState, known: &BTreeSet<InstanceId>) -> Vec<Withdrawal> {
     let of_job = |(name, plan): (&Name, &std::sync::Arc<JobPlan>)| {
         let draining: Vec<_> =
             plan.placements.iter().filter(|one| one.wanted == Wanted::Drain && !known.contains(&one.id)).collect();
         let spec = state.jobs.get(name).filter(|_| !draining.is_empty())?;
         let has_frontend = has_frontend(state, spec, plan);
-        // A slot with data stops its old instance first, so it is out of service until that has stopped.
+        // A slot with data stops its old instance before it starts the new one, so the slot is out of service in the meantime.
         let stops_first = |old: &&Placement| {
             let has_data = plan.homes.iter().any(|home| home.slot == old.slot);
             has_data
@@ -88,7 +88,7 @@ pub(crate) fn has_frontend(state: &ClusterState, spec: &JobSpec, plan: &JobPlan)
     }
     let own: BTreeSet<Ipv4Addr> = plan.placements.iter().filter_map(|one| address_of(state, spec, one)).collect();
     let resolver = Resolver::new(state);
-    // A backend has no members while the job's only instance drains, so the names in the backend are compared too.
+    // A backend resolves to no address while the job's only instance drains, so also check whether the backend names the job.
     backends::all(state).any(|backend| {
         let mut addresses = resolver.members(&backend).into_iter().filter_map(|member| member.address());
         may_name(&backend.to_string(), spec) || addresses.any(|at| own.contains(at.ip()))

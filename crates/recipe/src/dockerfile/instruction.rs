@@ -91,7 +91,6 @@ pub struct RunInstruction {
     pub heredocs: Vec<Heredoc>,
     /// The unparsed values of the `--mount` flags; see [`crate::parse::mount`].
     pub mounts: Vec<String>,
-    /// The value of `--network`.
     pub network: Network,
 }
 

@@ -1,4 +1,4 @@
-//! Detects whether a build file is a Dockerfile or a Flockport recipe.
+//! Detects whether a build file is a Dockerfile or a Flockport recipe (Roost's own build language).
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

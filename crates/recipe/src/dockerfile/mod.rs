@@ -57,7 +57,6 @@ pub struct Section {
     pub instructions: Vec<Instruction>,
 }
 
-/// Parses a Dockerfile.
 pub fn parse(text: &str) -> Result<Dockerfile, Error> {
     let lines = lines::read(Kind::Dockerfile, text)?;
     let mut file = Dockerfile::empty(Kind::Dockerfile, &lines);
@@ -80,7 +79,7 @@ impl Dockerfile {
         Location::Line(self.kind, line)
     }
 
-    /// Appends a parsed line. A `FROM` starts a new section, and an `ARG` before the first `FROM` becomes a global argument.
+    /// Appends a parsed line. A `FROM` starts a new stage, and an `ARG` before the first `FROM` becomes a global argument.
     pub(crate) fn push_line(&mut self, line: Line, parsed: ParsedLine) -> Result<(), Error> {
         let location = self.location(line.first);
         let Line { first, last, text, source, .. } = line;

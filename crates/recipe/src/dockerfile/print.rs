@@ -76,7 +76,6 @@ pub fn format_instruction(verb: &Verb, escape: char) -> String {
     }
 }
 
-/// A builder for the text of one instruction.
 struct LineBuilder {
     text: String,
     escape: char,
@@ -150,8 +149,8 @@ fn format_argument(argument: &Argument) -> String {
     argument.default.as_ref().map_or_else(|| argument.name.clone(), |default| format!("{}={default}", argument.name))
 }
 
-/// Formats a name and value. The legacy form gets two spaces, because a name that ends in the escape character would escape the
-/// first.
+/// Formats one `ENV` or `LABEL` pair. The legacy form without `=` gets two spaces, because a name that ends in the escape
+/// character would escape the first space.
 fn format_pair(pair: &Pair) -> String {
     format!("{}{}{}", pair.name, if pair.legacy { "  " } else { "=" }, pair.value)
 }
@@ -185,7 +184,7 @@ fn format_add(adding: &AddInstruction, escape: char) -> String {
 }
 
 /// Formats the flags and paths of `COPY` or `ADD`. Paths are written as plain words if possible, and otherwise as a JSON list.
-/// Heredocs require the plain form, and any sources that accompany them are already plain words.
+/// With heredocs they are always plain words, because the JSON form does not support heredocs.
 fn format_files(mut line: LineBuilder, files: &Files) -> String {
     line.option("chown", files.owner.as_ref());
     line.option("chmod", files.mode.as_ref());
@@ -194,7 +193,7 @@ fn format_files(mut line: LineBuilder, files: &Files) -> String {
     let all: Vec<String> = files.sources.iter().chain([&files.to]).cloned().collect();
     let words = !files.inline.is_empty() || all.iter().all(|word| is_word(word));
     if words {
-        // Write the heredocs first, so that a quote in a source cannot enclose them.
+        // Write the heredoc markers first, so that an unclosed quote in a source path cannot hide them.
         let words: Vec<String> = files.inline.iter().map(format_marker).chain(all).collect();
         line.rest(&words.join(" "));
     } else {

@@ -87,8 +87,8 @@ impl StageState {
     }
 }
 
-/// Resolves a source relative to its origin's root. With `--parents`, `/./` marks the directory below which the directory
-/// structure is preserved.
+/// Makes a source path relative to the root of the context, stage or image `from`. With `--parents`, `/./` marks the directory
+/// below which the directory structure is preserved.
 fn resolve_source(instruction: &'static str, from: &Origin, text: &str, parents: bool) -> Result<Source, Problem> {
     let inside = |text: &str| match from {
         Origin::Context => resolve_in_context(instruction, text),

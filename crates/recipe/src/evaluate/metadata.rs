@@ -12,7 +12,7 @@ use crate::{
 };
 use api::spec::limits::{ENV_ENTRIES, ENV_VALUE};
 
-/// The number of bytes that one exposed port counts against the stage's total size limit.
+/// The number of bytes that one exposed port counts against the stage's limit on the total size of expanded text.
 const BYTES_PER_PORT: usize = 16;
 
 impl StageState {

@@ -91,7 +91,7 @@ impl StageState {
         Ok(())
     }
 
-    /// Rejects an `ONBUILD` trigger that copies or mounts from a stage that is not built before this one.
+    /// Rejects an `ONBUILD` trigger that copies or mounts from a stage that the plan does not list as a dependency of this one.
     fn check_trigger_origins(&self, plan: &Plan, verb: &Verb) -> Result<(), Problem> {
         let needs = plan.stage(self.stage).map(|stage| &stage.needs);
         for origin in self.origins(verb)? {
@@ -141,7 +141,7 @@ impl StageState {
         self.variables.get(name).or_else(|| self.arguments.get(name).and_then(Option::as_ref)).cloned()
     }
 
-    /// Expands `text`, and counts the result against the stage's total size limit.
+    /// Expands the variables in `text`, and counts the result against the stage's limit on the total size of expanded text.
     fn expand(&mut self, text: &str) -> Result<String, Problem> {
         let expanded = expand::word(text, self.scope.escape, &|name| self.variable(name))?;
         self.count_expanded_bytes(expanded.len())?;

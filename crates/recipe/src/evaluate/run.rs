@@ -158,8 +158,8 @@ impl StageState {
     }
 }
 
-/// Resolves a mount's source relative to its origin's root. Escaping the context is an error; in a stage or image, `..` stops at
-/// the root.
+/// Makes a mount's source path relative to the root of the context, stage or image `from`. Escaping the context is an error; in a
+/// stage or image, `..` stops at the root.
 fn mount_source(from: &Origin, options: &MountOptions) -> Result<String, Problem> {
     let text = options.source.as_deref().unwrap_or_default();
     match from {

@@ -1,7 +1,7 @@
 //! Expands variables as Docker does: `$x`, `${x}`, and the modifiers `:-` `-` `:+` `+` `:?` `?` `#` `##` `%` `%%` `/` `//`.
 //!
-//! Quotes and escapes are resolved in the same pass. No character is special between single quotes. Between double quotes only
-//! `$` is special, and the escape character before `"`, `$` or itself. A variable's value is never expanded again.
+//! Quotes and escapes are resolved in the same pass. No character is special between single quotes. Between double quotes, `$` is
+//! special, and the escape character escapes only `"`, `$` and itself. A variable's value is never expanded again.
 
 mod pattern;
 mod scan;
@@ -20,7 +20,6 @@ pub const MAX_TOTAL_EXPANDED_BYTES: usize = 4 * 1024 * 1024;
 /// The maximum nesting depth of `${…}`.
 const MAX_DEPTH: usize = 32;
 
-/// An error in variable expansion.
 #[derive(Clone, Debug, PartialEq, Eq, ThisError)]
 #[allow(missing_docs, reason = "each variant is described by its message")]
 pub enum ExpandError {

@@ -22,7 +22,6 @@ impl Token {
     }
 }
 
-/// A parsed shell pattern.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Pattern(Vec<Token>);
 
@@ -88,7 +87,7 @@ impl Pattern {
         Ok(result)
     }
 
-    /// For each position in `letters`, including the end, returns where the shortest or longest match that starts there ends.
+    /// Returns, for each start position from 0 to `letters.len()`, the end of the shortest or longest match that starts there.
     fn match_ends(&self, letters: &[char], longest: bool) -> Result<Vec<Option<usize>>, ExpandError> {
         let tokens = &self.0;
         if (tokens.len() + 1).saturating_mul(letters.len() + 1) > MAX_MATCH_STEPS {

@@ -253,8 +253,8 @@ impl<'a> Scanner<'a> {
         Pattern::parse(&text).map_err(|letter| ExpandError::PatternEscape { text, letter })
     }
 
-    /// Reads a variable name: letters, digits and `_`; or only digits; or one special shell character. Names of the last two
-    /// kinds are never set.
+    /// Reads a variable name. As in a shell, it may also be a number (`$1`) or one special character (`$?`), but such variables
+    /// are never set.
     fn scan_name(&mut self) -> String {
         let mut name = String::new();
         if let Some(first) = self.letters.next_if(char::is_ascii_digit) {

@@ -64,7 +64,7 @@ impl Compiler {
         Ok(())
     }
 
-    /// Translates a recipe line into Dockerfile instructions. Returns none for a line whose setting is stored in a label.
+    /// Translates a recipe line into Dockerfile instructions. The list is empty for a line whose setting is stored in a label.
     fn translate(&mut self, line: &Line) -> Result<Vec<ParsedLine>, Problem> {
         let text =
             RawInstruction { split: split(&line.text, self.build.escape), heredocs: &line.heredocs, escape: self.build.escape };
@@ -164,8 +164,8 @@ impl Compiler {
         Ok(Recipe { build: build.validate()?, kind, check, services, limits, needs })
     }
 
-    /// Returns the labels for settings that the image configuration has no field for. The kind is always set, because the base
-    /// image's label would otherwise be inherited.
+    /// Returns the labels for settings that the image configuration has no field for. The container kind (app or system) is
+    /// always set, because the base image's label would otherwise be inherited.
     fn labels(&self, check: Option<&Probe>) -> Vec<Pair> {
         let services: Vec<String> = self.services.iter().map(|service| format!("{} {}", service.name, service.port)).collect();
         let labels = [

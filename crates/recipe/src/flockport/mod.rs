@@ -79,7 +79,6 @@ pub fn read(kind: Kind, text: &str) -> Result<Recipe, Error> {
     }
 }
 
-/// Parses a Flockport recipe.
 pub fn parse_recipe(text: &str) -> Result<Recipe, Error> {
     let lines = lines::read(Kind::Recipe, text)?;
     let build = Dockerfile::empty(Kind::Recipe, &lines);

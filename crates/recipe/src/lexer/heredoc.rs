@@ -38,7 +38,8 @@ pub fn parse_marker(word: &str) -> Option<Heredoc> {
     (!name.is_empty()).then_some(Heredoc { name, chomp, expand: !quotes, content: String::new() })
 }
 
-/// Whether `word` ends in a heredoc marker without a name. The word may contain Unicode whitespace that does not separate words.
+/// Whether `word` ends in a bare `<<`, a heredoc marker without a name. The word may contain Unicode whitespace that the lexer
+/// does not split at.
 pub fn lacks_name(word: &str) -> bool {
     word.rsplit(char::is_whitespace).next().is_some_and(|last| last.trim_start_matches(|c: char| c.is_ascii_digit()) == "<<")
 }

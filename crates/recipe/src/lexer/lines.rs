@@ -10,8 +10,8 @@ use crate::{
 };
 use std::iter::Peekable;
 
-/// The maximum size of a file in bytes, which bounds all later work. Docker allows 64 KiB per line; a file of a megabyte can only
-/// be generated.
+/// The maximum size of a build file in bytes, which bounds all later work. Docker allows 64 KiB per line, and only a generated
+/// file would reach this limit.
 pub const MAX_FILE_BYTES: usize = 1024 * 1024;
 
 /// The character for escapes and line continuations, unless `# escape=` sets another.

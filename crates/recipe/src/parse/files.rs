@@ -76,8 +76,8 @@ fn parse_files(instruction: &'static str, text: &RawInstruction<'_>, flags: &Fla
     }
     let announces = |word: &String| !json && heredoc::parse_marker(word).is_some();
     let named = |heredoc: &Heredoc| !heredoc.name.contains(['/', ' ', '\t']) && ![".", ".."].contains(&heredoc.name.as_str());
-    // Some whitespace, such as a form feed, separates words but does not link `<<` to the following name as a space does. Reject
-    // a bare `<<`, which would otherwise be treated as a source.
+    // Reject a bare `<<`, which would otherwise be treated as a source path. It occurs when whitespace such as a form feed,
+    // rather than a space, separates `<<` from the heredoc's name.
     let nameless = !text.heredocs.is_empty() && words.iter().any(|word| heredoc::lacks_name(word));
     let announced = words.iter().filter(|word| announces(word)).count();
     if nameless || announced != text.heredocs.len() || !text.heredocs.iter().all(named) {

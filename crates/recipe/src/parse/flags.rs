@@ -13,7 +13,6 @@ pub enum FlagKind {
     RepeatedText,
 }
 
-/// The flags of one instruction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flags {
     values: Vec<(&'static str, String)>,

@@ -60,7 +60,6 @@ pub struct RawInstruction<'a> {
     pub split: SplitLine,
     /// The heredocs that follow the line.
     pub heredocs: &'a [Heredoc],
-    /// The file's escape character.
     pub escape: char,
 }
 

@@ -6,7 +6,6 @@ use crate::error::Problem;
 /// The maximum length of a pattern in bytes, equal to Linux's maximum path length.
 const MAX_PATTERN_BYTES: usize = 4096;
 
-/// A parsed glob pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pattern(Vec<Token>);
 
@@ -114,7 +113,7 @@ struct Matcher<'a> {
     tokens: &'a [Token],
     current: Vec<usize>,
     next: Vec<usize>,
-    /// For each token position, the last round in which it was reached.
+    /// For each token position, the last round in which it was reached. A round is the processing of one character of the path.
     reached: Vec<usize>,
     round: usize,
 }
@@ -134,7 +133,8 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// Ends a round. Also adds the position after each token that can match the empty string.
+    /// Makes the token positions reached after a character the current ones. Also adds the position after each token that can
+    /// match the empty string.
     fn finish_round(&mut self) {
         let mut index = 0;
         while let Some(place) = self.next.get(index).copied() {
@@ -196,8 +196,8 @@ fn parse_class(letters: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result
     }
 }
 
-/// Whether a source pattern of `COPY` or `ADD` matches `path`, as in Go's `filepath.Match`. Both are relative to the same root.
-/// Returns `false` for an invalid pattern.
+/// Whether a source pattern of `COPY` or `ADD` matches `path`, as in Go's `filepath.Match`. Both are relative to the root that is
+/// copied from. Returns `false` for an invalid pattern.
 pub fn matches(pattern: &str, path: &str) -> bool {
     Pattern::parse_flat(pattern).is_ok_and(|pattern| pattern.matches(path))
 }

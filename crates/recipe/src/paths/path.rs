@@ -22,14 +22,15 @@ pub fn clean(path: &str) -> String {
     }
 }
 
-/// Returns `path` cleaned and relative to its root (`.` for the root itself), or `None` if it escapes the root. As in
-/// Dockerfiles, a leading slash refers to that root.
+/// Returns `path` cleaned and relative to the root of a build context or image (`.` for the root itself), or `None` if it escapes
+/// the root. As in Dockerfiles, a leading slash refers to that root.
 pub fn relative_to_root(path: &str) -> Option<String> {
     let relative = clean(path.trim_start_matches('/'));
     (relative != ".." && !relative.starts_with("../")).then_some(relative)
 }
 
-/// Returns `path` cleaned and relative to its root (`.` for the root itself). Any `..` that would escape the root is dropped.
+/// Returns `path` cleaned and relative to the root of a build context or image (`.` for the root itself). Any `..` that would
+/// escape the root is dropped.
 pub fn clamp_to_root(path: &str) -> String {
     let cleaned = clean(&format!("/{path}"));
     if cleaned == "/" { ".".to_owned() } else { cleaned.trim_start_matches('/').to_owned() }

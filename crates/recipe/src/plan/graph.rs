@@ -8,7 +8,8 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
 
-/// A dependency of a stage on an origin, with the line that causes it.
+/// A dependency of a stage on the place that it takes files from, such as another stage or an image, with the line that causes
+/// it.
 #[derive(Clone, Debug)]
 pub struct Edge {
     pub stage: StageId,
@@ -48,8 +49,8 @@ impl Graph {
         let names = StageNames::new(file);
         let mut below = None;
         for (from, needs) in &self.0 {
-            // Follow at most one edge per stage: any dependency on a later stage is an error, whether or not it is part of a
-            // cycle.
+            // One dependency per stage is enough to check: any dependency on a later stage is an error, whether or not it is part
+            // of a cycle.
             let Some((to, line)) = needs.iter().find(|(to, _)| *to >= from) else { continue };
             if let Some(path) = self.shortest_path(*to, *from) {
                 let chain: Vec<String> = std::iter::once(*from).chain(path).map(|id| names.display_name(id)).collect();

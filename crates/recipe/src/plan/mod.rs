@@ -38,8 +38,8 @@ pub struct Options {
     pub platform: Platform,
     /// The platform that the builder runs on.
     pub build_platform: Platform,
-    /// The `ONBUILD` triggers of base images that are known so far, by normalised image name. Triggers may need further stages,
-    /// so the caller must plan again when a base image turns out to have some.
+    /// The `ONBUILD` triggers of the base images fetched so far, by normalised image name. Triggers may need further stages, so
+    /// the caller must plan again when it finds a base image that has triggers.
     pub triggers: BTreeMap<String, Vec<String>>,
     /// The values of `--label`, which are added to the labels of the final image.
     pub labels: BTreeMap<String, String>,
@@ -127,7 +127,6 @@ impl Plan {
         Ok(Self { stages, target, unused, scope: Arc::new(scope) })
     }
 
-    /// Returns the stage with this id, if it is part of the plan.
     pub fn stage(&self, id: StageId) -> Option<&Stage> {
         self.stages.iter().find(|stage| stage.id == id)
     }

@@ -13,7 +13,7 @@ use std::{
 /// scheduler.
 #[derive(Debug, PartialEq, Eq)]
 struct IoSetting {
-    /// The name of the setting in the error message if none of the files exists.
+    /// The setting's name, for the error that is reported if none of its cgroup files exists.
     description: &'static str,
     files: Vec<(&'static str, String)>,
 }
@@ -29,8 +29,8 @@ pub fn apply(layout: &CgroupLayout, path: &str, disks: &DiskIoLimits) -> Result<
     settings(layout, disks.weight, &each).iter().try_for_each(|order| write_setting(&directory, order))
 }
 
-/// Writes a setting to each of its files that exists. One successful write is enough, because a file rejects a disk that uses
-/// another I/O scheduler.
+/// Writes a setting to every existing cgroup file that may implement it. One successful write is enough, because each file
+/// accepts only the disks that use its I/O scheduler.
 fn write_setting(directory: &Path, setting: &IoSetting) -> Result<()> {
     let mut outcome = Err(Error::text(format!("this server's kernel does not support {}: leave it out", setting.description)));
     for (file, value) in setting.files.iter().filter(|(file, _)| directory.join(file).exists()) {
@@ -45,7 +45,8 @@ fn write_setting(directory: &Path, setting: &IoSetting) -> Result<()> {
     outcome
 }
 
-/// Returns the settings to write. `each` identifies the disks as `major:minor`.
+/// Returns the cgroup settings for the default I/O `weight` and the per-disk limits in `each`, which names disks as
+/// `major:minor`.
 fn settings(layout: &CgroupLayout, weight: Option<u16>, each: &[(String, &DeviceIoLimits)]) -> Vec<IoSetting> {
     const WEIGHT: &str = "a weight on its disks";
     let v1 = matches!(layout, CgroupLayout::V1 { .. });
@@ -103,7 +104,7 @@ fn device_number(path: &str) -> Result<String> {
         return Err(Error::text(format!("{path} is not a disk: name one as in /dev/sda")));
     }
     let number = format!("{}:{}", libc::major(found.rdev()), libc::minor(found.rdev()));
-    // For a partition the kernel would only report "no such device".
+    // Reject a partition here with a clear message. The kernel would only report "no such device".
     if Path::new("/sys/dev/block").join(&number).join("partition").exists() {
         return Err(Error::text(format!("{path} is a part of a disk, and only whole disks can be limited: name the disk")));
     }

@@ -24,8 +24,8 @@ const CPUSET: [&str; 2] = ["cpuset.cpus", "cpuset.mems"];
 /// The path at which libcontainer expects the cgroup mounts.
 const ROOT: &str = "/sys/fs/cgroup";
 
-/// Moves the v1 hierarchies from `/sys/fs/cgroup` to `place`, and mounts an empty v2 hierarchy there instead. Returns the new
-/// layout. The caller's mount namespace must be private.
+/// Moves the v1 hierarchies from `/sys/fs/cgroup` to `place`, and mounts an empty v2 hierarchy on `/sys/fs/cgroup`. Returns the
+/// new layout. The caller's mount namespace must be private.
 pub fn relocate_v1_mounts(layout: CgroupLayout, place: &Path) -> Result<CgroupLayout> {
     if matches!(layout, CgroupLayout::V2 { .. }) {
         return Ok(layout);
@@ -34,7 +34,8 @@ pub fn relocate_v1_mounts(layout: CgroupLayout, place: &Path) -> Result<CgroupLa
     mount(Some(ROOT), place, None::<&str>, MsFlags::MS_MOVE, None::<&str>).map_err(|e| Error::io("move cgroups to", place, e))?;
     let layout = layout.rebase(Path::new(ROOT), place);
     let shown = match &layout {
-        // Bind the existing mount: mounting cgroup2 again takes the same slow lock as moving a process.
+        // Bind-mount the existing v2 hierarchy, because mounting cgroup2 again takes the same slow kernel lock as moving a
+        // process.
         CgroupLayout::V1 { unified: Some(mounted), .. } => {
             mount(Some(mounted), ROOT, None::<&str>, MsFlags::MS_BIND, None::<&str>)
         }
@@ -50,15 +51,16 @@ pub fn relocate_v1_mounts(layout: CgroupLayout, place: &Path) -> Result<CgroupLa
 /// The calling process's temporary membership of a container's cgroups.
 #[derive(Default)]
 pub struct Membership {
-    /// The parent cgroups, to which the process moves when it leaves.
+    /// The parents of the container's cgroups. The process moves there when it leaves those cgroups.
     parents: Vec<PathBuf>,
     /// The dummy v2 cgroup that libcontainer sees instead of the real ones.
     decoy: Option<PathBuf>,
 }
 
 impl Membership {
-    /// Creates the cgroup `path` in each relocated v1 hierarchy and joins it, so that child processes start there. `stand_in` is
-    /// mounted over `cgroup.procs`, so that libcontainer's write has no effect.
+    /// Creates the cgroup `path` in each relocated v1 hierarchy and joins it, so that child processes start there. The regular
+    /// file `stand_in` is mounted over `cgroup.procs` of a dummy v2 cgroup, so that libcontainer's own attempt to join has no
+    /// effect.
     pub fn enter(layout: &CgroupLayout, path: &str, stand_in: &Path) -> Result<Self> {
         let mut entered = Self::default();
         let CgroupLayout::V1 { mounts, .. } = layout else { return Ok(entered) };
@@ -86,8 +88,8 @@ impl Membership {
 
     /// Leaves the container's cgroups, so that the calling process does not count against its limits.
     pub fn leave(self) -> Result<()> {
-        // The pod's cgroup is busy while another of its containers is being created. Any leftovers are removed with the pod's
-        // other cgroups.
+        // Remove the container's dummy cgroup and the pod's above it. The pod's is busy while another container is being created.
+        // Any leftovers are removed with the pod's other cgroups.
         for directory in self.decoy.iter().flat_map(|decoy| decoy.ancestors().take(2)) {
             let _ = fs::remove_dir(directory);
         }

@@ -19,8 +19,8 @@ const SWAP_FILE: &str = "memory.swap.max";
 /// A cgroup setting: controller, file name and value.
 pub type Setting = (&'static str, &'static str, String);
 
-/// Returns the settings for all limits. An absent limit is written as unlimited. The exception is the cpuset, whose full range
-/// must be read from the parent cgroup.
+/// Returns the cgroup settings for all limits, with absent limits as unlimited. An absent cpuset is the exception, because the
+/// full set of cores must be read from the parent cgroup.
 pub fn settings(layout: &CgroupLayout, limits: &Limits) -> Vec<Setting> {
     let quota = limits.cpu.map(|cpu| (u64::from(cpu.0) * CPU_PERIOD / 1000).max(CPU_QUOTA_MIN));
     let mut all = vec![("pids", "pids.max", limits.pids.unwrap_or(DEFAULT_PIDS).to_string())];
@@ -167,8 +167,8 @@ fn write(layout: &CgroupLayout, path: &str, (controller, file, value): &Setting)
     let Some(root) = layout.hierarchy(controller) else { return Ok(()) };
     let own = root.join(path).join(file);
     if matches!(*file, CPUS_FILE | MEMS_FILE) && matches!(layout, CgroupLayout::V1 { .. }) {
-        // A system container runs in the `inner` cgroup. On v1 that keeps the cores and nodes that it was created with, and they
-        // must be a subset of its parent's.
+        // A system container runs in the child cgroup `inner`. On v1 the child's cpuset does not follow its parent's but must be
+        // a subset of it, so both are written.
         let inner = root.join(path).join("inner").join(file);
         if inner.exists() {
             let _ = std::fs::write(&own, value);

@@ -15,7 +15,8 @@ impl CgroupLayout {
             Self::V2 { .. } => self.metrics_v2(path),
         };
         let oom_kills = self.oom_kills(path);
-        // Read this last. A cgroup that was removed meanwhile returned zeros, which would look like a counter reset.
+        // Read the thread count last. If the cgroup was removed meanwhile, the earlier reads returned zeros, which would look
+        // like a counter reset.
         let threads = self.read_number("pids", path, "pids.current");
         (threads > 0).then_some(Reading { oom_kills, threads, ..reading })
     }
@@ -67,7 +68,7 @@ impl CgroupLayout {
     }
 }
 
-/// Sums the numbers that follow each occurrence of `mark`. The kernel lists one per disk.
+/// Sums the numbers that follow the label `mark` in a cgroup's I/O statistics, which have one such number per disk.
 fn sum_over_disks(text: &str, mark: &str) -> u64 {
     text.split(mark).skip(1).filter_map(|rest| rest.split_whitespace().next()?.parse::<u64>().ok()).sum()
 }

@@ -17,7 +17,7 @@ use std::{
 /// Maximum attempts to remove a cgroup. The kernel releases a cgroup shortly after its last process exits.
 const MAX_REMOVE_ATTEMPTS: u32 = 2_000;
 const RETRY_INTERVAL: Duration = Duration::from_millis(1);
-/// Maximum attempts when waiting for a cgroup to become empty or frozen.
+/// Maximum number of polls while waiting for a cgroup to become empty or frozen.
 const MAX_KILL_ROUNDS: u32 = 10_000;
 /// Maximum depth to which nested cgroups are traversed. A system container creates cgroups of its own.
 const DEPTH_MAX: u32 = 16;
@@ -106,7 +106,7 @@ impl CgroupLayout {
         }
     }
 
-    /// Mount point of the hierarchy with this controller.
+    /// Returns the mount point of the hierarchy that has this controller.
     pub fn hierarchy(&self, controller: &str) -> Option<PathBuf> {
         match self {
             Self::V1 { mounts, .. } => {
@@ -157,7 +157,7 @@ impl CgroupLayout {
         text.and_then(|t| t.trim().parse().ok()).unwrap_or(0)
     }
 
-    /// Reads one value from a file of `key value` lines. Returns 0 if the file or key is missing.
+    /// Reads the value of `key` from a cgroup file with `key value` lines. Returns 0 if the file or key is missing.
     fn read_key(&self, controller: &str, path: &str, file: &str, key: &str) -> u64 {
         let text = self.file(controller, path, file).and_then(|f| fs::read_to_string(f).ok()).unwrap_or_default();
         parse_key(&text, key)
@@ -235,7 +235,7 @@ impl CgroupLayout {
         Err(Error::text("not all processes froze in time; some are waiting for an unresponsive disk"))
     }
 
-    /// Whether the freezer has reached the requested state.
+    /// Whether the cgroup has finished freezing (if `frozen` is set) or thawing.
     fn has_freezer_state(&self, path: &str, frozen: bool) -> bool {
         match self {
             Self::V1 { .. } => {
@@ -285,15 +285,15 @@ impl CgroupLayout {
     }
 
     /// Returns the directory for a cgroup that only tracks processes and sets no limits. On v1 it is in the freezer hierarchy (or
-    /// else pids), which other software reads least.
+    /// else pids), because other software is least likely to read that one.
     pub fn tracking_dir(&self, path: &str) -> PathBuf {
         let root = self.hierarchy("freezer").or_else(|| self.hierarchy("pids")).unwrap_or_default();
         root.join(path)
     }
 
-    /// Opens the files to which a single-threaded process writes `0` to join the cgroup `path`. In the tracking hierarchy
-    /// ([`CgroupLayout::tracking_dir`]) it joins the child cgroup `own` instead. [`crate::cgroup::join`] explains why `cgroup.procs` is
-    /// avoided where possible.
+    /// Opens the files to which a single-threaded process writes `0` to join the cgroup `path`. In the one hierarchy that is used
+    /// to track processes ([`CgroupLayout::tracking_dir`]), the process joins the child cgroup `own` instead.
+    /// [`crate::cgroup::join`] explains why `cgroup.procs` is avoided where possible.
     pub fn open_join_files(&self, path: &str, own: &str) -> Result<Vec<fs::File>> {
         let kept = self.tracking_dir(own);
         let place = |root: &PathBuf| if kept.starts_with(root) { kept.clone() } else { root.join(path) };

@@ -78,7 +78,8 @@ struct Hook {
     timeout: Option<i64>,
 }
 
-/// Returns the pod with the edits of its CDI devices applied. Hooks are handled separately by [`hooks`].
+/// Returns the pod with the device nodes, mounts and environment variables of its CDI devices added. [`hooks`] returns their
+/// hooks.
 pub fn with_devices(pod: &PodRun) -> Result<Cow<'_, PodRun>> {
     if pod.containers.iter().all(|container| container.rights.described.is_empty()) {
         return Ok(Cow::Borrowed(pod));
@@ -131,7 +132,8 @@ fn read(path: &Path) -> Option<CdiSpec> {
     described.inspect_err(|error| tracing::warn!(path = %path.display(), error, "skipping an unreadable CDI spec")).ok()
 }
 
-/// Returns the edits for device names such as `nvidia.com/gpu=0`, `nvidia.com/gpu=all` or `gpu=0` (any vendor).
+/// Returns the container changes that the CDI specs list for device names such as `nvidia.com/gpu=0`, `nvidia.com/gpu=all` or
+/// `gpu=0` (any vendor).
 fn resolve_edits(names: &[String], specs: &[CdiSpec]) -> Result<Vec<Edits>> {
     let mut all = Vec::new();
     for name in names {
@@ -162,8 +164,8 @@ fn resolve_edits(names: &[String], specs: &[CdiSpec]) -> Result<Vec<Edits>> {
     Ok(all)
 }
 
-/// Applies edits to a container. Device nodes and mounts that it already has are skipped, because several devices may need the
-/// same ones.
+/// Applies a CDI device's changes to a container. Device nodes and mounts that the container already has are skipped, because
+/// several devices may need the same ones.
 fn apply_edits(container: &mut ContainerRun, edits: Edits) {
     container.env = oci_spec::merge_env(&container.env, &edits.env);
     for node in edits.device_nodes {

@@ -93,8 +93,9 @@ impl ContainerSetup<'_> {
         rootfs::unshare_mounts()?;
         rootfs::unmount_netns_dir(&self.task.pod.netns);
         let layout = CgroupLayout::detect()?;
-        // The cgroup mounts cannot be moved for a container with a user namespace. There the kernel refuses to bind a directory
-        // without its submounts (mount_namespaces(7)), and directories of the host's root cannot be entered.
+        // The v1 cgroup mounts cannot be relocated for a container with a user namespace. In that namespace the kernel refuses to
+        // bind a directory without its submounts (mount_namespaces(7)), and directories owned by the host's root user cannot be
+        // entered.
         let apart = !self.container().user_namespace;
         let layout = if apart { join::relocate_v1_mounts(layout, &self.paths().hierarchies())? } else { layout };
         let (config, program, devices) = self.prepare(&layout)?;
@@ -228,7 +229,7 @@ struct MountSources {
 }
 
 impl MountSources {
-    /// Moves all sources to a staging area that root in the user namespace can access. Volumes are ID-mapped.
+    /// Moves all mount sources to a tmpfs that root in the user namespace `space` can access. Volumes are ID-mapped.
     fn stage(&mut self, space: BorrowedFd<'_>, run: &Path) -> Result<()> {
         let mut stage = rootfs::StagingArea::new();
         stage.copy(&self.root)?;
@@ -303,7 +304,7 @@ fn sort_by_depth(mut mounts: Vec<MountRun>) -> Vec<MountRun> {
     mounts
 }
 
-/// Rejects an `oom_score_adj` below the runtime's own if the kernel would not allow it.
+/// Rejects an `oom_score_adj` below the runtime's own, unless the runtime's capability mask `own` allows lowering it.
 fn check_oom_score(score: Option<i16>, own: u64) -> Result<()> {
     let least = own_oom_score();
     match score.filter(|score| i32::from(*score) < least && !capabilities::can_lower_oom_score(own)) {

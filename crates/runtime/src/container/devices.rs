@@ -53,8 +53,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Whether the target is in the container's own `/dev`. There the node can be created with `mknod`, which leaves the host's
-    /// node untouched.
+    /// Whether the node's path in the container is below `/dev`. There the node can be created with `mknod`, which leaves the
+    /// host's node untouched.
     pub fn is_in_dev(&self) -> bool {
         self.target.starts_with("/dev/")
     }

@@ -18,8 +18,8 @@ const ARG_START_FIELD: usize = 45;
 pub fn fork_init() -> Result<()> {
     let (none, all) = (0_u64, !0_u64);
     set_signal_mask(&all);
-    // Do this before the fork, because the program could inspect its parent at once. `execve` resets the child's name and
-    // dumpable flag.
+    // Rename the process and make it untraceable before the fork, because the program could inspect its parent at once. `execve`
+    // resets the child's name and dumpable flag.
     // SAFETY: the calls take only integers and a constant string.
     unsafe {
         libc::prctl(libc::PR_SET_DUMPABLE, 0);

@@ -173,7 +173,7 @@ impl Executor for FirstProgram {
     fn exec(&self, _: &Spec) -> Result<(), ExecutorError> {
         let failure = self.program.launch();
         let text = serde_json::to_vec(&failure).unwrap_or_default();
-        // SAFETY: the bytes live through the call; then the process ends without running anything else.
+        // SAFETY: `text` outlives the `write`. The launch has failed, so the process exits without running destructors.
         unsafe {
             libc::write(self.failure_pipe, text.as_ptr().cast(), text.len());
             libc::_exit(failure.code)

@@ -30,7 +30,7 @@ fn mentions_errno(message: &str, errno: Errno) -> bool {
 
 fn is_full(disk: &Path) -> bool {
     nix::sys::statvfs::statvfs(disk).is_ok_and(|disk| {
-        // Some file systems do not count files.
+        // Some file systems report no inode counts, and so never count as out of inodes.
         disk.blocks_available() < disk.blocks().div_ceil(MIN_FREE_DIVISOR)
             || disk.files_available() < disk.files() / MIN_FREE_DIVISOR
     })

@@ -23,7 +23,7 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    /// Starts the thread.
+    /// Starts the watcher's thread, which calls `on_end` for each pod whose shim has exited.
     pub fn start(name: &str, on_end: OnEnd) -> Result<Self> {
         let (woken, wake) = sys::pipe()?;
         let watched = Arc::new(Mutex::new(HashMap::new()));
@@ -43,7 +43,6 @@ impl Watcher {
         let _ = nix::unistd::write(&self.wake, b"w");
     }
 
-    /// Whether the pod is being watched.
     pub fn has(&self, id: InstanceId) -> bool {
         self.watched.lock().ignore_poison().contains_key(&id)
     }

@@ -40,8 +40,7 @@ impl Inspector {
         pod.containers.into_iter().find(wanted).ok_or_else(|| Error::text(format!("instance {id} has no container of that name")))
     }
 
-    /// Returns the container's writable layer, or `None` if it has none yet. A pod that was never started has no saved
-    /// configuration.
+    /// Returns the container's writable layer, or `None` if it has none yet, as in a pod without a saved configuration.
     fn upper(&self, id: InstanceId, container: Option<&Name>) -> Result<Option<Upper>> {
         let paths = PodPaths::new(&self.options, id);
         if !paths.pod_file().exists() {

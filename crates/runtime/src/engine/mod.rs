@@ -41,9 +41,9 @@ use std::{
     time::Duration,
 };
 
-/// Extra time after the grace period before the agent kills the remains of a pod itself.
+/// How long after a stop's grace period the agent waits for the shim before it kills the pod's remaining processes itself.
 const KILL_SLACK: Duration = Duration::from_secs(10);
-/// The time in which a shim exits after its pod has stopped, in milliseconds.
+/// How long to wait for a shim to exit after its pod has stopped, in milliseconds.
 const SHIM_EXIT_TIMEOUT_MS: i32 = 2_000;
 /// The status message for a pod whose shim is running but does not respond.
 const SHIM_UNRESPONSIVE: &str = "the pod's shim does not respond";
@@ -108,7 +108,8 @@ impl Engine {
             match read_json::<PodRun>(&self.inner.paths(id).pod_file()) {
                 Ok(Some(pod)) if kind_of(&pod) == self.inner.kind => all.push(self.status(id)),
                 Ok(_) => {}
-                // The pod's record is unreadable. Report it as stopped, so that the agent removes or restarts it.
+                // The pod's saved configuration is unreadable. Report the pod as stopped, so that the agent removes or restarts
+                // it.
                 Err(error) => all.push(stopped(id, Some(error.to_string()))),
             }
         }
@@ -155,7 +156,7 @@ impl Engine {
         let running = self.inner.start_shim(&paths.run)?;
         // A pod that has already exited is reported from its exit record.
         match self.inner.connect(pod.id) {
-            // The shim signals that more containers have started only to clients that have requested the status.
+            // Some containers have yet to start. Request the status, because the shim notifies only clients that have done so.
             Ok(_) if running.is_waiting() => Ok(self.status(pod.id)),
             Ok(connection) => {
                 self.watcher.add(pod.id, connection.into());
@@ -168,8 +169,8 @@ impl Engine {
         }
     }
 
-    /// Creates the directories and record of a pod that has never run. Its root file system is mounted on demand when its files
-    /// are accessed.
+    /// Creates the directories and saves the configuration of a pod that has never run. Its root file system is mounted on demand
+    /// when its files are accessed.
     pub fn prepare(&self, pod: &PodRun) -> Result<PodStatus> {
         let lock = self.inner.lock(pod.id);
         let held = lock.lock().ignore_poison();
@@ -224,7 +225,7 @@ impl Engine {
         self.inner.layout.freeze(&self.inner.cgroup(id), frozen)
     }
 
-    /// Changes the resource limits of containers in a running pod, and saves them in the pod's record.
+    /// Changes the resource limits of containers in a running pod, and updates the pod's saved configuration.
     pub fn update_limits(&self, id: InstanceId, limits: &[(api::Name, Limits)]) -> Result<()> {
         let lock = self.inner.lock(id);
         let _held = lock.lock().ignore_poison();
@@ -330,7 +331,7 @@ impl EngineState {
     /// Like [`EngineState::exit_status`], for a caller that holds the pod's lock. A missing exit record means that the shim was
     /// killed, so the pod's remaining processes are killed too.
     fn exit_status_locked(&self, id: InstanceId) -> PodStatus {
-        // The record counts as lost only if the pod was started and its shim has really exited.
+        // A missing exit record counts as lost only if the pod was started and its shim has really exited.
         let lost = self.record(id).is_none() && self.paths(id).task_file().exists() && self.connect(id).is_err();
         self.status_from_record(id, if lost { self.recover_killed_shim(id) } else { self.record(id) })
     }
@@ -358,8 +359,8 @@ impl EngineState {
         if let Err(error) = self.layout.kill(&path).and_then(|()| self.layout.remove(&path)) {
             tracing::warn!(%id, %error, "could not clean up after a shim");
         }
-        // A pod that was killed because its lease expired gets no exit code, as after a power cut. It restarts whatever its
-        // restart policy.
+        // A pod that was killed because a volume's lease expired gets no exit code, as after a power cut. It is restarted
+        // regardless of its restart policy.
         let task = self.paths(id).task_file();
         if read_json::<ShimTask>(&task).ok().flatten().is_some_and(|order| !order.pod.leases.is_empty()) {
             let _ = fs::remove_file(task);
@@ -371,7 +372,7 @@ impl EngineState {
             exit_code: 128 + libc::SIGKILL,
             message: Some("the pod's shim was killed from outside, so the pod was stopped".to_owned()),
         };
-        // The shim may have written a record just before it died. The first record wins.
+        // The shim may have written an exit record just before it died. Do not overwrite that one.
         if let Some(first) = self.record(id) {
             return Some(first);
         }
@@ -381,7 +382,7 @@ impl EngineState {
         Some(record)
     }
 
-    /// Starts a shim and waits for its start message.
+    /// Starts a shim for the run directory `run`, and waits until the shim reports whether the pod started.
     fn start_shim(&self, run: &Path) -> Result<Running> {
         let mut shim = self.program.spawn(|shim| {
             shim.arg(run).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
@@ -425,8 +426,8 @@ impl EngineState {
         Ok(())
     }
 
-    /// Removes the leftovers of a run: its processes and cgroups, its mounts in the agent's mount namespace, and the run
-    /// directory.
+    /// Removes what a stopped pod leaves behind: its processes and cgroups, its mounts in the agent's mount namespace, and its
+    /// run directory.
     fn clean(&self, id: InstanceId) -> Result<()> {
         let path = self.cgroup(id);
         self.layout.kill(&path)?;

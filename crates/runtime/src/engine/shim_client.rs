@@ -25,7 +25,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A shim normally responds at once. After this many milliseconds without a response it is sent SIGCONT, in case SIGSTOP has
 /// stopped it.
 const SIGCONT_DELAY_MS: i32 = 500;
-/// Maximum size of a shim's start message.
+/// Maximum size in bytes of the message in which a new shim reports whether its pod started.
 const MAX_START_MESSAGE_BYTES: usize = 64 << 10;
 
 /// Connects to the shim's control socket in a pod's run directory.
@@ -73,7 +73,7 @@ fn read_line(connection: &mut UnixStream) -> std::io::Result<Vec<u8>> {
     Ok(line)
 }
 
-/// Reads the start message from the standard output of a new shim.
+/// Reads from a new shim's standard output whether its pod started.
 pub fn read_start_message(out: &OwnedFd) -> Result<Started> {
     let mut text = Vec::new();
     let mut buffer = [0; 4096];

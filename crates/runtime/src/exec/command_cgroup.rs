@@ -10,7 +10,7 @@ use crate::{
 };
 use std::{fs, os::fd::AsFd as _, path::PathBuf, time::Duration};
 
-/// The shortest interval between polls of the cgroup. It grows to at most `MAX_BACKOFF` times this value.
+/// The first interval between polls of the cgroup. Later intervals grow to at most `MAX_BACKOFF` times this value.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_BACKOFF: u32 = 25;
 /// The number of polls (about one second) that processes get to exit after SIGHUP.
@@ -19,7 +19,7 @@ const HANGUP_POLLS: u32 = 32;
 const KILL_POLLS: u32 = 210;
 /// Maximum attempts to remove a cgroup that the kernel has not released yet.
 const MAX_REMOVE_ATTEMPTS: u32 = 100;
-/// Maximum number of scans for processes that a command forked while it was being moved into the cgroup.
+/// Maximum number of scans for child processes that a command forked while it was being moved into its cgroup.
 const MAX_ADOPT_ROUNDS: u32 = 50;
 
 /// The cgroup that tracks the processes of one exec command.
@@ -34,7 +34,7 @@ impl ExecCgroup {
     /// Creates a cgroup for a command below the container's cgroup.
     pub fn create(container: &str) -> Result<Self> {
         let layout = CgroupLayout::detect()?;
-        // A system container sees, and may change, only the `inner` cgroup.
+        // A system container sees, and may change, only the child cgroup `inner`, so the command's cgroup goes below that.
         let inner = format!("{container}/inner");
         let parent = if layout.tracking_dir(&inner).is_dir() { inner } else { container.to_owned() };
         let own = format!("{parent}/exec-{:08x}", u32::from_be_bytes(base::env::random_bytes()));
@@ -94,8 +94,8 @@ impl ExecCgroup {
         }
     }
 
-    /// Kills all processes in the cgroup. If `gently` is set, they first get SIGHUP, as when a terminal closes, and time to clean
-    /// up.
+    /// Kills all processes in the cgroup. If `gently` is set, they first get SIGHUP, as when a terminal closes, and some time to
+    /// exit.
     pub fn terminate(&self, gently: bool) {
         if gently {
             self.signal(libc::SIGHUP);

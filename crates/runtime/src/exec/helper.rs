@@ -32,8 +32,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Runs `roost shim exec` and returns its exit code. Standard input is a socket that delivers the task. The work is done in a
-/// forked child that outlives this process, so that the agent does not have to wait for it.
+/// Runs `roost shim exec` and returns its exit code. Standard input is a socket on which the agent sends the command. A forked
+/// child that outlives this process runs and monitors the command, so that the agent does not have to wait for it.
 pub(crate) fn run() -> u8 {
     // SAFETY: the process has only one thread, so forking is safe.
     match unsafe { libc::fork() } {
@@ -72,7 +72,7 @@ fn start_and_monitor(socket: &UnixStream) -> Result<()> {
             return Err(error);
         }
     };
-    // If the agent has already gone, the monitor notices that next.
+    // Ignore a failed send. If the agent has gone, the monitor sees the closed socket next.
     let _ = send_response(socket, &Response::Entered, terminal.as_ref());
     drop(terminal);
     if let Err(error) = monitor::monitor(socket, &command, group) {
@@ -189,7 +189,8 @@ fn enter_container(entry: &Entry, streams: &[OwnedFd]) -> Result<()> {
         entrance.write_all(b"0").map_err(|e| Error::call("enter the container's cgroup", e))?;
     }
     if !entry.oom_score.is_empty() {
-        // This only raises the score: the agent may be better protected from the OOM killer than a container.
+        // Take the container's OOM score. This can only raise the score, because the agent may be better protected from the OOM
+        // killer than a container.
         let _ = std::fs::write("/proc/self/oom_score_adj", &entry.oom_score);
     }
     // Set the rlimits while we are still the host's root, which may raise them.

@@ -94,7 +94,7 @@ fn spawn(engine: &Engine, socket: UnixStream) -> Result<SpawnedShim> {
     })
 }
 
-/// Sends the task and the command's ends of its streams to the helper. Returns the agent's ends.
+/// Sends the exec helper the command to run and the command's ends of its standard streams. Returns the agent's ends.
 fn send_task(socket: &UnixStream, task: &ExecTask, detached: bool) -> Result<Streams> {
     let terminal = task.terminal.is_some();
     let (theirs, mut ours) = match (terminal, detached) {

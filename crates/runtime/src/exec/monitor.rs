@@ -19,7 +19,8 @@ use std::{
 pub struct Command {
     /// The pid of the helper's child process.
     pub child: i32,
-    /// The pidfd to which signals are sent: the child, or the command that the child runs in the container.
+    /// The pidfd to which signals are sent. It refers to the helper's child, or to the command that this child runs in the
+    /// container.
     pub signal_target: OwnedFd,
     pub end: ExitSource,
 }
@@ -28,7 +29,7 @@ pub struct Command {
 pub enum ExitSource {
     /// The command exits together with the helper's child, whose pidfd this is.
     Child(OwnedFd),
-    /// The command's reaper, which is the helper's child, reports the exit code.
+    /// The helper's child is a subreaper that runs the command and reports its exit code.
     Reaper(Reaper),
 }
 
@@ -36,7 +37,7 @@ pub enum ExitSource {
 pub type StartedCommand = (Command, Option<OwnedFd>);
 
 impl Command {
-    /// Creates a command whose parent is the reaper process `child`.
+    /// Creates the handle for a command whose parent is the reaper process `child`.
     pub fn with_reaper(child: i32, reaper: Reaper) -> Result<Self> {
         Ok(Self { child, signal_target: reaper.receive_pidfd()?, end: ExitSource::Reaper(reaper) })
     }
@@ -87,7 +88,8 @@ pub fn monitor(mut control: &UnixStream, command: &Command, group: ExecCgroup) -
     let (mut alone, mut let_go) = (false, false);
     loop {
         let [ended, has_input] = sys::wait_for_any([command.exit_fd(), control.as_fd()])?;
-        // Read the control socket first, because it may specify what happens to leftover processes.
+        // Read the control socket before handling the exit, because the client may have asked to kill the command's leftover
+        // processes.
         if has_input {
             let mut buffer = [0; 64];
             match control.read(&mut buffer) {
@@ -104,7 +106,7 @@ pub fn monitor(mut control: &UnixStream, command: &Command, group: ExecCgroup) -
                     return Ok(());
                 }
                 _ => {
-                    // `ALONE` marks a health check. This one has timed out, so it is killed without a grace period.
+                    // `KILL_LEFTOVERS` marks a health check. This one has timed out, so it is killed without a grace period.
                     group.terminate(!alone);
                     command.kill()?;
                     group.remove();

@@ -45,11 +45,10 @@ pub struct Attach {
     pub program: PathBuf,
     /// The arguments of `lxc-attach`, followed by the command.
     pub arguments: Vec<String>,
-    /// Environment of the command.
     pub env: Vec<String>,
     /// The pid of the container's init process.
     pub first: i32,
-    /// The container's tuning options, of which the command inherits the rlimits.
+    /// The container's ulimits, sysctls and similar options. The command inherits the ulimits.
     pub tuning: Tuning,
     /// The command's user in the container.
     #[serde(default)]

@@ -30,7 +30,8 @@ pub fn attach(engine: &Engine, id: InstanceId, request: &ExecRequest) -> Result<
     let words = with_workdir(root.as_fd(), request)?;
     let paths = PodPaths::new(engine.options(), id).container(&container.name);
     let (name, uid, gid) = (paths.lxc_name(), user.uid.to_string(), user.gid.to_string());
-    // Elevate only capabilities. A command that also skipped the container's cgroups would have no limits at all.
+    // A privileged command gets only extra capabilities. If it also stayed outside the container's cgroups, it would have no
+    // resource limits.
     let more = if request.privileged { &["--elevated-privileges=CAP"][..] } else { &[] };
     let own = ["-n", &name, "-P", LXC_PATH, "--keep-env", "-u", &uid, "-g", &gid];
     let own = own.iter().chain(more).chain(&["--"]);

@@ -76,7 +76,7 @@ fn lines<'a>(input: &RenderInput<'a>, own: &'a [(String, String)]) -> Vec<(&'a s
         ("lxc.init.uid", input.uid.to_string()),
         ("lxc.init.gid", input.gid.to_string()),
         ("lxc.signal.halt", container.stop_signal.to_string()),
-        // The outer cgroup holds the limits. The container sees only the inner one.
+        // The container's cgroup holds the limits. The container runs in, and sees only, the child cgroup `inner`.
         ("lxc.cgroup.relative", "0".to_owned()),
         ("lxc.cgroup.dir.monitor", format!("{}-keeper", input.cgroup)),
         ("lxc.cgroup.dir.container", input.cgroup.to_owned()),
@@ -86,7 +86,7 @@ fn lines<'a>(input: &RenderInput<'a>, own: &'a [(String, String)]) -> Vec<(&'a s
         all.push(("lxc.environment", DEFAULT_PATH.to_owned()));
     }
     if input.console.is_some() {
-        // Otherwise BusyBox's init writes to its inherited streams, which are those of lxc-start and not the console.
+        // Without `CONSOLE`, BusyBox's init writes to the streams that it inherits from `lxc-start` instead of the console.
         all.push(("lxc.environment", "CONSOLE=/dev/console".to_owned()));
     }
     // A leading @ denotes an abstract socket (sd_notify(3)).
@@ -122,7 +122,7 @@ fn isolation(input: &RenderInput<'_>) -> Vec<(&'static str, String)> {
         let proc = if nesting { "proc:rw" } else { "proc:mixed" };
         all.push(("lxc.mount.auto", String::new()));
         all.push(("lxc.mount.auto", format!("{proc} cgroup:mixed")));
-        // A nested system can mount its own /sys only beside a writable one.
+        // With nesting, `/sys` is writable, because a nested container can mount its own `/sys` only if a writable one exists.
         let options = if nesting { "rbind,nosuid,nodev,noexec" } else { "rbind,ro,nosuid,nodev,noexec" };
         all.push(("lxc.mount.entry", fstab::line(&sys.display().to_string(), "sys", "none", options)));
     }

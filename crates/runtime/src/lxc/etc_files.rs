@@ -22,7 +22,7 @@ const END: &str = "# Everything else is kept.";
 /// Maximum size of a file that Roost edits. A larger file is not read.
 const FILE_MAX: u64 = 1 << 20;
 
-/// The current state of one of the files.
+/// The current state of `/etc/hosts`, `/etc/hostname` or `/etc/resolv.conf`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum FileState {
     Missing,
@@ -31,7 +31,8 @@ enum FileState {
     Other,
 }
 
-/// Updates the three files below `root`. `name_file` stores the host name that Roost last assigned, across restarts.
+/// Updates `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf` below `root`. `name_file` stores the host name that Roost last
+/// assigned, across restarts.
 pub fn write(root: BorrowedFd<'_>, pod: &PodRun, owner: u32, name_file: &Path) -> Result<()> {
     rootfs::create_dir_in_root(root, Path::new("/etc"), owner)?;
     let etc = sys::open_in_root(root, Path::new("/etc"), OFlag::O_PATH | OFlag::O_DIRECTORY)?;
@@ -126,12 +127,12 @@ fn resolv_conf(found: &FileState, restarted: bool, ours: &str) -> Option<String>
     }
 }
 
-/// Wraps Roost's lines in the two marker lines.
+/// Wraps Roost's lines in the begin and end markers by which Roost later finds them in the file.
 fn managed_block(ours: &str) -> String {
     format!("{BEGIN}\n{}{END}\n", with_final_newline(ours))
 }
 
-/// Replaces Roost's block in `text`. Returns `None` if there is no such block.
+/// Replaces the lines between Roost's markers in `text` with `ours`. Returns `None` if the markers are missing.
 fn replace_block(text: &str, ours: &str) -> Option<String> {
     let (before, rest) = text.split_once(BEGIN)?;
     let (_, after) = rest.split_once(END)?;

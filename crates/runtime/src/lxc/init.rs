@@ -89,8 +89,8 @@ fn accepts_stop(main: i32) -> bool {
     }
 }
 
-/// Asks the first process to stop. A known init gets its own kind of request, and any other program gets `stop_signal`. Returns
-/// false if the process cannot receive the request yet.
+/// Asks the container's first process to stop. A known init system gets the shutdown request that it expects, and any other
+/// program gets `stop_signal`. Returns false if the process cannot receive the request yet.
 pub fn request_stop(stop_signal: i32, main: i32) -> bool {
     match stop_method(main, Some(stop_signal)) {
         Some(StopMethod::RunLevel) if request_halt(main).is_ok() => {}
@@ -151,7 +151,7 @@ fn initctl(main: i32) -> Option<std::os::fd::OwnedFd> {
     })
 }
 
-/// `struct init_request` for run level 0: magic number, command, run level, pause; the rest is not used.
+/// Builds sysvinit's `struct init_request` for run level 0. Only the magic number, command, run level and pause are used.
 fn halt_request() -> [u8; 384] {
     const MAGIC: u32 = 0x0309_1969;
     const CHANGE_RUN_LEVEL: u32 = 1;

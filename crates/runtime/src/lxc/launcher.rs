@@ -116,7 +116,8 @@ fn prepare_command(setup: &ContainerSetup<'_>, streams: &Streams, program: &Seal
     Ok(command)
 }
 
-/// Mounts the user namespace that owns the pod's network on a file, which LXC opens at the start and after each `reboot`.
+/// Bind-mounts the user namespace that owns `netns` on a file, and returns that file. LXC opens it at the start and after each
+/// reboot of the container.
 fn mount_network_owner(netns: &Path, directory: &Path) -> Result<Option<PathBuf>> {
     let Some(owner) = idmap::owner_of(netns)? else { return Ok(None) };
     let (source, file) = (format!("/proc/self/fd/{}", owner.as_raw_fd()), directory.join("userns"));
@@ -165,7 +166,7 @@ fn make_read_only(mounts: &mut [MountRun], directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Moves all mount sources to a staging area that root in the user namespace can access.
+/// Moves all mount sources to a tmpfs that root in the user namespace `space` can access.
 fn stage(setup: &ContainerSetup<'_>, space: &OwnedFd, places: &mut MountSources) -> Result<()> {
     let own_sys = setup.paths().sysfs();
     create_private_dir(&own_sys)?;

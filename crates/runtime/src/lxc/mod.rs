@@ -1,6 +1,6 @@
 //! System containers: implements [`driver::Runtime`] with Debian's LXC tools. The shim runs `lxc-start` in the foreground, like
-//! an application container's first process. Both kinds therefore share the handling of output, exits and adoption after an agent
-//! restart.
+//! an application container's first process. Both kinds therefore use the same code to handle output and exits, and to find
+//! running pods after an agent restart.
 
 mod attach;
 pub mod attach_helper;

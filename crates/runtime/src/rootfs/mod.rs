@@ -69,7 +69,7 @@ impl Rootfs<'_> {
         }
         let result = self.overlay(&names, target, flags);
         if self.userns.is_some() {
-            // The overlay keeps its own references to these mounts.
+            // The layers' ID-mapped mounts can be detached, because the overlay keeps its own references to them.
             for name in &names {
                 let _ = umount2(&short.join(name), MntFlags::MNT_DETACH);
             }
@@ -122,7 +122,7 @@ fn mount_idmapped(source: &Path, target: &Path, userns: BorrowedFd<'_>) -> Resul
 }
 
 /// A tmpfs in our private mount namespace that makes mount sources accessible to root in a user namespace. The container's mounts
-/// are made from inside that namespace, where Roost's own directories cannot be entered.
+/// are made from inside that user namespace, which has no access to Roost's own directories.
 pub struct StagingArea {
     copies: Vec<(OwnedFd, bool)>,
 }
@@ -143,7 +143,8 @@ impl StagingArea {
     }
 
     /// Like [`StagingArea::copy`], but ID-mapped if the file system supports it, so that root in the container owns the files of
-    /// the host's root. Paths within the container's root are already mapped, and newer kernels would map them twice.
+    /// the host's root user. Paths below the container's root file system `root` are only copied: they are already mapped, and
+    /// newer kernels would map them twice.
     pub fn copy_idmapped(&mut self, source: &Path, root: &Path, userns: BorrowedFd<'_>) -> Result<usize> {
         if source.starts_with(root) {
             return self.copy(source);
@@ -158,7 +159,8 @@ impl StagingArea {
         }
     }
 
-    /// Mounts the staging area on a directory that does not hide `needed`, and attaches all copies. Returns their paths by index.
+    /// Mounts the staging tmpfs where it does not hide the path `needed`, and attaches all added bind mounts in it. Returns their
+    /// paths in the order in which they were added.
     pub fn set_up(self, needed: &Path) -> Result<Vec<PathBuf>> {
         let free = STAGING_DIRS.iter().map(Path::new).find(|stage| stage.is_dir() && !needed.starts_with(stage));
         let base = free
@@ -204,8 +206,8 @@ pub fn unshare_mounts() -> Result<()> {
     nix::mount::mount(None::<&str>, "/", None::<&str>, flags, None::<&str>).map_err(|e| Error::call("make mounts private", e))
 }
 
-/// Unmounts the directory of all pods' network namespaces, in our mount namespace only. Creating a container reads and copies the
-/// mount table many times, so this saves time. A failure only costs that time.
+/// Unmounts the directory of all pods' network namespaces, in our mount namespace only. A shorter mount table speeds up creating
+/// a container, which reads and copies the table many times. A failure is ignored.
 pub fn unmount_netns_dir(netns: &Path) {
     if let Some(directory) = netns.parent() {
         let _ = nix::mount::umount2(directory, nix::mount::MntFlags::MNT_DETACH);

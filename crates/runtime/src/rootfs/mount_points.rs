@@ -1,5 +1,5 @@
-//! Creates and checks the paths that must exist in a container's root file system before it starts: data directories and mount
-//! points.
+//! Creates and checks the paths that must exist in a container's root file system before it starts: the image's `VOLUME`
+//! directories and mount points.
 
 use crate::{Error, Result, rootfs::create_dir_in_root, security::user::User, sys};
 use api::volume::anonymous::Slot;
@@ -15,9 +15,10 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// Creates the image's missing `VOLUME` directories, owned by the program's user. If the root is read-only, returns bind mounts
-/// of these directories onto themselves, which keep them writable. Their contents are in the container's writable layer, so they
-/// are removed with the container and included in images committed from it. `first` is the host id of the container's root.
+/// Creates the image's missing `VOLUME` directories, owned by the program's user. If the root file system is read-only, returns
+/// bind mounts of these directories onto themselves, which keep them writable. Their contents are in the container's writable
+/// layer, so they are removed with the container and included in images committed from it. `first` is the host uid of the
+/// container's root user.
 pub fn create_data_dirs(root: BorrowedFd<'_>, container: &ContainerRun, first: u32, user: &User) -> Result<Vec<MountRun>> {
     let mut own = Vec::new();
     for declared in &container.volumes {
@@ -30,7 +31,7 @@ pub fn create_data_dirs(root: BorrowedFd<'_>, container: &ContainerRun, first: u
         let Some(mount) = above else {
             let made = create_data_dir(root, &path, first, user)?;
             if let Some(made) = made.filter(|_| container.read_only) {
-                // Use the resolved path. The image's symlinks resolve only within the root.
+                // Use the resolved path, because the image's symlinks are valid only inside the container's root file system.
                 let place = format!("/proc/self/fd/{}", made.as_raw_fd());
                 let source = fs::read_link(&place).map_err(|e| Error::io("look up", &path, e))?;
                 own.push(MountRun { subpath: None, source, target: path.display().to_string(), read_only: false });
@@ -52,8 +53,9 @@ pub fn create_data_dirs(root: BorrowedFd<'_>, container: &ContainerRun, first: u
     Ok(own)
 }
 
-/// Changes the owner of an empty anonymous volume of a job's instance to the program's user, as for a directory in the writable
-/// layer. With a user namespace the volume's mount is ID-mapped, so the ids on disk are those inside the container.
+/// Makes the program's user the owner of `source` if that is an empty anonymous volume of a job's instance, as for a `VOLUME`
+/// directory in the writable layer. With a user namespace the volume's mount is ID-mapped, so the ids on disk are those inside
+/// the container.
 fn chown_anonymous_volume(source: &Path, user: &User) -> Result<()> {
     let is_anonymous = source.file_name().and_then(|name| name.to_str()).and_then(Slot::from_volume_name).is_some();
     if is_anonymous && fs::read_dir(source).is_ok_and(|mut entries| entries.next().is_none()) {
@@ -63,10 +65,11 @@ fn chown_anonymous_volume(source: &Path, user: &User) -> Result<()> {
     Ok(())
 }
 
-/// The mount points of kernel file systems, where an image cannot have data directories.
+/// The mount points of kernel file systems, where an image cannot have `VOLUME` directories.
 const KERNEL_DIRS: [&str; 3] = ["/proc", "/sys", "/dev"];
 
-/// Opens a data directory, creating it if it is missing. Returns `None` if the path exists but is not a directory.
+/// Opens one of the image's `VOLUME` directories, creating it if it is missing. Returns `None` if the path exists but is not a
+/// directory.
 fn create_data_dir(root: BorrowedFd<'_>, path: &Path, first: u32, user: &User) -> Result<Option<OwnedFd>> {
     let open = || sys::open_in_root(root, path, OFlag::O_PATH | OFlag::O_DIRECTORY);
     if let Ok(there) = open() {
@@ -122,7 +125,7 @@ pub fn resolve_dangling_targets(root: BorrowedFd<'_>, mounts: &mut [MountRun]) -
     Ok(())
 }
 
-/// Whether the path lies inside one of the mounts. If so, the root file system does not show what is there.
+/// Whether the path lies inside one of the mounts, which hides what the root file system has at that path.
 fn is_inside_mount(mounts: &[MountRun], path: &Path) -> bool {
     mounts.iter().any(|mount| path != Path::new(&mount.target) && path.starts_with(&mount.target))
 }
@@ -285,7 +288,7 @@ mod tests {
             (vec![mount(&folder, "/folder"), mount(&file, "/file"), mount(&folder, "/new")], true),
             (vec![mount(&folder, "/file")], false),
             (vec![mount(&file, "/folder")], false),
-            // A target inside another mount is not checked against the root file system that the mount hides.
+            // A target inside another mount is not checked, because that mount hides the root file system there.
             (vec![mount(&folder, "/"), mount(&folder, "/file")], true),
         ] {
             assert_eq!(check_mount_types(directory.as_fd(), &mounts).is_ok(), fits, "{mounts:?}");

@@ -1,5 +1,5 @@
-//! Mounts a subpath of a volume. Containers can write to the volume, so the path is resolved inside it and mounted by descriptor.
-//! A symlink therefore cannot escape the volume, even if it is swapped meanwhile.
+//! Mounts a subpath of a volume. Containers can write to the volume, so the subpath is resolved inside it and mounted by
+//! descriptor. A symlink therefore cannot lead out of the volume, even if a container swaps it during the mount.
 
 use crate::{Error, Result, paths::create_private_dir, record::write_file, sys};
 use driver::runtime::MountRun;
@@ -13,7 +13,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Mounts each subpath below `directory` and makes that the mount's source. The caller must have a private mount namespace.
+/// For each mount with a subpath, bind-mounts that part of the volume below `directory` and uses it as the mount's source. The
+/// caller must have a private mount namespace.
 pub fn pin(mounts: &mut [MountRun], directory: &Path) -> Result<()> {
     for (number, mount) in mounts.iter_mut().enumerate() {
         let Some(subpath) = mount.subpath.take() else { continue };

@@ -22,7 +22,7 @@ pub struct Confinement {
 
 impl Confinement {
     /// Computes the restrictions for a container with these rights. `own` is the runtime's own capability mask. A capability that
-    /// is requested by name must be in `own`, while `ALL` grants only those that are.
+    /// is requested by name must be in `own`, while `ALL` grants whatever `own` contains.
     pub fn from_rights(rights: &Privileges, own: u64) -> Result<Self> {
         let lacks = |name: &&String| capability_mask(name).is_some_and(|one| one != ALL_CAPABILITIES && one & !own != 0);
         if let Some(name) = rights.add.iter().find(lacks) {

@@ -16,8 +16,8 @@ pub const FIRST_HOST_ID: u32 = api::spec::system::MAPPED_ID_FIRST;
 /// The number of mapped ids. It covers every id that a distribution's packages use.
 pub const COUNT: u32 = api::spec::system::MAPPED_ID_COUNT;
 
-/// Returns the user namespace that owns a network namespace, unless that is the server's own. The network driver creates such a pair
-/// for an unprivileged system container, whose root can then administer the network.
+/// Returns the user namespace that owns a network namespace, or `None` if the server's user namespace does. The network driver
+/// creates a separate owner for an unprivileged system container, whose root can then administer the network.
 pub fn owner_of(netns: &Path) -> Result<Option<OwnedFd>> {
     let failed = |error| Error::io("find the owner of", netns, error);
     let network = File::open(netns).map_err(failed)?;
@@ -25,7 +25,7 @@ pub fn owner_of(netns: &Path) -> Result<Option<OwnedFd>> {
     let owner = match Errno::result(unsafe { libc::ioctl(network.as_raw_fd(), libc::NS_GET_USERNS) }) {
         // SAFETY: the kernel has just opened this descriptor for us.
         Ok(owner) => unsafe { File::from_raw_fd(owner) },
-        // The owner is above our own user namespace.
+        // The owning user namespace is an ancestor of ours.
         Err(Errno::EPERM) => return Ok(None),
         Err(errno) => return Err(failed(errno.into())),
     };

@@ -21,7 +21,7 @@ use std::{
     process::{Child, Command},
 };
 
-/// The environment variable that is set for a shim that runs from a sealed mount.
+/// The environment variable that tells a shim that it runs from its own detached, read-only mount.
 const SEALED: &str = "ROOST_SHIM_SEALED";
 
 /// A host program on a detached, read-only mount. This value must be kept until the program has started.
@@ -48,7 +48,8 @@ impl Sealed {
 pub struct ShimProgram {
     name: PathBuf,
     leading_args: Vec<OsString>,
-    /// The executable as opened at start-up, because the file at its path may be replaced later. `None` if it cannot be sealed.
+    /// The executable as opened at start-up, because the file at its path may be replaced later. `None` if it cannot be given a
+    /// detached, read-only mount.
     file: Option<OwnedFd>,
 }
 
@@ -90,7 +91,8 @@ pub fn set_own_mount_noexec() -> Result<()> {
     }
     let own = open_path(Path::new("/proc/self/exe"))?;
     match sys::change_mount(own.as_fd(), &MountChange { set: libc::MOUNT_ATTR_NOEXEC, userns: None }) {
-        // The agent was killed just now, which released the mount. The mount stays read-only, so the pod may still start.
+        // The agent has just been killed, which closed the descriptor that held the mount. The mount stays read-only, so the pod
+        // may still start.
         Err(Error::Call { cause, .. }) if cause.raw_os_error() == Some(libc::EINVAL) => Ok(()),
         other => other,
     }

@@ -7,8 +7,8 @@ use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd};
 #[derive(Default)]
 pub struct Input {
     to: Option<OwnedFd>,
-    /// The bytes from a client that the program has not read yet. No console is read while this is non-empty, which bounds its
-    /// size.
+    /// The bytes from a client that the program has not read yet. The shim reads no more client input while this is non-empty,
+    /// which bounds its size.
     pending: Vec<u8>,
     terminal: bool,
     /// Whether to close the input once the pending bytes are written.

@@ -27,7 +27,8 @@ pub enum Request {
     Console {
         /// The container to attach to. The default is the first.
         container: Option<Name>,
-        /// Whether this is the foreground client, for which the shim holds back all output for a limited time.
+        /// Whether this client started the program in the foreground. The shim pauses the program's output for such a client, for
+        /// a limited time, so that it misses nothing.
         whole: bool,
     },
 }
@@ -53,6 +54,7 @@ pub struct ConsoleInfo {
     pub terminal: bool,
     /// Whether the program's standard input is open.
     pub input: bool,
-    /// The current end of the log. The console's frames start with the line that is not finished yet.
+    /// The end of the container's log at the time of attaching. The output frames continue from there, starting with the current
+    /// unfinished line.
     pub logged: LogPosition,
 }

@@ -72,7 +72,8 @@ impl Journal {
         entry
     }
 
-    /// Log shippers join the parts of a line by these fields. The last part has no `CONTAINER_PARTIAL_MESSAGE`.
+    /// Adds the `CONTAINER_PARTIAL_*` fields by which log shippers rejoin a line that was sent in parts. The last part has no
+    /// `CONTAINER_PARTIAL_MESSAGE`.
     fn mark_part(&mut self, line: &LogLine, entry: &mut Vec<u8>) {
         let open = &mut self.parts[usize::from(line.stderr)];
         let first = || line.partial.then(|| (format!("{:016x}", base::env::seed()), 0));

@@ -33,7 +33,7 @@ impl Log {
         Ok(Self { path, file, size, config: config.clone(), journal: None })
     }
 
-    /// Sends each line to the journal too, if there are fields for it.
+    /// Makes the log also send each line to systemd's journal, with these `fields`. Does nothing if `fields` is empty.
     pub fn with_journal(self, fields: &[(String, String)]) -> Result<Self> {
         Ok(Self { journal: (!fields.is_empty()).then(|| Journal::open(fields)).transpose()?, ..self })
     }
@@ -82,7 +82,8 @@ impl Log {
     }
 }
 
-/// Returns the length of the whole lines that fit in a file of `size` bytes. At least one line is included.
+/// Returns the length in bytes of the leading lines that fit whole into `size` bytes. The first line is included even if it is
+/// too long.
 fn fitting_length(lines: &[u8], size: u64) -> usize {
     let most = usize::try_from(size).unwrap_or(usize::MAX);
     if lines.len() <= most {
@@ -107,7 +108,7 @@ pub struct LineSplitter {
     partial: Vec<u8>,
     /// The number of bytes of `partial` that are already in the log.
     logged: usize,
-    /// Whether parts of the current line are in the log without its end.
+    /// Whether the start of the current line is already in the log, but its end is not.
     open: bool,
     /// The time at which the oldest unlogged byte arrived.
     since: Option<Timestamp>,
@@ -161,7 +162,8 @@ impl LineSplitter {
         }
     }
 
-    /// Writes the partial line up to its last complete UTF-8 character. Returns that offset.
+    /// Writes the unfinished line to `out`, up to its last complete UTF-8 character. Returns the buffer offset at which that
+    /// character ends.
     fn write_part(&mut self, at: Timestamp, out: &mut Vec<u8>) -> usize {
         let whole = whole_characters(&self.partial);
         if whole > self.logged {

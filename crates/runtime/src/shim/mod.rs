@@ -1,9 +1,9 @@
 //! The shim: the parent process of one pod's containers. It has one thread and no async runtime, and uses a few hundred kilobytes
 //! of private memory.
 //!
-//! `<program> shim <run directory of the pod>` reads its task from that directory, starts a new session and starts the
-//! containers. It prints one line on standard output that reports whether they are running. Its event loop then handles container
-//! output, exits and requests on the pod's socket. `<program> shim exec` runs [`crate::exec::helper`].
+//! `<program> shim <run directory of the pod>` reads the pod's configuration from that directory, starts a new session and starts
+//! the containers. It prints one line on standard output that reports whether they are running. Its event loop then handles
+//! container output, exits and requests on the pod's socket. `<program> shim exec` runs [`crate::exec::helper`].
 
 mod client;
 mod container_stdin;
@@ -116,7 +116,7 @@ fn report_failure(failure: &StartFailure) -> u8 {
     1
 }
 
-/// Prints the start message that the agent is waiting for.
+/// Prints the line that tells the waiting agent whether the pod started.
 fn report_start(started: &Started) {
     let mut text = serde_json::to_vec(started).unwrap_or_default();
     text.push(b'\n');

@@ -26,7 +26,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The timeout for the foreground client to attach.
+/// How long output is held back until the client that started the program in the foreground attaches.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for creating one container, in milliseconds.
 const CREATE_TIMEOUT_MS: i32 = 60_000;
@@ -53,8 +53,8 @@ pub struct Container {
     pub main: i32,
     /// The exit code, once the container has exited.
     pub exit_code: Option<i32>,
-    /// The signal for which the shim killed the container. It is SIGKILL, or a fatal signal that the kernel would not deliver to
-    /// pid 1.
+    /// The requested signal, if the shim killed the container because of it. It is either SIGKILL, or a fatal signal that the
+    /// kernel would not deliver to pid 1 and that the shim replaced with SIGKILL.
     pub fatal_signal: Option<i32>,
     /// Whether SIGKILL came from outside the shim, usually from the OOM killer.
     pub killed_externally: bool,
@@ -73,9 +73,10 @@ pub struct Container {
     /// The deadline until which output is held back for the foreground client to attach.
     pub attach_deadline: Option<Instant>,
     pub kind: ContainerKind,
-    /// The slave of a system container's console. The shim holds it open because the system closes it while rebooting.
+    /// The pty slave of a system container's console. The shim holds it open, because the container closes its own copy while it
+    /// reboots.
     pub console: Option<OwnedFd>,
-    /// The socket on which init reports readiness, while the shim is waiting for that.
+    /// The socket on which a system container's init reports readiness, or `None` if the shim is not waiting for that report.
     pub ready: Option<OwnedFd>,
 }
 
@@ -100,8 +101,8 @@ impl Container {
         unsafe { libc::kill(main, if spared { libc::SIGKILL } else { signal }) };
     }
 
-    /// Records and returns the exit code for a wait status. If SIGKILL replaced another signal, the code is that of the original
-    /// signal.
+    /// Records and returns the exit code for a wait status. If the shim sent SIGKILL in place of another signal, the code is that
+    /// of the other signal.
     pub fn record_exit(&mut self, status: i32) -> i32 {
         self.killed_externally =
             libc::WIFSIGNALED(status) && libc::WTERMSIG(status) == libc::SIGKILL && self.fatal_signal.is_none();
@@ -132,7 +133,7 @@ impl Pod {
         Running { started: self.started, containers: task.pod.containers.iter().map(report).collect() }
     }
 
-    /// Returns the position in the start order of a container that has not started.
+    /// Returns whether a container that has not started is waiting for a dependency or is about to start.
     fn start_state(&self, task: &ShimTask, one: &ContainerRun) -> StartState {
         self.unmet_dependency(task, one).map_or(StartState::Next, StartState::After)
     }
@@ -208,8 +209,8 @@ fn start_container(setup: &ContainerSetup<'_>, listener: BorrowedFd<'_>) -> Resu
     let (streams, ends) = create_streams(container)?;
     let (child, main) = fork_and_create(setup, streams, listener)?;
     if container.kind == ContainerKind::System {
-        // LXC creates the cgroups itself, but gives no reason when it fails on a missing disk. So the I/O limits are applied
-        // here.
+        // Apply the I/O limits here. LXC creates the cgroups, but would give no reason if a limit failed because of a missing
+        // disk.
         block_io::apply(&CgroupLayout::detect()?, &setup.cgroup(), &container.limits.disks)?;
     }
     let terminal = ends.terminal_socket.is_some();
@@ -320,9 +321,9 @@ fn fork_and_create(setup: &ContainerSetup<'_>, streams: Streams, listener: Borro
     }
 }
 
-/// Makes a forked child die with the shim, and closes its copies of the shim's socket and standard output. If it or its
-/// descendants kept the socket, the agent would take a dead shim for a live one. If they kept standard output, the agent would go
-/// on waiting for the start message.
+/// Makes a forked child die with the shim, and closes its copies of the shim's socket and standard output. An inherited socket
+/// would make a dead shim look alive to the agent. An inherited standard output would keep the agent waiting for the shim's start
+/// report.
 fn tie_to_shim(shim: nix::unistd::Pid, listener: BorrowedFd<'_>) {
     // SAFETY: the calls take only integers. The descriptor is this process's own copy, and is not used again.
     unsafe {

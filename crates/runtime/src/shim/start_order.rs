@@ -6,7 +6,8 @@ use api::{
 };
 use driver::runtime::ContainerRun;
 
-/// Returns the first unmet dependency of a container. Earlier init containers are checked first, then its own `after` list.
+/// Returns the first unmet dependency of a container. The init containers that precede it are checked first, then its own `after`
+/// list.
 pub fn unmet_dependency(
     all: &[ContainerRun],
     one: &ContainerRun,
@@ -35,7 +36,7 @@ mod tests {
         serde_json::from_value(text).unwrap()
     }
 
-    /// Returns `container: dependency` for each container that still waits when the conditions in `met` hold.
+    /// Returns `container: dependency` for each container that is still waiting once the dependencies in `met` are satisfied.
     fn waiting(all: &[ContainerRun], met: &[&str]) -> Vec<String> {
         let is_met = |after: &StartDependency| met.contains(&after.reason("it").as_str());
         let of = |one: &ContainerRun| Some(format!("{}: {}", one.name, unmet_dependency(all, one, is_met)?.name));

@@ -14,7 +14,6 @@ use std::{
     path::Path,
 };
 
-/// Converts a path to a C string.
 pub fn c_path(path: &Path) -> Result<CString> {
     CString::new(path.as_os_str().as_bytes()).map_err(|_| Error::text(format!("{path:?} contains a zero byte")))
 }
@@ -34,7 +33,7 @@ pub fn open_in_root(root: BorrowedFd<'_>, path: &Path, flags: OFlag) -> Result<O
     base::rooted_dir::open_in(root, path, flags).map_err(|errno| Error::io("open in the container", path, errno))
 }
 
-/// Opens a directory for use as a root.
+/// Opens a directory as the `root` argument for [`open_in_root`].
 pub fn open_directory(path: &Path) -> Result<OwnedFd> {
     let text = c_path(path)?;
     // SAFETY: the path lives through the call.
@@ -52,7 +51,6 @@ pub fn pidfd(pid: i32) -> Result<OwnedFd> {
     check_fd("open the process", unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) })
 }
 
-/// Sends a signal through a pidfd.
 pub fn pidfd_signal(process: BorrowedFd<'_>, signal: i32) -> Result<()> {
     // SAFETY: the `siginfo` pointer may be null.
     let result = unsafe {
@@ -61,13 +59,13 @@ pub fn pidfd_signal(process: BorrowedFd<'_>, signal: i32) -> Result<()> {
     check("send a signal", result).map(drop)
 }
 
-/// Joins namespaces of a process.
+/// Joins those namespaces of a process that the `CLONE_NEW*` flags in `kinds` select. `process` is a pidfd.
 pub fn join_namespaces(process: BorrowedFd<'_>, kinds: i32) -> Result<()> {
     // SAFETY: the call takes only integers.
     check("join the container's namespaces", unsafe { libc::setns(process.as_raw_fd(), kinds) }.into()).map(drop)
 }
 
-/// Joins a network namespace.
+/// Joins the network namespace that is mounted at `path`.
 pub fn join_network(path: &Path) -> Result<()> {
     let file = std::fs::File::open(path).map_err(|e| Error::io("open the network namespace", path, e))?;
     // SAFETY: the call takes only integers.
@@ -176,7 +174,6 @@ pub fn pipe() -> Result<(OwnedFd, OwnedFd)> {
     nix::unistd::pipe2(OFlag::O_CLOEXEC).map_err(|e| Error::call("make a pipe", e))
 }
 
-/// Sets `O_NONBLOCK` on the descriptor.
 pub fn set_nonblocking(fd: &OwnedFd) {
     // SAFETY: the calls take only integers. A failure is ignored, because a pipe is read only after `poll` reports data.
     unsafe {

@@ -41,8 +41,8 @@ pub fn process_tree(first: i32) -> Vec<i32> {
     all
 }
 
-/// Whether a signal would reach a process that is pid 1 of its namespace. It does if the process handles or blocks the signal, or
-/// is waiting in `sigtimedwait`. During that wait the kernel does not show the signal as blocked.
+/// Whether a signal would reach a process that is pid 1 of its namespace. That is the case if the process handles or blocks the
+/// signal, or is waiting in `sigtimedwait`, during which `/proc` does not show the signal as blocked.
 pub fn accepts_signal(main: i32, signal: i32) -> bool {
     let waits = || {
         let call = fs::read_to_string(format!("/proc/{main}/syscall")).unwrap_or_default();

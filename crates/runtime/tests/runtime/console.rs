@@ -226,7 +226,8 @@ fn waiting_for_a_client_ends_on_timeout_or_stop() {
     let (left, stopped) = (with_awaited_client(&bed, "echo quick; exit 5"), with_awaited_client(&bed, "echo quick; exit 5"));
     bed.rt().ensure(&left).unwrap();
     bed.rt().ensure(&stopped).unwrap();
-    // Let the program exit first. The stop should only end the wait for a client, but would kill a program that has not run yet.
+    // Wait for the program to exit. The stop is meant to end only the shim's wait for a client, and would kill a program that has
+    // not run yet.
     let runs = |pid| std::fs::read_link(format!("/proc/{pid}/exe")).is_ok();
     crate::test_bed::until("the program has ended", || !bed.status(stopped.id).pid.is_some_and(runs));
     let begin = Instant::now();
@@ -275,8 +276,8 @@ fn a_client_that_does_not_read_holds_up_neither_program_nor_log() {
 #[test]
 fn an_awaited_client_may_stall_and_still_gets_every_byte() {
     let bed = TestBed::app();
-    // With the small output, the program has exited when the client resumes reading. With the large one, it is blocked until
-    // then.
+    // With the small output, the program exits before the client resumes reading. With the large one, the program blocks until
+    // the client resumes.
     for bytes in [60_000, 9_000_000] {
         let pod = with_awaited_client(&bed, &format!("yes | head -c {bytes}; echo end; exit 7"));
         bed.rt().ensure(&pod).unwrap();

@@ -104,7 +104,7 @@ pub fn an_abandoned_command_is_killed_with_its_descendants(bed: &mut TestBed) {
     until("all three run", || sleepers(mark).len() == 3);
     drop(handle);
     until("all are gone", || sleepers(mark).is_empty());
-    // A command that exits normally may leave a daemon running, unless the client sent `ALONE`.
+    // A command that exits normally may leave a daemon running, unless the client sent `KILL_LEFTOVERS`.
     let script = format!("(setsid sleep {mark} >/dev/null 2>&1 &) ; read x; exit 4");
     for alone in [false, true] {
         let asked = ExecRequest { stdin: true, ..request(&["sh", "-c", &script]) };
@@ -133,7 +133,7 @@ fn zombie_count(bed: &TestBed, id: api::InstanceId) -> usize {
     text.lines().filter(|line| line.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('Z'))).count()
 }
 
-/// Covers only application containers, whose first process does not reap orphans. The init of a system container does.
+/// Only application containers are tested, because their first process does not reap orphans. A system container's init does.
 #[test]
 fn orphans_of_commands_are_reaped() {
     let bed = TestBed::app();
@@ -141,7 +141,7 @@ fn orphans_of_commands_are_reaped() {
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
     let mark = 2_000_000 + std::process::id();
-    // Covers orphans that exit before the command, that exit after it, and that are killed after or during it.
+    // Test orphans that exit before or after the command, and orphans that are killed during or after the command.
     for script in ["(true &) ; sleep 0.05", "(sleep 0.1 >/dev/null 2>&1 &) ; true"] {
         for _ in 0..5 {
             assert_eq!(bed.exec(pod.id, &["sh", "-c", script]).0, 0);

@@ -103,8 +103,8 @@ fn read_cgroup_file(bed: &TestBed, id: api::InstanceId, (controller, v1, v2): (&
     text.or_else(|_| std::fs::read_to_string(top.join(&own).join(v2))).unwrap().trim().to_owned()
 }
 
-/// Returns the value that cgroups v1 reports after a soft limit of 32 MiB is set. Recent kernels accept the value but discard it,
-/// because only v2 still supports reservations.
+/// Sets a soft memory limit of 32 MiB on a temporary v1 cgroup, and returns the value that is read back. Recent kernels accept
+/// the write but discard it, because only v2 still supports reservations.
 fn v1_soft_limit_readback() -> String {
     let own = std::path::PathBuf::from(format!("/sys/fs/cgroup/memory/reserved-{}", std::process::id()));
     let file = own.join("memory.soft_limit_in_bytes");

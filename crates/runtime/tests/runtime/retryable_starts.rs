@@ -41,7 +41,7 @@ impl Drop for Disk {
     }
 }
 
-/// Wherever a start runs out of inodes, the error is retryable, and a retry succeeds once inodes are free.
+/// At whichever step a start runs out of inodes, the error is retryable, and a retry succeeds once inodes are free.
 pub fn a_start_on_a_full_disk_is_retryable(bed: &mut TestBed) {
     let disk = Disk::mount_at(&bed.options.state_dir);
     for free in 0.. {

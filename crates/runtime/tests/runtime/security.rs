@@ -93,8 +93,8 @@ fn with_perl(bed: &TestBed, script: &str) -> driver::runtime::PodRun {
     pod
 }
 
-/// Applies to system and application containers alike, because a vsock socket reaches the hypervisor without passing through any
-/// network.
+/// System and application containers alike cannot open a vsock socket, which would reach the hypervisor without passing through
+/// any network.
 pub fn sockets_that_bypass_the_network_are_denied(bed: &mut TestBed) {
     const SCRIPT: &str =
         "$| = 1; for (2, 38, 40) { print socket(my $s, $_, $_ == 38 ? 5 : 1, 0) ? \"made\\n\" : \"$!\\n\" } sleep 600";

@@ -53,8 +53,8 @@ impl TestBed {
         Self { kind, options, runtime: Some(runtime), ended, layer, dir, netns, next: std::cell::Cell::new(1) }
     }
 
-    /// Returns the exit code that the runtime reports for a program that exited with `own`. `lxc-start` does not pass on the exit
-    /// code of a system container, so that is 0 (or 137 if the container was killed).
+    /// Returns the exit code that the runtime reports for a program that exited with `own`. For a system container that is 0 (or
+    /// 137 if it was killed), because `lxc-start` does not pass on the exit code.
     pub fn reported_code(&self, own: i32) -> i32 {
         if self.kind == ContainerKind::App { own } else { 0 }
     }

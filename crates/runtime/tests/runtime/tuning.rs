@@ -76,7 +76,7 @@ fn with_init(bed: &TestBed, script: &str) -> driver::runtime::PodRun {
 #[test]
 fn an_init_reaps_orphans_forwards_signals_and_exits_with_the_program() {
     let bed = TestBed::app();
-    // The inner shell ends before its child, which the init inherits.
+    // The inner shell exits before its child, so the child is reparented to the init process.
     let pod = with_init(&bed, "sh -c 'sleep 0.1 &'; trap 'echo told; exit 7' TERM; echo $$; while :; do sleep 0.05; done");
     bed.rt().ensure(&pod).unwrap();
     until("the program has logged its pid", || !bed.log(pod.id, "main").is_empty());

@@ -21,7 +21,7 @@ use std::{
     process::Command,
 };
 
-/// The name of the switch's cgroup and directory.
+/// The name of the cgroup and directory of the switch, the process that holds the underlay's network namespace.
 const SWITCH: &str = "switch";
 /// The maximum size of a console log in bytes. A longer log is discarded at power-on.
 const CONSOLE_MAX: u64 = 10 * 1024 * 1024;
@@ -85,7 +85,7 @@ impl Sandbox {
         state.save(&self.layout)?;
         let switch = NetNamespace::for_process(ready.process)?;
         ready.resume()?;
-        // Start the servers first, so that their namespaces are created while the switch is configured.
+        // Start the servers first, so that their namespaces are created while the underlay's bridge is being configured.
         let starting: Vec<_> = state.servers.iter().map(|s| self.start_init(&s.name)).collect::<Result<_>>()?;
         network::create_switch(&switch)?;
         let ready: Vec<(u16, Ready)> = (1..).zip(starting).map(|(i, s)| Ok((i, s.wait_until_ready()?))).collect::<Result<_>>()?;
@@ -120,7 +120,7 @@ impl Sandbox {
         daemon::start(&format!("server {server}"), command, open_log(&dir.join(CONSOLE_FILE))?)
     }
 
-    /// Returns the cgroup directories of the switch, which hold every process that runs on the underlay itself.
+    /// Returns the cgroup directories for the processes that run in the underlay's network namespace instead of in a server.
     pub(crate) fn switch_groups(&self) -> Result<Vec<PathBuf>> {
         Cgroups::find()?.create(&self.layout.group(SWITCH))
     }
@@ -140,7 +140,7 @@ impl Sandbox {
     }
 
     /// Stores the command that a server runs at power-on, or clears it if `argv` is empty. The command's output goes to
-    /// `console.log` in the server's directory. It is not restarted when it exits.
+    /// `console.log` in the server's directory. The command is not restarted when it exits.
     pub fn set_boot(&self, server: &str, argv: &[OsString]) -> Result<()> {
         State::load(&self.layout)?.server(&self.layout, server)?;
         if argv.iter().any(|arg| arg.is_empty() || arg.as_bytes().contains(&b'\n')) {

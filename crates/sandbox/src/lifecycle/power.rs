@@ -61,7 +61,7 @@ impl Sandbox {
 
     fn unplug(&self, server: &Server) -> Result<()> {
         let state = State::load(&self.layout)?;
-        // If the switch is gone, the link has gone with it.
+        // If the underlay's network namespace is gone, the server's link has gone with it.
         let Ok((_, switch)) = self.switch(&state) else { return Ok(()) };
         self.remove_relay(&switch, server)?;
         delete_link(&switch, &network::port(server.index))

@@ -16,7 +16,7 @@ use std::{
 /// The number of attempts to remove a directory that a process may still be writing to.
 const MAX_REMOVE_ATTEMPTS: u32 = 5;
 
-/// Kills and removes everything of a sandbox except its lock. Succeeds if nothing is left.
+/// Kills a sandbox's processes and removes all its resources except the lock. Succeeds if they are already gone.
 pub fn destroy(layout: &Layout) -> Result<()> {
     let groups = Cgroups::find()?;
     // Kill the init processes first, so that the kernel kills everything else in their servers. An unreadable state file does no

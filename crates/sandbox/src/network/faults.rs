@@ -16,7 +16,7 @@ use crate::{
 };
 use std::{process::Command, time::Duration};
 
-/// The timeout for a killed relay to exit.
+/// The timeout for a killed relay, the process that emulates a slow link, to exit.
 const RELAY_KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Sandbox {
@@ -56,7 +56,8 @@ impl Sandbox {
         })
     }
 
-    /// Heals a server's link, applies `change` to it and records the result. If `change` fails, the link is healed again.
+    /// Removes any fault from a server's link, applies `change` to the link and saves its new state. If `change` fails, the link
+    /// is left without faults.
     fn change_link(&self, server: &str, change: impl FnOnce(&NetNamespace, &Server) -> Result<Link>) -> Result<()> {
         let _lock = self.layout.lock()?;
         let mut state = State::load(&self.layout)?;
@@ -112,7 +113,8 @@ impl Sandbox {
         ready.resume().map(|()| process)
     }
 
-    /// Removes the relay, if there is one. The server's port then stays unplugged from the switch.
+    /// Removes the relay process that emulates a slow link, if there is one. The server's port then stays detached from the
+    /// underlay's bridge.
     pub(crate) fn remove_relay(&self, switch: &NetNamespace, server: &Server) -> Result<()> {
         if let Link::Slow { relay: Some(relay), .. } = server.link {
             relay.kill(RELAY_KILL_TIMEOUT)?;

@@ -16,7 +16,7 @@ use std::{
     process::Command,
 };
 
-/// The switch's bridge.
+/// The name of the bridge that acts as the underlay's switch.
 const BRIDGE: &str = "ul0";
 /// The switch's own address. It is the source address of the pseudo server `outside`, and every server's default gateway.
 const GATEWAY: &str = "10.200.0.254";

@@ -1,5 +1,6 @@
-//! Switches a link's checksum offload on or off. Frames on a veth pair normally have no checksum and may be 64 KiB long, because
-//! they cannot be corrupted. A relay that copies frames needs them as they would be on a physical link.
+//! Switches a link's checksum offload on or off. Frames on a veth pair cannot be corrupted, so they normally have no checksum,
+//! and they may be 64 KiB long. The relay that emulates a slow link copies frames, and needs them as they would be on a physical
+//! link.
 
 use crate::{error::Result, network::NetNamespace};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};

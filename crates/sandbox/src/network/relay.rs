@@ -113,7 +113,7 @@ fn bind(socket: &OwnedFd, link: &str) -> io::Result<()> {
     address.sll_protocol = (libc::ETH_P_ALL as u16).to_be();
     address.sll_ifindex = index.cast_signed();
     let size = libc::socklen_t::try_from(size_of_val(&address)).unwrap_or_default();
-    // SAFETY: the address lives until after the call and has this size.
+    // SAFETY: `address` outlives the call, and `size` is its size.
     let done = unsafe { libc::bind(socket.as_raw_fd(), (&raw const address).cast(), size) };
     if done < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }

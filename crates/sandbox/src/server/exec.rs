@@ -75,7 +75,7 @@ fn run(order: &ExecArgs) -> Result<ExitCode, String> {
         enter(&handle, &groups, CloneFlags::CLONE_NEWNET)?;
         return Ok(exec_program(&order.argv));
     }
-    // A PID namespace applies only to children. So fork, and let this process act as the child's proxy.
+    // Joining a PID namespace affects only children. So fork, and let this process forward signals and the exit code.
     setns(&handle, CloneFlags::CLONE_NEWPID).map_err(|e| format!("enter the server's process numbers: {e}"))?;
     let terminal = Terminal::find();
     let original_mask = block_signals().map_err(|e| format!("block signals: {e}"))?;
@@ -177,7 +177,7 @@ fn join_paths(hierarchies: &[cgroup::Hierarchy], groups: &str) -> Vec<PathBuf> {
     groups.lines().filter_map(line).collect()
 }
 
-/// The controlling terminal, which is used only if this process is in its foreground process group.
+/// The controlling terminal. It is used only if this process is in the terminal's foreground process group.
 #[derive(Clone, Copy)]
 struct Terminal {
     own: Pid,
@@ -247,7 +247,7 @@ fn poll_child(child: Pid, terminal: Option<Terminal>) -> Result<Option<ExitCode>
     Ok(Some(ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX))))
 }
 
-/// Handles Ctrl-Z: takes back the terminal and stops this process group. Once that is continued, resumes the child in the
+/// Handles Ctrl-Z: takes back the terminal and stops this process group. When the group is continued, resumes the child in the
 /// foreground.
 fn suspend_with_child(child: Pid, terminal: Terminal) {
     terminal.set_foreground(terminal.own);

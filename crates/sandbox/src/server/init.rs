@@ -1,4 +1,4 @@
-//! The init process of a sandbox server, and the process that holds the switch's network namespace.
+//! The init process of a sandbox server, and the process that holds the underlay's network namespace (the switch).
 
 use crate::{cgroup, daemon, server::mounts};
 use nix::{
@@ -31,9 +31,10 @@ const BOOT_MAX: u64 = 64 * 1024;
 /// The `PATH` of the boot command, if the process that created the sandbox had none.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// The entry point of `sandbox-init`. `sandbox-init switch` holds the underlay's network namespace.
-/// `sandbox-init server DIR NAME [LEAF]` is the init process of the server NAME with the directory DIR, and LEAF is the v2 cgroup
-/// for the server's own processes. `args` are the arguments after the subcommand. Must be called before any thread is started.
+/// The entry point of `sandbox-init`. `args` are the arguments after the subcommand. Must be called before any thread is started.
+///
+/// `sandbox-init switch` holds the underlay's network namespace. `sandbox-init server DIR NAME [LEAF]` is the init process of the
+/// server NAME with the directory DIR. LEAF is the v2 cgroup for the server's own processes.
 pub fn init_main(args: Vec<OsString>) -> ExitCode {
     let word = args.first().and_then(|word| word.to_str()).unwrap_or_default();
     match (word, args.get(1), args.get(2)) {
@@ -76,8 +77,8 @@ fn run_server(dir: &Path, name: &str, leaf: Option<PathBuf>) -> ExitCode {
     })
 }
 
-/// Leaves all of the machine's namespaces except its network namespace. The current cgroup becomes the root, and the new PID
-/// namespace starts with this process's child.
+/// Creates the server's mount, UTS, IPC, PID and cgroup namespaces. The current cgroup becomes the root of the cgroup namespace,
+/// and this process's next child becomes pid 1.
 fn unshare_namespaces(leaf: Option<&Path>) -> Result<(), String> {
     let spaces = CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWUTS
@@ -117,7 +118,8 @@ fn run_init(dir: &Path, name: &str, hierarchies: &[cgroup::Hierarchy]) -> Result
     Ok(run_init_loop(&home, &signals))
 }
 
-/// Moves to a new network namespace. Returns the machine's, which the server uses for external downloads such as packages.
+/// Moves to a new network namespace. Returns the machine's network namespace, which the server uses for external downloads such
+/// as packages.
 fn leave_network() -> Result<OwnedFd, String> {
     let outer = File::open("/proc/self/ns/net").map_err(|e| format!("open the machine's network namespace: {e}"))?;
     unshare(CloneFlags::CLONE_NEWNET).map_err(|e| format!("make a network namespace: {e}"))?;

@@ -41,8 +41,8 @@ impl<'a> MountSpec<'a> {
     }
 }
 
-/// Mounts a server's own directories over the machine's. The caller must be in the server's mount namespace. `hierarchies` and
-/// the network namespace `outer` are the machine's.
+/// Mounts a server's own directories over the machine's. The caller must be in the server's mount namespace. `hierarchies` are
+/// the machine's cgroup hierarchies, and `outer` is its network namespace.
 pub fn set_up(dir: &Path, hierarchies: &[Hierarchy], outer: &OwnedFd) -> Result<(), String> {
     let links = links_in(Path::new(CGROUP_DIR));
     // Open these directories first, because the following mounts hide their paths.
@@ -70,8 +70,8 @@ pub fn set_up(dir: &Path, hierarchies: &[Hierarchy], outer: &OwnedFd) -> Result<
     Ok(())
 }
 
-/// Mounts a temporary overlay on `/var/lib`, so that the mount point of the server's disk belongs to the server. It then need not
-/// exist on the machine, and removing `/var/lib/roost` there cannot unmount the disk of a running server.
+/// Mounts a temporary overlay on `/var/lib`, so that the mount point `/var/lib/roost` of the server's disk is private to the
+/// server. That directory then need not exist on the machine, and removing it there cannot unmount the disk of a running server.
 fn overlay_var_lib() -> Result<(), String> {
     MountSpec { data: Some("mode=755"), ..MountSpec::fresh("tmpfs", "/run") }.apply()?;
     let disk = format!("/run/upper/{}", api::path::STATE_DIR.trim_start_matches("/var/lib/"));
@@ -80,7 +80,7 @@ fn overlay_var_lib() -> Result<(), String> {
     }
     let data = "lowerdir=/var/lib,upperdir=/run/upper,workdir=/run/work";
     MountSpec { flags: MsFlags::empty(), data: Some(data), ..MountSpec::fresh("overlay", "/var/lib") }.apply()?;
-    // The overlay keeps its own reference to the tmpfs, so that can be unmounted.
+    // The tmpfs can be unmounted, because the overlay keeps its own reference to it.
     umount2("/run", MntFlags::MNT_DETACH).map_err(|e| format!("unmount /run: {e}"))
 }
 

@@ -1,7 +1,7 @@
 //! Tests killing a server while one of its containers is being frozen, as an agent does for a snapshot.
 //!
-//! On cgroups v1 a frozen process cannot die, and the server's init waits for it. On v2 it does die, so these tests cover only
-//! v1.
+//! On cgroups v1 a frozen process cannot die, and the server's init waits for it. On v2 a frozen process can be killed, so these
+//! tests cover only v1.
 
 use crate::test_bed::{TestBed, eventually, stdout_of};
 use sandbox::{Sandbox, SandboxError};
@@ -12,7 +12,8 @@ use std::{
 
 const FREEZER: &str = "/sys/fs/cgroup/freezer";
 
-/// Keeps a process frozen in a cgroup outside its sandbox, so that it reacts to a kill as late as on a busy machine.
+/// Keeps a process frozen in a cgroup outside its sandbox, to simulate a busy machine on which it dies only some time after a
+/// kill.
 struct Delay {
     group: PathBuf,
     /// The process's original freezer cgroup.

@@ -111,8 +111,8 @@ fn start_ticks(proc: &Path) -> Option<u64> {
     stat.rsplit(')').next()?.split_whitespace().nth(19)?.parse().ok()
 }
 
-/// Lists the processes that had started by the time `at` and are in one of these namespaces. Later processes are ignored, because
-/// the kernel reuses the ids of destroyed namespaces.
+/// Lists the processes in these namespaces that had started by the time `at`. Later processes are ignored, because the kernel
+/// reuses the ids of destroyed namespaces.
 pub fn in_namespaces(spaces: &[String], at: u64) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc").unwrap().flatten().filter(|entry| is_alive(&entry.path())) {
@@ -126,7 +126,6 @@ pub fn in_namespaces(spaces: &[String], at: u64) -> Vec<String> {
     found
 }
 
-/// Converts strings to command arguments.
 pub fn argv(words: &[&str]) -> Vec<OsString> {
     words.iter().map(OsString::from).collect()
 }

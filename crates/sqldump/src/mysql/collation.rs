@@ -49,7 +49,7 @@ pub fn substitute(name: &str, facts: &InstanceFacts) -> Option<String> {
     choices.into_iter().find(|choice| exists(choice, facts))
 }
 
-/// Replaces the unknown collations that a statement names, and returns each with its replacement.
+/// Replaces the collations in a statement that the instance lacks, and returns each old name with its replacement.
 pub fn replace_unknown(statement: &mut Statement, facts: &InstanceFacts) -> Vec<(String, String)> {
     let mut replaced = Vec::new();
     if statement.starts("INSERT|REPLACE") {

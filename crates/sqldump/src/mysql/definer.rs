@@ -8,8 +8,8 @@ use std::ops::Range;
 
 /// Replaces or adds the `DEFINER` clause if the statement defines a view, trigger, routine or event.
 ///
-/// The clause is written on its own line, with doubled spaces. The instance removes those lines for its trial load, in which
-/// every object belongs to the account that loads it.
+/// The clause is written on its own line, with doubled spaces, so that the instance can find it. The instance removes those lines
+/// for its trial load into a scratch database, in which every object belongs to the loading account.
 pub fn assign(statement: &mut Statement, script: &mut Script<'_>) -> Result<()> {
     let Some(clause) = find_clause(statement) else { return Ok(()) };
     let target = script.target;
@@ -41,8 +41,8 @@ pub fn assign(statement: &mut Statement, script: &mut Script<'_>) -> Result<()> 
     Ok(())
 }
 
-/// Returns the token range of the `DEFINER` clause, or an empty range where one belongs. Returns `None` for statements that take
-/// no definer.
+/// Returns the token range of the `DEFINER` clause. If the clause is missing, the range is empty and marks where to insert it.
+/// Returns `None` for statements that take no definer.
 fn find_clause(statement: &Statement) -> Option<Range<usize>> {
     const OBJECTS: &str = "VIEW|TRIGGER|FUNCTION|PROCEDURE|EVENT|PACKAGE";
     if !statement.starts("CREATE|ALTER") || statement.starts("ALTER FUNCTION|PROCEDURE") {

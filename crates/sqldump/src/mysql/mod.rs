@@ -16,7 +16,8 @@ use crate::{
 use api::{Error, Result, resource::db::Engine};
 use std::collections::BTreeMap;
 
-/// The session settings that a dump without a header needs: its tables may refer to later tables, and its rows may have the id 0.
+/// The session settings that a dump without a header needs: its tables may refer to later tables, and its rows may have an
+/// `AUTO_INCREMENT` id of 0.
 const PREAMBLE: &str = "SET foreign_key_checks = 0, innodb_strict_mode = 0, sql_mode = 'STRICT_TRANS_TABLES,NO_AUTO_VALUE_ON_ZERO', \
     autocommit = 1, max_statement_time = 0, sql_safe_updates = 0;";
 /// The settings that `mysqldump --compact` relies on and does not write.
@@ -42,7 +43,7 @@ const INSTANCE_STATEMENTS: [&str; 7] = [
 ];
 const PLAIN_STATEMENTS: &str = "CREATE|ALTER|DROP|RENAME|TRUNCATE|INSERT|REPLACE|UPDATE|DELETE|SELECT|WITH|DO|SET|SHOW|\
     START|COMMIT|ROLLBACK|SAVEPOINT|RELEASE|ANALYZE|OPTIMIZE|CHECK|REPAIR";
-/// Statements that run SQL which is computed while the dump loads, and whose definers therefore cannot be replaced.
+/// Statements that run SQL which is computed while the dump loads. `DEFINER` clauses in that SQL cannot be replaced.
 const DYNAMIC_STATEMENTS: &str = "CALL|PREPARE|EXECUTE|DEALLOCATE|BEGIN|IF|CASE|FOR|WHILE|LOOP|REPEAT";
 
 struct Converter<'a> {
@@ -117,11 +118,11 @@ impl Converter<'_> {
         }
         self.track_completeness(&statement);
         let after_create = statement.skip(1, "OR REPLACE");
-        // A locked table cannot use a sequence that is not locked, and mariadb-dump locks one table at a time.
+        // Drop table locks: mariadb-dump locks one table at a time, and a locked table cannot use a sequence that is not locked.
         if statement.starts("LOCK|UNLOCK") {
             return self.script.check_terminated(&statement);
         }
-        // Percona Server's mysqldump probes for RocksDB in comments of this version.
+        // Percona Server's mysqldump probes for RocksDB in `/*!50112` comments, so drop those too.
         if statement.starts("FLUSH") || statement.starts("DROP DATABASE|SCHEMA") || statement.text.starts_with(b"/*!50112") {
             return self.script.check_terminated(&statement);
         } else if INSTANCE_STATEMENTS.iter().any(|pattern| statement.starts(pattern)) {
@@ -175,8 +176,8 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// Adapts an `ALTER DATABASE` to the target database. mysqldump wraps a routine in such statements if the database had
-    /// another collation when the routine was created.
+    /// Rewrites an `ALTER DATABASE` so that it applies to the target database, or omits it if it concerns another. mysqldump
+    /// writes such statements around a routine that was created while the database had another collation.
     fn alter_database(&mut self, mut statement: Statement) -> Result<()> {
         if !statement.matches_at(2, "DEFAULT|CHARACTER|CHARSET|COLLATE|COMMENT") {
             let (name, current) = (statement.value(2), &self.script.selection.current);
@@ -200,7 +201,8 @@ impl Converter<'_> {
         }
         if !self.is_compact && !self.has_set_sql_mode && statement.starts("SET @ saved_cs_client") {
             self.is_compact = true;
-            // Sequences come before the first table, so the preamble may have been written already.
+            // Sequences come before the first table, so the script's initial settings may already have been written without
+            // these.
             if self.script.selection.has_chosen() {
                 self.script.write(COMPACT_PREAMBLE.as_bytes())?;
             }
@@ -223,7 +225,7 @@ impl Converter<'_> {
         })
     }
 
-    /// Writes a statement that belongs to the current database, if that is the chosen one.
+    /// Writes a statement of the dump's current database, if that is the database being restored.
     fn write_content(&mut self, mut statement: Statement) -> Result<()> {
         let is_transaction = statement.starts("START TRANSACTION") || statement.starts("COMMIT") || is_begin(&statement);
         // phpMyAdmin starts a transaction before it names the first database, and commits after the last one.
@@ -245,7 +247,7 @@ impl Converter<'_> {
         for option in edits::remove_mysql_table_options(&mut statement) {
             self.script.note("table options that MariaDB lacks were left out", option);
         }
-        // A table's default names the database of its sequence, even in a dump that names no database elsewhere.
+        // A column default qualifies its sequence with a database name, even in a dump that names no database elsewhere.
         if self.script.selection.current.is_empty() && statement.starts("CREATE TABLE") {
             edits::unqualify_sequences(&mut statement);
         }
@@ -270,7 +272,7 @@ impl Converter<'_> {
         if !statement.tokens.iter().any(|token| token.kind == Kind::Symbol && statement.text[token.range.start] == b';') {
             return self.script.write_statement(statement);
         }
-        // MySQL 8 keeps the semicolon after a trigger's body, and dumps it inside the comment, where it is a syntax error.
+        // MySQL 8 dumps a trigger's final semicolon inside the `/*! … */` comment, where it is a syntax error, so remove it.
         let last = statement.len() - 1;
         if statement.matches_at(last, ";") {
             statement.replace(last..last + 1, "");

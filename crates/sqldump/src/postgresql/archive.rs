@@ -1,7 +1,8 @@
 //! Reads pg_dump's custom and tar formats as SQL, in one pass.
 //!
-//! The instance's own pg_restore is not used: it refuses the archives of newer versions, and its SQL could not be adapted. Both formats
-//! have a table of contents with the SQL of each object, followed by the rows of the tables in the same order.
+//! The instance's own pg_restore is not used: it refuses the archives of newer versions, and Roost could not rewrite the SQL that
+//! it runs. Both formats have a table of contents with the SQL of each object, followed by the rows of the tables in the same
+//! order.
 
 use super::quote_identifier;
 use crate::{
@@ -83,7 +84,7 @@ fn read_custom(input: &mut dyn Read, sink: &mut Sink<'_>) -> Result<()> {
             read_block(input, header.compression, &mut |rows: &mut dyn Read| sink(&mut entry.copy.as_slice().chain(rows)))?;
             continue;
         }
-        // The id is unsigned, and is stored as a signed number of 32 bits.
+        // The large object's id is unsigned, but is stored as a signed 32-bit number.
         while let oid @ 1.. = read_int(input)? as u32 {
             read_block(input, header.compression, &mut |bytes: &mut dyn Read| write_large_object(oid, bytes, sink))?;
         }
@@ -146,7 +147,8 @@ struct DefinitionWriter {
     needs_search_path: bool,
     /// The value that was last written for each setting.
     settings: BTreeMap<&'static str, String>,
-    /// The large objects of each group, by the id of the first one. Since PostgreSQL 17, a group's grants name only that one.
+    /// The ids of the large objects in each `BLOB METADATA` entry, keyed by the first id. Since PostgreSQL 17, the grants for
+    /// such a group name only its first object.
     groups: BTreeMap<String, Vec<String>>,
 }
 

@@ -29,8 +29,8 @@ impl Options {
     }
 }
 
-/// Returns the sets of `CREATE DATABASE` options that the instance tries in turn, best first. Fallbacks are needed because its
-/// image may lack the dump's locale.
+/// Returns the sets of `CREATE DATABASE` options that the instance tries in turn, best first. Fallbacks are needed because the
+/// instance's container image may lack the dump's locale.
 pub fn choices(dumped: Option<&Options>, target: &Target) -> Vec<String> {
     let present = target.facts.locale().unwrap_or("ENCODING 'UTF8'").to_owned();
     let Some(dumped) = dumped.filter(|dumped| !target.options.keep_locale && !dumped.0.is_empty()) else { return vec![present] };

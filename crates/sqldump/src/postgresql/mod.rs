@@ -1,7 +1,7 @@
 //! Converts the output of pg_dump, pg_dumpall and similar tools.
 //!
-//! The script runs as a role without privileges. The few things that need a superuser are attached to its last line instead: the
-//! options of the database, the extensions to install before the load, and statements to run after it.
+//! The output script runs as a role without privileges. Work that needs a superuser is encoded in the script's last line instead:
+//! the options of the database, the extensions to install before the load, and statements to run after it.
 
 mod archive;
 mod locale;
@@ -55,7 +55,7 @@ struct Converter<'a> {
     chosen: ChosenDatabase,
 }
 
-/// The options and superuser statements that are collected for the chosen database.
+/// The options and superuser statements that are collected for the database being restored.
 #[derive(Default)]
 struct ChosenDatabase {
     locale: Option<locale::Options>,
@@ -174,7 +174,7 @@ impl Converter<'_> {
         let is_about_instance = INSTANCE_STATEMENTS.iter().any(|pattern| statement.starts(pattern))
             && !statement.matches_at(1, "USER MAPPING")
             || statement.starts("GRANT|REVOKE") && (!statement.contains("ON") || statement.contains("ON TABLESPACE|PARAMETER"));
-        // Skip silently: every backup has this statement for each user, and the instance recreates it.
+        // Skip `ALTER ROLE … IN DATABASE … SET role` silently: every backup has one for each user, and the instance recreates it.
         if statement.starts("ALTER ROLE")
             && statement.matches_at(3, "IN DATABASE")
             && statement.matches_at(6, "SET")
@@ -227,8 +227,8 @@ impl Converter<'_> {
         self.script.write_setting(statement)
     }
 
-    /// Handles `ALTER DATABASE` and `COMMENT ON DATABASE`. The chosen database's comment and settings are restored, but its owner
-    /// and limits are managed by the instance.
+    /// Handles `ALTER DATABASE` and `COMMENT ON DATABASE`. The restored database gets its comment and settings from the dump, but
+    /// the instance manages its owner and limits.
     fn handle_database_property(&mut self, mut statement: Statement) -> Result<()> {
         let at = if statement.starts("ALTER") { 2 } else { 3 };
         let (name, current) = (statement.folded_name(at), &self.script.selection.current);
@@ -236,7 +236,7 @@ impl Converter<'_> {
             self.roles.add_owner(statement.folded_name(at + 3));
         }
         let is_current = name == *current || current.is_empty() && name == self.script.target.database;
-        // pg_dumpall writes a comment for the database postgres even if that is empty.
+        // pg_dumpall writes a comment for the database `postgres` even if that database is empty.
         let is_default = name == "postgres" && statement.starts("COMMENT");
         if !is_current
             || is_default
@@ -276,7 +276,8 @@ impl Converter<'_> {
         {
             statement.replace(1..2, "SCHEMA IF NOT EXISTS");
         }
-        // Only a superuser can disable the triggers of foreign keys, and a dump adds those keys after the rows.
+        // Change `ALL` to `USER`: only a superuser can disable the triggers of foreign keys, and a dump adds those keys after the
+        // rows anyway.
         if let Some(at) = statement.find("DISABLE|ENABLE TRIGGER ALL").filter(|_| statement.starts("ALTER TABLE")) {
             statement.replace(at + 2..at + 3, "USER");
         }

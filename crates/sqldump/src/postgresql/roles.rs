@@ -1,4 +1,4 @@
-//! Adapts the statements that name roles to the roles of the instance.
+//! Rewrites the roles that a dump's statements name, so that they match the roles that exist in the instance.
 
 use super::quote_identifier;
 use crate::{Target, script::Script, statement::Statement};
@@ -106,8 +106,8 @@ impl<'a> Roles<'a> {
         !kept.is_empty()
     }
 
-    /// Whether `name` owned objects in the dump and must be replaced by the target's owner role. This includes users of the
-    /// target, because they act as that role.
+    /// Whether `name` owned objects in the dump and must be replaced by the role that owns the target database. The target's
+    /// users are replaced too, because they act as that role.
     fn is_replaced_owner(&self, name: &str) -> bool {
         let is_here = self.target.facts.has("account", name) && !self.target.users.iter().any(|user| user == name);
         self.owners.contains(name) && (!is_here || name.starts_with("roost_owner_"))

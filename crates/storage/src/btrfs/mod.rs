@@ -1,5 +1,6 @@
-//! The `btrfs` volume driver, which stores data, snapshots and copies as subvolumes. A volume with a size has its own file system
-//! in a pool file, so no quota groups are needed. A volume without a size requires the state directory to be on btrfs.
+//! The `btrfs` volume driver, which stores data, snapshots and copies as subvolumes. A volume with a size limit has its own file
+//! system in a loop-mounted image file (a pool file), so no quota groups are needed. A volume without a limit requires the state
+//! directory to be on btrfs.
 
 mod pool;
 
@@ -44,13 +45,13 @@ impl Volumes for Btrfs {
         run("btrfs", &["subvolume", "create"], &[tree]).map(drop)
     }
 
-    /// Deletes a subvolume. One that contains other subvolumes is removed file by file, after the nested ones, which may be
-    /// read-only, are deleted.
+    /// Deletes a subvolume. If it contains other subvolumes, those are deleted first, because they may be read-only. The rest is
+    /// then removed file by file.
     fn remove_tree(&self, tree: &Path) -> io::Result<()> {
         if !tree.try_exists()? || run("btrfs", &["subvolume", "delete"], &[tree]).is_ok() {
             return Ok(());
         }
-        // The top directory of every subvolume has this inode number.
+        // The top directory of every subvolume has the inode number 256.
         let each =
             ["-depth", "-mindepth", "1", "-type", "d", "-inum", "256", "-execdir", "btrfs", "subvolume", "delete", "{}", ";"];
         let _ = Command::new("find").arg(tree).args(each).output();
@@ -65,8 +66,8 @@ impl Volumes for Btrfs {
 struct Snapshotter {
     from: PathBuf,
     to: PathBuf,
-    /// The file-by-file fallback. It is used when the two directories are in different pools, or when the source contains
-    /// subvolumes, which a snapshot would leave empty.
+    /// The fallback that copies file by file. It is used when the two directories are on different btrfs file systems, or when
+    /// the source contains subvolumes, which a snapshot would leave empty.
     by_file: Option<Box<dyn Copier>>,
 }
 

@@ -1,5 +1,5 @@
-//! Pool files, each of which holds the btrfs file system of one volume. They are fully allocated and never trimmed, because a
-//! file system in a sparse file is corrupted when the disk below it fills up.
+//! Pool files: loop-mounted image files that each hold the btrfs file system of one volume. They are fully allocated and never
+//! trimmed, because a file system in a sparse file is corrupted when the disk below it fills up.
 
 use super::run;
 use api::Bytes;
@@ -16,9 +16,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The size below which a pool mixes data and metadata in the same block groups. Separate groups would waste much of its space.
+/// The size below which a volume's btrfs file system mixes data and metadata in the same block groups. Separate groups would
+/// waste much of its space.
 const MIXED_MODE_THRESHOLD: Bytes = Bytes(1 << 30);
-/// Allocating a pool leaves 1/20 of the disk free, but no more than [`RESERVE_MAX`] bytes.
+/// Allocating a pool file must leave the disk's size divided by this number free, or [`RESERVE_MAX`] bytes if that is less.
 const RESERVE_DIVISOR: u64 = 20;
 const RESERVE_MAX: u64 = 2 << 30;
 
@@ -26,7 +27,7 @@ fn path(site: &VolumeLocation) -> PathBuf {
     site.store_dir().join("pool.img")
 }
 
-/// Creates the pool or grows it, and mounts it.
+/// Creates or grows the file that holds a volume's btrfs file system, and mounts it.
 pub fn ensure(site: &VolumeLocation, size: Bytes) -> io::Result<()> {
     let pool = path(site);
     if !pool.try_exists()? {
@@ -45,8 +46,8 @@ pub fn ensure(site: &VolumeLocation, size: Bytes) -> io::Result<()> {
 
 fn format(pool: &Path, size: Bytes) -> io::Result<()> {
     let file = File::create(pool)?;
-    // Disable copy-on-write, because overwriting the pool would otherwise need new blocks. File systems without it reject the
-    // attribute, which is harmless.
+    // Disable copy-on-write, because overwriting the pool file would otherwise need new blocks. File systems without
+    // copy-on-write reject the attribute, which is harmless.
     let _ = run("chattr", &["+C"], &[pool]);
     allocate(&file, size)?;
     let layout = if size < MIXED_MODE_THRESHOLD { "--mixed" } else { "--metadata=dup" };
@@ -69,15 +70,15 @@ fn is_mounted(site: &VolumeLocation) -> bool {
     matches!((site.store_dir().metadata(), site.trees().metadata()), (Ok(home), Ok(trees)) if home.dev() != trees.dev())
 }
 
-/// Mounts a volume's pool file if it is not mounted. The `mount` program reuses the loop device of a pool that a container still
-/// has mounted, and frees the device after the last unmount.
+/// Mounts a volume's pool file if it is not mounted. If a container still has the file mounted, the `mount` program reuses that
+/// loop device. The device is freed after the last unmount.
 pub fn mount(site: &VolumeLocation) -> io::Result<()> {
     if is_mounted(site) {
         return Ok(());
     }
     let missing = |error: io::Error| io::Error::new(error.kind(), format!("cannot open {}: {error}", path(site).display()));
     let pool = File::open(path(site)).map_err(missing)?;
-    // Lock the pool, because attaching it to two loop devices would corrupt it.
+    // Lock the pool file, because attaching it to two loop devices would corrupt it.
     pool.lock()?;
     if !is_mounted(site) {
         run("mount", &["-t", "btrfs", "-o", "loop,nodiscard,noatime"], &[&path(site), &site.trees()])?;

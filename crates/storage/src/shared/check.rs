@@ -1,5 +1,5 @@
-//! Checks whether this server meets the requirements for a new share or pool part. It runs in a worker process, because the path
-//! may be on a mount that hangs.
+//! Checks whether this server meets the requirements for a new share, or for a new part of a pool (one directory of its storage).
+//! The check runs in a worker process, because the path may be on a mount that hangs.
 
 use super::{
     context::{create_private_dir, entries},
@@ -22,10 +22,10 @@ use std::{
     process::Command,
 };
 
-/// The minimum free space for a new part of a pool. A MooseFS chunk server leaves 256 MiB unused.
+/// The minimum free disk space for adding a directory to a storage pool. A MooseFS chunk server leaves 256 MiB unused.
 const FREE_MIN: Bytes = Bytes(512 << 20);
-/// The file systems that cannot hold a share or pool part, because they lack stable file handles or extended attributes, or are
-/// not persistent.
+/// The file systems that cannot hold the data of a share or pool, because they lack stable file handles or extended attributes,
+/// or are not persistent.
 const UNSUPPORTED_FILE_SYSTEMS: [&str; 9] = ["overlay", "tmpfs", "ramfs", "nfs", "fuse", "cifs", "9p", "vfat", "exfat"];
 
 fn refuse<T>(error: Error) -> io::Result<T> {
@@ -67,7 +67,7 @@ pub fn check(check: &Check) -> io::Result<Export> {
 }
 
 /// Checks that the kernel has an NFS client by attempting a mount without a server. The mount always fails, but it loads the
-/// module first, so only `ENODEV` means that there is none.
+/// kernel module first, so only `ENODEV` means that the client is missing.
 fn require_nfs_client() -> io::Result<()> {
     match mount(None::<&str>, "/proc/self", Some("nfs4"), MsFlags::empty(), None::<&str>) {
         Err(Errno::ENODEV) => {

@@ -14,8 +14,8 @@ use std::{
 
 /// The timeout for connecting to a storage daemon. A daemon that does not accept in time counts as down.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The address on which `mfsmount` listens for MooseFS's tools. It trusts the user id that they claim, so the firewall admits
-/// only root.
+/// The address on which `mfsmount` listens for MooseFS's command-line tools. `mfsmount` trusts the user id that a tool claims, so
+/// the firewall admits only root.
 pub const TOOLS_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 74, 1);
 
 /// The base directories under which shares and pools keep their files on this server.

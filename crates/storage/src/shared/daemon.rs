@@ -1,5 +1,5 @@
-//! Manages long-running storage daemons. Like shims, they outlive the agent, and the next agent process finds them by pid and
-//! start time.
+//! Manages long-running storage daemons. Like container shims, they outlive the agent, and the next agent process finds them by
+//! pid and start time.
 
 use super::context::{entries, remove, write_if_changed};
 use nix::{
@@ -21,7 +21,7 @@ const GRACE: Duration = Duration::from_secs(5);
 /// How often to check whether a daemon has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A storage daemon, identified by the common path of its files without their extensions.
+/// A storage daemon, identified by the path that its files (log, configuration and so on) share apart from their extensions.
 pub struct Daemon(pub PathBuf);
 
 /// Returns a process's start time in clock ticks since boot (proc_pid_stat(5), field 22), or `None` if it has exited.
@@ -32,8 +32,8 @@ pub fn start_ticks(pid: u32) -> Option<u64> {
     fields.nth(18)?.parse().ok()
 }
 
-/// Stops the daemons in `home` whose names `keep` rejects. They stop in name order, which puts a MooseFS master after the daemons
-/// that must disconnect from it.
+/// Stops each daemon in the directory `home` for whose name `keep` returns false. They stop in name order, so a MooseFS master
+/// stops after the daemons that must disconnect from it.
 pub fn retain(home: &Path, keep: impl Fn(&str) -> bool) -> io::Result<()> {
     let mut names: Vec<_> = entries(home).filter_map(|file| file.strip_suffix(".process").map(str::to_owned)).collect();
     names.sort();

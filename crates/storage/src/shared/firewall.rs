@@ -1,5 +1,5 @@
-//! The firewall rules that protect a share or pool. Its protocols trust the identity that a client claims, so only root on the
-//! cluster's servers may connect.
+//! The firewall rules that protect a share or pool. The storage protocols trust the identity that a client claims, so only root
+//! on the cluster's servers may connect.
 
 use super::{
     context::{self, Context, TOOLS_ADDRESS, joined, write_if_changed},
@@ -32,8 +32,8 @@ pub fn remove(name: &Name) -> io::Result<()> {
     run(Command::new("nft").arg(delete_table_script(name))).map(drop)
 }
 
-/// Renders the nftables rules for a share or pool. Containers are blocked in the forward chain of their own server, because their
-/// packets leave it with that server's address.
+/// Renders the nftables rules for a share or pool. Containers are blocked in the forward chain of the server that they run on,
+/// because their packets have that server's source address once they leave it.
 fn rules(here: Context<'_>) -> String {
     const REFUSE: &str = "reject with tcp reset";
     let source = &here.assigned.source;
@@ -48,8 +48,8 @@ fn rules(here: Context<'_>) -> String {
     }
     if let Some(own) = here.address(here.server).ok().filter(|own| hosts.contains(own)) {
         let servers = format!("ip saddr {{ {} }}", joined(here.assigned.addresses.values(), ", "));
-        // The kernel's NFS server may have other exports for other clients, so do not block those. Its own export list keeps them
-        // away from this share.
+        // The kernel's NFS server may have other exports, so do not block clients outside the cluster. Its own export list keeps
+        // them away from this share.
         let others = if matches!(source, Source::Share(share) if share.export.kernel) { servers.as_str() } else { "" };
         input = format!("{servers} ip daddr {own} {ports} accept; {others} {ports} {REFUSE};");
     }

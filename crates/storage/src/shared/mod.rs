@@ -1,8 +1,8 @@
 //! The driver for shares and storage pools. It runs nfs-ganesha, GlusterFS and MooseFS directly on the server, with configuration
-//! generated from the assignment. Both a share and a pool are called a source.
+//! generated from the assignment. "Source" is the common term for a share or a pool.
 //!
-//! *Invariant:* no thread of the agent accesses a mounted source, because that can hang. A worker process does, and is killed on
-//! timeout.
+//! *Invariant:* no thread of the agent accesses a mounted source, because that can hang. A worker process does so instead, and is
+//! killed on timeout.
 
 mod check;
 mod context;
@@ -75,8 +75,8 @@ impl SharedDriver {
             .map(|driver| Arc::new(volumes::SharedVolumes { driver, layout: self.layout.clone() }) as _)
     }
 
-    /// Reconfigures nfs-ganesha with all of this server's shares. The assignment is read under the lock, so that an older one
-    /// never overwrites a newer one.
+    /// Reconfigures nfs-ganesha with all of this server's shares. The assignment is read while the `ganesha` lock is held, so
+    /// that an older configuration never overwrites a newer one.
     fn export_all(&self) -> io::Result<()> {
         let _alone = lock(&self.ganesha);
         let told = lock(&self.desired).clone();
@@ -86,8 +86,8 @@ impl SharedDriver {
         nfs::ensure_ganesha(&self.layout, all)
     }
 
-    /// Removes what is stale of a share or pool and installs its firewall rules. This must succeed before any of its daemons
-    /// starts.
+    /// Cleans up after any earlier share or pool of the same name, detaches volumes that are no longer assigned, and installs the
+    /// firewall rules. This must succeed before any daemon of the share or pool starts.
     fn prepare(&self, here: Context<'_>) -> io::Result<()> {
         let (file, created) = (here.file("created"), here.assigned.created.0.to_string());
         if fs::read_to_string(&file).is_ok_and(|known| known != created) {

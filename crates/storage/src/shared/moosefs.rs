@@ -1,4 +1,5 @@
-//! Runs a MooseFS pool: a chunk server on every part, the master on one part, and a metalogger on each of the others.
+//! Runs a MooseFS pool. Every part (one directory of the pool's storage) has a chunk server. One part also runs the master, and
+//! each of the others runs a metalogger, which copies the master's metadata.
 
 use super::{
     context::{CONNECT_TIMEOUT, Context, TOOLS_ADDRESS, create_private_dir, entries, write_if_changed},
@@ -32,7 +33,7 @@ const GOAL_FILE: &str = "goal";
 /// The number of bytes read from the end of a change log to find its last line.
 const CHANGELOG_TAIL_BYTES: u64 = 256 << 10;
 
-/// One part of a MooseFS pool on this server.
+/// One storage directory (part) of a MooseFS pool on this server.
 struct Node<'a> {
     here: Context<'a>,
     part: &'a Part,
@@ -76,16 +77,16 @@ pub fn set_up_volume(home: &Path, directory: &Path, size: Option<Bytes>) -> io::
     size.map(|size| run(Command::new("mfssetquota").args(["-L", &size.0.to_string()]).arg(directory))).transpose().map(drop)
 }
 
-/// Assigns a directory the storage class that is named after its number of copies.
+/// Assigns a directory the MooseFS storage class that is named after its number of copies.
 ///
-/// MooseFS 3 has the classes `1` to `9`, which it also calls goals, and keeps them in an upgrade. A pool that MooseFS 4 created
-/// lacks them, so the first volume creates the class.
+/// MooseFS 3 predefines the classes `1` to `9`, which it also calls goals, and they survive an upgrade to MooseFS 4. A pool that
+/// MooseFS 4 created lacks them, so the class is created with the first volume.
 fn set_copies(directory: &Path, copies: &str) -> io::Result<()> {
     let set = || run(Command::new("mfssetsclass").arg(copies).arg(directory)).map(drop);
     match set() {
         Err(error) if error.kind() != io::ErrorKind::TimedOut => {
-            // MooseFS 3 and 4 have different options for the mount, but both default to the working directory. Change to it with
-            // `env`, because `Command::current_dir` would block this thread on a mount that hangs.
+            // MooseFS 3 and 4 use different options to select the mount, but both default to the working directory. Set that
+            // directory with `env -C`, because `Command::current_dir` would block this thread on a mount that hangs.
             let create = ["mfsscadmin", "create", "-K", &format!("{copies}*"), copies];
             let created = run(Command::new("env").arg("-C").arg(directory).args(create));
             // Another server may have created the class meanwhile.
@@ -111,8 +112,8 @@ impl Node<'_> {
     fn format(&self) -> io::Result<()> {
         ["chunks", "state", "meta"].into_iter().try_for_each(|name| create_private_dir(&self.path(name)))?;
         if self.is_master() {
-            // Metaloggers reject this empty metadata format. Write it under the name that a crash leaves, so that the master's
-            // restore converts it to the full format before the start.
+            // Metaloggers reject this minimal format for empty metadata. Write it under the file name that a crashed master
+            // leaves, so that the master's crash recovery converts it to the full format before starting.
             let mut empty = File::create(self.path("meta").join(format!("{METADATA}.back")))?;
             empty.write_all(b"MFSM NEW").and_then(|()| empty.sync_all())?;
         }
@@ -208,8 +209,8 @@ CS_TEMP_MAINTENANCE_MODE_TIMEOUT = 10
     }
 }
 
-/// Counts the missing and under-replicated chunks by querying the master. Its reply is a header of type and length, then a matrix
-/// of 11 goals by 11 numbers of copies.
+/// Counts the missing and under-replicated chunks by querying the master. Its reply is a header of type and length, then an 11 by
+/// 11 matrix of chunk counts, by desired and actual number of copies.
 fn count_chunks(mut master: TcpStream) -> io::Result<PartReport> {
     const CLTOMA_CHUNKS_MATRIX: u32 = 516;
     const SIDE: usize = 11;

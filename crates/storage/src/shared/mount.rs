@@ -34,7 +34,7 @@ pub enum MountMethod {
 
 #[derive(Default)]
 pub struct MountMonitor {
-    /// A token that a worker process holds until it exits. No second worker is started while one is still stuck.
+    /// A token that is held until the worker process for this mount exits. No second worker is started while one is still stuck.
     worker: Arc<()>,
     hung_since: Option<Instant>,
 }

@@ -78,8 +78,8 @@ pub fn ensure_ganesha<'a>(layout: &Layout, all: impl Iterator<Item = Context<'a>
     // The recovery directory is persistent, so that clients can reclaim their locks after a reboot.
     let recovery = layout.state.join("ganesha");
     create_private_dir(&recovery)?;
-    // Without `Allow_Set_Io_Flusher_Fail`, nfs-ganesha 6 exits on a server that lacks CAP_SYS_RESOURCE. The flusher flag protects
-    // only NFS mounts over loopback, which Roost never creates. Older versions log the setting as unknown and ignore it.
+    // Without `Allow_Set_Io_Flusher_Fail`, nfs-ganesha 6 exits on a server that lacks CAP_SYS_RESOURCE. Running as an I/O flusher
+    // protects only NFS mounts over loopback, which Roost never creates. Older versions log the setting as unknown and ignore it.
     let general = format!(
         "NFS_CORE_PARAM {{
     Protocols = 4; NFS_Port = {GANESHA_PORT}; Enable_NLM = false; Enable_RQUOTA = false; Enable_UDP = false;

@@ -1,5 +1,5 @@
-//! The directory that holds one part of a storage pool. It is formatted once, after the manager has claimed it. If its disk is
-//! missing later, the part stays down.
+//! Manages a part of a storage pool: one directory that holds some of the pool's data. It is formatted once, after a marker file
+//! has been written at the manager's request. If its disk is missing later, the part stays down.
 
 use super::{
     context::Context,
@@ -17,9 +17,9 @@ use std::{
     path::Path,
 };
 
-/// The marker file that allows a part's directory to be formatted.
+/// The marker file that allows a directory to be formatted as a part of a storage pool.
 pub const CLAIM_FILE: &str = ".roost-claim";
-/// The marker file of a formatted part. The claim file is renamed to it after formatting.
+/// The marker file of a pool directory that has been formatted. `CLAIM_FILE` is renamed to it after formatting.
 const FORMATTED_FILE: &str = ".roost-part";
 
 fn label(pool: &Name, port: u16) -> String {
@@ -36,7 +36,8 @@ fn has_marker(here: Context<'_>, part: &Part, file: &str) -> bool {
     fs::read_to_string(Path::new(&part.path).join(file)).is_ok_and(|text| text == label(here.name, part.port))
 }
 
-/// Calls `format` if the part is new. Fails if the directory does not belong to this part.
+/// Checks the directory of a pool's part, and calls `format` if it has not been formatted yet. Fails if the directory's marker
+/// file is missing or names another part.
 pub fn open(here: Context<'_>, part: &Part, format: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     let path = Path::new(&part.path);
     if has_marker(here, part, CLAIM_FILE) {
@@ -53,13 +54,13 @@ pub fn open(here: Context<'_>, part: &Part, format: impl FnOnce() -> io::Result<
     }))
 }
 
-/// Returns the handle of the daemon that has this role for a part.
+/// Returns the handle of the daemon that has this role for one part (storage directory) of a pool.
 pub fn daemon(here: Context<'_>, role: &str, part: &Part) -> Daemon {
     Daemon(here.file(&format!("{role}-{}", part.port)))
 }
 
-/// Calls `serve` with the index of each part on this server, and returns their reports. First stops the daemons of parts that
-/// have left the pool or lost their disk.
+/// Calls `serve` with the index of each of the pool's parts (storage directories) on this server, and returns their reports.
+/// First stops the daemons of parts that have left the pool or lost their disk.
 pub fn serve_all(
     here: Context<'_>,
     pool: &Pool,

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-/// The default timeout for a program. It is longer than a GlusterFS client stalls when a brick disappears.
+/// The default timeout for a program. It is longer than the time for which a GlusterFS client stalls when a brick disappears.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs a program with the default timeout, and returns its standard output.

@@ -21,7 +21,7 @@ use std::{
 /// The timeout for attaching a shared volume. It is short because one pod's start delays the others, and a failed start is
 /// retried.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for deleting a volume's files. The next attempt continues where this one stopped.
+/// The timeout for deleting a volume's files. After a timeout, the next attempt deletes the files that are left.
 const DESTROY_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub struct SharedVolumes {
@@ -53,7 +53,7 @@ pub fn detach_except(layout: &Layout, name: &Name, kept: &BTreeSet<String>) -> i
 
 impl SharedVolumes {
     /// Runs `work` with the name and mount point of the volume's share or pool. Any error is prefixed with the names of the
-    /// volume and of that source.
+    /// volume and of the share or pool.
     fn with_source(&self, site: &VolumeLocation, work: impl FnOnce(&Name, PathBuf) -> io::Result<()>) -> io::Result<()> {
         let source = site.storage.source.as_ref().ok_or_else(|| io::Error::other("it names no share or pool"))?;
         let word = if self.driver == Driver::Nfs { "share" } else { "pool" };

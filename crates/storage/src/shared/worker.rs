@@ -137,8 +137,8 @@ fn lay_out(root: &Path, set: &str, done: &Path) -> io::Result<()> {
     fs::write(done, "")
 }
 
-/// Fixes the layout of a directory tree, children first. A parent's new layout would hide from listings the subdirectories that
-/// the new replica set does not have yet.
+/// Adds the new GlusterFS replica set to the layout of every directory in a tree, children first. If a parent came first, its
+/// listings would omit the subdirectories that the new set does not have yet.
 fn lay_out_tree(directory: &Path) -> io::Result<()> {
     let walk = || {
         let mut below = Vec::new();
@@ -195,8 +195,9 @@ fn create(root: &Path, volume: &str, storage: &Storage) -> io::Result<()> {
     fs::set_permissions(".", fs::Permissions::from_mode(storage.mode.unwrap_or(0o755)))
 }
 
-/// Tests whether `source` can still be bind-mounted, by trying it at `probe`. After a GlusterFS pool has changed, the kernel
-/// drops the directory entries above a bound directory. The mount still works, but no container can bind it again.
+/// Tests whether `source` can still be bind-mounted, by mounting it at `probe`. After a GlusterFS pool has changed, the kernel
+/// drops the cached entries of the directories above a bind-mounted one. The existing mount still works, but cannot be
+/// bind-mounted into a container again.
 fn can_be_bound(source: &Path, probe: &Path) -> io::Result<bool> {
     fs::create_dir_all(probe)?;
     let bound = mount(Some(source), probe, None::<&str>, MsFlags::MS_BIND, None::<&str>);

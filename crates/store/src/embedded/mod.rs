@@ -19,8 +19,8 @@ use std::{
 use tokio::sync::{mpsc, oneshot};
 use writer::Queued;
 
-/// The newest file format that this version reads and writes. A file in a newer format is rejected. No older format exists yet,
-/// and one would be converted on opening.
+/// The newest file format that this version reads and writes. A file in a newer format is rejected. No older format exists yet.
+/// Once one does, it is to be converted when the file is opened.
 pub const FILE_FORMAT: u64 = 1;
 /// The maximum number of commits in the writer's queue. Further commits wait until the queue has space.
 pub const MAX_QUEUED: usize = 1_024;

@@ -18,8 +18,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The space reserved in addition to twice the file's length, which is the size that redb grows to. This 1 MiB allows for a large
-/// value that arrives just then.
+/// The extra disk space that is reserved for the database file's next growth, in which redb doubles its length. This 1 MiB allows
+/// for a large value that is written at that moment.
 const EXTRA_RESERVE_BYTES: u64 = 1 << 20;
 /// How long to wait before retrying a reservation that failed for lack of space.
 const RESERVE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ impl PreallocatedFile {
     pub(super) fn new(file: File) -> io::Result<Self> {
         let length = file.metadata()?.len();
         if length > 0 {
-            // Fill the holes in a sparse file that an earlier version wrote.
+            // Fill any holes, because an earlier Roost version may have written a sparse file.
             let _ = allocate(&file, FallocateFlags::FALLOC_FL_KEEP_SIZE, length);
         }
         let roomy = Self { file, reservation: Mutex::new(Reservation::UpTo(0)) };

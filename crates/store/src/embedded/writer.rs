@@ -56,7 +56,8 @@ fn write_all(shared: &SharedState, mut queue: mpsc::Receiver<Queued>) {
                 let error = shared.io_error(e);
                 tracing::error!(%error, commits = replies.len(), "commits failed");
                 replies.into_iter().for_each(|reply| drop(reply.send(Err(error.clone()))));
-                // The database cannot even be read until it is reopened. Exit, so that its owner sees a closed store.
+                // The database cannot even be read until it is reopened. End the writer thread, so that callers see a closed
+                // store.
                 return;
             }
         }

@@ -42,7 +42,6 @@ pub enum TarError {
 pub enum Kind {
     /// Regular file.
     File,
-    /// Directory.
     Directory,
     /// Symbolic link to [`Entry::link`].
     Symlink,

@@ -31,7 +31,7 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Starts a session: estimates the size of the trees, and reads the receiver's inventory.
+    /// Starts a session: estimates the size of the trees, and reads the list of the files that the receiver already has.
     pub fn new(trees: Trees, from: &mut dyn Read) -> io::Result<Self> {
         let total = trees.values().filter_map(|path| estimate_size(&path.canonicalize().ok()?, 0).ok()).sum();
         Ok(Self { total, ..Self::without_estimate(trees, from)? })
@@ -87,8 +87,8 @@ fn estimate_size(path: &Path, depth: usize) -> io::Result<u64> {
     Ok(directory.names()?.iter().filter_map(|name| estimate_size(&directory.entry_path(name).ok()?, depth + 1).ok()).sum())
 }
 
-/// The state of one round's walk over the trees. Its methods take the receiver's entry out of `old` when they reuse or remove it,
-/// and return `None` for a source entry that has vanished.
+/// The state of one pass over the source trees. In its methods, `old` is the receiver's version of an entry, and is taken when
+/// that version is reused or removed. The methods return `None` for a source entry that has vanished.
 struct Walk<'a> {
     to: &'a mut dyn Sink,
     last: bool,
@@ -97,7 +97,8 @@ struct Walk<'a> {
     path: Vec<FileName>,
     /// How many directories of `path` the receiver has entered. The receiver enters only those in which something changed.
     entered: usize,
-    /// The first path and the serial number of each inode that has several hard links.
+    /// For each source inode that has several hard links, its first path and the serial number that identifies the receiver's
+    /// inode.
     links: HashMap<(u64, u64), (Vec<FileName>, u64)>,
     serial: &'a mut u64,
     done: u64,
@@ -224,7 +225,7 @@ impl Walk<'_> {
         old.take().map_or(Ok(()), |_| self.send_change(Change::Remove))
     }
 
-    /// Sends a change to the entry being visited, after making the receiver enter the entry's parent directories.
+    /// Sends a change for the entry being visited, after telling the receiver to enter that entry's parent directories.
     fn send_change(&mut self, build: impl FnOnce(FileName) -> Change) -> io::Result<()> {
         let depth = self.path.len() - 1;
         self.enter(depth)?;

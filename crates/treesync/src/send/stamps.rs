@@ -1,4 +1,5 @@
-//! Decides when an unchanged ctime proves that an entry is unchanged. All other entries are read again in the next round.
+//! Decides when an unchanged ctime proves that an entry is unchanged. Entries without such proof are read again in the next pass
+//! over the tree.
 
 use crate::inventory::Stamp;
 use nix::sys::statfs::{BTRFS_SUPER_MAGIC, EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, fstatfs};
@@ -7,12 +8,12 @@ use std::{
     os::{fd::AsRawFd as _, unix::fs::MetadataExt as _},
 };
 
-/// The number of seconds after a change during which another change could get the same ctime, or the write could still be in
-/// progress.
+/// How many seconds old a ctime must be to be reliable. Before that, another change could get the same ctime, or the write could
+/// still be in progress.
 const RECENT_SECONDS: i64 = 2;
 
-/// Returns the stamp of an entry that is about to be read, or `None` if the entry changed too recently for its ctime to be
-/// reliable.
+/// Returns the fingerprint ([`Stamp`]) of an entry that is about to be read, or `None` if the entry changed too recently for its
+/// ctime to be reliable.
 pub fn reliable_stamp(stat: &Metadata, as_of: Option<u64>) -> Option<Stamp> {
     ((as_of.unwrap_or_else(base::env::now_millis) / 1000).cast_signed().saturating_sub(stat.ctime()) >= RECENT_SECONDS)
         .then(|| Stamp::from_metadata(stat))

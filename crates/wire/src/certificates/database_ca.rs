@@ -1,6 +1,7 @@
 //! The certificate authority of one database instance.
 //!
-//! It is separate from the cluster's authority, so a database's key cannot pass for a server, and a client trusts one instance only.
+//! It is separate from the cluster's CA, so a database's key cannot authenticate as a cluster server, and a client trusts only
+//! that instance.
 
 use crate::authority::{ValidityPeriod, params};
 use api::{Error, Result};

@@ -1,4 +1,5 @@
-//! Connects to a manager with a context's link, which has several addresses, a pinned CA and a bearer token.
+//! Connects to a manager with the connection link of a CLI context. The link has several addresses, a pinned CA and a bearer
+//! token.
 
 use crate::connection::{
     io::{CONNECT_TIMEOUT, Connection, connect_tls},

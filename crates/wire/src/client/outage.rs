@@ -3,12 +3,13 @@
 use api::{Error, Kind, Name};
 use serde::{Deserialize, Serialize};
 
-/// File name of the agent's socket for root, beside the manager's. It serves lists, logs and `exec` for the server's own containers.
+/// The file name of the agent's root-only socket, in the same directory as the manager's socket. It serves lists, logs and `exec`
+/// for the server's own containers.
 pub const SOCKET: &str = "local.sock";
-/// The path on that socket that returns an [`Outage`], or `null` while the agent is connected to the manager.
+/// The API path on the agent's [`SOCKET`] that returns an [`Outage`], or `null` while the agent is connected to the manager.
 pub const PATH: &str = "/v1/outage";
 
-/// An agent's statement that it has lost the manager.
+/// An agent's report that it cannot reach the manager.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
     /// The agent's own server.
@@ -29,7 +30,8 @@ pub fn manager_down(server: Option<&Name>, address: &str) -> Error {
     ))
 }
 
-/// Names the manager in the error of a failed connection to it. Other errors, such as a refused certificate, stay as they are.
+/// Turns a failure to reach the manager into the [`manager_down`] error, with the cause as a detail. Other errors, such as a
+/// refused certificate, are returned unchanged.
 pub(crate) fn explain(address: &str, cause: Error) -> Error {
     if cause.kind != Kind::Unreachable {
         return cause;

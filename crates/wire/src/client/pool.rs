@@ -38,7 +38,7 @@ pub(crate) struct Pool {
     /// The tasks that drive the connections. Each ends when its connection is no longer used.
     pub tasks: Scope,
     idle: Mutex<Vec<(Sender, Instant)>>,
-    /// When an idle connection was offered to the next stream.
+    /// When [`Self::offer_to_stream`] last allowed a streaming request to reuse an idle connection.
     offered: Mutex<Option<Instant>>,
 }
 
@@ -58,7 +58,7 @@ impl Pool {
         *self.offered.lock().ignore_poison() = Some(env::instant());
     }
 
-    /// Returns the idle connection that was just offered, or else a new connection.
+    /// Returns an idle connection if [`Self::offer_to_stream`] was called just before, or else a new connection.
     pub async fn connect_for_stream(&self) -> Result<Sender> {
         let offered = self.offered.lock().ignore_poison().take();
         match offered.filter(|at| at.elapsed() < STREAM_REUSE_WINDOW).and_then(|_| self.take_idle()) {

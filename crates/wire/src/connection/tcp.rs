@@ -59,8 +59,8 @@ impl Tcp {
     }
 }
 
-/// Whether the peer's machine has left retransmissions or probes unacknowledged for [`PEER_TIMEOUT`]. Keepalive probes it every
-/// few seconds, so a live machine has always responded recently, even if its program is not reading.
+/// Whether the peer's machine has left retransmissions or probes unacknowledged for [`PEER_TIMEOUT`]. Keepalive probes are sent
+/// every few seconds, so a live machine has always responded recently, even if its program is not reading.
 fn is_dead(stream: &TcpStream) -> io::Result<bool> {
     // SAFETY: all-zero is a valid tcp_info, and the kernel writes no more than its length.
     let info = unsafe {

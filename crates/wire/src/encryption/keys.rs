@@ -61,7 +61,7 @@ impl Keys {
         ids.iter().all(|id| own.contains(id))
     }
 
-    /// Whether the file has these keys and no others.
+    /// Whether the key file contains exactly the keys with these ids.
     pub fn is_exactly(&self, ids: &[String]) -> bool {
         self.has(ids) && self.ids().len() == ids.len() && !self.lock().unsaved
     }
@@ -81,7 +81,7 @@ impl Keys {
         held.save()
     }
 
-    /// Deletes all keys but these. Blocks.
+    /// Deletes all keys except those with these ids. Blocks on file I/O.
     pub fn retain(&self, ids: &[String]) -> Result<()> {
         let mut held = self.lock();
         held.keys.retain(|key| ids.contains(&key.id()));
@@ -99,10 +99,10 @@ impl Keys {
         keys.iter().rev().find_map(|key| key.open(sealed).ok()).ok_or_else(damaged)
     }
 
-    /// Re-encrypts a value with the key `id`. Returns `None` if it already uses that key.
+    /// Re-encrypts a value with the key `id`. Returns `None` if the value already uses that key.
     ///
-    /// The nonce is kept, so it identifies the value across rotations. This is safe, because no key is used with one nonce for
-    /// two different values.
+    /// The nonce is kept, so that it identifies the value across key rotations. This is safe, because no key is used with one
+    /// nonce for two different values.
     pub fn reseal(&self, sealed: &str, id: &str) -> Result<Option<String>> {
         let key = self.lock().keys.iter().find(|key| key.id() == id).cloned().ok_or_else(damaged)?;
         if key.open(sealed).is_ok() {

@@ -20,10 +20,10 @@ pub fn canonical(passphrase: &str) -> &str {
     passphrase.trim_start_matches(BOM).trim_end()
 }
 
-/// Returns the forms in which a passphrase may have been set, most likely first.
+/// Returns the spellings with which a passphrase may have been set, most likely first.
 ///
-/// Clusters may have stored it with a byte order mark or trailing spaces. The original file reproduces that form exactly. For a
-/// typed passphrase, up to two trailing spaces are tried.
+/// A cluster's passphrase may have been set with a byte order mark or trailing spaces. Reading the original file reproduces that
+/// spelling exactly. For a typed passphrase, up to two trailing spaces are tried.
 fn stored_forms(passphrase: &str) -> Vec<String> {
     let (clean, mut forms) = (canonical(passphrase), Vec::new());
     let endings = [&passphrase.trim_start_matches(BOM)[clean.len()..], "", " ", "  "];
@@ -36,7 +36,8 @@ fn stored_forms(passphrase: &str) -> Vec<String> {
     forms
 }
 
-/// Derives the public key that keys are wrapped for, with a new salt. Blocks for a fraction of a second.
+/// Derives from the passphrase and a new salt the public key that the cluster's keys are encrypted to. Blocks for a fraction of a
+/// second.
 pub fn recipient(passphrase: &str) -> Result<Recovery> {
     let salt = hex::encode(env::random_bytes::<16>());
     Ok(Recovery { recipient: public_key_hex(&derive_private_key(canonical(passphrase), &salt)?), salt, ..Recovery::default() })

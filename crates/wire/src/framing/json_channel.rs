@@ -35,7 +35,6 @@ impl Incoming {
 }
 
 impl Outgoing {
-    /// Sends a value.
     pub async fn send(&mut self, value: &(impl Serialize + Sync)) -> Result<()> {
         let line = serde_json::to_string(value).map_err(|error| Error::failed(error.to_string()))? + "\n";
         self.0.write_all(line.as_bytes()).await.map_err(broken)?;

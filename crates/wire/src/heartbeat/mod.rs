@@ -22,21 +22,21 @@ use std::{
 
 /// The time between two heartbeats.
 pub const INTERVAL: Duration = Duration::from_millis(250);
-/// Header of `GET /v1/agent/assignment` in which an agent sends its session's key.
+/// The header of `GET /v1/agent/assignment` in which an agent sends the key that authenticates its heartbeats.
 pub const HEADER: &str = "roost-heartbeat-key";
 
 const MAGIC: &[u8; 4] = b"rhb1";
 const ACK_MAGIC: &[u8; 4] = b"rha1";
-/// One beat in this many is acknowledged, beginning with the first.
+/// The manager acknowledges one heartbeat in this many, beginning with the first.
 const ACK_EVERY: u64 = 2;
-/// Most datagrams that a sender reads between two beats, so that a flood cannot delay a beat.
+/// The maximum number of datagrams that a sender reads between two heartbeats, so that a flood cannot delay the next one.
 const ACKS_READ_MAX: usize = 16;
 const TAG_LEN: usize = 16;
 const COUNTER_LEN: usize = 8;
 /// The size of a datagram with the longest possible server name, in bytes.
 const DATAGRAM_MAX: usize = MAGIC.len() + COUNTER_LEN + api::primitives::name::NAME_MAX + TAG_LEN;
 
-/// The secret of one session between an agent and its manager.
+/// The HMAC key that authenticates the heartbeats of one session between an agent and its manager.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key([u8; 32]);
 
@@ -262,7 +262,8 @@ impl Listener {
         }
     }
 
-    /// Acknowledges a server's newest beat if it is due. A failed send is like a datagram lost on the way.
+    /// Acknowledges a server's newest heartbeat, if it is one in every [`ACK_EVERY`]. A failed send is treated as a lost
+    /// datagram.
     fn acknowledge(&self, server: &Name, to: SocketAddr) {
         let sessions = self.lock();
         let Some(session) = sessions.get(server).filter(|session| session.last % ACK_EVERY == 1) else { return };

@@ -139,8 +139,8 @@ pub fn ndjson_results<T: Serialize + Send + 'static>(stream: impl Stream<Item = 
     batched_response(lines)
 }
 
-/// Builds a streaming response that batches the lines that are ready. Sent singly, each line would cost a system call and a chunk
-/// on every server that it passes.
+/// Builds a streaming response that sends all lines that are ready in one chunk. Otherwise each line would cost a system call and
+/// a chunk on every server that relays it.
 fn batched_response(lines: impl Stream<Item = Result<Bytes, serde_json::Error>> + Send + 'static) -> Response {
     let together = lines
         .ready_chunks(MAX_BATCH_LINES)

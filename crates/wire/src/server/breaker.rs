@@ -49,7 +49,7 @@ impl Breaker {
     }
 }
 
-/// A connection whose reads and writes fail once its [`Breaker`] trips.
+/// A connection whose reads and writes fail once its [`Breaker`] has aborted it.
 pub(super) struct Guarded {
     io: Connection,
     breaker: Breaker,

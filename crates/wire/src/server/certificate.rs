@@ -1,5 +1,5 @@
-//! The certificate that a TLS server presents. curl and Prometheus compare it with the host in their URL, so a manager's is
-//! reissued when its host names change.
+//! The certificate that a TLS server presents. curl and Prometheus compare it with the host in their URL, so a manager's
+//! certificate is reissued when its host names change.
 
 use crate::{
     connection::tls,

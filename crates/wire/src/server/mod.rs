@@ -41,7 +41,7 @@ use tower::ServiceExt as _;
 pub const CONNECTIONS_MAX: u32 = 4096;
 /// The timeout for a request's headers, counted from the start of the connection or from the previous response.
 pub const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long requests in progress may continue after the scope stops.
+/// How long requests in progress may continue after the server's task scope is told to stop.
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// The delay after a failed `accept`. That happens when file descriptors run out, and the delay lets other connections close.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -49,8 +49,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// A connection's permit, one of [`CONNECTIONS_MAX`]. It is released when the last clone is dropped.
 pub(crate) type ConnectionPermit = Arc<OwnedSemaphorePermit>;
 
-/// Serves the router to root on a Unix socket until the scope stops. A dead process's socket is replaced, and a live one is an
-/// error.
+/// Serves the router on a root-only Unix socket until `scope` stops. A socket that a dead process left is replaced. Fails if a
+/// live process listens at the path.
 pub async fn serve_unix(router: Router, path: &Path, scope: Scope) -> Result<()> {
     serve_unix_on(router, bind_unix(path).await?, scope).await
 }
@@ -229,7 +229,7 @@ impl Caller {
     }
 }
 
-/// Whether the process at the other end is root's.
+/// Whether the peer process runs as root.
 fn is_root(stream: &UnixStream) -> io::Result<bool> {
     Ok(stream.peer_cred()?.uid() == 0)
 }

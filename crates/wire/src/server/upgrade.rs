@@ -1,4 +1,4 @@
-//! The server's side of `roost-stream/1`.
+//! The server's side of the HTTP upgrade to `roost-stream/1`, the framed protocol of `exec` and `attach`.
 
 use super::{ApiError, ConnectionPermit};
 use crate::connection::io::Upgraded;

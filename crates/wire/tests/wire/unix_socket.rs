@@ -129,7 +129,7 @@ async fn a_small_request_takes_well_under_a_millisecond() {
     }
     fresh.sort();
     println!("unix socket, new connection: median {:?}, 99 % {:?}", fresh[50], fresh[98]);
-    // The limits allow for an unoptimised build on a busy machine. A release build needs a fraction of them.
+    // The time limits allow for an unoptimised build on a busy machine. A release build needs a fraction of that time.
     assert!(times[150] < Duration::from_millis(5) && fresh[50] < Duration::from_millis(10));
     scope.stop();
 }

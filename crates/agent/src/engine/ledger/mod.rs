@@ -73,7 +73,7 @@ pub enum AssignmentRejected {
     NoTemplate(String, String),
 }
 
-/// The persistent state of a pod that cannot be observed through the drivers.
+/// The state of a pod that the agent saves on disk, because it cannot be observed through the drivers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodRecord {
     /// The pod's name as shown to users.
@@ -82,17 +82,20 @@ pub struct PodRecord {
     pub kind: ContainerKind,
     /// The grace period for stopping the pod.
     pub grace: Span,
-    /// The value of `PodAssignment::restarts` at the last start. If it is unknown (`None`), no restart request counts as new.
+    /// The number of requested restarts (`PodAssignment::restarts`) when the pod was last started. A higher number in the
+    /// assignment is a new request. If this is `None`, no request counts as new.
     pub asked: Option<u32>,
     /// The number of times the pod has been started.
     pub starts: u32,
     /// The value of `starts` before the last start that a user requested. Later restarts were caused by the restart policy.
     #[serde(default)]
     pub asked_at: u32,
-    /// Whether the pod was stopped in order to be restarted, whatever its restart policy, as after a failed probe.
+    /// Whether the agent stopped the pod in order to restart it, for example after a failed probe. The pod is then started again
+    /// regardless of its restart policy.
     #[serde(default)]
     pub revived: bool,
-    /// Whether the pod was healthy at its last health change. This keeps an adopted pod in DNS and routes.
+    /// Whether the pod was healthy when its health last changed. After an agent restart, this keeps a healthy pod in DNS and
+    /// routes.
     pub healthy: bool,
     /// Whether the pod was stopped deliberately.
     pub halted: bool,
@@ -109,7 +112,7 @@ pub struct PodRecord {
     /// The volumes that the pod was last started with.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub volumes: BTreeSet<String>,
-    /// The volume leases that the pod was last started under.
+    /// The names of the volume write leases that the pod was last started with.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub leases: BTreeSet<String>,
 }
@@ -187,7 +190,7 @@ impl Ledger {
         }
     }
 
-    /// Reads the last assignment. A corrupt file, as a power cut can leave it, counts as no assignment.
+    /// Reads the last assignment. A file that is corrupt, for example after a power cut, counts as no assignment.
     pub fn assignment(&self) -> Result<Option<Assignment>, LedgerError> {
         load(&self.assignment_path())
     }

@@ -27,7 +27,8 @@ impl ContainerPath {
         let find =
             |root: &Root, path: &str| if self.query.follow { Source::follow(root, path) } else { Source::find(root, path) };
         let mut source = match find_in_mount(&mounts, asked) {
-            // Files in a volume are stored with unshifted owners. Any id mapping is applied by the mount.
+            // Files in a volume are stored with the owner ids that the container sees, so no id offset is needed. The mount
+            // applies any id mapping.
             Some((directory, inside)) => find(&Root::open(&directory)?, &inside)?,
             None => find(&own, asked)?,
         }
@@ -36,7 +37,7 @@ impl ContainerPath {
             for (place, mount) in mounts.below(&relative(asked)) {
                 let subpath = mount.subpath.clone().unwrap_or_default();
                 match Source::follow(&Root::open(&mount.source)?, &format!("/{}", subpath.display())) {
-                    // The subpath is created at the first start.
+                    // The mount's subpath does not exist until the container's first start.
                     Err(error) if error.kind == api::Kind::NotFound => {}
                     found => source.mount(&place, found?),
                 }
@@ -58,7 +59,7 @@ impl ContainerPath {
 /// If `path` is inside a mounted directory, returns that mount's source and the path inside it.
 fn find_in_mount(mounts: &Mounts<'_>, path: &str) -> Option<(PathBuf, String)> {
     let (mount, inside) = mounts.find(&relative(path)).filter(|(mount, _)| mount.source.is_dir())?;
-    // Keep a trailing slash, which means that a symbolic link is followed.
+    // Keep a trailing slash, because it means that a symbolic link at the end of the path is followed.
     let end = if path.ends_with('/') || path.ends_with("/.") { "/." } else { "" };
     Some((mount.source.clone(), format!("/{}{end}", inside.display())))
 }

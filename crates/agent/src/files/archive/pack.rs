@@ -63,7 +63,7 @@ impl Source {
         stat.is_ok_and(|stat| stat.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFDIR.bits())
     }
 
-    /// Packs `volume` instead of the source's own content at the relative path `place`.
+    /// Makes the archive contain `volume` instead of this source's own content at `place`, which is relative to this source.
     pub fn mount(&mut self, place: &Path, volume: Self) {
         self.mounts.push(Self { label: self.label.join(place), ..volume });
     }

@@ -51,7 +51,7 @@ struct UnpackTarget<'a> {
     root: &'a Root,
     base: &'a PathBuf,
     mounts: Mounts<'a>,
-    /// Whether the current entry goes into a mount, where owners are not shifted.
+    /// Whether the current entry is written into a mounted directory, where owner ids get no user namespace offset.
     is_mounted: Cell<bool>,
     /// The first entry that was left out because a mount would hide it.
     hidden: OnceCell<PathBuf>,

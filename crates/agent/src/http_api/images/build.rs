@@ -10,8 +10,8 @@ use driver::{DriverError, image::BlobSource};
 use std::{io::Read, sync::Arc};
 use wire::server::ApiError;
 
-/// Handles `POST /v1/images:build`. The body is an archive as described in `api::image::build`. The returned record has a placeholder
-/// name, and the caller assigns the cluster-wide one.
+/// Handles `POST /v1/images:build`. The body is an archive as described in `api::image::build`. The new image is returned with a
+/// placeholder name, and the caller assigns its cluster-wide name.
 pub async fn build(State(ctx): AppState, body: Body) -> Result<Response, ApiError> {
     let mut archive = file_copy::body_reader(&ctx.scope, body);
     let (source, shared) = (source(&ctx), Arc::clone(&ctx));

@@ -22,7 +22,7 @@ use std::{
 };
 use wire::server::{ApiError, Body};
 
-/// Handles `POST …/commit`. The returned record is named after its digest, and the caller assigns the cluster-wide name.
+/// Handles `POST …/commit`. The new image is returned with its digest as its name, and the caller assigns its cluster-wide name.
 pub async fn commit(State(ctx): AppState, Instance(id): Instance, Body(order): Body<CommitOrder>) -> Result<Response, ApiError> {
     let container = crate::http_api::select_container(&ctx, id, order.container.clone())?;
     let (base, source) = base_image(&ctx, id, &container)?;

@@ -33,8 +33,8 @@ use wire::server::{self, ApiError, ndjson, ndjson_results, receiver_stream};
 const PROGRESS_QUEUE_LEN: usize = 64;
 /// How long a request waits for a permit before the client is notified that it is queued.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_millis(300);
-/// How long removing one image waits for a moment with no image transfer in progress. It is short because a user is waiting. The
-/// next prune removes whatever is left.
+/// How long the removal of one image waits until no image transfer is in progress. The timeout is short because a user is
+/// waiting. The next prune removes whatever is left.
 const DELETE_LOCK_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a prune waits for a moment with no image transfer in progress. It is shorter than the manager's timeout for the
 /// request.
@@ -250,8 +250,8 @@ fn with_permit<T>(_turn: TaskPermit, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Registers an image that is now on this server: adds it to the agent's report and wakes the pods that wait for it. Returns its
-/// record.
+/// Registers an image that is now on this server: adds it to the agent's report and wakes the pods that wait for it. Returns the
+/// image's metadata.
 pub fn register_image(ctx: &Arc<AgentContext>, name: String, image: LocalImage) -> ImageRecord {
     let record = ImageRecord {
         name,
@@ -286,8 +286,9 @@ pub async fn delete(State(ctx): AppState, Path(digest): Path<String>) -> Result<
     Ok(Json(()))
 }
 
-/// Handles `POST /v1/images:prune`: removes all images except the listed ones and those that local instances need. The response
-/// starts once the images are no longer listed. Its only line, the number of bytes freed, follows when their files are deleted.
+/// Handles `POST /v1/images:prune`: removes all images except those in the request and those that local instances need. The
+/// response headers are sent once the images have left the store's listing. The body, one line with the number of bytes freed,
+/// follows when their files are deleted.
 pub async fn prune(State(ctx): AppState, server::Body(mut keep): server::Body<Vec<String>>) -> Result<Response, ApiError> {
     let alone = lock_content(&ctx, PRUNE_LOCK_TIMEOUT).await?;
     if let Some(assignment) = ctx.lock().assignment.as_ref() {
@@ -307,8 +308,8 @@ async fn delete_files(work: impl FnOnce() -> driver::Result<u64> + Send + 'stati
     Scope::blocking(work).await.map_err(Error::failed)?.map_err(|error| Error::failed(error.message))
 }
 
-/// Takes the exclusive lock that removing content requires, and cancels background copies to get it. The lock is polled instead
-/// of queued for, so that new image tasks do not wait behind the removal.
+/// Takes the exclusive lock that removing image content requires, and cancels background image copies to get it. It polls the
+/// lock instead of joining its queue, so that new image tasks do not wait behind the removal.
 async fn lock_content(ctx: &AgentContext, timeout: Duration) -> Result<OwnedRwLockWriteGuard<()>> {
     let gap = async {
         loop {

@@ -1,7 +1,7 @@
-//! Root's socket for this server's own containers. It has the manager's paths for lists, logs and `exec`, so the command line can use it
-//! while the manager is unreachable. It changes nothing that the manager stores.
+//! A local API socket through which root reaches this server's own containers. It serves the same paths as the manager for lists,
+//! logs and `exec`, so the command line can use it while the manager is unreachable. It changes nothing that the manager stores.
 //!
-//! It is separate from the manager's socket, so that no API client takes one server's list for the cluster's.
+//! It is separate from the manager's socket, so that no API client mistakes one server's list for the cluster's.
 
 mod view;
 
@@ -37,7 +37,7 @@ use wire::{
 /// How long the manager must be unreachable before commands stop waiting for it. A manager that merely restarts is back sooner.
 const OUTAGE_AFTER: Duration = Duration::from_secs(3);
 
-/// The state of the handlers.
+/// The state that the local socket's handlers share.
 #[derive(Clone)]
 struct LocalState {
     ctx: Arc<AgentContext>,
@@ -91,8 +91,8 @@ impl LocalState {
         view::containers(&self.ctx.server, &self.ctx.lock())
     }
 
-    /// Resolves a target to a local instance. The target is a container, a job's slot, or a job with only one instance on this
-    /// server.
+    /// Resolves a name to an instance on this server. The name is that of a container, of a job's numbered replica such as
+    /// `web/3`, or of a job with only one instance here.
     fn resolve(&self, text: &str) -> Result<(InstanceId, ContainerDetail)> {
         let target: Target = text.parse()?;
         let name = Target { server: None, ..target.clone() }.to_string();
@@ -102,7 +102,7 @@ impl LocalState {
         all.retain(
             |one| if is_named { one.view.name == name } else { one.view.job.as_ref().is_some_and(|job| job.as_str() == name) },
         );
-        // During an upgrade a slot has two instances. Prefer the ready one, and otherwise the newest.
+        // During an upgrade, one replica of a job has two instances. Prefer the ready one, and otherwise the newest.
         let is_running =
             |view: &ContainerView| view.wanted == Some(Wanted::Run) && view.state == api::view::InstanceState::Running;
         let is_ready = |view: &ContainerView| is_running(view) && view.health == Some(api::report::Health::Healthy);
@@ -130,7 +130,7 @@ async fn show(State(local): State<LocalState>, Path(target): Path<String>) -> Ap
     Ok(Json(local.resolve(&target)?.1))
 }
 
-/// Confirms that a name is this server's, for `ls s2:`.
+/// Succeeds if `name` is this server's name. The command line asks this for a server prefix, as in `roost ls s2:`.
 async fn server(State(local): State<LocalState>, Path(name): Path<Name>) -> ApiResult<Json<()>> {
     if name == local.ctx.server { Ok(Json(())) } else { Err(local.manager_down().into()) }
 }

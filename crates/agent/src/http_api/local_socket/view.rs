@@ -17,7 +17,7 @@ use api::{
 use ipnet::{Ipv4Net, Ipv6Net};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-/// Returns every assigned instance: standalone containers first, then the instances of jobs by slot.
+/// Returns every assigned instance: standalone containers first, then the instances of jobs by replica number.
 pub fn containers(server: &Name, state: &State) -> Vec<ContainerDetail> {
     let Some(assignment) = &state.assignment else { return Vec::new() };
     let detail = |(id, report): (InstanceId, InstanceReport)| {

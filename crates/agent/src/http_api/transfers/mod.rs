@@ -49,8 +49,8 @@ pub async fn prepare(State(ctx): AppState, Instance(id): Instance) -> Result<Jso
     Ok(Json(Scope::blocking(move || crate::files::unstarted_container::ensure_files(&ctx, id)).await.map_err(Error::failed)??))
 }
 
-/// Handles `POST /v1/transfers:keep`: completes a successful transfer by adopting the volumes' snapshots and removing the staging
-/// directory.
+/// Handles `POST /v1/transfers:keep`: completes a successful transfer. It moves the received snapshots into their volumes and
+/// removes the staging directory.
 pub async fn complete(State(ctx): AppState, Body(files): Body<InstanceFiles>) -> Result<Json<()>, ApiError> {
     validate_volume_names(&files)?;
     let staging = Staging::lock(&ctx.volumes, files.id).await?;
@@ -80,8 +80,8 @@ fn validate_volume_names(files: &InstanceFiles) -> Result<()> {
     wrong.map_or(Ok(()), |volume| Err(Error::usage(format!("{volume:?} is not a volume's name"))))
 }
 
-/// Locks the staging directory, and withdraws the volumes that an earlier session of this transfer published, unless another
-/// container now mounts them.
+/// Locks the transfer's staging directory. Volumes that an earlier attempt of this transfer has put in place are moved back into
+/// it, unless another container now mounts them.
 async fn reset_staging(ctx: &AgentContext, files: &InstanceFiles) -> Result<Staging> {
     validate_volume_names(files)?;
     let staging = Staging::lock(&ctx.volumes, files.id).await?;
@@ -124,8 +124,8 @@ pub fn instance_trees(ctx: &AgentContext, files: &InstanceFiles) -> Result<Trees
 fn quiesce(ctx: &Arc<AgentContext>, files: &InstanceFiles) -> Result<Hold> {
     if files.moves {
         await_stop(ctx, files.id)?;
-        // Flush the ledger, or after a power cut an older assignment would restart the instance. A failed flush does not abort
-        // the move, because the container should leave a failing disk.
+        // Flush the saved assignment, or after a power cut an older one would restart the instance. A failed flush does not abort
+        // the move, because it must be possible to move a container off a failing disk.
         if let Err(error) = ctx.ledger.flush() {
             tracing::warn!(%error, "the assignment that stops the instance is not on disk");
         }

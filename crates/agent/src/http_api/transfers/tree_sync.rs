@@ -18,8 +18,8 @@ const BUFFER_SIZE: usize = 256 << 10;
 /// How long a write may block because the peer is not reading. The wait is limited because a container may be frozen meanwhile.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Sends one round of changes each time the peer requests one. `quiesce` stops all writers before the last round, and the guard
-/// that it returns is dropped after that round.
+/// Sends the files that have changed, in one pass each time the peer requests one. `quiesce` stops all writers before the last
+/// pass, and the guard that it returns is dropped after that pass.
 pub fn send<G>(scope: &Scope, parts: Parts, trees: Trees, quiesce: impl FnOnce() -> io::Result<G> + Send + 'static) -> Response {
     session(scope, parts, move |from, to| {
         let mut sender = Sender::new(trees, from)?;
@@ -35,7 +35,7 @@ pub fn send<G>(scope: &Scope, parts: Parts, trees: Trees, quiesce: impl FnOnce()
     })
 }
 
-/// Receives rounds of changes. `complete` runs after the last round, before that round is acknowledged.
+/// Receives changed files in repeated passes. `complete` runs after the last pass, before that pass is acknowledged.
 pub fn receive(
     scope: &Scope,
     parts: Parts,
@@ -69,7 +69,7 @@ where
                 Err(error) => Signal::Failed(error.to_string()).write(&mut to)?,
                 Ok(()) => {}
             }
-            // Closing with unread bytes would reset the connection, and the last signal could be lost.
+            // Closing with unread bytes would reset the connection, and the last message to the peer could be lost.
             io::copy(&mut from, &mut io::sink())
         });
         let ended = ended.await;

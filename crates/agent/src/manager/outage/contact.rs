@@ -14,8 +14,8 @@ struct ContactState {
     /// The time of the last contact, or of the agent's start.
     last: Instant,
     in_session: bool,
-    /// Whether a heartbeat acknowledgement has ever arrived. An older manager sends none and a stateless firewall drops them. In
-    /// those cases only the end of the session indicates an outage.
+    /// Whether a heartbeat acknowledgement has ever arrived. A manager of an older version sends none, and a stateless firewall
+    /// drops them. In those cases only the end of the session indicates an outage.
     gets_acks: bool,
 }
 
@@ -57,7 +57,7 @@ impl Contact {
         }
     }
 
-    /// Returns when the manager has been silent for this long.
+    /// Waits until the manager has been silent for `length`.
     pub async fn wait_for_silence(&self, length: Duration) {
         while let Some(left) = length.checked_sub(self.silence()).filter(|left| !left.is_zero()) {
             sleep(left).await;

@@ -1,7 +1,8 @@
-//! Keeps a server's routes and names correct while the manager is unreachable.
+//! Keeps a server's routes and DNS names correct while the manager is unreachable.
 //!
-//! With a manager, this module only waits for the acknowledgements of heartbeats to stop. Without one, it asks the other servers about
-//! their backends (`probe`), and [`crate::manager::outage::withheld_backends`] decides which to take out.
+//! While the manager is reachable, this module only watches for heartbeats that go unacknowledged. During an outage it asks the
+//! other servers about their backends (`peer_polling`), and [`crate::manager::outage::withheld_backends`] decides which backends
+//! to remove.
 
 mod contact;
 mod peer_polling;
@@ -25,19 +26,20 @@ use std::{collections::BTreeSet, fs, io, path::PathBuf, sync::Arc, time::Duratio
 use tokio::time::sleep;
 use wire::identity::Identity;
 
-/// How long the manager may be silent before this server checks its backends itself. One lost acknowledgement does not reach
-/// this.
+/// How long the manager may be silent before this server checks its backends itself. A single lost heartbeat acknowledgement
+/// causes a shorter silence.
 const SILENCE_THRESHOLD: Duration = Duration::from_millis(1250);
-/// Time between two decisions during an outage.
+/// How often this server decides which backends to remove from its routes and DNS answers during a manager outage.
 const DECISION_PERIOD: Duration = Duration::from_millis(250);
-/// How long withheld backends stay out after the manager is back, unless they recover. A manager that has just started needs up to
-/// seven seconds to find that a server is lost.
+/// How long the backends that were removed during an outage stay removed after the manager is back, unless they recover. A
+/// manager that has just started needs up to seven seconds to find that a server is lost.
 const HANDOVER_PERIOD: Duration = Duration::from_secs(15);
 
 /// Waits for manager outages and handles them, until shutdown.
 pub async fn run(ctx: Arc<AgentContext>, contact: Arc<Contact>, identity: Identity) -> Result<(), String> {
     loop {
-        // An agent that restarts during an outage continues immediately with the saved set of withheld backends.
+        // An agent that restarts during an outage does not wait to detect it again, but continues with the saved set of removed
+        // backends.
         if ctx.lock().withheld.is_empty() {
             contact.wait_for_silence(SILENCE_THRESHOLD).await;
         }
@@ -54,7 +56,8 @@ pub async fn run(ctx: Arc<AgentContext>, contact: Arc<Contact>, identity: Identi
     }
 }
 
-/// Applies the answers of the other servers until the manager has taken over, or until the probes need a newer assignment.
+/// Periodically removes and restores backends according to the other servers' responses. Returns once the manager is back and no
+/// backend is left out, or when the assignment changes during the outage, so that polling can restart.
 async fn decide(ctx: &Arc<AgentContext>, contact: &Contact, generation: u64) {
     let mut last_silent = base::env::timer();
     loop {
@@ -99,8 +102,8 @@ async fn apply(ctx: &Arc<AgentContext>, next: Withheld) {
     }
 }
 
-/// Gives the DNS server the assignment's names without the withheld backends. The lock is held so that an older table cannot overtake
-/// a newer one; the driver only puts the table into a channel.
+/// Gives the DNS server the assignment's records, without the backends removed during an outage. The state lock is held so that
+/// older records cannot overwrite newer ones. That is cheap, because the callback only sends to a channel.
 pub fn publish_names(ctx: &AgentContext) {
     let state = ctx.lock();
     let Some(assignment) = &state.assignment else { return };
@@ -132,7 +135,7 @@ pub fn own_status(state: &State) -> Option<Status> {
     Some(status)
 }
 
-/// The names under which the manager's table lists an instance.
+/// Returns the DNS names under which the manager lists an instance.
 fn dns_names(told: &Desired<'_>) -> Vec<String> {
     let own = match told.pod.display.split_once('/') {
         Some((job, slot)) => vec![job.to_owned(), format!("tasks.{job}"), format!("{job}-{slot}.{job}")],
@@ -141,12 +144,14 @@ fn dns_names(told: &Desired<'_>) -> Vec<String> {
     own.into_iter().chain(told.template.naming.aliases.iter().map(ToString::to_string)).collect()
 }
 
-/// Returns the file for the withheld backends. It is in the run directory, so it survives an agent restart but not a reboot.
+/// Returns the path of the file that lists the backends removed during an outage. It is in the run directory, so it survives an
+/// agent restart but not a reboot.
 fn withheld_file(ctx: &AgentContext) -> PathBuf {
     ctx.projected_dir.with_file_name("withheld.json")
 }
 
-/// Loads the withheld backends that the previous agent saved. A missing or damaged file means that nothing is withheld.
+/// Loads the set of removed backends that the previous agent saved during an outage. A missing or damaged file counts as an empty
+/// set.
 pub fn load(ctx: &AgentContext) -> Withheld {
     fs::read(withheld_file(ctx)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
 }

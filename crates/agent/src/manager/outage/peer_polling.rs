@@ -1,8 +1,9 @@
 //! Polls the other servers about their backends during a manager outage, and records the replies in the agent's state.
 //!
 //! Each server's agent reports which of its instances are ready. If an agent does not reply, a probe through the container
-//! network distinguishes a dead agent from a dead machine. The agent's port cannot do that: a NAT router or a firewall refuses
-//! connections on behalf of a dead machine, and so does a machine that has rebooted without starting Roost.
+//! network distinguishes a dead agent from a dead machine. A refused connection to the agent's port would prove nothing: a NAT
+//! router or a firewall refuses connections on behalf of a dead machine, and so does a machine that has rebooted without starting
+//! Roost.
 
 use super::own_status;
 use crate::{
@@ -36,7 +37,7 @@ use tokio::{
 };
 use wire::{client::Client, identity::Identity};
 
-/// Path of the status on an agent's API.
+/// The API path at which an agent reports which of its instances are ready.
 pub const STATUS_PATH: &str = "/v1/status";
 /// Time between two status requests to one server.
 const STATUS_PERIOD: Duration = Duration::from_secs(1);
@@ -46,7 +47,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_PERIOD: Duration = Duration::from_millis(750);
 /// How many servers without backends are polled as well. Their replies show that this server's own network works.
 const WITNESSES: usize = 3;
-/// The gateway's port for probes. Roost's rules leave it open to other servers.
+/// The port that is probed on another server's container gateway. Roost's firewall rules leave it open to other servers.
 const DNS_PORT: u16 = 53;
 /// The instance port used for probes (RFC 863). It is normally closed, so the kernel replies and the program is not affected.
 const DISCARD_PORT: u16 = 9;
@@ -73,8 +74,8 @@ pub async fn run(ctx: &AgentContext, assignment: &Assignment, identity: &Identit
     std::future::pending().await
 }
 
-/// The servers to ask, each with the addresses of its backends. A server that accepts no inbound connection asks all others, because
-/// they learn its status from its requests.
+/// Returns the servers to poll, each with the addresses of its backends. If this server accepts no inbound connections, it polls
+/// all servers, because they can only learn its status from its requests.
 fn servers_to_poll(assignment: &Assignment) -> Vec<(&Peer, Vec<Ipv4Addr>)> {
     let mut backends: BTreeMap<&Name, Vec<Ipv4Addr>> = BTreeMap::new();
     for ((address, _), located) in withheld_backends::locate(assignment) {
@@ -100,7 +101,7 @@ fn agent_address(assignment: &Assignment, peer: &Peer) -> Option<IpAddr> {
 }
 
 /// Returns the addresses to probe on a server: one backend in the default network, one in an additional network, and the server's
-/// gateway, which its own firewall may block.
+/// container gateway. The server's own firewall may block the gateway.
 fn probe_targets(assignment: &Assignment, peer: &Peer, backends: &[Ipv4Addr]) -> Vec<SocketAddr> {
     let is_routed_here = |address: &&Ipv4Addr| {
         assignment.networks.values().any(|segment| segment.lan().is_none() && segment.range.contains(*address))
@@ -122,13 +123,13 @@ async fn poll_status(ctx: &AgentContext, assignment: &Assignment, server: &Name,
     }
 }
 
-/// Probes a server whenever it has no current status.
+/// Probes a server through the container network whenever its agent has not reported a status recently.
 async fn probe_network(ctx: &AgentContext, server: &Name, targets: Vec<SocketAddr>) {
     loop {
         let now = base::env::timer();
         let expiry = ctx.lock().peers.get(server).and_then(PeerRecord::status_expiry).filter(|expiry| now < *expiry);
         let next = expiry.unwrap_or(now + PROBE_PERIOD);
-        // Before this server has its routes, a probe would leave by the default route.
+        // Wait until this server has its routes to the container network, or a probe would take the default route.
         let has_routes = ctx.lock().applied.is_some();
         if expiry.is_none() && has_routes {
             let answered = timeout_at(next, any_answers(&targets)).await.unwrap_or(false);

@@ -116,8 +116,8 @@ impl Session {
         }
     }
 
-    /// Sends this server's addresses and facts to the manager. The WireGuard key is read each time, because it is rotated while
-    /// the agent runs.
+    /// Sends this server's addresses, resources and capabilities to the manager. The WireGuard key is read each time, because it
+    /// is rotated while the agent runs.
     async fn send_hello(&self, client: &Client, address: Option<IpAddr>) -> Result<IgnoredAny> {
         let places = [("address", address), ("source", address_change::source_address(self.options.manager))];
         let query: Vec<String> = places.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?))).collect();

@@ -26,7 +26,7 @@ const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 /// The default command of a system container.
 const DEFAULT_INIT: &str = "/sbin/init";
 
-/// Images on this server by digest of their manifests.
+/// The images on this server, keyed by manifest digest.
 pub type LocalImages = BTreeMap<String, Arc<LocalImage>>;
 
 /// The server-specific inputs for resolving a pod.
@@ -65,7 +65,7 @@ pub fn pod_run(template: &PodTemplate, images: &LocalImages, place: &PodContext<
     })
 }
 
-/// Digests of the images a template needs, without repetition.
+/// Returns the distinct digests of the images that a template needs.
 pub fn digests(template: &PodTemplate) -> Vec<String> {
     let mut digests: Vec<String> = template.containers.iter().filter_map(|c| c.image.digest.clone()).collect();
     digests.sort();
@@ -117,7 +117,8 @@ fn container_run(
     })
 }
 
-/// The fields of Docker's journald driver, and two for jobs and pods.
+/// Returns the fields of a container's journal entries: those of Docker's journald driver, plus `ROOST_CONTAINER` and, for a
+/// job's instance, `ROOST_JOB`.
 fn journal(template: &ContainerTemplate, place: &PodContext<'_>) -> Vec<(String, String)> {
     let (name, id, image) = (place.pod.display.as_str(), place.id.to_string(), template.image.name.as_str());
     let tag = template.logging.render_tag(name, &id, image);
@@ -143,8 +144,10 @@ fn image_of<'a>(template: &ContainerTemplate, images: &'a LocalImages) -> Result
 }
 
 /// Combines the entrypoint and the command. An entrypoint in the template also discards the image's command, which was meant for
-/// the image's own entrypoint. An empty entrypoint (no words, or one empty word) clears the image's. For a system container, an
-/// image command that is only a shell is ignored, because distribution images set one for use as application containers.
+/// the image's own entrypoint. An empty entrypoint (no words, or one empty word) clears the image's entrypoint.
+///
+/// A system container ignores an image command that is only a shell, because distribution images set such a command for use as
+/// application containers.
 fn argv(template: &ContainerTemplate, config: &ImageConfig) -> Result<Vec<String>, String> {
     let (entrypoint, fallback) = match template.entrypoint.as_deref() {
         Some([only]) if only.is_empty() => (&[][..], &[][..]),

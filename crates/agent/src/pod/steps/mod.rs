@@ -1,8 +1,8 @@
 //! Decides the next step for one pod. This is a pure function of the desired and the observed state, and is evaluated again after
 //! every step.
 //!
-//! A pod starts in the order pull, link, run, and is removed in the order stop, remove, unlink, forget. The next step is always
-//! recomputed and never stored, so a changed assignment, a failed step and an agent restart need no special handling.
+//! The steps that start a pod are `Pull`, `Link` and `Run`. Those that remove it are `Stop`, `Remove`, `Unlink` and `Forget`. The
+//! next step is never stored, so a changed assignment, a failed step and an agent restart need no special handling.
 
 use crate::{
     engine::ledger::PodRecord,
@@ -21,16 +21,16 @@ use api::{
 use driver::runtime::PodState;
 use std::time::Duration;
 
-/// The minimum drain time under an older manager, which does not report when an instance has been withdrawn from DNS and routes.
-/// Resolvers may cache an answer for its one-second TTL, and the new DNS records take a moment to propagate.
+/// The minimum drain time if the manager is of an older version, which does not report when an instance has been withdrawn from
+/// DNS and routes. Resolvers may cache an answer for its one-second TTL, and the new DNS records take a moment to propagate.
 pub const DRAIN_MIN: Duration = Duration::from_millis(1_500);
 /// How long a draining pod must have no connections before it is stopped.
 pub const DRAIN_QUIET: Duration = Duration::from_millis(300);
 /// How often a draining pod's connections are counted.
 pub const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum grace period for a job's instance that was replaced while its server was lost. Its clients already use the
-/// replacement. A returning server must stop such duplicates within ten seconds, and this leaves five of them to detect the
-/// duplicate.
+/// replacement. A server that reconnects must stop such instances within ten seconds, and this value leaves it five seconds to
+/// detect them.
 pub const REPLACED_GRACE: Span = Span::seconds(5);
 /// The maximum grace period for a pod that has failed permanently but still runs. It is short because the pod uses resources that
 /// others need.
@@ -50,7 +50,7 @@ pub struct Observed<'a> {
     pub bridge: bool,
     /// The images that are present on this server.
     pub images: &'a LocalImages,
-    /// The pod's record in the ledger.
+    /// The pod's record, which the agent saves on disk.
     pub record: &'a PodRecord,
     /// The remaining back-off time before the pod may be restarted.
     pub restart_delay: Option<Duration>,
@@ -200,7 +200,7 @@ fn power_on_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
             Step::StopForRestart(told.template.stop_grace)
         }
         (Some(PodState::Running), _) if observed.link != LinkState::Ready && observed.bridge => Step::Link,
-        // This comes first, because a container that has not started can receive neither new limits nor file notifications.
+        // This case comes first, because a container that has not started can receive neither new limits nor file notifications.
         (Some(PodState::Running), Power::On) if observed.healthy_dependency.is_some() => {
             observed.healthy_dependency.clone().map_or(Step::Idle, Step::MarkHealthy)
         }

@@ -51,7 +51,7 @@ pub struct GetRequest {
     /// The maximum time to wait for each container to become healthy, in milliseconds. Default: 10 minutes.
     #[serde(default = "default_timeout")]
     pub timeout: Span,
-    /// Resume the installation with this generation after its progress stream was interrupted.
+    /// Resume an installation whose progress stream was interrupted. The value is the generation from its `begun` message.
     pub resume: Option<u64>,
     /// Report what would be done, without doing it.
     pub dry_run: bool,
@@ -82,7 +82,7 @@ pub const fn default_timeout() -> Span {
     Span::seconds(600)
 }
 
-/// Omits the values of settings, which may be passwords.
+/// The `Debug` output omits the values of settings, which may be passwords.
 impl fmt::Debug for GetRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} with {:?}", self.app, self.settings.keys())
@@ -105,7 +105,7 @@ pub enum GetProgress {
     Note(String),
     /// The app's containers are about to be created.
     Begun {
-        /// The generation of the app's record.
+        /// The version of the app's record. Pass it as `resume` to continue after an interrupted progress stream.
         generation: u64,
         /// The app's newly generated passwords. They are shown only once.
         secrets: BTreeMap<String, String>,

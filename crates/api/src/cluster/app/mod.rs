@@ -33,7 +33,8 @@ pub struct AppRecord {
     /// Present while an installation is in progress. The manager completes it or rolls it back, even if the client disconnects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub making: Option<PendingInstall>,
-    /// Deprecated. A client that creates the containers itself sets this to show other clients that it is busy until this time.
+    /// Deprecated. A client that creates the app's containers itself sets this to tell other clients that it is installing the
+    /// app until this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub making_until: Option<Timestamp>,
 }
@@ -83,14 +84,14 @@ impl AppRecord {
     }
 }
 
-/// Omits the values of secrets.
+/// The `Debug` output omits the values of secrets.
 impl fmt::Debug for AppRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({}, generation {}, {:?})", self.name, self.app, self.generation, self.parts)
     }
 }
 
-/// Omits the values of secrets.
+/// The `Debug` output omits the values of secrets.
 impl fmt::Debug for AppPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let server = self.server.as_ref().map_or("nowhere", Name::as_str);

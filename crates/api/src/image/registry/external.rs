@@ -43,14 +43,14 @@ pub struct RegistryConnection {
 }
 
 impl RegistryConnection {
-    /// Whether nothing is set.
+    /// Whether neither certificates nor a proxy are set.
     pub const fn is_default(&self) -> bool {
         self.ca.is_none() && self.proxy.is_none()
     }
 }
 
 impl ExternalRegistry {
-    /// The settings that an agent needs to connect.
+    /// Returns the certificates and proxy that an agent needs to connect to this registry.
     pub fn connection(&self) -> RegistryConnection {
         RegistryConnection { ca: self.ca.clone(), proxy: self.proxy.clone() }
     }

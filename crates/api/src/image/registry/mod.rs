@@ -103,7 +103,7 @@ pub struct OciErrorBody {
     pub errors: Vec<OciError>,
 }
 
-/// A manifest or index that a content store keeps unmodified.
+/// A manifest or index that a server's content store keeps byte for byte as it was pushed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldManifest {
     /// The manifest's digest, as `sha256:…`.

@@ -1,7 +1,7 @@
 //! The reader for text that users supply: files, standard input and JSON bodies.
 //!
-//! A byte order mark, CRLF or CR line ends and UTF-16 give the same text as plain UTF-8. Any other input is refused with its name, the
-//! line and the cause. A refusal never quotes the content, which may be a secret.
+//! Input with a byte order mark, with CRLF or CR line ends, or in UTF-16 gives the same text as plain UTF-8. For any other
+//! encoding, the error states the input's name, the line and the cause. Errors never quote the content, which may be a secret.
 
 use crate::{Error, Kind, Result};
 use std::{borrow::Cow, io::Read};
@@ -43,9 +43,9 @@ pub fn decode(bytes: &[u8], name: &str) -> Result<String> {
     })
 }
 
-/// Turns line ends into LF, and removes byte order marks at the start of lines, where `cat` leaves them.
+/// Turns line ends into LF, and removes byte order marks at the start of lines, which `cat` leaves when it joins files.
 ///
-/// A lone CR is a line end only if the text has at least as many of them as it has LFs. Otherwise it is content, as in the shell
+/// A lone CR is a line end only if the text has at least as many lone CRs as LFs. Otherwise it is content, as in the shell
 /// command `tr -d '^M'`.
 pub fn normalise(text: &str) -> Cow<'_, str> {
     if !text.contains(['\r', BOM]) {
@@ -64,7 +64,7 @@ pub fn normalise(text: &str) -> Cow<'_, str> {
     text.split_inclusive('\n').map(|line| line.trim_start_matches(BOM)).collect::<String>().into()
 }
 
-/// One entry of a file with an entry on each line.
+/// One entry of a file that has one entry per line.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Entry<'a> {
     /// The name of the file.
@@ -172,14 +172,15 @@ fn decode_utf16(bytes: &[u8], unit: ReadUnit) -> Result<String, Undecodable> {
         };
         return Err(Undecodable { before: text, cause });
     }
-    // A tool that knows only UTF-8 may have added a final line end.
+    // A tool that knows only UTF-8 may have appended a one-byte line feed to the UTF-16 text.
     match odd {
         [] | [b'\n'] => Ok(text),
         _ => Err(Undecodable { before: text, cause: "the file ends in the middle of a UTF-16 character" }),
     }
 }
 
-/// Whether the bytes start with four or more ASCII characters, or a shorter line of them. As UTF-16, these would read as CJK characters.
+/// Whether the bytes start with a line of at least two ASCII characters, or consist of at least four. Decoded as UTF-16, these
+/// would read as CJK characters.
 fn starts_with_ascii_line(bytes: &[u8]) -> bool {
     let length = bytes.iter().take_while(|byte| matches!(byte, b' '..=b'~' | b'\t')).count();
     match bytes.get(length) {

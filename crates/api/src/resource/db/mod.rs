@@ -29,7 +29,8 @@ const RESERVED: [&str; 10] =
 /// The maximum number of users, of allowed ranges and of named clients per instance.
 const ENTRIES_MAX: usize = 256;
 
-/// An instance of a database engine. Its data is in a volume on its server that is named after the instance and outlives it.
+/// An instance of a database engine. Its data is in a volume on its server. The volume is named after the instance, and is kept
+/// when the instance is deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Db {
@@ -40,8 +41,8 @@ pub struct Db {
     /// The server of a read-only replica.
     #[serde(default)]
     pub replica: Option<Name>,
-    /// The engine's image, based on Debian, Ubuntu or Alpine. A change starts an upgrade, and appears in this field when the
-    /// upgrade is done.
+    /// The engine's image, based on Debian, Ubuntu or Alpine. Setting another image starts an upgrade, and this field shows the
+    /// old image until the upgrade is done.
     pub image: ImageRef,
     /// Addresses that clients may connect from. Default: the container subnets of its servers.
     #[serde(default)]
@@ -88,14 +89,14 @@ pub struct Db {
 pub struct History {
     /// When the primary was placed on its current server.
     pub primary: Timestamp,
-    /// When the replica was placed on its current server. Older data on that server is moved aside.
+    /// When the replica was placed on its current server. Any data on that server from before this time is moved aside.
     pub replica: Timestamp,
     /// The number of image changes.
     pub upgrades: u32,
     /// The number of restarts for settings that the engine cannot reload.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restarts: u32,
-    /// The number of restarts of only the primary, between upgrade phases.
+    /// The number of times that only the primary was restarted, to move an upgrade to its next phase.
     #[serde(default, skip_serializing_if = "is_default")]
     pub primary_restarts: u32,
 }

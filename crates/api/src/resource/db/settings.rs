@@ -29,7 +29,8 @@ const REPLICATION: &str = "replicas depend on it";
 const TLS: &str = "use --tls, --certificate and --key";
 const STATEMENTS: &str = "Roost's own statements depend on it";
 
-/// MariaDB's settings that users cannot set, by reason. A name that ends in `*` is a prefix.
+/// The MariaDB settings that users cannot set, as pairs of a reason and a space-separated list of names. A name that ends in `*`
+/// is a prefix.
 const MYSQL_RESERVED: [(&str, &str); 5] = [
     (
         STORAGE,
@@ -47,7 +48,8 @@ const MYSQL_RESERVED: [(&str, &str); 5] = [
     (STATEMENTS, "transaction_read_only tx_read_only"),
 ];
 
-/// PostgreSQL's settings that users cannot set, by reason. A name that ends in `*` is a prefix.
+/// The PostgreSQL settings that users cannot set, as pairs of a reason and a space-separated list of names. A name that ends in
+/// `*` is a prefix.
 const POSTGRESQL_RESERVED: [(&str, &str); 5] = [
     (STORAGE, "config_file data_directory external_pid_file include include_dir include_if_exists"),
     (ACCESS, "hba_file ident_file listen_addresses password_encryption port unix_socket_*"),

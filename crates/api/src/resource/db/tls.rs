@@ -28,7 +28,7 @@ pub enum TlsMode {
 }
 
 impl TlsMode {
-    /// The word on the command line and in JSON.
+    /// Returns the mode's name, as used on the command line and in JSON.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Off => "off",

@@ -73,7 +73,7 @@ pub enum UpgradePhase {
 }
 
 impl UpgradePhase {
-    /// The word in JSON and in the container's files.
+    /// Returns the phase's name, as used in JSON and in the database container's files.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Checking => "checking",
@@ -107,7 +107,8 @@ pub struct Previous {
 pub enum UpgradeAction {
     /// Stop the running upgrade, and keep the old version.
     Cancel,
-    /// Go back to the image and the data from before the latest major upgrade. Later writes are set aside.
+    /// Go back to the image and the data from before the latest major upgrade. The data with any later writes is moved aside and
+    /// kept.
     Rollback,
     /// Delete the data that upgrades and rollbacks have set aside on the primary's server.
     Finalize,

@@ -104,7 +104,8 @@ pub(crate) fn is_plain(text: &str, more: &str) -> bool {
     (1..=PATH_MAX).contains(&text.len()) && text.chars().all(is_fine)
 }
 
-/// Whether the text is a path such as `/api/v1`: plain segments, and no slash at its end.
+/// Whether the text is a path such as `/api/v1`, with only characters that are safe in a configuration file and no trailing
+/// slash.
 pub(crate) fn is_path(path: &str) -> bool {
     is_plain(path, "") && path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(|part| !matches!(part, "" | "." | "..")))
 }
@@ -137,7 +138,7 @@ fn parse_unweighted(text: &str) -> Option<Backend> {
     Some(Backend { label, place, weight: 1, scheme: Scheme::Http, path: None })
 }
 
-/// Parses a backend after its scheme. A URL without a port has the port of its scheme.
+/// Parses the text that follows a backend's `scheme://` prefix. Without a port, the scheme's default port is used.
 fn parse_with_scheme(text: &str, scheme: Option<Scheme>) -> Option<Backend> {
     let port = match scheme {
         Some(Scheme::Http) => Some(80),

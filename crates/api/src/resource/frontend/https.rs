@@ -130,8 +130,8 @@ impl Acme {
         self.eab.as_ref().map(|eab| eab.key_id.as_str())
     }
 
-    /// Returns the HMAC key for [`super::Resource::secrets`]. Its label contains the key identifier, so a new identifier requires
-    /// a new key.
+    /// Returns the external account's HMAC key for [`super::Resource::secrets`]. The secret's label contains the key identifier,
+    /// so an update that changes the identifier cannot inherit the stored key.
     pub(crate) fn secret(&mut self, owner: &str) -> Option<(String, &mut Secret)> {
         self.eab.as_mut().map(|eab| (format!("the HMAC key of external account {} for {owner}", eab.key_id), &mut eab.hmac_key))
     }
@@ -156,7 +156,7 @@ pub struct Issued {
     pub thumbprint: Option<String>,
     /// The latest certificate.
     pub tls: Option<Tls>,
-    /// When that certificate expires.
+    /// When the latest certificate expires.
     pub expires: Option<Timestamp>,
     /// The ACME directory URL of the last order.
     pub url: String,
@@ -174,10 +174,10 @@ pub struct Issued {
     /// When the manager received the certificate. Older releases did not store it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub received: Option<Timestamp>,
-    /// The renewal window in which `due` was chosen, or `None` if the CA suggested none.
+    /// The renewal period that the CA suggested, within which `due` was chosen. `None` if the CA suggested none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window: Option<RenewalWindow>,
-    /// The number of consecutive certificates that were replaced on their first day.
+    /// The number of consecutive certificates that were replaced within a day of being received.
     #[serde(default)]
     pub early_renewals: u32,
 }

@@ -1,15 +1,15 @@
-//! The servers of web servers and load balancers, each of which runs one instance of the program.
+//! The lists of servers that web servers and load balancers run on. Each listed server runs one Nginx or HAProxy instance.
 
 use crate::{
     Name,
     resource::{RecordView, Resource, ResourceContainer, Spec, Vip, Webserver},
 };
 
-/// Most servers of a web server. The manager renders and probes an instance for each.
+/// The maximum number of servers that a web server runs on. The manager configures and probes an instance on each.
 const SERVERS_MAX: usize = 64;
 
 impl Webserver {
-    /// Returns the web server's servers, starting with `server`.
+    /// Returns the servers that the web server runs on, starting with `server`.
     pub fn all_servers(&self) -> &[Name] {
         if self.servers.is_empty() { std::slice::from_ref(&self.server) } else { &self.servers }
     }
@@ -54,7 +54,7 @@ impl Spec {
 }
 
 impl ResourceContainer {
-    /// Whether waiting for this container can end, because it is ready or its server is lost.
+    /// Whether the container is ready or its server is lost. In both cases a caller can stop waiting for it.
     pub fn is_ready_or_lost(&self) -> bool {
         self.serves || self.state == crate::view::InstanceState::Unknown
     }

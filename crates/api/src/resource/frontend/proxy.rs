@@ -20,14 +20,14 @@ const CONNECT_TIMEOUT_MAX: Span = Span::seconds(75);
 const TIMEOUT_MIN: Span = Span::millis(100);
 /// The maximum number of trusted ranges. The large CDNs publish a few hundred.
 const TRUSTED_MAX: usize = 1_000;
-/// The maximum number of header rules in one direction.
+/// The maximum number of header rules for requests, and separately for responses.
 const RULES_MAX: usize = 32;
-/// The maximum number of bytes that the header rules of one direction add. HAProxy reserves that space in each buffer.
+/// The maximum number of bytes that header rules may add to a request or a response. HAProxy reserves that space in each buffer.
 const RULE_BYTES_MAX: usize = 8_000;
 /// The longest header name in bytes, which has to fit a hash bucket of Nginx.
 const NAME_MAX: usize = 100;
-/// The maximum number of separators in a request header's name. Nginx needs one line for each spelling with hyphens and
-/// underscores.
+/// The maximum number of hyphens and underscores in a request header's name. Nginx needs one line for each way to combine the
+/// two.
 const SEPARATORS_MAX: usize = 7;
 /// The longest header value in bytes. After escaping, it must fit in the 4 kB that Nginx reads as one token.
 const VALUE_MAX: usize = 2_000;
@@ -88,8 +88,8 @@ impl HttpOptions {
         *self == Self::default()
     }
 
-    /// Returns a path's effective options: its own, merged over those of its host. TLS options describe one backend and are not
-    /// inherited.
+    /// Returns the effective options of a site's path: `self` merged over `host`, the options of the whole site. TLS options
+    /// describe one backend and are not inherited.
     #[must_use]
     pub fn inheriting(&self, host: &Self) -> Self {
         let merged = |own: &HeaderRules, host: &HeaderRules| {
@@ -111,7 +111,8 @@ impl HttpOptions {
         self.request_headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("host"))?.1.as_deref()
     }
 
-    /// The TLS server name of a backend. `dns_name` is the backend's own name, if the engine resolves it by DNS.
+    /// Returns the TLS server name (SNI) to send to a backend. `dns_name` is the backend's own name, if the proxy resolves it by
+    /// DNS.
     pub fn server_name<'a>(&'a self, dns_name: Option<&'a str>, host: Option<&'a str>) -> Option<&'a str> {
         let header = self.host_header().and_then(|value| value.split(':').next());
         [self.backend_name.as_deref(), dns_name, header, host].into_iter().flatten().find(|name| is_server_name(name))
@@ -208,7 +209,7 @@ fn is_token(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
 }
 
-/// Validates the header rules of one direction. Values may be credentials, so no error message quotes one.
+/// Validates the header rules for either requests or responses. Values may be credentials, so no error message quotes one.
 fn validate_header_rules(rules: &HeaderRules, direction: &str) -> Vec<String> {
     if rules.len() > RULES_MAX {
         return vec![format!("at most {RULES_MAX} {direction} headers can be set or removed")];

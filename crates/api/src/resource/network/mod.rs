@@ -20,12 +20,12 @@ use std::ops::RangeInclusive;
 
 /// The name of the default network, which containers join unless configured otherwise. It is built in and has no record.
 pub const DEFAULT: &str = "default";
-/// The allowed prefix lengths of a subnet that all of a network's servers share.
+/// The allowed prefix lengths of a subnet that spans all of a network's servers without being divided among them.
 const SHARED_PREFIX_LENS: RangeInclusive<u8> = 12..=29;
-/// The shortest prefix from which containers get addresses, at the start of a shared subnet. Each server lists every possible
-/// container address, so the range is limited to 4,093 addresses.
+/// In a subnet that all servers share, containers get addresses only from the first block of this prefix length. That limits them
+/// to 4,093, because each server lists every possible container address.
 const MIN_ALLOCATION_PREFIX_LEN: u8 = 20;
-/// The allowed prefix lengths of a subnet that is divided into one slice per server.
+/// The allowed prefix lengths of a subnet that is divided into one address range per server.
 const SLICED_PREFIX_LENS: RangeInclusive<u8> = 12..=26;
 /// The allowed MTU range. Every IPv4 host accepts packets of 576 bytes (RFC 791), and no device in use supports more than 65,535.
 const MTU_RANGE: RangeInclusive<u32> = 576..=65_535;
@@ -80,10 +80,10 @@ impl Network {
         self.servers.is_empty() || self.servers.contains(server)
     }
 
-    /// Returns the address range for containers on the server with this number: the shared range, or the server's slice. Returns
-    /// `None` if the subnet has no slice for that server.
+    /// Returns the address range for containers on the server with this number: the range that all servers share, or the server's
+    /// own slice of the subnet. Returns `None` if the subnet has too few slices for that server.
     ///
-    /// Half of the subnet's host bits number the slices, and the other half the containers within a slice.
+    /// The upper half of the subnet's host bits selects the slice, and the lower half the container within it.
     pub fn server_subnet(&self, server: u16) -> Option<Ipv4Net> {
         let subnet = self.subnet?;
         if self.lan.is_some() {

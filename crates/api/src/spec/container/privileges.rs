@@ -197,8 +197,8 @@ pub fn capability_mask(name: &str) -> Option<u64> {
 const ENTRIES_MAX: usize = 256;
 
 impl Privileges {
-    /// Returns the capability mask of root in the container, starting from the mask `default`. A named capability takes
-    /// precedence over `ALL`.
+    /// Returns the capability mask of root in the container, starting from the mask `default`. A capability that is added or
+    /// dropped by name takes precedence over `ALL`.
     pub fn capabilities(&self, default: u64) -> u64 {
         if self.privileged {
             return ALL_CAPABILITIES;
@@ -244,7 +244,7 @@ impl Privileges {
         unknown.chain(devices).chain(rules).chain(unnamed).chain(groups).chain(many).collect()
     }
 
-    /// Returns the flags of the settings that give control over the server or its other containers.
+    /// Returns the command-line flags of the settings that give control over the server or its other containers.
     pub fn dangerous_flags(&self) -> Vec<&'static str> {
         /// A process with one of these capabilities can become root on the server, or disrupt all other processes on it
         /// (capabilities(7)).

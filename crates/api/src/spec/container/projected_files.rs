@@ -40,14 +40,14 @@ const fn is_default_mode(mode: &u32) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
-    /// Inline text. Changing the text changes the template.
+    /// Inline text. It is part of the pod template, so changing it changes the template.
     Text(String),
     /// The current value of the config with this name.
     Config(Name),
     /// The current value of the secret with this name.
     Secret(Name),
-    /// The current content of a file that Roost generates for a resource, such as `webserver/nginx1/sites.conf`. Users do not
-    /// request these.
+    /// The current content of a file that Roost generates for a resource, such as `webserver/nginx1/sites.conf`. Only Roost sets
+    /// this source.
     Rendered(String),
 }
 

@@ -22,7 +22,7 @@ pub struct Limits {
     #[serde(default)]
     pub pids: Option<u32>,
     /// The maximum disk space for the container's writable layer and logs, excluding volumes. A container that exceeds it is
-    /// stopped. Default: no limit until the server's disk is nearly full, when the container that filled it is stopped.
+    /// stopped. Default: no limit, but if the server's disk is nearly full, the container that filled it is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<Bytes>,
     /// The memory that is reserved at placement. Under memory pressure it is reclaimed last. Default: the memory limit.

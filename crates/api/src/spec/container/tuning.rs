@@ -94,7 +94,7 @@ const NAMESPACED_SYSCTLS: [(&str, Namespace); 9] = [
     ("kernel.shmmni", Namespace::Ipc),
 ];
 
-/// The namespaces that a container shares with its server. It may not set sysctls in them.
+/// The namespaces that a container shares with its server. The container may not set sysctls in them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HostSharing {
     /// Whether the container uses the server's network namespace.

@@ -135,8 +135,8 @@ fn validate_container(container: &ContainerTemplate) -> Vec<String> {
     out
 }
 
-/// Returns errors for settings that system containers do not support. A container's kind is only known once its image is
-/// resolved.
+/// Returns errors for settings that system containers do not support. This check is separate, because a container's kind is only
+/// known once its image is resolved.
 pub fn system_container(container: &ContainerTemplate) -> Vec<String> {
     let rights = &container.rights;
     let all = [
@@ -161,8 +161,8 @@ pub fn system_container(container: &ContainerTemplate) -> Vec<String> {
         .collect()
 }
 
-/// Returns errors for host namespaces, which a pod with system containers cannot use. A container's kind is only known once its
-/// image is resolved.
+/// Returns errors for host namespaces, which a pod with system containers cannot use. This check is separate, because a
+/// container's kind is only known once its image is resolved.
 pub fn system_pod(template: &PodTemplate) -> Vec<String> {
     let all = [
         (template.network == NetworkMode::Host, "its server's network, which it would set up anew: leave out --network host"),

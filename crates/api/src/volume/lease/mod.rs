@@ -1,9 +1,10 @@
 //! The lease protocol that prevents a replicated volume from having two writers. Times are milliseconds on a monotonic clock, and
 //! times from different machines are never compared.
 //!
-//! The holder writes until its [`HolderLease`] ends. It renews the lease with the manager, or else with a promise not to take
-//! over from *every* server that has a copy. A manager or server extends its [`TakeoverTimer`] before it grants a renewal. The
-//! manager names a new holder only after its own timer expires, and the new holder starts only after its own.
+//! The holder (the server with the live data) writes until its [`HolderLease`] ends. It renews the lease with the manager, or
+//! else by getting *every* server that has a copy to promise not to take over. A manager or server extends its [`TakeoverTimer`]
+//! before it grants a renewal. The manager names a new holder only after the manager's timer expires, and the new holder starts
+//! only after its own timer expires.
 
 #[cfg(test)]
 mod tests;
@@ -12,7 +13,8 @@ use super::{AssignedVolume, Replication, Role};
 use crate::{Name, Span};
 use std::collections::BTreeSet;
 
-/// The shortest margin. It covers the time that the kernel takes to kill the writers.
+/// The minimum time that other nodes wait beyond the end of a lease. It covers the time that the kernel takes to kill the
+/// writers.
 const MARGIN_MIN: Span = Span::seconds(1);
 
 /// Returns how long other nodes wait for a lease to expire: the lease plus a margin. Clocks that are 5 % fast and 5 % slow differ
@@ -27,14 +29,14 @@ pub const fn renewal_interval(lease: Span) -> Span {
 }
 
 impl Replication {
-    /// Returns the maximum age of a copy that still meets the RPO. The lease is subtracted, because a holder that is cut off
-    /// writes until its lease ends.
+    /// Returns the maximum age of a replica that still meets the recovery point objective. The lease is subtracted, because a
+    /// server that is cut off keeps writing until its lease ends.
     pub fn max_copy_age(&self) -> Span {
         Span(self.rpo.0.saturating_sub(with_margin(self.lease).0))
     }
 }
 
-/// The holder's side of a lease.
+/// The write lease, as seen by the server that has the volume's live data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HolderLease {
     /// The time at which the volume's writers are killed.
@@ -48,10 +50,10 @@ impl HolderLease {
     }
 }
 
-/// The time that the manager, or a server with a copy, must wait before the volume can get a new holder.
+/// The time that the manager, or a server with a copy, must wait before another server may take over the volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TakeoverTimer {
-    /// The time until which the holder may still be writing.
+    /// The time until which the server with the live data may still be writing.
     pub until: u64,
 }
 
@@ -66,19 +68,21 @@ impl TakeoverTimer {
         self.until = self.until.max(Self::new(now, lease).until);
     }
 
-    /// Returns the remaining wait, or `None` once the holder has certainly stopped.
+    /// Returns the remaining wait, or `None` once the server with the live data has certainly stopped writing.
     pub fn remaining(&self, now: u64) -> Option<Span> {
         (now < self.until).then(|| Span(self.until - now))
     }
 }
 
 impl AssignedVolume {
-    /// Whether this server may promise the holder of this epoch not to take over.
+    /// Whether this server may promise not to take over the volume. It must be a replica or a move's target, and know the same
+    /// epoch as the writer that asks.
     pub fn may_promise(&self, epoch: u64) -> bool {
         matches!(self.role, Role::Copy | Role::Target) && self.epoch == epoch
     }
 
-    /// Whether these promises renew the lease.
+    /// Whether promises not to take over from the servers in `by` renew the write lease. Every server with a copy must have
+    /// promised.
     pub fn is_promised(&self, by: &BTreeSet<Name>) -> bool {
         self.copies.is_subset(by)
     }

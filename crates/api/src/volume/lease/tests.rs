@@ -208,7 +208,7 @@ impl Simulation {
         (0..PARTITIONS).all(|_| {
             let random = self.random_below(1 << 25) & self.random_below(1 << 25);
             self.cut = [random, isolated(self.holder), isolated(self.leader), 0][self.random_below(4) as usize];
-            // Every partition cuts the holder from the leader.
+            // Every partition cuts the volume's writer off from the leading manager.
             self.cut |= 1 << (self.holder * NODES + self.leader);
             self.injects_faults = true;
             let (apart, healed) = (self.random_below(60_000), self.random_below(30_000));

@@ -226,8 +226,8 @@ impl<'a> Copier<'a> {
         self.copy_metadata(from, &stat, made.as_fd(), to)
     }
 
-    /// Sets the owner, permissions, extended attributes and timestamps. The order matters, because each change can reset the
-    /// later ones.
+    /// Sets the owner, permissions, extended attributes and timestamps, in that order, because an earlier change can reset what a
+    /// later one sets.
     fn copy_metadata(&self, from: BorrowedFd<'_>, stat: &FileStat, to: BorrowedFd<'_>, shown: &Path) -> Result<()> {
         let (uid, gid) = self.ids(stat);
         fchown(to, Some(uid), Some(gid)).map_err(Error::errno(io_context("give an owner to", shown)))?;

@@ -36,7 +36,6 @@ const INLINE_FILE_MODE: u32 = 0o644;
 
 /// The file tree from which a `COPY` or `ADD` reads.
 pub struct CopySource<'a> {
-    /// The location of the files.
     pub files: Files<'a>,
     /// The source's name in messages, such as `the build context`.
     pub description: String,
@@ -60,7 +59,7 @@ pub struct CopyRequest<'a> {
     pub sources: &'a [Source],
     /// Whether selected files that are archives are unpacked.
     pub unpack: bool,
-    /// Downloaded files and here-documents to copy as well. The flag is whether to unpack the file if it is an archive.
+    /// Downloaded files and here-documents to copy as well. The `bool` is whether to unpack the file if it is an archive.
     pub extra_files: Vec<(PathBuf, bool)>,
     /// The destination path and options.
     pub to: &'a Destination,
@@ -184,7 +183,7 @@ struct Placer<'a> {
     root: &'a Root,
     origin: &'a Root,
     request: &'a CopyRequest<'a>,
-    /// The destination path relative to the root, with links resolved.
+    /// The destination path relative to the stage's root directory, with links resolved.
     target: PathBuf,
     /// Whether the destination is a directory, in which files keep their own names.
     is_directory: bool,

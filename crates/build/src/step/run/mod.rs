@@ -94,7 +94,8 @@ pub fn run<T>(session: &BuildSession<'_>, command: &Command<'_>, then: impl FnOn
     done
 }
 
-/// Returns the network for a command. In a sandbox it is the machine's network, because sandbox servers have no external access.
+/// Returns the network namespace for a `RUN` command. A sandbox (a simulated cluster) uses the real machine's network by default,
+/// because its servers have no external access.
 fn open_network(session: &BuildSession<'_>, run: &Run, id: InstanceId, work: &WorkDir) -> Result<BuildNamespace> {
     let own = || BuildNamespace { path: OWN_NAMESPACE.into(), address: Ipv4Addr::LOCALHOST, server: Ipv4Addr::LOCALHOST };
     match (run.network, &session.builder.options.network) {
@@ -106,8 +107,8 @@ fn open_network(session: &BuildSession<'_>, run: &Run, id: InstanceId, work: &Wo
         }
         (Network::Host, _) => Ok(own()),
         (Network::Default, Some(outer)) => {
-            // Pass a symbolic link in our own directory, because the runtime unmounts the directory that contains the namespace
-            // file.
+            // Give the runtime a symbolic link in the build's own directory, because it unmounts the directory that contains the
+            // namespace file.
             let path = work.create_subdir()?.join("network");
             std::os::unix::fs::symlink(outer, &path).map_err(Error::io(io_context("make", &path)))?;
             Ok(BuildNamespace { path, address: Ipv4Addr::LOCALHOST, server: Ipv4Addr::LOCALHOST })

@@ -60,8 +60,8 @@ impl Stubs {
         Ok(())
     }
 
-    /// Removes the unused mount points from the writable layer `upper`, with parent directories that were only copied up for
-    /// them.
+    /// Removes the unused mount points from the writable layer `upper`. Also removes parent directories that overlayfs copied up
+    /// only to hold them.
     pub fn clear(&self, upper: &Path) -> Result<()> {
         let root = Root::open(upper)?;
         // Iterate in reverse, so that children are removed before their parents.

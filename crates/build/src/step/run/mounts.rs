@@ -194,7 +194,7 @@ impl MountBuilder<'_> {
         Ok(path)
     }
 
-    /// Copies the initial content of a new cache from `source` in `from`.
+    /// Fills the new cache directory `into` from the path `source` in the stage or image `from`.
     fn seed_cache(&self, from: &Origin, source: &str, into: &Path) -> Result<()> {
         if *from == Origin::Scratch {
             return Ok(());

@@ -1,8 +1,8 @@
 //! Lets build steps install packages with the server's own apt settings.
 //!
 //! The server may reach its mirror only through a proxy on its loopback address, with a login, or by a name in its `/etc/hosts`.
-//! Such a step therefore runs in the server's network, with the server's settings on a tmpfs. None of them becomes part of the
-//! layer.
+//! A step that installs packages therefore runs in the server's network, with the server's settings on a tmpfs. None of the
+//! settings becomes part of the layer.
 
 use crate::session::BuildSession;
 use recipe::effect::{Mount, Run};
@@ -18,12 +18,12 @@ const SECRET_PREFIX: &str = "roost-server-apt.";
 /// The directory at which the apt settings are mounted in the step's container.
 pub const TARGET: &str = "/run/roost-apt";
 
-/// A callback that writes `apt.conf` and the files that it names into the first directory. The step sees that directory at the
-/// second path. It returns the directories of local mirrors.
+/// A callback that writes `apt.conf`, and the files that it names, into a host directory (the first argument). The second
+/// argument is that directory's path in the build step. The callback returns the directories of local mirrors.
 pub type AptSettings = Arc<dyn Fn(&Path, &Path) -> driver::Result<Vec<PathBuf>> + Send + Sync>;
 
-/// Whether a mount requests the apt settings and may have them. The build request must offer the secret too, so a Dockerfile
-/// alone cannot obtain them.
+/// Whether `mount` is a secret mount that is granted the server's apt settings. The build request must include the same secret,
+/// so a Dockerfile alone cannot obtain the settings.
 pub fn is_granted(session: &BuildSession<'_>, mount: &Mount) -> bool {
     matches!(mount, Mount::Secret { id, .. } if id.starts_with(SECRET_PREFIX) && session.input.request.secrets.contains_key(id))
 }

@@ -123,7 +123,7 @@ pub struct AppView {
     settings: BTreeMap<String, SettingView>,
     check: Option<String>,
     notes: Option<String>,
-    /// The source of the information in the catalogue entry.
+    /// Where the catalogue entry's facts come from, such as "official documentation".
     known: String,
 }
 

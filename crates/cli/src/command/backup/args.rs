@@ -75,7 +75,7 @@ pub enum Command {
     },
     /// Allow held restore points to expire
     ///
-    /// A restore point is held when it is the last one with the data of a volume that has lost its data.
+    /// When a volume loses its data, the last restore point that still contains the data is held, so that it does not expire.
     ///
     /// Example: roost backup release blog
     Release {
@@ -105,7 +105,7 @@ pub struct AddArgs {
     pub settings: Settings,
     #[command(flatten)]
     pub keys: KeyArgs,
-    /// Do not start the schedule. The subject need not exist, so this gives access to another cluster's restore points
+    /// Do not start the schedule. The data to back up need not exist, so this gives access to another cluster's restore points
     #[arg(long)]
     pub paused: bool,
     /// Do not wait for the first run
@@ -279,7 +279,7 @@ fn trim_non_empty(file: &str, text: &str) -> Result<String> {
 }
 
 impl Keys {
-    /// Prompts for the passphrase unless it was read from a file.
+    /// Prompts for the passphrase unless it was read from a file. With `twice`, the user must type it again to confirm it.
     pub async fn or_prompt(self, twice: bool) -> Result<Self> {
         if self.passphrase.is_some() {
             return Ok(self);

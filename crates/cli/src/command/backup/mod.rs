@@ -67,8 +67,8 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     if args.detach || args.paused { Ok(0) } else { wait::wait_and_report(client, &name, &Status::default(), true).await }
 }
 
-/// Resolves the subject of a backup. A bare name selects the database, container or volume with that name, and a job only if
-/// there is none of those.
+/// Resolves the argument that names what to back up. A bare name selects the database, container or volume with that name, and a
+/// job only if there is none of those.
 async fn resolve_subject(client: &Client, text: &str) -> Result<Subject> {
     if text.contains('/') || text == "cluster" {
         return text.parse();

@@ -17,8 +17,8 @@ pub async fn fetch_view(client: &Client, name: &Name) -> Result<BackupView> {
     found.ok_or_else(|| Error::not_found(format!("no backup {name}")).hint("see: roost backup list"))
 }
 
-/// Waits until the operation has finished, and prints the outcomes that are new since `before`. Set `is_scheduled` if the
-/// operation may not have started yet.
+/// Waits until a backup run, test restore or restore has finished, and prints the outcomes that are new since the status
+/// `before`. Set `is_scheduled` if the operation may not have started yet.
 pub async fn wait_and_report(client: &Client, name: &Name, before: &Status, is_scheduled: bool) -> Result<u8> {
     let (mut interrupt, goes_on) =
         (Interrupt::listen()?, Error::new(Kind::Interrupted, format!("backup {name} continues in the background")));
@@ -45,7 +45,7 @@ async fn poll_until_finished(client: &Client, name: &Name, before: &Status, is_s
     let (mut said, mut when) = (String::new(), base::env::instant());
     loop {
         let BackupView { activity, status, every, .. } = fetch_view(client, name).await?;
-        // With a short interval, the next run may start before a poll has seen this one finish.
+        // If the backup's interval is short, its next run may start before a poll has seen the current run finish.
         let is_due = status.run.as_ref().is_some_and(|run| run.at.after(every).0 <= base::env::now_millis());
         let is_over = status.expiry != before.expiry || status.restore != before.restore;
         let news = new_outcomes(status, before);

@@ -18,7 +18,7 @@ where
     S: Stream<Item = Result<ImageProgress>> + Unpin,
 {
     let mut build = Summary::default();
-    // The progress line is drawn only on a terminal, so logs get one line instead.
+    // The progress line is drawn only on a terminal. Without one, a single notice is printed instead.
     let mut needs_notice = !std::io::IsTerminal::is_terminal(&std::io::stderr());
     let summarized = lines.map(|line| {
         if matches!(line, Ok(ImageProgress::Step { .. })) && std::mem::take(&mut needs_notice) {

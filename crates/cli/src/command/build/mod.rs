@@ -219,8 +219,8 @@ fn parse_labels(typed: &[String]) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Pulls the images that the build starts or copies from, except base systems that the cluster bootstraps itself. If a pull fails
-/// and the cluster has the image, that copy is used.
+/// Pulls the images that the build names in `FROM` or copies from, except distribution base images, which the cluster builds from
+/// packages. If a pull fails and the cluster has the image, that copy is used.
 async fn pull_base_images(client: &Client, plan: &Plan) -> Result<()> {
     for (name, _) in plan.images().into_iter().filter(|(name, _)| !image::is_base_system(name)) {
         if let Err(error) = image::pull(client, &image::pull_request(&name)).await {
@@ -257,8 +257,8 @@ pub fn plan(request: &BuildRequest) -> Result<Plan> {
     Ok(Plan::new(&recipe.build, &options)?)
 }
 
-/// Bootstraps the distribution base systems that the build starts from and that the cluster lacks. The builder fetches all other
-/// images itself.
+/// Builds from packages each distribution base image, such as `debian/bookworm`, that the build needs and the cluster lacks. The
+/// builder fetches all other images itself.
 async fn ensure_base_systems(client: &Client, plan: &Plan, server: Option<&Name>) -> Result<()> {
     let mut needed: Vec<String> = plan.images().into_iter().map(|(name, _)| name).collect();
     needed.retain(|name| image::is_base_system(name));

@@ -38,7 +38,6 @@ impl StdinContext {
         Ok(Self(folder))
     }
 
-    /// The path of the temporary directory.
     pub fn path(&self) -> &Path {
         self.0.path()
     }

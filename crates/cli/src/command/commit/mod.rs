@@ -232,7 +232,7 @@ pub async fn clone(client: &Client, args: CloneArgs) -> Result<u8> {
     if dry_run {
         return print_dry_run(&client.send(Method::POST, &path, &request).await?);
     }
-    // The response to the real request is a progress stream, so fetch the warnings with a dry run.
+    // The real clone request returns a progress stream without the warnings, so fetch them with a dry run first.
     message::warnings(&client.send(Method::POST, &path, &CloneRequest { dry_run: true, ..request.clone() }).await?);
     request_image(client, &path, &request, &args.from).await?;
     if !args.start {

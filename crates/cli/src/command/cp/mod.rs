@@ -266,7 +266,6 @@ async fn copy_to_container(client: &Client, from: PathBuf, options: CopyOptions,
     }
 }
 
-/// Creates a pipe and returns its read and write ends.
 fn pipe() -> Result<(File, File)> {
     let (reader, writer): (OwnedFd, OwnedFd) =
         nix::unistd::pipe().map_err(|error| Error::failed(format!("cannot create a pipe: {error}")))?;

@@ -148,7 +148,8 @@ impl InstanceArgs {
         let from = std::mem::replace(&mut spec.server, to.clone());
         spec.stopped = false;
         let url = |force: bool| format!("{}?generation={version}&force={force}", resource::resource_path(Kind::Db, name));
-        // The manager compares the replica with the primary. Before a real promotion, it does so only after the wait below.
+        // The manager checks that the replica is up to date. Before a real promotion, `force` skips that check in this dry run,
+        // because the replica catches up only below.
         let trial = format!("{}&dry_run=true", url(force || !self.change.dry_run));
         let tried: ChangeSummary = client.send(http::Method::PUT, &trial, &spec).await?;
         let lag = request_chain::find(client, name.as_str())
@@ -162,7 +163,7 @@ impl InstanceArgs {
         if self.change.dry_run {
             return print_planned_action(&format!("promote the replica of {name} on {to}"));
         }
-        // A replica that is far behind may need longer than the manager waits.
+        // Let the replica catch up first, because one that is far behind may need longer than the manager would wait for it.
         let stream =
             exec_attach::open_exec_stream(client, &format!("{name}-replica").parse()?, control_command(&["catch_up"])).await?;
         exec::run(stream, io::empty(), io::sink())

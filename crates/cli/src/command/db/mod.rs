@@ -228,8 +228,8 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     Ok(code)
 }
 
-/// Checks for data left by an earlier instance of this name. Fails if the data is only on another server, so that the instance
-/// does not start empty by mistake. Warns if several servers have such data.
+/// Checks for a volume left by an earlier database instance of this name. Fails if the data is only on another server, so that
+/// the instance does not start empty by mistake. Warns if several servers have such data.
 async fn check_existing_data(client: &Client, name: &Name, Db { server, engine, .. }: &Db) -> Result<()> {
     let all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
     let homes: Vec<Name> = all
@@ -261,7 +261,7 @@ async fn check_existing_data(client: &Client, name: &Name, Db { server, engine, 
 }
 
 async fn print_passwords(client: &Client, args: &resource::ShowArgs, user: Option<String>) -> Result<()> {
-    // The output is often piped into a secret, which must not receive other users' passwords.
+    // If several users have new passwords, require a choice: the output is often piped into a secret, which must hold only one.
     let (_, spec): (_, Db) = resource::get(client, Kind::Db, &args.name).await?;
     let unseen: Vec<&str> = spec.users.iter().filter(|(_, own)| own.unseen).map(|(user, _)| user.as_str()).collect();
     if unseen.len() > 1 && user.is_none() && args.output != Format::Json {
@@ -296,8 +296,8 @@ async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
     Ok(code)
 }
 
-/// Describes where the data of a deleted instance remains. The hint names the server, so that following it cannot delete a
-/// replica's copy instead.
+/// Describes where the data of a deleted instance remains. The suggested `volume delete` command names the server, so that it
+/// cannot delete a replica's copy instead.
 fn describe_remaining_data(name: &Name, Db { server, replica, .. }: &Db, is_member: impl Fn(&Name) -> bool) -> String {
     if is_member(server) {
         return format!(

@@ -147,7 +147,7 @@ fn parse_pairs(words: &[String]) -> Result<Settings> {
         Ok((canonical_name(name), unquoted.unwrap_or(value).to_owned()))
     };
     match words {
-        // `lb set` takes the name and the value as two words.
+        // Also accept `NAME VALUE` as two words, which is the syntax of `lb set`.
         [name, value] if !name.contains('=') && !value.contains('=') => Ok([parse(&format!("{name}={value}"))?].into()),
         _ => words.iter().map(parse).collect(),
     }
@@ -277,8 +277,8 @@ pub fn rolled_back_error(message: String, reason: &str) -> Error {
     lines.fold(Error::new(api::Kind::RolledBack, message), |error, line| error.detail(line))
 }
 
-/// Returns the reason why the primary rejected the stored settings and runs with its last good ones, or `None` if it accepted
-/// them.
+/// Returns the reason why the primary rejected the settings in its spec and fell back to the last working ones. Returns `None` if
+/// it accepted them.
 async fn rejection_reason(client: &Client, name: &Name) -> Result<Option<String>> {
     let (stream, mut reason) = (exec_attach::open_exec_stream(client, name, control_command(&["refusal"])).await?, Vec::new());
     let unknown = Error::failed(format!("{name} did not report which settings it runs with"));
@@ -286,7 +286,7 @@ async fn rejection_reason(client: &Client, name: &Name) -> Result<Option<String>
     Ok((!reason.is_empty()).then(|| String::from_utf8_lossy(&reason).into_owned()))
 }
 
-/// Checks that a new instance accepted its settings. If it did not, removes them from the spec and fails.
+/// Checks that a new instance accepted its engine settings. If it did not, removes the settings from its spec and fails.
 pub async fn confirm_added(client: &Client, name: &Name, spec: &Db) -> Result<()> {
     if spec.settings.is_empty() {
         return Ok(());

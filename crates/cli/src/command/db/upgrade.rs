@@ -22,8 +22,8 @@ use api::{
 use clap::{ArgGroup, Args};
 use wire::client::Client;
 
-/// The major versions for which Roost builds images, oldest first. Each has its catalogue app, which may name a Debian release
-/// after `@`.
+/// The major versions for which Roost builds images, oldest first, as (engine, version, catalogue app). The app's name may be
+/// followed by `@` and a Debian release.
 const VERSIONS: [(Engine, &str, &str); 4] = [
     (Engine::Mysql, "10.11", "mariadb"),
     (Engine::Mysql, "11.8", "mariadb@trixie"),
@@ -107,7 +107,8 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> Result<u8> {
     }
     managed_service::ensure_image(client, &mut image).await?;
     let view: RecordView = client.get(&resource::resource_path(Kind::Db, name)).await?;
-    // An instance that does not run cannot be dumped. The manager accepts another image for it only as a repair.
+    // Skip the backup if the instance is not running, because it cannot be dumped. The manager accepts a new image for such an
+    // instance only as a repair.
     if !args.no_backup && before.upgrades.active().is_none() && view.runs.first().is_some_and(|primary| primary.serves) {
         for database in before.databases.clone() {
             Database { client, instance: name, engine: before.engine, name: database }.back_up(None, true).await?;
@@ -141,7 +142,7 @@ async fn follow(client: &Client, name: &Name) -> Result<Option<Upgrade>> {
                 }
                 heard = base::env::timer();
             }
-            // A manager that restarts continues the upgrade.
+            // The manager may be restarting. It continues the upgrade afterwards, so keep trying.
             Err(error) if error.kind == api::Kind::Unreachable && heard.elapsed() < RECONNECT_TIMEOUT => {}
             Err(error) => return Err(error.detail("the manager continues the upgrade, or returns to the old version")),
         }

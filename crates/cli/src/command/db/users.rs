@@ -133,8 +133,8 @@ impl UserArgs {
         }
     }
 
-    /// Warns that apps which use this instance keep the old password. It is in their environment, which is fixed for the life of
-    /// a container.
+    /// Warns that apps which use this instance keep the old password. The password is in their environment variables, which are
+    /// fixed for the life of a container.
     async fn warn_about_apps(&self, client: &Client) -> Result<()> {
         let apps: Vec<AppRecord> = client.get(api::path::APPS).await?;
         for AppRecord { name, app, .. } in apps.iter().filter(|app| app.parts.iter().any(|part| part.container == self.name)) {
@@ -184,7 +184,8 @@ pub async fn print_password_hint(client: &Client, name: &Name) -> Result<()> {
     Ok(())
 }
 
-/// Returns one line for each user. `db show --password` needs `--user` when several passwords are new.
+/// Returns, for each user, a hint with the command that shows their new password. With several users, the command includes
+/// `--user`, which `db show --password` then requires.
 fn password_hints(name: &Name, users: &[&str]) -> Vec<String> {
     let hint = |user: &&str| {
         let choice = if users.len() > 1 { format!(" --user {user}") } else { String::new() };

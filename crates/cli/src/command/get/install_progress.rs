@@ -52,7 +52,7 @@ pub async fn install(client: &Client, path: &str, request: GetRequest) -> Result
     }
 }
 
-/// The state received from the manager so far, which is needed to resume after a lost connection.
+/// The data received from the manager so far, which is needed to resume an installation after a lost connection.
 struct ResumeState {
     /// The time at which the last message arrived.
     last_message: Instant,

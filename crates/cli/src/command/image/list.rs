@@ -110,7 +110,8 @@ const TREE_COLUMNS: &[Column<TreeRow>] = &[
 ];
 
 impl TreeRow {
-    /// Returns the two rows of an image. If the image came from an index, the name's row shows the index's digest.
+    /// Returns the two rows of an image: its name and its platform. If the image came from a multi-platform index, the name's row
+    /// shows the index's digest.
     fn from_image(image: &ImageRecord) -> [Self; 2] {
         let architecture = if image.config.architecture.is_empty() { "any machine" } else { &image.config.architecture };
         let own = |name: String, digest: &str| Self { name, digest: digest.to_owned(), size: image.size };
@@ -118,7 +119,7 @@ impl TreeRow {
     }
 }
 
-/// Whether `key` is one of Docker's filters that do not match a table column.
+/// Whether `key` is a Docker filter with its own logic (`reference`, `label` or `dangling`), and not a filter on a table column.
 fn is_docker_filter(key: &str) -> bool {
     matches!(key, "reference" | "label" | "dangling")
 }

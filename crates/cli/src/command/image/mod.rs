@@ -208,14 +208,14 @@ pub async fn fetch_missing(client: &Client, image: &str, server: Option<&Name>, 
     }
 }
 
-/// Returns the dry-run summary of a change that needs a missing image first. The image is not fetched, because that would already
-/// be a change.
+/// Returns the dry-run summary of a change whose image is missing: a line for fetching the image, followed by `then`. The image
+/// is not fetched, because that would already be a change.
 pub fn dry_run_with_missing_image(image: &str, then: String) -> ChangeSummary {
     let first = if is_base_system(image) { format!("build image {image} from packages") } else { format!("pull image {image}") };
     ChangeSummary { revision: 0, unchanged: false, summary: vec![first, then] }
 }
 
-/// Whether an image name refers to a base system that can be built from packages.
+/// Whether an image name refers to a distribution base image that can be built from packages, such as `debian/bookworm`.
 pub fn is_base_system(image: &str) -> bool {
     base_system(image).is_some()
 }
@@ -331,7 +331,7 @@ async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     let (mut waits, send) = (false, || client.send::<_, Pruned>(Method::POST, &target, &()));
     let pruned = loop {
         match send().await {
-            // The request has already waited on the server, so retry without a delay.
+            // The manager has already waited for the transfers before replying, so retry without a delay.
             Err(error) if error.message == TRANSFERS_IN_PROGRESS => {
                 if !std::mem::replace(&mut waits, true) {
                     message::note("waiting for image transfers to finish");
@@ -402,7 +402,7 @@ async fn bootstrap(client: &Client, args: BootstrapArgs) -> Result<u8> {
     build_base_system(client, &request).await.map(|()| 0)
 }
 
-/// Builds a base system from packages, and shows the progress.
+/// Builds a distribution base image from packages, and shows the progress.
 pub async fn build_base_system(client: &Client, request: &BootstrapRequest) -> Result<()> {
     let name = request.name.clone().unwrap_or_else(|| format!("{}/{}", request.distribution, request.release));
     follow(start_operation(client, "bootstrap", request).await?, &name).await

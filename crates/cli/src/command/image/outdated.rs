@@ -1,4 +1,4 @@
-//! `roost image outdated`: lists the jobs and containers whose image tag has moved.
+//! `roost image outdated`: lists the jobs and containers whose tag now points to a different image.
 
 use crate::{
     client::registry_credentials,
@@ -26,7 +26,7 @@ use wire::client::Client;
 #[derive(Args)]
 #[command(mut_arg("watch", |arg| arg.hide(true)))]
 pub struct OutdatedArgs {
-    /// Also list those whose image is up to date or has no tag
+    /// Also list jobs and containers whose image is up to date or has no tag
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]

@@ -49,7 +49,7 @@ pub struct AddArgs {
     /// Program and arguments, replacing the image's command
     #[arg(last = true)]
     pub command: Vec<String>,
-    /// Name of the job (default: the name of its base)
+    /// Name of the job (default: the name of the image or container)
     #[arg(long)]
     pub name: Option<Name>,
     /// Network to attach to
@@ -204,7 +204,8 @@ pub struct ScaleArgs {
 pub struct UpgradeArgs {
     /// Name of the job
     pub name: Name,
-    /// The new image. By default, the current tag is resolved again, or the job's base container is copied again
+    /// The new image. By default, the current tag is resolved again, or the container that the job was created from is copied
+    /// again
     #[arg(long)]
     pub image: Option<String>,
     /// Delay between two batches

@@ -1,4 +1,4 @@
-//! Applies the flags of `roost job add` to the template of a base container. Performs no I/O.
+//! Applies the flags of `roost job add` to the pod template of the container that the job copies. Performs no I/O.
 
 use api::{
     Error, Result,
@@ -6,8 +6,8 @@ use api::{
 };
 use std::mem::{replace, take};
 
-/// Returns the base's template with the flags applied. `from_flags` is the template built from the flags, and `plain` is the
-/// template built without any flags.
+/// Returns `base`, the template of the copied container, with the flags applied. `from_flags` is a template built from the flags
+/// and `plain` is one built without any, so their differences show which flags were given.
 pub fn apply_flags(mut base: PodTemplate, mut from_flags: PodTemplate, plain: &PodTemplate) -> Result<PodTemplate> {
     if (&from_flags.network, &from_flags.attachments) != (&plain.network, &plain.attachments) {
         (base.network, base.attachments) = (take(&mut from_flags.network), take(&mut from_flags.attachments));
@@ -40,8 +40,8 @@ fn apply_container_flags(base: &mut ContainerTemplate, from_flags: &mut Containe
     adopt(&mut base.command, &mut from_flags.command, &plain.command);
 }
 
-/// Moves a value into the base if a flag has changed it, and resets it in `from_flags`. Any difference left in `from_flags`
-/// afterwards is a flag that was not applied.
+/// If a flag has changed a field from its default, `plain`, moves the value from `from_flags` to `base` and leaves the default
+/// behind. Any non-default field that remains in the flags' template is therefore a flag that was not applied.
 fn adopt<T: Clone + PartialEq>(base: &mut T, from_flags: &mut T, plain: &T) {
     if from_flags != plain {
         *base = replace(from_flags, plain.clone());

@@ -109,7 +109,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         vip: args.vip.to_vip(),
         dry_run,
     };
-    // Use the longer timeout, because the manager may first have to save the base container as an image.
+    // Use the longer timeout, because the manager may first have to save the container that the job copies as an image.
     let patient = client.clone().with_timeout(args.change.timeout.duration());
     let name = match create_job(&patient, &request).await? {
         CreateOutcome::Job(name) => name,
@@ -124,8 +124,8 @@ fn template_from_flags(args: &AddArgs) -> Result<PodTemplate> {
     flags.template(&args.base, args.command.clone())
 }
 
-/// Returns the base container's template with the flags applied. Returns `None` if there are no flags, and the manager then uses
-/// the template unchanged.
+/// Returns the pod template of the container that the job copies, with the flags applied. Returns `None` if there are no flags,
+/// and the manager then uses the template unchanged.
 async fn container_template(client: &Client, args: &AddArgs) -> Result<Option<PodTemplate>> {
     let (given, plain) = (template_from_flags(args)?, TemplateArgs::default().template(&args.base, Vec::new())?);
     if given == plain {
@@ -258,7 +258,7 @@ async fn show(client: &Client, args: ShowArgs) -> Result<()> {
     print_instances(job, args.output)
 }
 
-/// Prints the table of a job's instances, why others are waiting, and how the last upgrade ended.
+/// Prints the table of a job's instances, the reasons why any missing instances are waiting, and how the last upgrade ended.
 pub fn print_instances(job: JobView, format: Format) -> Result<()> {
     let rollout = job.rollout.as_ref().and_then(|rollout| rollout.message.clone());
     output::list(job.instances, INSTANCE_COLUMNS, &ListArgs { output: format, ..ListArgs::default() })?;
@@ -300,7 +300,7 @@ async fn upgrade(client: &Client, args: UpgradeArgs) -> Result<u8> {
         dry_run: args.change.dry_run,
     };
     let target = format!("{}/upgrade", job_path(&args.name));
-    // Use the longer timeout, because the manager may first have to save the base container as an image.
+    // Use the longer timeout, because the manager may first have to save the container that the job copies as an image.
     let patient = client.clone().with_timeout(args.change.timeout.duration());
     let send = || patient.send::<_, ChangeSummary>(Method::POST, &target, &request);
     let changed = match (send().await, &args.image) {

@@ -135,8 +135,8 @@ pub async fn backends(client: &Client, command: Backends) -> Result<u8> {
     };
     let options = if let Backends::Add { missing, .. } = &command { missing.to_put_options(change) } else { change.into() };
     let code = managed_service::edit(client, ResourceRef { kind: Kind::Lb, name }, edit, options).await?;
-    // Warn only if a backend was given by name, which is easy to mistype. Scripts add hundreds of addresses, and each check
-    // probes all backends.
+    // Check for broken backends only if one was given by name, which is easy to mistype. Scripts add hundreds of addresses, and
+    // each check probes all backends.
     if let Backends::Add { backends, .. } = &command
         && !change.dry_run
         && backends.iter().any(|backend| !matches!(backend.place, BackendTarget::Address(_)))
@@ -228,7 +228,8 @@ impl SetArgs {
     }
 }
 
-/// Converts an HTTP setting and its value to the flag of the same name. For any other setting, no flag is set.
+/// Converts an HTTP setting of `lb set` and its value to the equivalent flag, such as `--idle-timeout`. For any other setting,
+/// the result has no flag set.
 fn as_flag(setting: Setting, value: &str) -> OptionArgs {
     let one = |own| (setting == own).then(|| value.to_owned());
     let list = |own| Vec::from_iter(one(own));

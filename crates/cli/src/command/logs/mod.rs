@@ -38,7 +38,8 @@ pub struct LogsArgs {
     /// The container, in a pod that has several (default: the first)
     #[arg(short, long, value_name = "NAME")]
     pub container: Option<Name>,
-    /// Show the output of the previous instance in a job's slot. This is the default while the slot has no instance
+    /// Show the output of the previous job instance with this number. This is the default while no current instance has the
+    /// number
     #[arg(short, long)]
     pub previous: bool,
     /// Prefix each line with the container's labels
@@ -52,7 +53,7 @@ pub struct LogsArgs {
     pub output: output::Format,
 }
 
-/// The upper limit of the timer for `--until`.
+/// The maximum time that `roost logs` waits for the time given in `--until`.
 const MAX_UNTIL_WAIT: Duration = Duration::from_secs(365 * 86_400);
 
 /// Runs `roost logs`.

@@ -57,7 +57,8 @@ pub struct Sources {
     later: Option<BoxStream<'static, Source>>,
 }
 
-/// The open streams for one target, and its job if the target is one, since a job can start more instances.
+/// The open log streams for one argument of `roost logs`. If the argument names a job, the job is kept too, because it can start
+/// more instances.
 struct OpenedTarget {
     sources: Vec<Source>,
     job: Option<JobView>,
@@ -124,7 +125,7 @@ async fn open_target(client: &Client, target: &str, args: &LogsArgs) -> Result<O
     Ok(OpenedTarget { sources: available(opened)?, job: Some(job) })
 }
 
-/// Returns the sources that could be opened. Fails if none could.
+/// Returns the log streams that could be opened. Fails if none could.
 fn available(opened: Vec<Result<Source>>) -> Result<Vec<Source>> {
     let (there, missing): (Vec<_>, Vec<_>) = opened.into_iter().partition(Result::is_ok);
     let mut missing: Vec<Error> = missing.into_iter().filter_map(Result::err).collect();
@@ -136,8 +137,8 @@ fn available(opened: Vec<Result<Source>>) -> Result<Vec<Source>> {
     there.into_iter().collect()
 }
 
-/// Wraps a single source that is being followed. If it is a job's only instance, the job is followed too, so that later instances
-/// are picked up.
+/// Builds the result for an argument that resolved to one container with `--follow`. If that container is a job's only instance,
+/// the job is included, so that its later instances are followed too.
 async fn with_owning_job(client: &Client, target: &str, source: Source) -> Result<OpenedTarget> {
     let view: ContainerView = client.get(&format!("{}/{}", path::CONTAINERS, path::segment(target))).await?;
     let job = match &view.job {

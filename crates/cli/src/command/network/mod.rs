@@ -117,7 +117,7 @@ pub struct BgpArgs {
 }
 
 impl BgpArgs {
-    /// Returns the BGP settings `before` with the flags applied.
+    /// Applies the flags to the existing BGP settings, `before`, and returns the result.
     fn apply_to(&self, before: Option<Bgp>) -> Option<Bgp> {
         if self.number.is_none() && self.router.is_empty() && self.reflectors.is_empty() {
             return before;

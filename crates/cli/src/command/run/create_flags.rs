@@ -48,8 +48,8 @@ pub enum PullArg {
 }
 
 impl CreateFlags {
-    /// Completes a request with the parts that depend on other containers or on the image. Pulls the image first if a flag
-    /// requires it.
+    /// Applies the flags that depend on other containers or on the image, such as `--link` and `--publish-all`, to a create
+    /// request. Pulls the image first if a flag requires it.
     pub async fn complete_request(&self, client: &Client, mut request: ContainerRequest) -> Result<ContainerRequest> {
         for link in &self.link {
             crate::command::run::links::link(client, link, &mut request.spec).await?;

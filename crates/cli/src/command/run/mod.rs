@@ -151,8 +151,8 @@ pub async fn create(client: &Client, args: CreateArgs) -> Result<u8> {
     output::print(&format!("{name}\n")).map(|()| 0)
 }
 
-/// Rebuilds the command line with the flags that followed the image moved in front of it, so that it can be parsed again. Returns
-/// `None` if there were no such flags.
+/// Rebuilds the command line so that it can be parsed again, moving any flags that followed the image in front of the image.
+/// Returns `None` if there were no such flags.
 fn reordered_command_line(verb: &str, typed: &PositionalArgs, subject: &Positionals) -> Option<Vec<String>> {
     let head = ["roost", verb].map(str::to_owned);
     let flags = typed.flags.iter().chain(&subject.flags).cloned();
@@ -177,8 +177,8 @@ fn default_spec(name: Name, template: PodTemplate, power: Power) -> ContainerSpe
     }
 }
 
-/// Sets the requested address: in the default network, or in the first attached network if the container is only in named
-/// networks.
+/// Sets `ip` as the container's address in the default network. If the container is only in named networks, sets it in the first
+/// of those instead.
 fn with_address(mut spec: ContainerSpec, ip: Option<Ipv4Addr>) -> ContainerSpec {
     let template = Arc::make_mut(&mut spec.template);
     match template.attachments.first_mut() {
@@ -282,7 +282,8 @@ impl StartWatch {
     }
 
     /// Handles an error while waiting for the start. If the container failed to start, prints the error and returns the matching
-    /// exit code; otherwise returns the error. Removes the container if `--rm` requires it.
+    /// exit code; otherwise returns the error. With `--rm`, removes the container if it failed to start or ran in the foreground
+    /// (`attended`).
     async fn handle_failure(&self, client: &Client, error: Error, attended: bool) -> Result<u8> {
         let refused = foreground::start_failure_code(client, &self.name).await;
         if self.remove && (refused.is_some() || attended) {
@@ -325,8 +326,8 @@ async fn run_in_foreground(client: &Client, wanted: CreateRequest, watch: StartW
         signal = interrupt.next() => Some(signal),
     };
     if let Some(signal) = left {
-        // The create request cannot be cancelled, so wait for it and then clean up. While the image is being fetched, no
-        // container exists yet.
+        // The create request cannot be cancelled, so wait for it and then clean up. That is unnecessary while the image is being
+        // fetched, because no container exists yet.
         if !fetching.get() && making.await.is_ok() {
             foreground::abort_run(client, name, watch.remove).await;
         }
@@ -384,7 +385,7 @@ fn signal_exit_code(signal: i32) -> u8 {
 /// The maximum time to wait for the cluster to report that a container has exited.
 const EXIT_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reports whether the run seen in `then` has ended. A container that has since restarted also counts.
+/// Reports whether the container has exited since it was in the state `then`. A container that has since restarted also counts.
 fn run_ended(then: &ContainerView, now: &ContainerView) -> WaitState {
     let same = now.phase == Some(Phase::Running) && now.started == then.started;
     if same { WaitState::Pending { done: 0, total: 1, message: "ended".to_owned() } } else { WaitState::Reached }

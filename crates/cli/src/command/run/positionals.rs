@@ -43,8 +43,8 @@ pub struct Positionals {
 }
 
 impl PositionalArgs {
-    /// Resolves the positional arguments into name, image and command. `verb` is the command whose flags may follow the image
-    /// when a name precedes it.
+    /// Resolves the positional arguments into name, image and command. `verb` is `run` or `create`; its flags may follow the
+    /// image if a container name precedes the image.
     pub async fn resolve(&self, client: &Client, verb: &str, dry_run: bool, making: &CreateFlags) -> Result<Positionals> {
         let mut words = self.words.iter().cloned();
         let first = words.next().unwrap_or_default();
@@ -57,7 +57,8 @@ impl PositionalArgs {
         let slip = rest.get(1).is_some_and(|word| docker::is_mistyped_flag(word, command));
         let form = match &self.name {
             Some(_) => Form::Image,
-            // `run nginx nginx`: both readings run the image's own program, so treat the first word as the name.
+            // In `run nginx nginx`, `name image` and `image command` both run the image's own program, so treat the first word as
+            // the name.
             None if is_name_repeated(&first, &rest, command) => Form::Named,
             None => {
                 let unasked = if making.pull == Some(PullArg::Never) {
@@ -116,8 +117,8 @@ fn is_name_repeated(first: &str, rest: &[String], command: &clap::Command) -> bo
         && docker::split(behind, command, UnknownFlag::AsPositional).words.is_empty()
 }
 
-/// Decides whether the first or the second word is the image. If the cluster has neither, returns `fallback` when that is set,
-/// and otherwise tries to pull them.
+/// Decides whether the first or the second word is the image. If the cluster has an image of neither name, returns `fallback`
+/// when that is set, and otherwise tries to pull each word as an image.
 async fn detect_form(client: &Client, first: &str, second: Option<&str>, fallback: Option<Form>) -> Result<Form> {
     let Some(second) = second else { return Ok(Form::Image) };
     let known = [is_image(client, first).await? || !may_be_container_name(client, first).await?, is_image(client, second).await?];

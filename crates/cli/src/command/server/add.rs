@@ -28,7 +28,8 @@ use tokio::io::{AsyncRead, empty};
 use tokio_util::io::InspectReader;
 use wire::client::Client;
 
-/// The lifetime of the join token. It is long because the join may have to wait for a step of an interrupted run.
+/// The lifetime of the join token. It is long because the join may have to wait for a step that an interrupted `server add` left
+/// running.
 const TOKEN_LIFETIME: Span = Span::seconds(15 * 60);
 /// The maximum time to wait for a new server's first report.
 const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(60);

@@ -93,7 +93,7 @@ impl Machine {
     }
 }
 
-/// Connects to the machine over SSH, and gathers its facts and the cluster's.
+/// Connects to the machine over SSH, and gathers the information about it and about the cluster that the checks need.
 pub async fn examine(client: &Client, args: &MachineArgs) -> Result<Machine> {
     let name = args.name.clone();
     let given = args.binary.as_deref().map(describe_binary).transpose()?;
@@ -104,7 +104,7 @@ pub async fn examine(client: &Client, args: &MachineArgs) -> Result<Machine> {
     let manager = client.get::<Installer>(INSTALLER).await?.manager;
     let remote = Remote::open(&login).await?;
     let facts = Facts::gather(&remote, manager).await?;
-    // Fetch this again, so that the manager's clock is read at about the same time as the machine's.
+    // Fetch the cluster's details again, so that the manager's clock is read at about the same time as the machine's.
     let mut cluster: Installer = client.get(INSTALLER).await?;
     cluster.binary = given.unwrap_or(cluster.binary);
     let membership = membership(client, &name, &login, &facts).await?;

@@ -68,7 +68,8 @@ pub async fn run(client: &Client, args: DeleteArgs) -> Result<u8> {
         // Check again, because containers may have been placed while waiting for confirmation.
         admitted().await?;
         uninstall(&remote).await?;
-        // Delete the server's record last: if this run is interrupted, the next one needs the address stored in it.
+        // Remove the server from the cluster last: if this command is interrupted, the next attempt needs the SSH address stored
+        // there.
         apply_change(client, Route::delete(&removal(true)), &(), false).await?;
         message::done(&format!("{} is uninstalled and removed from the cluster", args.name));
         Ok(())
@@ -78,8 +79,8 @@ pub async fn run(client: &Client, args: DeleteArgs) -> Result<u8> {
 
 fn check_can_uninstall(server: &ServerView, facts: &Facts, login: &SshLogin, force: bool) -> Result<()> {
     let name = &server.spec.name;
-    // An interrupted run leaves a machine that is in no cluster, so accept that, unless the server is still reporting from
-    // another machine.
+    // An interrupted `server delete` leaves a machine that is in no cluster. Accept such a machine, unless the server is still
+    // reporting from another machine.
     if !facts.is_server(&server.spec) && (facts.has("member") || check::has_reported(server) && !facts.has("receipt")) {
         return Err(Error::conflict(format!("the machine at {} is not server {name}", login.destination)).hint(NO_UNINSTALL_HINT));
     }

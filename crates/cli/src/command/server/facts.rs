@@ -46,7 +46,8 @@ impl Facts {
         Bytes(self.text(key).parse::<u64>().unwrap_or(0).saturating_mul(1024))
     }
 
-    /// Returns the entries of one kind in the installation receipt: `file`, or packages to `purge` or `remove`.
+    /// Returns the entries of one kind in the receipt, the file in which the installer lists what it added to the machine. `kind`
+    /// is `file`, or `purge` or `remove` for packages.
     pub fn receipt_entries(&self, kind: &str) -> Vec<&str> {
         self.all("receipt").into_iter().filter_map(|line| line.strip_prefix(kind)?.strip_prefix(' ')).collect()
     }

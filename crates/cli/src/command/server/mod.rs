@@ -240,7 +240,7 @@ async fn set(client: &Client, args: SetArgs) -> Result<u8> {
         .iter()
         .map(|PairArg(key, value)| (key.clone(), Some(value.clone()).filter(|value| !value.is_empty())))
         .collect();
-    // A dry run reports that nothing would change, so it is not strict.
+    // `strict` rejects the removal of a label that does not exist. A dry run omits it, and reports that nothing would change.
     let path = format!("{}{}", server_path(&args.name), if args.change.dry_run { "" } else { "?strict=true" });
     apply_change(client, Route::patch(&path), &serde_json::json!({ "labels": labels }), args.change.dry_run).await
 }

@@ -13,17 +13,17 @@ const KERNEL_TESTED: [u32; 2] = [6, 1];
 /// The minimum memory for the agent and a first container. `DISK_MIN` is the minimum free disk space.
 const MEMORY_MIN: Bytes = Bytes(200 << 20);
 const DISK_MIN: Bytes = Bytes(500 << 20);
-/// The clock offset, in seconds, above which logs become confusing. Above `CLOCK_MAX`, the clock counts as not synchronised at
-/// all.
+/// The offset between the machine's clock and the manager's, in seconds, above which logs become confusing. Above `CLOCK_MAX`,
+/// the clock counts as not synchronised at all.
 const CLOCK_WARNING: u64 = 2;
 const CLOCK_MAX: u64 = 30;
 
-/// How a machine and a server's name relate to the cluster.
+/// Whether the examined machine is already in the cluster under the requested server name, and whether that name is free.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Membership {
     /// The name is free.
     New,
-    /// The manager recorded a join, but the machine did not store the response.
+    /// The manager registered the server, but the machine did not save the response to its join request.
     HalfJoined,
     /// The machine is this server, but its agent is not reporting.
     Silent,
@@ -80,7 +80,7 @@ impl Survey {
         for check in [Self::kernel, Self::resources, Self::software, Self::cluster, Self::firewalls] {
             check(self, &mut found);
         }
-        // Skip this on a cluster member, where Roost itself uses these ports and routes.
+        // Skip the port and route checks on a cluster member, where Roost itself uses those ports and routes.
         if !self.facts.has("member") {
             self.conflicts(&mut found);
         }
@@ -171,8 +171,8 @@ impl Survey {
         }
     }
 
-    /// Whether `file` exists but is not in Roost's receipt. A package or an administrator installed it, so Roost must not replace
-    /// it.
+    /// Whether `file` exists but is not among the files that Roost's installer added. A package or an administrator installed it,
+    /// so Roost must not replace it.
     fn is_foreign(&self, fact: &str, file: &str) -> bool {
         self.facts.has(fact) && !self.facts.receipt_entries("file").contains(&file)
     }
@@ -230,7 +230,7 @@ mod tests {
     const GOOD: &str = "system Linux;arch x86_64;kernel 6.1.0-9;memory 999999;free-state 999999;free-binary 999;systemd ;\
                         cgroup cpu;cgroup memory;cgroup pids;manager yes;clock 1000;package nftables;route eth0 00000000 00000000";
 
-    /// Returns the survey of a suitable machine. The `facts` come first, so they override its defaults.
+    /// Returns the preflight inputs for a suitable machine. The semicolon-separated `facts` override that machine's defaults.
     fn survey(facts: &str, membership: Membership) -> Survey {
         let output: String = facts.split(';').chain(GOOD.split(';')).map(|fact| format!("noise roost-fact {fact}\n")).collect();
         let cluster = Installer {

@@ -15,8 +15,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 /// The line that marks the start of Roost's own input and output. Anything before it is skipped: a password that sudo did not
 /// read, or output of the login shell.
 const MARK: &str = "roost-script";
-/// The remote command. It reads the marker, the script in base64, and one argument per line up to an empty line. The script gets
-/// the rest of the input.
+/// The command that runs on the remote machine. From standard input it reads the [`MARK`] line, the script in base64, and one
+/// argument per line up to an empty line. The script gets the rest of the input.
 const LOADER: &str = concat!(
     r#"/bin/sh -c 'until [ "$mark" = roost-script ]; do read -r mark || exit; done; echo $mark >&2; read -r script; "#,
     r#"while IFS= read -r word || exit; [ -n "$word" ]; do set -- "$@" "$word"; done; "#,

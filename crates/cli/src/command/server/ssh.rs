@@ -78,7 +78,7 @@ impl Connection {
     /// Runs a command in the login shell, with `input` as its standard input.
     pub async fn run(&self, command: &str, mut input: impl AsyncRead + Unpin) -> Result<Output> {
         let mut ssh = Command::new("ssh");
-        // When the master is gone, ssh would connect by itself. The ProxyCommand makes it fail instead.
+        // If the master connection is gone, ssh would open a new one. `ProxyCommand=false` makes it fail instead.
         ssh.args(["-F", "/dev/null", "-T", "-o", "ProxyCommand=false", "-S"]).arg(self.folder.path().join("socket"));
         ssh.args(["server", command]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = ssh.kill_on_drop(true).spawn().map_err(ssh_error)?;
@@ -128,8 +128,8 @@ fn spawn_master(login: &SshLogin, folder: &Path, options: Vec<String>) -> io::Re
     ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(fs::File::create(folder.join("log"))?).spawn()
 }
 
-/// Reads the master's first output, and returns whether the logged-in user is root. If the command never ran, `Err` holds what
-/// the machine printed instead.
+/// Reads the first output of the master connection, and returns whether the logged-in user is root. If [`MASTER_COMMAND`] never
+/// ran, `Err` holds what the machine printed instead.
 async fn read_greeting(master: &mut Child) -> Result<bool, String> {
     let mut lines = BufReader::new(master.stdout.as_mut().ok_or_else(String::new)?.take(MAX_BANNER_BYTES)).split(b'\n');
     let mut banner = String::new();

@@ -47,7 +47,7 @@ pub enum ServiceCommand {
     },
 }
 
-/// Register an external service, which does not run in a container, with all endpoints
+/// Register an external service, which does not run in a container, with all discovery endpoints
 ///
 /// Example: roost service publish minio 10.0.7.10:9000
 #[derive(Args)]
@@ -159,7 +159,7 @@ pub struct CheckArgs {
     pub change: DryRunArgs,
 }
 
-/// Add a check of an external address, which all endpoints run
+/// Add a check of an external address, which all discovery endpoints run
 ///
 /// While the check fails, discovery does not send clients to the services at that address.
 ///

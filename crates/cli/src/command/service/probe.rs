@@ -58,7 +58,7 @@ impl RequestArgs {
     }
 }
 
-/// A target, split into `https://`, `host:port` and `/path`.
+/// The target of a health check, split into `https://`, `host:port` and `/path`.
 struct Target<'a> {
     tls: bool,
     is_url: bool,

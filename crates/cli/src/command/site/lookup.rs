@@ -13,8 +13,8 @@ use wire::client::Client;
 /// The placeholder for an omitted second argument. The empty string cannot be used, because empty arguments are rejected.
 const ABSENT: &str = "(absent)";
 
-/// Makes the `url` argument optional, because without a web server each argument comes one position earlier. [`resolve_args`]
-/// checks them later.
+/// Makes the `url` argument optional, because each argument comes one position earlier if the web server is omitted.
+/// [`resolve_args`] checks the arguments later.
 pub fn make_url_optional(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "url" => arg.required(false).default_value(ABSENT).hide_default_value(true),

@@ -168,8 +168,8 @@ pub fn split_url(url: &str) -> (String, &str) {
     (wire::certificates::site::ascii_host(host), path.trim_end_matches('/'))
 }
 
-/// Returns `requested` with the site's current backend if the command names none, as when it renews a certificate. Returns `None`
-/// if there is no such backend because the site or path is new.
+/// Returns a copy of `requested`. If the command names no backend, as when it only renews a certificate, the copy gets the
+/// current backend of `site` for `path`. Returns `None` if there is none because the site or path is new.
 fn with_current_backend(requested: &Site, site: &Site, path: &str) -> Option<Site> {
     let backend = match path {
         _ if !requested.backend.is_empty() => &requested.backend,
@@ -211,7 +211,8 @@ async fn add_site(client: &Client, args: &SiteArgs) -> Result<u8> {
         is_closed.set(!spec.publish.is_empty() && !spec.publish.iter().any(|port| port.container == 443));
         let site = spec.sites.entry(host.clone()).or_default();
         let asked = with_current_backend(&asked, site, path).ok_or_else(|| missing_backend_error(name, &host, path))?;
-        // A site's first certificate moves it to another port, so it counts as a new site and may have another backend.
+        // A site's first certificate moves it to the HTTPS port, so it counts as a new site, and its backend may change without
+        // `--replace`.
         let is_anew = args.replace || is_secure(&asked) && !is_secure(site);
         let place = if path.is_empty() { &mut site.backend } else { site.paths.entry(path.to_owned()).or_default() };
         let before = std::mem::replace(place, asked.backend.clone());
@@ -251,13 +252,13 @@ async fn add_site(client: &Client, args: &SiteArgs) -> Result<u8> {
     Ok(code)
 }
 
-/// Whether two destinations are equal, or are two spellings of one backend.
+/// Whether two backends or redirect targets are the same text, or are two spellings of one backend.
 fn is_same_place(one: &str, other: &str) -> bool {
     one == other || one.parse::<Backend>().is_ok_and(|one| other.parse::<Backend>().is_ok_and(|other| one == other))
 }
 
-/// Returns the addresses of the service that a `NAME.consul` backend refers to. Replacing one of them with the name does not
-/// count as a change of backend.
+/// Returns the addresses of the service that a `NAME.consul` backend refers to. A site may switch from one of these addresses to
+/// the service's name without `--replace`.
 async fn service_addresses(client: &Client, backend: &str) -> Result<Vec<String>> {
     let Some((service, _)) = backend.split_once(".consul:") else { return Ok(Vec::new()) };
     let all: Vec<ServiceView> = client.get(path::SERVICES).await?;
@@ -305,7 +306,7 @@ impl SiteArgs {
     /// Copies the settings that were given as flags from `requested` into `site`.
     fn merge(&self, requested: &Site, site: &mut Site) {
         if is_secure(requested) {
-            // The old certificate is served until the CA has issued one.
+            // Keep serving the old certificate until the ACME CA has issued a new one.
             (site.tls, site.acme) = (requested.tls.clone().or(site.tls.take()), requested.acme.clone());
         }
         site.max_body = requested.max_body.or(site.max_body);

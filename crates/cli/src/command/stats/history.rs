@@ -20,7 +20,8 @@ const RESERVED_LINES: u16 = 4;
 const RESERVED_WIDTH: usize = 46;
 /// The minimum and maximum number of bars in a sparkline.
 const BAR_COUNT_RANGE: (usize, usize) = (8, 48);
-/// The minimum full-scale value of a sparkline, in thousandths of a core. It keeps an idle container's bars low.
+/// The lowest CPU usage that a sparkline's full height can stand for, in thousandths of a core. It keeps an idle container's bars
+/// low.
 const MIN_SCALE_MILLICORES: u64 = 100;
 
 /// The minimum, mean and maximum of a set of values.

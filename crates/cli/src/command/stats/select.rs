@@ -14,8 +14,8 @@ pub async fn containers(client: &Client, arguments: &[String]) -> Result<Vec<Str
         if names.len() > before {
             continue;
         }
-        // A server or job may exist without containers. Otherwise ask the manager, which resolves a container's other names and
-        // provides the error message.
+        // The argument matched no container, which is valid for an existing server or job. For anything else, ask the manager,
+        // which resolves a container's other names and provides the error message.
         let segment = path::segment(argument);
         if argument.ends_with(':') {
             ls::resolve_server(client, Some(argument)).await?;

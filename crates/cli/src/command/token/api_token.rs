@@ -57,7 +57,7 @@ pub async fn create(client: &Client, args: BearerArgs, valid: Option<Span>, dry_
     message::note(&format!("token {}   role {}   expires {}   it is shown only once", token.id, grant.role, token.expires));
     if let Role::Deploy(job) = &grant.role {
         message::note(&format!("  it may push to {}", made.grant.repositories.join(", ")));
-        // This is only a note, because a job's first image is pushed before the job exists.
+        // A missing job is only a note and not an error, because a job's first image is pushed before the job exists.
         if client.get::<IgnoredAny>(&format!("{}/{job}", path::JOBS)).await.is_err_and(|error| error.kind == Kind::NotFound) {
             message::note(&format!("  there is no job {job} yet"));
         }

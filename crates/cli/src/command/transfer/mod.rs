@@ -238,7 +238,8 @@ async fn transfer(client: &Client, source: &Target, to: TransferRequest, CopyFla
     let request = TransferRequest { moves, start, skip_binds, bandwidth, grace, ..to };
     let path = format!("{}/{}/transfer", path::CONTAINERS, path::segment(&source.to_string()));
     let answer: Result<TransferAccepted> = client.send(Method::POST, &path, &request).await;
-    // A container with a volume that has a cluster record is moved by moving that volume.
+    // If the container mounts a volume that is a cluster resource (not one created implicitly by a mount), move the container by
+    // moving that volume.
     let is_plain = moves && !start && grace.is_none() && request.name.is_none() && request.server.is_some();
     if is_plain
         && answer.as_ref().is_err_and(|error| error.kind == Kind::Conflict)

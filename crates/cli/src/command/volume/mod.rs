@@ -145,8 +145,8 @@ fn is_labelled(view: &VolumeView, label: &str) -> bool {
     view.record.as_ref().is_some_and(|record| filter::has_label(&record.labels, label))
 }
 
-/// Runs `roost volume prune`. As in Docker, named volumes are deleted only with `--all`. The manager checks again that each one
-/// is unused when it deletes it.
+/// Runs `roost volume prune`. As in Docker, named volumes are deleted only with `--all`. The manager checks again that each
+/// volume is unused before deleting it.
 async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     if let Some(PairArg(key, _)) = args.filter.iter().find(|filter| filter.0 != "label") {
         return Err(Error::usage(format!("volumes cannot be pruned by {key}: use label=key, or label=key=value")));

@@ -141,7 +141,8 @@ pub async fn run(client: &Client, MoveArgs { volume, server, bwlimit, skip_binds
     running.wait_for_restart(client).await
 }
 
-/// Finds a volume with a cluster record whose move would move this container and no other.
+/// Returns the name of a volume that can be moved in order to move this container. It must be a cluster resource (not created
+/// implicitly by a mount), and no other container may use any of this container's volumes.
 pub async fn find_exclusive_volume(client: &Client, container: &Name) -> Result<Option<String>> {
     let mut all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
     all.retain(|view| view.server.is_some() && view.used_by.contains(container));

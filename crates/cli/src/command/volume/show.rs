@@ -35,7 +35,8 @@ fn server(view: &VolumeView) -> String {
     or_dash(view.server.as_ref()) + &target.unwrap_or_default()
 }
 
-/// Formats the number of complete copies and of desired copies, as in `1/2`. Both include the holder's.
+/// Formats the number of complete copies and of desired copies, as in `1/2`. Both include the copy on the server that writes the
+/// volume.
 fn format_copy_count(view: &VolumeView) -> Option<String> {
     let record = view.record.as_ref()?;
     Some(format!("{}/{}", record.copies.values().flatten().count() + 1, record.replication?.copies))

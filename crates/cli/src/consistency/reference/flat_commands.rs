@@ -1,4 +1,4 @@
-//! Generates the page that lists the flat forms of commands.
+//! Generates the page that lists the one-word ("flat") forms of commands, such as `addjob` for `job add`.
 
 use crate::parser::flat_commands;
 use std::{collections::BTreeSet, fmt::Write as _};

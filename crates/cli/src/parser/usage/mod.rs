@@ -122,8 +122,8 @@ fn conflict_message(argument: &str, error: &clap::Error) -> String {
     }
 }
 
-/// Builds the message for a value that failed to parse. The value is added unless the cause already quotes it: Roost's parsers
-/// do, and the standard library's do not.
+/// Builds the message for a value that failed to parse. The value is added unless the parser's error already quotes it, as
+/// Roost's parsers do and the standard library's do not.
 fn invalid_value_message(argument: &str, value: &str, error: &clap::Error) -> String {
     let source = std::error::Error::source(error);
     let why = source.map(describe_expected).unwrap_or_default();
@@ -139,7 +139,7 @@ fn invalid_value_message(argument: &str, value: &str, error: &clap::Error) -> St
 /// their text.
 fn describe_expected(why: &(dyn std::error::Error + 'static)) -> String {
     let said = why.to_string();
-    // clap's own ranges: `300 is not in 0..=255`.
+    // Match the error of clap's own range check, such as `300 is not in 0..=255`.
     if let Some((least, most)) = said.split_once(" is not in ").and_then(|(_, range)| range.split_once("..=")) {
         return format!("use {least} to {most}");
     }

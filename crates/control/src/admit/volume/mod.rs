@@ -16,18 +16,19 @@ use std::collections::BTreeSet;
 /// The minimum size of a volume. A smaller file system has no space left beside its own metadata.
 const SIZE_MIN: Bytes = Bytes(32 << 20);
 
-/// Returns every volume that has a record or that a server has reported.
+/// Returns every volume that is recorded in the cluster's store or that a server has reported.
 pub fn views(state: &ClusterState) -> Vec<VolumeView> {
     let names: BTreeSet<&String> =
         state.reports.values().flat_map(|report| &report.usage.volumes).chain(state.volumes.keys()).collect();
     names.into_iter().flat_map(|name| views_named(state, name)).collect()
 }
 
-/// Returns all volumes with this name. The one with a record comes first.
+/// Returns all volumes with this name, since each server may have its own. The one recorded in the cluster's store comes first.
 pub fn views_named(state: &ClusterState, name: &str) -> Vec<VolumeView> {
     let record = state.volumes.get(name).map(AsRef::as_ref);
     let view = |server: Option<&Name>, record: Option<&Volume>| {
-        // Count the volume as used if it may hold the missing data of a volume in use, so that it is not pruned.
+        // If the recorded server lacks the volume's data, any volume of this name may have that data. Count those as used too, so
+        // that they are not pruned.
         let is_meant = record.is_some() || !plan::storage::volume::servers_with_stray_data(state, name).is_empty();
         let is_there =
             |servers: BTreeSet<&Name>| is_meant || servers.is_empty() || server.is_some_and(|own| servers.contains(own));
@@ -139,7 +140,8 @@ pub fn check_name(what: &str, name: &str) -> Result<()> {
     api::spec::validate::is_volume_name(name).then_some(()).ok_or_else(wrong)
 }
 
-/// Builds the record of a new volume. A plain directory with no server given gets its holder when a container first mounts it.
+/// Builds the record of a new volume. A plain directory volume with no server given is assigned to a server when a container
+/// first mounts it.
 pub fn new(state: &ClusterState, request: &NewVolume, now: Timestamp) -> Result<Volume> {
     let NewVolume { name, server, storage, labels, settings } = request.clone();
     check_name("volume", &name)?;

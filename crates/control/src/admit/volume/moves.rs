@@ -61,7 +61,7 @@ fn adopt(state: &ClusterState, group: &Group, to: &Name) -> Result<ClusterState>
     }
 }
 
-/// Returns an error if the holder of a volume has no data but another server has a volume of that name.
+/// Returns an error if the server recorded for a volume lacks its data, but another server has a volume of that name.
 pub fn misplaced_data_error(state: &ClusterState, name: &str) -> Option<Error> {
     let server = *plan::storage::volume::servers_with_stray_data(state, name).first()?;
     let error = Error::conflict(format!("the holder of volume {name} has no data, and {server} has a volume of that name"));

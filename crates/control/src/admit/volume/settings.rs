@@ -11,7 +11,8 @@ const RESIZE_MIN: Bytes = Bytes(256 << 20);
 const COPIES_MAX: u8 = 3;
 const DEFAULT_RPO: Span = Span::seconds(60);
 const DEFAULT_LEASE: Span = Span::seconds(15);
-/// A shorter lease would run out whenever a server is busy.
+/// The shortest lease under which a server may write to a replicated volume. A shorter one would run out whenever the server is
+/// busy.
 const LEASE_MIN: Span = Span::seconds(3);
 const LEASE_MAX: Span = Span::seconds(600);
 /// The shortest interval between scheduled snapshots, whose names have a resolution of one second.
@@ -118,8 +119,8 @@ fn place_copies(state: &ClusterState, volume: &mut Volume, named: &[Name]) -> Re
     }
 }
 
-/// Chooses servers for the volume's copies until it has the configured number: first the named servers, then those with the
-/// newest copies, then the best of the others.
+/// Chooses servers for a replicated volume's copies until it has the configured number: first those in `named`, then those with
+/// the newest copies, then the best of the others.
 pub fn assign_copies(state: &ClusterState, volume: &mut Volume, named: &[Name]) {
     let wanted = volume.replication.map_or(0, |replication| usize::from(replication.copies) - 1);
     let (others, before) = (plan::storage::volume::copy_servers(state, volume), std::mem::take(&mut volume.copies));

@@ -9,7 +9,7 @@ use api::{
 };
 use plan::backup::{contents, job::VolumeRestore};
 
-/// Rejects options that do not apply to the subject or that contradict each other.
+/// Rejects restore options that do not apply to this kind of object or that contradict each other.
 pub fn options(subject: &Subject, asked: &BackupRestore) -> Result<()> {
     let (has_path, is_job) = (asked.path.is_some(), matches!(subject, Subject::Job(_)));
     let is_workload = is_job || matches!(subject, Subject::Container(_));
@@ -44,7 +44,8 @@ pub fn writable(state: &ClusterState, subject: &Subject, server: &Name) -> Resul
     }
 }
 
-/// Refuses to overwrite a volume, database or container without `replace`, or to leave two of one name on different servers.
+/// Rejects a restore that would overwrite a volume, database or container without `replace`, or leave two with the same name on
+/// different servers.
 pub fn replaceable(state: &ClusterState, subject: &Subject, server: &Name, replace: bool) -> Result<()> {
     writable(state, subject, server)?;
     let record = subject.volume().and_then(|name| state.volumes.get(&name));
@@ -70,7 +71,7 @@ pub fn exists(subject: &Subject) -> Error {
     Error::conflict(format!("{subject} exists: overwrite it with --replace, or restore beside it with --as"))
 }
 
-/// Rejects overwriting a job without `replace`, or one that belongs to a resource or is not scaled to 0.
+/// Rejects overwriting a job if `replace` is not set, if the job belongs to a resource, or if it is not scaled to 0.
 pub fn replaceable_job(state: &ClusterState, name: &Name, replace: bool) -> Result<()> {
     crate::admit::references::check_not_owned(state, name.as_str())?;
     match state.jobs.get(name) {

@@ -99,7 +99,8 @@ impl FileRestore {
     }
 }
 
-/// Returns the volume's current server: the one in its record, else that of its container, else the one that saved it.
+/// Returns the volume's current server: the one in its record, else the server of its container, else `origin`, which saved the
+/// volume.
 fn holder(state: &ClusterState, subject: &Subject, volume: &str, origin: &Name) -> Name {
     let whose = match subject {
         Subject::Container(_) if !state.volumes.contains_key(volume) => subject.clone(),

@@ -1,4 +1,4 @@
-//! Restores a subject from a backup into a running cluster. A restore is planned and validated before it starts, so a dry run
+//! Restores an object from a backup into a running cluster. A restore is planned and validated before it starts, so a dry run
 //! reports the same errors.
 
 mod check;
@@ -51,8 +51,8 @@ impl Restore {
         let mut warnings = Vec::new();
         if let Scope::Workload(restore) = &scope {
             warnings.extend(restore.warnings.iter().cloned());
-            // Warn about held restore points. The default is the newest point, which has only an empty volume if the data was
-            // lost before it was saved.
+            // Warn if an older restore point is held because a volume lost its data. The default is the newest point, which may
+            // then have only the empty volume.
             let holds = job.status().held.into_iter().filter(|hold| asked.point.is_none() && restore.has_volume(&hold.volume));
             warnings.extend(holds.map(|hold| {
                 format!(

@@ -1,4 +1,5 @@
-//! Restores configs and secrets. One that exists with another value is overwritten only when it was named and `replace` is set.
+//! Restores configs and secrets. An existing one with a different value is overwritten only if the user asked to restore it by
+//! name and set `replace`.
 
 use super::source::Source;
 use crate::{
@@ -70,8 +71,8 @@ impl RecordRestore {
     }
 }
 
-/// Returns the saved configs and secrets of a template that the cluster lacks, and a warning for each whose value has changed
-/// since. Other containers may use the changed ones, so restoring a container or job leaves them alone.
+/// Returns the saved configs and secrets that a template uses and the cluster lacks. Also returns a warning for each whose value
+/// has changed since the backup. Those are not restored, because other containers may use them.
 pub fn missing(job: &BackupContext, source: &Source, template: &PodTemplate) -> Result<(Vec<RecordRestore>, Vec<String>)> {
     let (state, mut missing, mut warnings) = (job.cluster_state(), Vec::new(), Vec::new());
     for (kind, name) in definitions::mounted_resources(template) {

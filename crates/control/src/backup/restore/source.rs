@@ -13,11 +13,11 @@ use api::{
 };
 use plan::backup::consolidate::ServerContents;
 
-/// A restore point and the subject to restore from it.
+/// A restore point and the object to restore from it.
 pub struct Source {
     pub point: Point,
     pub subject: Subject,
-    /// The contents of each server's snapshot. With `--from`, only that server's.
+    /// The contents of each server's restic snapshot. With `--from`, only those of the server that it names.
     pub parts: ServerContents,
     /// The saved configs, secrets and jobs. Empty for a volume or database.
     pub definitions: Definitions,
@@ -45,7 +45,7 @@ impl Source {
         Ok(Self { point, subject: subject.clone(), parts, definitions })
     }
 
-    /// Returns the error for a subject that is not in the restore point.
+    /// Returns the error for an object to restore that is not in the restore point.
     pub fn missing_subject_error(&self) -> Error {
         Error::not_found(format!("restore point {} has no {}", self.point.id, self.subject))
     }
@@ -66,7 +66,7 @@ impl Source {
         }
     }
 
-    /// Returns the saved workload and spec of the subject, if it is a container in `contents`.
+    /// Returns the saved workload and spec of the object to restore, if it is a container in `contents`.
     pub fn container<'a>(&self, contents: &'a Contents) -> Option<(&'a Workload, &'a ContainerSpec)> {
         let mut saved = contents.workloads.iter().filter_map(|workload| Some((workload, workload.spec.as_ref()?)));
         saved.find(|(_, spec)| matches!(&self.subject, Subject::Container(name) if *name == spec.name))

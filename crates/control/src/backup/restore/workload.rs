@@ -33,7 +33,8 @@ use std::sync::Arc;
 
 pub struct WorkloadRestore {
     target: Subject,
-    /// The volumes to install, per server. A container has one delivery, which also includes its own files.
+    /// The volumes to install, grouped by target server. A container has one group, which also includes the container's own
+    /// files.
     deliveries: Vec<VolumeRestore>,
     /// The saved container, and the spec that it is restored with.
     container: Option<(Workload, ContainerSpec)>,
@@ -166,7 +167,7 @@ impl WorkloadRestore {
         if is_there && !self.replace && self.template().is_some() {
             return Err(check::exists(&volume).hint("to restore the rest and leave existing volumes as they are: --keep-volumes"));
         }
-        // A job has volumes of one name on several servers, and its slots are bound to them.
+        // A job's instances have volumes of the same name on several servers, so such a volume on another server is no conflict.
         if self.job.is_some() && !is_there {
             return check::writable(state, &volume, server);
         }
@@ -199,7 +200,7 @@ impl WorkloadRestore {
         }))
     }
 
-    /// Returns a session for each delivery, with its data in the scratch directory.
+    /// Opens a backup session on each target server, and downloads that server's data into the session's scratch directory.
     async fn download<'a>(&self, job: &'a BackupContext, point: &Point) -> Result<Vec<Session<'a>>> {
         if let Some(template) = self.template() {
             let server = self.deliveries.first().map_or_else(|| job.reader_server(), |delivery| delivery.server.clone());
@@ -260,8 +261,8 @@ impl WorkloadRestore {
         Ok(JobSpec { vip: admit::job::create(&state, request, now)?.vip, created: now, ..spec.clone() })
     }
 
-    /// Writes the job's spec and the homes of its slots in one commit, so that no instance is placed away from its restored
-    /// volumes.
+    /// Writes the job's spec and the server of each slot (numbered replica) in one commit, so that no instance is placed away
+    /// from its restored volumes.
     fn create_job(&self, cached: &CachedState, job: &RestoredJob) -> Result<Decision> {
         let (name, now) = (&job.spec.name, clock::now());
         let spec = self.admit_job(cached.state.clone(), &job.spec, now)?;
@@ -274,8 +275,8 @@ impl WorkloadRestore {
     }
 }
 
-/// Hides the volumes that have no record from both the cluster state and the template. Admission would search for the volumes of
-/// a new job and reject an ambiguous name, but the restore has already bound each slot to its server.
+/// Hides the volumes that are not recorded in the store from both `state` and the returned template. Admission of a new job would
+/// search the servers for them and reject an ambiguous name, but the restore has already chosen each instance's server.
 fn without_local_volumes(state: &mut ClusterState, template: &PodTemplate) -> PodTemplate {
     for server in state.servers.keys() {
         if let Some(report) = state.reports.get_mut(server) {

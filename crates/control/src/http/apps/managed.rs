@@ -19,11 +19,11 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub struct Managed {
     pub site: Option<Site>,
-    /// The managed databases, by the name of the container that each replaces. Each runs on that container's server.
+    /// The managed databases, by the name of the container that each replaces. Each runs on the server chosen for that container.
     pub databases: BTreeMap<Name, Db>,
 }
 
-/// The site of an app.
+/// The web site through which a web server routes requests to an app.
 pub struct Site {
     pub host: String,
     pub backend: String,
@@ -54,7 +54,7 @@ pub fn webserver<'a>(state: &'a ClusterState, host: &str) -> Option<(&'a Name, &
     has.or_else(|| webservers(state).find(|(_, own)| own.publish.contains(&port(80))))
 }
 
-/// Converts a part to a managed database, and records the database's volume in the part.
+/// Converts one of an app's containers (parts) to a managed database, and records the database's volume in the part.
 ///
 /// Returns `None` for parts that use the engine's upstream image, and for parts whose data predates managed databases. Those stay
 /// plain containers, because their data has a different layout.
@@ -77,7 +77,7 @@ pub fn database(state: &ClusterState, one: &mut ConfiguredPart, before: Option<&
         server: state.servers.keys().next()?.clone(),
         replica: None,
         image: ImageRef { name: one.part.image(), digest: None },
-        // The app may be recreated on any server.
+        // Allow the cluster's whole address range, because the app may be recreated on any server.
         allow: vec![state.cluster.as_ref()?.range],
         clients: Vec::new(),
         databases: account.databases.clone(),
@@ -96,7 +96,7 @@ pub fn database(state: &ClusterState, one: &mut ConfiguredPart, before: Option<&
 }
 
 impl Managed {
-    /// Returns the decision that creates one part of an app, as a managed database or a plain container.
+    /// Returns the store writes that create one of an app's containers, as a managed database or a plain container.
     pub fn part(&self, control: &Control, cached: &CachedState, spec: &ContainerSpec) -> Result<Decision> {
         match self.databases.get(&spec.name) {
             Some(db) => upsert(
@@ -115,8 +115,8 @@ impl Managed {
 }
 
 impl Site {
-    /// Returns the decision that publishes the site. A new web server goes to the first server with free ports, preferring
-    /// `here`.
+    /// Returns the store writes that add the site to a web server. A new web server goes to the first server with free ports,
+    /// preferring `here`.
     pub fn publish(&self, control: &Control, cached: &CachedState, here: Option<&Name>) -> Result<Decision> {
         let state = &cached.state;
         if let Some((name, own)) = webserver(state, &self.host) {
@@ -164,7 +164,7 @@ impl Site {
     }
 }
 
-/// Returns the decision that removes the site of a deleted app. The web server stays for other sites.
+/// Returns the store writes that remove the site of a deleted app. The web server stays for other sites.
 pub fn unpublish(control: &Control, cached: &CachedState, record: &AppRecord) -> Result<Decision> {
     let host = record.url.as_deref().and_then(Address::parse).map(|address| address.part(UrlPart::Host)).unwrap_or_default();
     let Some((name, own)) = webserver(&cached.state, &host) else { return Ok(Decision::default()) };

@@ -1,9 +1,9 @@
 //! Apps installed from the app store. Their records are retained, so that an app can be installed again with its data and
 //! passwords.
 //!
-//! `catalogue` decides what an app consists of. Its containers are created in the same commit as its record, so an app exists
-//! completely or not at all, even after a crash. A record can only replace its direct predecessor, and cannot be deleted while
-//! its containers exist.
+//! `catalogue` decides what an app consists of. An app's containers are created in the same commit as its record, so the app
+//! exists completely or not at all, even after a crash. An update of a record must have the next generation, and a record cannot
+//! be deleted while its containers exist.
 
 mod get;
 pub mod install;
@@ -76,7 +76,8 @@ async fn put_record(
         if cached.state.apps.get(&name).is_some_and(|stored| stored.making.is_some()) {
             return Err(Error::conflict(format!("app {name} is being installed")).hint("repeat the request when that is done"));
         }
-        // Only the manager may start an installation, because a failed one removes containers and volumes.
+        // Clear the installation marker (`making`). Only the manager may set it, because a failed installation removes containers
+        // and volumes.
         let record = admit(&cached.state, &AppRecord { making: None, ..record.clone() })?;
         Decision::with_summary(format!("remember app {name}")).put(cached, store_key::for_name(store_key::APPS, &name), &record)
     });
@@ -137,8 +138,8 @@ fn admit_containers(
         seen.containers.insert(spec.name.clone(), spec.clone().into());
         out.push(spec);
     }
-    // Pin each container to its predicted server. They are placed one after the other, and the first must not take the only
-    // server that fits another.
+    // Pin each container to its predicted server. The planner places them one after the other, and an earlier one must not take
+    // the only server that fits a later one.
     let names: Vec<Name> = out.iter().map(|spec| spec.name.clone()).collect();
     let mut places = admit::predict_servers(&seen, &names, now);
     for spec in &mut out {
@@ -225,8 +226,8 @@ fn find_unused_record(cached: &CachedState, name: &Name) -> api::Result<Arc<AppR
 /// Deletes an app's volumes from their servers. Skips servers that have left the cluster.
 async fn remove_volumes(control: &Control, state: &ClusterState, record: &AppRecord) -> api::Result<()> {
     let alive = |server: &Name| state.liveness(server) == Liveness::Alive;
-    // The server of a newly created part may not be recorded yet, so all live servers are tried. A managed database also leaves
-    // data on the servers of its replicas and former primaries.
+    // The server of a newly created container may not be recorded yet, so all live servers are tried. A managed database also
+    // leaves data on the servers of its replicas and former primaries.
     let homes = |part: &AppPart| {
         let is_anywhere =
             part.server.is_none() || part.volumes.contains_key(&api::primitives::name::database_volume(&part.container));

@@ -134,7 +134,7 @@ impl ClonePlan {
         admit::transfer::check(&cached.state, &transfer, now()).map(|()| Some(transfer))
     }
 
-    /// Runs the transfer to completion. Returns the original's image, which the clone uses too.
+    /// Clones the container by running a transfer to completion. Returns the original's image, which the clone uses too.
     async fn by_transfer(&self, control: &Control) -> Result<ImageRecord> {
         let (state, id) = (control.cache.current().state, AtomicU64::new(0));
         let decide = |cached: &CachedState| {

@@ -124,7 +124,7 @@ async fn restore(
         let spec = find_standalone(cached, &target)?;
         let spec = ContainerSpec { power: power.unwrap_or(spec.power), ..spec.as_ref().clone() };
         let found = admit::snapshot::find(&cached.state, &spec.name, &name)?;
-        // Give the same content a second name, so that the snapshot can be deleted while the container runs from it.
+        // Give the snapshot's image a second name, so that the snapshot can be deleted while the container runs from that image.
         let image =
             ImageRecord { name: image_commit::commit_image_name(spec.name.as_str(), &found.digest), ..found.as_ref().clone() };
         let fresh = admit::snapshot::restore(&cached.state, &spec, &image, now())?;
@@ -145,7 +145,7 @@ async fn restore(
     Ok(Json(changed))
 }
 
-/// Commits the base container of a job, and returns the image that the job is to run.
+/// Commits the container that a job is created from to an image, and returns that image for the job to run.
 pub async fn commit_base(control: &Control, base: &Target) -> Result<ImageRecord> {
     let subject = image_commit::resolve_subject(&control.cache.current().state, base)?;
     image_commit::commit_with_generated_name(control, &subject, true, &no_progress()).await

@@ -1,5 +1,5 @@
-//! Image builds. The client's archive is forwarded to an agent, after the cluster's images have been added to the request in its
-//! first member.
+//! Image builds. The client sends a tar archive whose first entry is the build request. The manager adds the list of the
+//! cluster's images to that request, and forwards the archive to an agent.
 
 use super::{PruneBlocker, StreamResult, block_pruning, store_record};
 use crate::{Control, agents::with_server_name, image_commit::Progress, proxy};
@@ -77,7 +77,7 @@ impl RunningBuild {
     }
 }
 
-/// Reads the build request from the archive's first member.
+/// Reads the build request from the tar archive's first entry.
 async fn read_request(reader: &mut (impl AsyncRead + Unpin)) -> Result<BuildRequest> {
     let cut = |error: std::io::Error| Error::usage(format!("what was sent is no build: {error}"));
     let mut header = [0; BLOCK];

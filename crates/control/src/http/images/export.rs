@@ -19,7 +19,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use wire::server::Body;
 
-/// Returns a server that has the image's content. Prefers the manager's server, which also has pushed manifests.
+/// Returns a server that has the image's content. Prefers the manager's server, which also stores the manifests pushed to the
+/// built-in registry.
 fn holder(control: &Control, state: &ClusterState, record: &ImageRecord) -> Result<Name> {
     let has = |server: &Name| state.reports.get(server).is_some_and(|report| report.images.contains(&record.digest));
     if record.unusable.is_some() || has(&control.server) {
@@ -27,7 +28,7 @@ fn holder(control: &Control, state: &ClusterState, record: &ImageRecord) -> Resu
     }
     let alive = |server: &&Name| has(server) && crate::admit::container::check_server_alive(state, server).is_ok();
     let found = state.reports.keys().find(alive).cloned();
-    // An image that was pushed a moment ago may not be unpacked, and so not be reported, yet.
+    // Fall back to the manager's server: it does not report an image that was just pushed until the image is unpacked.
     Ok(found.unwrap_or_else(|| control.server.clone()))
 }
 

@@ -44,7 +44,7 @@ use wire::{
 pub const PROGRESS_BUFFER: usize = 64;
 /// The longest wait for a new base image to be copied to other servers.
 const COPY_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long [`pull_through_outage`] starts new attempts: about as long as a registry needs to restart.
+/// How long [`pull_through_outage`] keeps retrying: about as long as a registry needs to restart.
 const OUTAGE_WAIT: Duration = Duration::from_secs(10);
 
 type StreamResult = Result<Response, ApiError>;
@@ -161,8 +161,8 @@ pub fn is_temporary(error: &Error) -> bool {
     error.reason == Some(Reason::Temporary) || matches!(error.kind, Kind::Unreachable | Kind::NotPlaced)
 }
 
-/// Pulls an image, and starts over for [`OUTAGE_WAIT`] while the failure is temporary. A plain pull fails at once when the registry
-/// refuses connections, which it does during a restart.
+/// Pulls an image, and retries temporary failures for up to [`OUTAGE_WAIT`]. A plain pull fails at once when the registry refuses
+/// connections, as happens while the registry restarts.
 pub async fn pull_through_outage(control: &Control, request: &PullRequest, progress: &Progress) -> Result<ImageRecord> {
     let began = base::env::instant();
     let mut backoff = base::backoff::Backoff::new(Duration::from_secs(1), OUTAGE_WAIT);
@@ -351,7 +351,7 @@ pub async fn delete(control: &Control, record: &ImageRecord, query: DryRun) -> J
     Ok(Json(changed))
 }
 
-/// Removes unreferenced content from every server.
+/// Removes the image content with this digest from every server, unless something still refers to it.
 ///
 /// The removal needs a moment when no image is arriving, because a new image may have the same content and no name yet. The
 /// caller does not wait for such a moment. If none comes soon, the content stays until the next prune.
@@ -374,7 +374,7 @@ async fn remove_everywhere(control: &Control, digest: &str) {
         return;
     }
     let (state, path) = (&cached.state, &format!("{}/{digest}", path::IMAGES));
-    // Manifests that are not runnable images appear in no report, and are stored on the manager's server.
+    // Always include the manager's server, which stores the manifests that are not runnable images. Agents do not report those.
     let holders = state
         .reports
         .iter()

@@ -11,7 +11,8 @@ use tokio::sync::mpsc;
 /// Where Debian and Red Hat systems keep their trusted CAs.
 const CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
-/// Creates the image, unless it was created after this binary was installed. Existing containers keep their image.
+/// Creates the image that contains this binary, unless the existing one was created after the binary was installed. Existing
+/// containers keep their image.
 pub async fn ensure_image(control: &Control) -> Result<()> {
     let installed = fs::metadata("/proc/self/exe").map_or(0, |file| u64::try_from(file.ctime()).unwrap_or(0));
     if control.cache.current().state.images.get(ROOST_IMAGE).is_some_and(|image| image.created.0 / 1000 >= installed) {
@@ -45,7 +46,7 @@ fn archive() -> io::Result<Vec<u8>> {
             add(format!("{folder}/{name}"), &content)?;
         }
     }
-    // HTTPS checks of endpoints trust the CAs of the manager's machine.
+    // Include the CA bundle of the manager's machine, which the HTTPS checks of discovery endpoints trust.
     if let Some(bundle) = CA_BUNDLES.iter().find_map(|path| fs::read(path).ok()) {
         add(CA_BUNDLES[0].trim_start_matches('/').to_owned(), &bundle)?;
     }
@@ -59,8 +60,8 @@ fn libraries(maps: &str) -> BTreeSet<String> {
     files.filter(|file| file.starts_with('/') && file.contains(".so")).map(str::to_owned).collect()
 }
 
-/// Returns the cluster state for a dry run. If `assume` is set, it includes a placeholder for this image, which a real run would
-/// have created first.
+/// Returns the cluster state for a dry run. If `assume` is set, the state includes a placeholder for the image of Roost's own
+/// binary, which a real run would have created first.
 pub fn state_for_dry_run(state: &api::ClusterState, assume: bool) -> api::ClusterState {
     let mut seen = state.clone();
     if assume && !seen.images.contains_key(ROOST_IMAGE) {

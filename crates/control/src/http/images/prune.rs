@@ -81,7 +81,8 @@ pub async fn prune(State(control): State<Control>, Query(asked): Query<PruneQuer
     if asked.dry_run {
         return Ok(Json(Pruned { names, freed: Bytes(0) }));
     }
-    // Use a separate task, so that the lock is held until every server has swept its content, even if the client disconnects.
+    // Use a separate task, so that the lock is held until every server has removed its unused content, even if the client
+    // disconnects.
     let (sender, receiver) = oneshot::channel();
     let own = control.clone();
     control.scope.job(async move {
@@ -119,7 +120,8 @@ async fn prune_all_servers(control: &Control, lock: OwnedRwLockWriteGuard<()>) -
         });
     let swept: Vec<(_, Result<Lines<u64>>)> = join_all(sweeping).await;
     drop(lock);
-    // An agent's response starts once the content is out of its store. Its only line is the number of bytes deleted.
+    // An agent starts its response once the unused content is out of its content store. The response's only line is the number of
+    // bytes deleted.
     let leaving = swept.into_iter().map(|(server, left)| async move {
         let freed = match left {
             Ok(mut left) => {
@@ -137,7 +139,7 @@ async fn prune_all_servers(control: &Control, lock: OwnedRwLockWriteGuard<()>) -
     Bytes(join_all(leaving).await.into_iter().sum())
 }
 
-/// Returns the decision that deletes unused image names and manifests.
+/// Returns the store writes that delete unused image names and manifests.
 fn delete_unused_names(cached: &CachedState, all: bool) -> Decision {
     let state = &cached.state;
     let (mut decision, mut gone) = (Decision::default(), BTreeSet::new());
@@ -152,7 +154,7 @@ fn delete_unused_names(cached: &CachedState, all: bool) -> Decision {
     let now = Timestamp(base::env::now_millis());
     let left = state.images.values().filter(|record| !gone.contains(record.name.as_str()));
     let mut needed: BTreeSet<&str> = left.flat_map(|record| [record.digest.as_str(), record.target()]).collect();
-    // Retain the manifests of a retained index, and the manifests whose subject is retained.
+    // Retain the manifests that a retained index lists, and those whose OCI `subject` is retained.
     for _ in 0..3 {
         let stays = |record: &&Arc<ManifestRecord>, needed: &BTreeSet<&str>| {
             let held = &record.held;

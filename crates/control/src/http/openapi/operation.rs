@@ -37,7 +37,8 @@ pub struct Operation {
     query: Option<Type>,
     body: Option<Body>,
     answer: Option<ResponseBody>,
-    /// The type of each line of an NDJSON response, which is sent instead of `answer` or when the query requests it.
+    /// The type of each line of an NDJSON response. The operation either always sends NDJSON instead of `answer`, or does so when
+    /// the query requests it.
     lines: Option<Type>,
     is_deprecated: bool,
 }

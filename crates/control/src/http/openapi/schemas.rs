@@ -21,8 +21,8 @@ pub fn generator() -> SchemaGenerator {
     settings.into_generator()
 }
 
-/// Returns all named schemas. An object inside an enum variant gets a name too, such as `ProbeHttp`, because Python's generator
-/// would otherwise drop the variant.
+/// Returns all named schemas. An object inside an enum variant gets a name too, such as `ProbeHttp`, because the client generator
+/// for Python would otherwise drop the variant.
 pub fn components(generator: &mut SchemaGenerator) -> Map<String, Value> {
     let (mut all, mut inner) = (generator.take_definitions(true), Map::new());
     let taken: Vec<String> = all.keys().cloned().collect();

@@ -52,7 +52,7 @@ pub async fn get(control: &Control, name: &str, reference: &Reference, method: &
 
 /// Handles `PUT` of a manifest: stores its content and records it, with its tag if it has one.
 pub async fn put(control: &Control, name: &str, reference: &Reference, incoming: Request) -> Reply {
-    // Block pruning between the arrival of the content and the record that refers to it.
+    // Block pruning from the arrival of the content until the record that refers to it is stored.
     let _coming = control.prune_lock.read().await;
     let kind = incoming.headers().get(header::CONTENT_TYPE).cloned();
     let kind =
@@ -106,7 +106,7 @@ async fn parse_agent_response(answer: Response) -> Result<HeldManifest, OciError
         .map_err(|error| OciError::new(Code::Unknown, format!("the content store's answer is not understood: {error}")))
 }
 
-/// Returns the decision that adds a manifest to a repository and points its tag, if any, to it.
+/// Returns the store writes that add a manifest to a repository and point its tag, if any, to it.
 fn record(cached: &CachedState, name: &str, reference: &Reference, record: &ManifestRecord) -> api::Result<Decision> {
     let (held, now) = (&record.held, record.pushed);
     let key = format!("{}{name}@{}", store_key::REGISTRY_MANIFESTS, held.digest);

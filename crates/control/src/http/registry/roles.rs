@@ -26,7 +26,8 @@ pub async fn serve(control: &Control, secret: &str, request: Request) -> Reply {
     let bearer = bearer.map_err(|error| OciError::new(Code::Unauthorized, error.message))?;
     let actor = Actor::from(&bearer.record.grant);
     authorise(&cached.state, &actor, &asked, request.method()).map_err(|error| match &asked {
-        // A push starts with this `HEAD`. Its response has no body, so the reason is reported on the upload that follows.
+        // A push starts with this `HEAD`, whose response has no body for an error message. Answer "unknown blob", so that the
+        // client gets the reason for the refusal on the upload that follows.
         RegistryRoute::Blob { digest, .. } if request.method() == Method::HEAD => blobs::unknown(digest),
         _ => registry_error(error),
     })?;
@@ -67,7 +68,8 @@ impl LimitedCaller<'_> {
     async fn serve(&self, asked: RegistryRoute, mut request: Request) -> Reply {
         match &asked {
             RegistryRoute::Blob { digest, .. } if !self.can_access_blob(digest) => return Err(blobs::unknown(digest).into()),
-            // Without the query, the request starts an upload, which is what the specification requires when a mount fails.
+            // Drop the query of a forbidden blob mount. The request then starts an upload, as the OCI specification requires when
+            // a mount fails.
             RegistryRoute::Uploads { .. } if !self.may_mount(request.uri()) => *request.uri_mut() = Uri::default(),
             RegistryRoute::Manifest { .. } if request.method() == Method::PUT => request = self.check_manifest(request).await?,
             _ => {}

@@ -36,7 +36,7 @@ use wire::{
     server::{ApiError, Body},
 };
 
-/// The interval between two lines of a watch.
+/// The interval between two lines of the stream that reports a transfer's progress.
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The progress of the transfers that this manager is running. It changes too often to be stored.

@@ -36,8 +36,8 @@ fn put_spec(cached: &CachedState, spec: &ContainerSpec) -> Result<Decision> {
     Decision::default().put(cached, store_key::for_name(store_key::CONTAINERS, &spec.name), spec)
 }
 
-/// Reserves the next instance id. The planner writes the same key with every placement, so it cannot concurrently assign the same
-/// id or address.
+/// Reserves the next instance id. The planner writes the same counter with every placement, so a concurrent placement conflicts
+/// with this commit and cannot get the same id or address.
 fn reserve_instance_id(cached: &CachedState) -> Result<Decision> {
     Decision::default().put(cached, store_key::NEXT_INSTANCE.to_owned(), &(cached.state.next_instance.max(1) + 1))
 }
@@ -57,16 +57,16 @@ fn delete_container(cached: &CachedState, name: &Name) -> Decision {
         .delete(cached, store_key::for_name(store_key::CONTAINER_PLANS, name))
 }
 
-/// Stores a new transfer. The source's spec is written too, so that a concurrent change which was decided before the transfer
-/// locked it is rejected.
+/// Stores a new transfer. The source container's spec is rewritten too, so that a concurrent change to it, which was validated
+/// before the transfer existed, fails to commit.
 pub fn start(cached: &CachedState, transfer: &Transfer) -> Result<Decision> {
     Ok(enter_state(cached, transfer, State::Copying)?.and(reserve_instance_id(cached)?).and(put_spec(cached, &transfer.source)?))
 }
 
-/// Stops the source of a move. Fails if the target no longer has the capacity for the container.
+/// Stops the container that is being moved. Fails if the target server no longer has the capacity for it.
 pub fn stop(cached: &CachedState, mut transfer: Transfer, now: Timestamp) -> Result<Decision> {
     admit::target_placement(&cached.state, &transfer, now)?;
-    // After an interruption the source may still be starting again.
+    // Keep the healthiest state seen so far, because after an interruption the source container may still be starting again.
     transfer.activity = transfer.activity.max(activity(&cached.state, &transfer.source));
     if transfer.activity == Activity::Stopped {
         transfer.source.power = Power::Off;
@@ -119,8 +119,8 @@ fn count_downtime(transfer: &mut Transfer, now: Timestamp) {
     }
 }
 
-/// Commits to the target, after which the transfer cannot be undone. An app's record names the servers of its volumes, so it is
-/// updated too.
+/// Makes a transfer final, so that it can no longer be undone. If the moved container belongs to an app, also updates its server
+/// in the app's record.
 pub fn succeed(cached: &CachedState, transfer: &Transfer) -> Result<Decision> {
     let mut decision = enter_state(cached, transfer, State::Cleaning)?;
     for app in cached.state.apps.values().filter(|_| transfer.view.moves) {
@@ -132,7 +132,8 @@ pub fn succeed(cached: &CachedState, transfer: &Transfer) -> Result<Decision> {
     Ok(decision)
 }
 
-/// Records a broken connection. The next session compares all files again, so a stopped source is restarted in the meantime.
+/// Records that a transfer's connection broke. The next sync session compares all files again, so a stopped source container is
+/// restarted in the meantime.
 pub fn interrupt(cached: &CachedState, mut transfer: Transfer, error: Error) -> Result<Decision> {
     transfer.view.interruptions += 1;
     match transfer.view.state {
@@ -142,22 +143,23 @@ pub fn interrupt(cached: &CachedState, mut transfer: Transfer, error: Error) -> 
     }
 }
 
-/// Restarts the source of a move as it ran before, and enters `state`.
+/// Restarts the source container of a move as it ran before, and puts the transfer into `state`.
 pub fn resume(cached: &CachedState, mut transfer: Transfer, state: State) -> Result<Decision> {
-    // Count a restart, or an agent that is still stopping the container would report that the program exited by itself.
+    // Increment the restart counter. Otherwise an agent that is still stopping the container would report that the program exited
+    // by itself.
     transfer.source.restarts += 1;
     transfer.parked = None;
     let decision = enter_state(cached, &transfer, state)?;
     Ok(if transfer.view.moves { decision.and(put_spec(cached, &transfer.source)?) } else { decision })
 }
 
-/// Whether a resumed source has finished starting, successfully or not.
+/// Whether the source container of a transfer has finished restarting, successfully or not.
 pub fn is_source_resumed(state: &ClusterState, transfer: &Transfer) -> bool {
     let source = state.containers.get(&transfer.view.container).filter(|spec| spec.power == Power::On);
     source.is_none_or(|spec| view::container(state, spec).outcome().is_some())
 }
 
-/// Records that the source is running again after an interruption.
+/// Records that the source container is running again after its transfer was interrupted.
 pub fn mark_source_resumed(cached: &CachedState, mut transfer: Transfer, now: Timestamp) -> Result<Decision> {
     count_downtime(&mut transfer, now);
     enter_state(cached, &transfer, State::Copying)
@@ -177,7 +179,8 @@ pub fn abort(cached: &CachedState, mut transfer: Transfer, error: Error) -> Resu
     }
 }
 
-/// Puts the source back into the plan. It stays stopped until the target is known to be gone.
+/// Starts undoing a transfer by placing a moved container on its source server again. The container stays stopped until it is
+/// known to be gone from the target server.
 fn switch_back(cached: &CachedState, mut transfer: Transfer) -> Result<Decision> {
     let (state, view) = (&cached.state, &transfer.view);
     transfer.parked = admit::current_placement(state, &view.name).cloned();

@@ -58,7 +58,7 @@ pub async fn add(
     Ok(Json(create(&control, &asked, None, query.dry_run).await?))
 }
 
-/// Creates a volume. The data is created before the record, so a record never names a holder that has no data.
+/// Creates a volume. The data is created before the record, so a record never names a server that has no data.
 pub async fn create(control: &Control, asked: &NewVolume, from: Option<Origin>, dry_run: bool) -> Result<ChangeSummary> {
     let (state, own) = (control.cache.current().state, control.clone());
     let volume = admit::new(&state, asked, clock::now())?;
@@ -119,8 +119,8 @@ pub async fn set(
     Ok(Json(changed.await.inspect(|changed| record_event(&control, &name, changed, "changed"))?))
 }
 
-/// Waits until the holder confirms that it has the volume's data. Settings must not change before that, or a dropped copy might
-/// be the last one.
+/// Waits until the server that holds a volume confirms that it has the data. The volume's settings must not change before that,
+/// or they might drop the last copy.
 async fn confirm_holder(control: &Control, volume: &Volume) -> Result<()> {
     let (Some(holder), name, began) = (&volume.holder, &volume.name, base::env::timer()) else { return Ok(()) };
     loop {

@@ -141,7 +141,7 @@ async fn show(
     Ok(Json(details(&control, &state, admit::find(&state, &name, query.server.as_ref())?).await))
 }
 
-/// Returns the servers that may have files of a volume, with the holder last.
+/// Returns the servers that may have files of a volume. The server that currently holds the volume comes last.
 fn servers(state: &ClusterState, view: &VolumeView) -> Vec<Name> {
     let others = view.record.iter().flat_map(|record| record.servers()).filter(|server| Some(*server) != view.server.as_ref());
     others.chain(&view.server).filter(|server| state.servers.contains_key(*server)).cloned().collect()

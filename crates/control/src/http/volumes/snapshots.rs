@@ -31,7 +31,7 @@ async fn find_volume(control: &Control, volume: &str, query: &VolumeChangeQuery)
     admit::find(&cluster, volume, query.server.as_ref()).map(|view| (cluster, view))
 }
 
-/// Returns the server that has a snapshot, which may be a previous holder of the volume.
+/// Returns the server that has a snapshot, which may be one that held the volume earlier.
 async fn locate(control: &Control, volume: &str, name: &str, query: &VolumeChangeQuery) -> Result<Name> {
     let (cluster, view) = find_volume(control, volume, query).await?;
     admit::check_not_busy(&cluster, volume)?;

@@ -25,10 +25,10 @@ use sha2::{Digest as _, Sha256};
 use std::time::Duration;
 use wire::certificates::acme::{Account, Failure, RenewalInfo};
 
-/// The delay after a failed write to the store, since the result of the next order would be lost as well.
+/// The delay after a failed write to the store. Without it, the next certificate would be ordered at once, and could not be
+/// stored either.
 const STORE_FAILURE_DELAY: Duration = Duration::from_secs(600);
 
-/// Starts the reconciler.
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("certificates", async move {
@@ -43,7 +43,8 @@ pub fn start(control: &Control) {
     });
 }
 
-/// Places the most overdue order, or else sends the most overdue request for renewal information, or waits until one may be due.
+/// Performs one step: orders the most overdue certificate, or else sends the most overdue request for renewal information to a
+/// CA. If nothing is due, waits until something may be.
 async fn reconcile(control: &Control, state: &ClusterState, checks: &mut Checks) -> Result<()> {
     let (ordered, now) = (plan::acme_hosts(state), clock::now());
     // An unused certificate is retained until it expires, because a CA issues only a few per name each week.
@@ -133,7 +134,7 @@ async fn order(control: &Control, host: &str, acme: &Acme, new_account: bool) ->
 
 /// The longest wait for the containers that answer an ACME challenge. A new one may have to fetch its image.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a floating IP needs to elect its first holder after its load balancers are ready.
+/// How long load balancers need, once they are ready, to elect the first server that holds their floating IP.
 const ELECTION_DELAY: Duration = Duration::from_secs(5);
 
 /// Waits until the web servers and load balancers of a host name can answer its ACME challenge.
@@ -154,17 +155,17 @@ async fn wait_for_responders(control: &Control, host: &str) {
     wait_until_applied(control).await;
 }
 
-/// Returns the cluster's account for this CA, e-mail address and external account. Registers a new one if there is none or
-/// `new_account` is set.
+/// Returns the cluster's ACME account for this CA, e-mail address and external account binding. Registers a new one if there is
+/// none or `new_account` is set.
 ///
-/// Only a registration uses the HMAC key, so a key that the CA accepts once is enough for any number of sites.
+/// Only a registration uses the binding's HMAC key, so a single-use key is enough for any number of sites.
 async fn account(control: &Control, acme: &Acme, new_account: bool) -> Result<Account, Failure> {
     let binding = acme.key_id().map(|id| format!(" {id}")).unwrap_or_default();
     let key =
         format!("{}{}", store_key::ACME_ACCOUNTS, hex::encode(Sha256::digest(format!("{} {}{binding}", acme.url, acme.email))));
     if let Some(entry) = control.store.get(&key).await.map_err(crate::store_codec::store_error)?.filter(|_| !new_account) {
         let sealed: String = decode(&key, &entry.value).map_err(|error| Error::failed(error.to_string()))?;
-        // An account whose encryption key was abandoned is replaced.
+        // If the key that encrypted the stored credentials is lost, a new account is registered below.
         if let Ok(credentials) = control.secrets.open(&sealed) {
             return Account::open(acme, &credentials).await;
         }

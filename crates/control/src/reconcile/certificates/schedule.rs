@@ -17,7 +17,8 @@ const FIRST_SHORT_PAUSE: Span = Span::seconds(30);
 /// The upper limit of every backoff, and the interval between requests for renewal information without `Retry-After`.
 pub const LONGEST_PAUSE: Span = Span::seconds(6 * 3_600);
 const DAY: Span = Span::seconds(86_400);
-/// The longest `Retry-After` of a failed order that is honoured. It is the longest period of a rate limit at Let's Encrypt.
+/// The longest `Retry-After` that is honoured after a failed order. It equals the longest period of a rate limit at Let's
+/// Encrypt.
 const RETRY_AFTER_MAX: Span = Span(7 * DAY.0);
 /// Limits of the interval between two requests for renewal information, which RFC 9773, 4.3.2 requires a client to have.
 const CHECK_INTERVAL: (Span, Span) = (Span::seconds(10), DAY);
@@ -45,10 +46,10 @@ pub fn record_failure(issued: &mut Issued, failure: &Failure, now: Timestamp) {
     (issued.failures, issued.error) = (issued.failures.saturating_add(1), Some(failure.error.message.clone()));
 }
 
-/// Picks a uniformly random time in the CA's window (RFC 9773, 4.2). A time in the past means at once.
+/// Picks a uniformly random renewal time in the window that the CA suggests (RFC 9773, 4.2). A time in the past means at once.
 ///
-/// The last tenth of the certificate's life is left for retries. A CA that wants every new certificate replaced at once gets
-/// its orders at doubling intervals.
+/// The last tenth of the certificate's life is left for retries. If the CA wants every new certificate replaced at once, the
+/// interval between orders doubles each time.
 pub fn due_in(window: RenewalWindow, issued: &Issued, now: Timestamp, random: u64) -> Timestamp {
     let received = issued.received.unwrap_or(now);
     let life = issued.expires.unwrap_or(now).since(received).0;
@@ -59,21 +60,22 @@ pub fn due_in(window: RenewalWindow, issued: &Issued, now: Timestamp, random: u6
     picked.max(received.after(youngest.min(Span(life * 2 / 3))))
 }
 
-/// The next request for renewal information of each host name. This is held only in memory, so a restarted manager sends the
-/// requests at once.
+/// When each host name's next request for ACME renewal information is due. This is held only in memory, so a restarted manager
+/// sends the requests at once.
 #[derive(Default)]
 pub struct Checks(BTreeMap<String, Check>);
 
 struct Check {
     due: Timestamp,
-    /// The [`Acme::attempt`] of the last request.
+    /// The value of the retry counter [`Acme::attempt`] at the last request.
     attempt: u64,
     /// The number of consecutive failed requests.
     failures: u32,
 }
 
 impl Checks {
-    /// Returns when the next request for renewal information is due: at once for a new certificate or a repeated command.
+    /// Returns when the next request for renewal information is due: at once for a new certificate, or if [`Acme::attempt`] has
+    /// changed.
     ///
     /// Returns `None` if the certificate is absent or expired, or if the retry of a failed order is already scheduled.
     pub fn due(&self, host: &str, acme: &Acme, issued: &Issued, now: Timestamp) -> Option<Timestamp> {
@@ -81,7 +83,7 @@ impl Checks {
         (issued.error.is_none() && issued.expires > Some(now)).then_some(due)
     }
 
-    /// Schedules the next request, based on the result of the last one.
+    /// Schedules the next request for renewal information, based on the result of the last one.
     pub fn record(&mut self, host: &str, acme: &Acme, answer: &Result<Option<RenewalInfo>, Failure>, now: Timestamp) {
         let failed = self.0.get(host).map_or(0, |check| check.failures);
         let (pause, failures) = match answer {

@@ -1,7 +1,8 @@
 //! Rotates the key that encrypts secrets, one durable step at a time. After each step, the key file can decrypt everything in the
 //! store.
 //!
-//! Only this reconciler creates and deletes keys, so no request can be interrupted between writing the file and the store.
+//! Only this reconciler creates and deletes keys, so a cancelled API request cannot leave a key written to the file but not to
+//! the store.
 
 use crate::{
     Control, clock,
@@ -24,10 +25,9 @@ use wire::encryption::{Keys, SealKey, recovery};
 
 /// The longest time between two passes. A change in the store triggers one earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
-/// The number of records per commit, chosen so that they fit even at the maximum size.
+/// The number of store entries that are re-encrypted per commit, chosen so that they fit even if each has the maximum size.
 const BATCH: usize = store::MAX_COMMIT_BYTES / store::MAX_VALUE - 1;
 
-/// Starts the reconciler.
 pub fn start(control: &Control) {
     if keyring::is_locked(control) {
         control.events.record(
@@ -47,7 +47,7 @@ enum Step {
     Create,
     /// Re-encrypts every value with the current key, then removes the other keys from the store.
     Reseal,
-    /// Deletes the keys from the file that the store does not name.
+    /// Deletes the keys that the stored key ring does not list from the key file.
     Delete,
 }
 
@@ -73,8 +73,8 @@ async fn advance_rotation(control: &Control) -> Outcome {
     done.map_or(Outcome::Failed, |()| Outcome::RequeueAfter(Duration::ZERO))
 }
 
-/// Creates a new key. If it reaches the key file but never the store, it has encrypted nothing there and is deleted with the old
-/// key.
+/// Creates a new encryption key. If the key is written to the key file but its id never reaches the store, it has encrypted no
+/// stored value, and is later deleted with the old key.
 async fn create_key(control: &Control) -> Result<()> {
     let key = SealKey::random();
     let id = key.id();
@@ -109,7 +109,8 @@ async fn reseal(control: &Control, ring: &Keyring) -> Result<()> {
     Ok(())
 }
 
-/// Changes the stored ring. The same commit wraps its keys for the passphrase, so every state of the store can be recovered.
+/// Applies `edit` to the stored key ring. The same commit encrypts the ring's keys for the recovery passphrase, so every state of
+/// the store can be recovered.
 async fn edit(control: &Control, edit: impl Fn(&mut Keyring)) -> Result<()> {
     let changed = change(control, false, |cached| {
         let mut ring = Keyring::clone(&cached.state.keyring);

@@ -1,5 +1,5 @@
-//! Removes the side of a transfer that is no longer needed. The cleanup waits for a server until it responds or leaves the
-//! cluster.
+//! Removes what a container move or copy no longer needs from its source or target server. The cleanup waits until that server
+//! responds or leaves the cluster.
 
 use super::{Task, is_responsive};
 use crate::{http::transfers::steps, propagation};
@@ -13,14 +13,15 @@ use axum::http::Method;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The longest wait for a report whose only purpose is to let the user's next command see the result.
+/// The longest wait for an agent's report when the wait serves only to let the user's next command see the result.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Task {
-    /// Restarts the source once the container is gone from the target.
+    /// Restarts the source container once the transferred container is gone from the target server.
     pub(super) async fn undo(&self, transfer: &Transfer) -> Result<()> {
         let to = &transfer.view.to;
-        // Only a report on the latest assignment proves that no assignment that starts the container is still in flight.
+        // The target server must confirm its latest assignment. Until then, an earlier assignment that starts the container may
+        // still be in flight.
         if self.wait_for_server(to).await.is_ok()
             && (propagation::wait_until_applied(&self.control).await.contains(to)
                 || !is_responsive(&self.control.cache.current().state, to))

@@ -1,4 +1,4 @@
-//! Copies a container's image and files to the target, and switches the container over.
+//! Copies a container's image and files to the target server, and then places the container there.
 
 use super::Task;
 use crate::{
@@ -17,10 +17,11 @@ use plan::ImageCopy;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// How long a transfer waits for a server to return, which is enough for a reboot. The source runs meanwhile.
+/// How long a transfer waits for an unreachable server to return, which is enough for a reboot. The source container runs
+/// meanwhile.
 const SERVER_RETURN_TIMEOUT: Duration = Duration::from_secs(600);
-/// The delay before a restarted source is stopped again. A new program misses SIGTERM until it has set up its handler, and would
-/// be killed only after its whole grace period.
+/// The delay before a restarted source container is stopped again. A new program misses SIGTERM until it has set up its handler,
+/// and would be killed only after its whole grace period.
 const WARM_UP: Duration = Duration::from_secs(1);
 
 impl Task {
@@ -44,7 +45,7 @@ impl Task {
         timeout(SERVER_RETURN_TIMEOUT, self.wait_for_server(server)).await.map_err(late)?
     }
 
-    /// Waits for the source to start again after an interrupted switch-over, before it is stopped a second time.
+    /// Waits for the source container to start again after an interrupted move, before it is stopped a second time.
     async fn recover(&self, transfer: &Transfer) -> Result<()> {
         let deadline = transfer.source.template.healthy_deadline.duration();
         let _ = timeout(deadline, self.wait_until(|state| steps::is_source_resumed(state, transfer))).await;

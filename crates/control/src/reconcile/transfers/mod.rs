@@ -1,5 +1,5 @@
-//! Runs the stored transfers, each in its own task. The next step depends only on the stored state, so a new manager can finish
-//! or undo a transfer that another one started.
+//! Runs the stored transfers (moves and copies of containers), each in its own task. The next step depends only on the stored
+//! state, so a new manager can finish or undo a transfer that another one started.
 
 mod cleanup;
 mod copy;
@@ -33,7 +33,6 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_
 /// How long a server may be silent before the transfer is interrupted.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Starts the reconciler.
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("transfers", async move {
@@ -117,7 +116,7 @@ impl Task {
             let found = find(&worlds.borrow_and_update().state);
             match found {
                 Some(found) => return found,
-                // The sender lives as long as `control`.
+                // Ignore the error: the channel cannot close, because its sender lives as long as `control`.
                 None => drop(worlds.changed().await),
             }
         }

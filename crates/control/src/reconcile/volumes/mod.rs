@@ -1,5 +1,5 @@
-//! Reconciles volume records: binding, copying, fail-over and moves, each in its own task. The work is derived from the store, so
-//! a new manager resumes it.
+//! Reconciles volumes: assigning them to servers, replication, fail-over and moves, each in its own task. The work is derived
+//! from the store, so a new manager resumes it.
 
 mod moving;
 mod replication;
@@ -34,7 +34,7 @@ enum TaskKind {
     AssignCopies,
     /// Keep the copy on this server up to date.
     Replicate(Name),
-    /// Fail over when the holder's lease expires.
+    /// Fail over when the lease of the server that holds the volume expires.
     WatchLease,
     Move(u64),
 }
@@ -57,7 +57,7 @@ fn needed_tasks(state: &ClusterState, volume: &Volume) -> Vec<TaskKind> {
     let present: Vec<&Name> = volume.copies.keys().filter(|server| state.servers.contains_key(*server)).collect();
     let lacks = volume.moving.is_none() && volume.replication.is_some_and(|wanted| present.len() + 1 < wanted.copies.into());
     let fill = (lacks && !plan::storage::volume::copy_servers(state, volume).is_empty()).then_some(TaskKind::AssignCopies);
-    // Of the volumes that move together, the first one's task moves them all.
+    // When several volumes move together, only the first one gets a task, which moves them all.
     let is_first =
         || state.volumes.values().find(|other| volumes::moves_with(other, volume)).is_some_and(|first| first.name == volume.name);
     let moving = volume.moving.as_ref().filter(|_| is_first()).map(|moving| TaskKind::Move(moving.id));
@@ -71,7 +71,6 @@ fn needed_tasks(state: &ClusterState, volume: &Volume) -> Vec<TaskKind> {
         .collect()
 }
 
-/// Starts the reconciler.
 pub fn start(control: &Control) {
     let (own, running) = (control.clone(), Arc::default());
     control.scope.component("volumes", async move {
@@ -106,8 +105,8 @@ impl Task {
     async fn run(&self) {
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
         if let Some(volume) = self.volume_if_needed(&self.cluster_state()).filter(|_| self.key.kind == TaskKind::WatchLease) {
-            // Start a fresh lease. One left from an earlier period with copies has long expired, and the holder has had no chance
-            // to renew it.
+            // Start a fresh lease. If the volume was replicated before, that lease expired long ago, and the volume's server has
+            // had no chance to renew it.
             failover::lease(&self.control, &volume, true);
         }
         while let Some(volume) = self.volume_if_needed(&self.cluster_state()) {
@@ -180,8 +179,8 @@ impl Task {
         bound.await.map(drop)
     }
 
-    /// Waits for the holder's lease to expire, then fails over. A volume that nothing mounts waits for its holder instead,
-    /// because a fail-over could only lose data.
+    /// Waits for the lease of the server that holds the volume to expire, then fails over. A volume that nothing mounts waits for
+    /// that server to return instead, because a fail-over could only lose data.
     async fn watch_lease(&self, volume: &Volume) -> Result<()> {
         let left = match failover::lease(&self.control, volume, false).remaining(clock::now().0) {
             Some(left) => left.duration(),

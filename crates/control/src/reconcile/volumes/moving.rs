@@ -1,5 +1,5 @@
-//! Moves a group of volumes. One commit changes the holder and the plans. Until then the source remains the holder, and its
-//! containers restart after any failure.
+//! Moves a group of volumes to another server. One commit reassigns the volumes and the containers that mount them. Until then
+//! the source server holds the volumes, and its containers restart after any failure.
 
 use super::Task;
 use crate::{
@@ -71,7 +71,8 @@ impl Attempt<'_> {
         });
         switch.await?;
         self.epochs.keys().for_each(|name| volumes::record_event(control, name, format!("moved from {} to {to}", self.from)));
-        // Let each stopped container adopt its files now. The agent rejects this for the others, which is harmless.
+        // Ask the target's agent to make each stopped container the owner of its received files now. The agent rejects this for
+        // the other containers, which is harmless.
         for files in &self.containers {
             self.notify_target(&format!("{}/{}/prepare", path::INSTANCES, files.id), files).await;
         }

@@ -1,4 +1,4 @@
-//! Sync sessions between a volume's holder and another server, including the session that keeps a copy up to date.
+//! Sync sessions between the server that holds a volume and another server, including the session that keeps a copy up to date.
 
 use super::Task;
 use crate::{
@@ -17,8 +17,8 @@ use api::{
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// The number of sync rounds that start within the time for which a copy counts as fresh. One of them may then fail, or take
-/// twice as long.
+/// How many sync rounds (incremental copies) start within the time for which a volume's copy counts as up to date. One of them
+/// may then fail, or take twice as long.
 const ROUNDS: u64 = 3;
 /// How long a server must be lost before its session ends. A busy server may appear lost for a moment.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -67,12 +67,13 @@ impl Task {
         })
     }
 
-    /// Runs sync rounds while the volume has copies. The session stays open, so that each round reads only the changed files.
+    /// Runs sync rounds (incremental copies) for as long as the volume is replicated. The session stays open, so that each round
+    /// reads only the changed files.
     async fn run_rounds(&self, from: &Name, order: &SyncRequest) -> Result<()> {
         let mut relay = self.open(from, order, |_| {}).await?;
         let wanted = |now: &ClusterState| now.volumes.get(&self.key.volume).and_then(|volume| volume.replication);
         while let Some(replication) = wanted(&self.cluster_state()) {
-            // The holder captures the volume after this time, so the copy is at least this recent.
+            // The source server captures the volume after this time, so the copy is at least this recent.
             let taken = clock::now();
             relay.round(false, None).await?;
             self.edit(|_, volume| volume.copies.get_mut(&order.to).into_iter().for_each(|copy| *copy = Some(taken))).await?;

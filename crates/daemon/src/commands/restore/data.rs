@@ -21,7 +21,8 @@ pub fn volumes(scratch: &Scratch, server: &Name, parts: &ServerContents, state: 
         let name = volume_name(parts, server, saved);
         Subject::Volume(name.clone()).check()?;
         let (item, record) = (contents::volume(saved), state.volumes.get(&name));
-        // Skip shared and replicated volumes. On a holder, the old data would overwrite the newer copies.
+        // Skip shared and replicated volumes. If this server holds a replicated volume's live data, the restored data would
+        // overwrite the newer copies on other servers.
         if record.is_some_and(|volume| volume.capabilities().shared || !volume.copies.is_empty()) {
             base::stdio::note(&format!("note: volume {name} is left out, because it may have newer data elsewhere"));
             continue;

@@ -186,7 +186,7 @@ impl<'a> Restoration<'a> {
     }
 
     /// Issues a new certificate, because the saved one may have expired. The key is kept, because the other servers identify this
-    /// one by it.
+    /// server by its key.
     fn renew(&self, saved: Identity, server: &ServerSpec) -> Result<()> {
         let (request, subject) =
             (wire::authority::signing_request_for(&saved.key)?, identity::Subject::Server(server.name.clone()));
@@ -204,7 +204,7 @@ impl<'a> Restoration<'a> {
 }
 
 /// Fails if any server from the backup still accepts connections. Restoring all data onto one machine removes the other servers
-/// from the cluster, and a running one has newer data than the backup.
+/// from the cluster, and a server that still runs has newer data than the backup.
 fn require_no_survivor(state: &ClusterState) -> Result<()> {
     let answers = |server: &ServerSpec| {
         TcpStream::connect_timeout(&SocketAddr::new(server.address, path::AGENT_PORT), CONNECT_TIMEOUT).is_ok()

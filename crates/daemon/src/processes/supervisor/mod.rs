@@ -42,8 +42,8 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size in bytes above which a log is rotated. One previous log is kept.
 const MAX_LOG_BYTES: u64 = 10 * 1024 * 1024;
 /// The environment variable that limits how much freed memory glibc retains in a child. By default each thread has its own arena,
-/// and a cache for blocks of up to 1 KiB. An agent has about twenty threads with changing work, which would keep filling all of
-/// those for days.
+/// and a cache for blocks of up to 1 KiB. An agent has about twenty threads whose work varies, so those arenas and caches would
+/// keep growing for days.
 const MALLOC_TUNABLES: (&str, &str) = ("GLIBC_TUNABLES", "glibc.malloc.arena_max=2:glibc.malloc.tcache_max=256");
 /// How often the size of each log is checked.
 const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -187,7 +187,7 @@ enum State {
 
 struct Running {
     process: std::process::Child,
-    /// Becomes readable when the process ends (pidfd_open(2)).
+    /// A pidfd (pidfd_open(2)), which becomes readable when the process exits.
     handle: OwnedFd,
     since: Instant,
 }

@@ -1,8 +1,8 @@
 //! Serves reads from the replica, either at once or, for a blocking query, when the requested data changes.
 //!
 //! A read that shows a lock or a session first confirms with the manager that the replica is current. Otherwise a client that is
-//! recovering from a network partition could see itself as the holder of a lock that it has lost, and Patroni would promote its
-//! database on that evidence.
+//! recovering from a network partition could see itself as the holder of a lock that it has lost. Patroni would then wrongly
+//! promote its database.
 
 use super::{Context, Reply, request::body};
 use crate::consul::replica::Replica;
@@ -41,7 +41,8 @@ pub enum Topic<'a> {
 }
 
 impl Topic<'_> {
-    /// Returns the index at which this part of the state last changed. It is never 0, because a client cannot block on index 0.
+    /// Returns the index at which this part of the state last changed. The result is never 0, because a client cannot block on
+    /// index 0.
     pub fn index(&self, state: &State) -> u64 {
         let health = || state.nodes.last_modified().max(state.services.last_modified()).max(state.checks.last_modified());
         let index = match self {

@@ -25,7 +25,7 @@ use std::{
 };
 use zone::{Subject, Zone, ZoneQuery};
 
-/// The number of round-robin counters. Names are assigned to counters by hash, and sharing one is harmless.
+/// The number of round-robin counters. Names are assigned to counters by hash, and it is harmless if two names share a counter.
 const ROTATION_COUNTERS: usize = 256;
 
 /// The handler for an endpoint's DNS queries.

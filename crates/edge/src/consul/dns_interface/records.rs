@@ -28,7 +28,8 @@ pub struct Lookup<'a> {
 struct Chain<'a> {
     aliases: Vec<&'a str>,
     addresses: Vec<IpAddr>,
-    /// The CNAME targets of the first name. They detect a chain that loops back to that name under another spelling.
+    /// The CNAME targets of the first name in the chain. If a later name has the same targets, the chain has looped back to the
+    /// first name under another spelling.
     first_hosts: Vec<&'a str>,
 }
 
@@ -74,7 +75,7 @@ impl<'a> Lookup<'a> {
     /// Extends the CNAME chain, and returns whether it ends at an address or outside the zone.
     ///
     /// A name with a CNAME can have no other record, so addresses take precedence over host names. Among several host names, the
-    /// first that resolves is used. If none does, the chain shows the first of them.
+    /// first that resolves is used. If none resolves, the first host name is used.
     fn follow(&self, found: &NameMatch<'a>, chain: &mut Chain<'a>, budget: &mut usize) -> bool {
         let (addresses, hosts) = self.targets(found);
         if !addresses.is_empty() {

@@ -15,7 +15,7 @@ pub struct Zone {
     datacenter: String,
 }
 
-/// The subject of a query that this zone is authoritative for.
+/// The name or address that a query asks about, if this zone is authoritative for it.
 pub enum Subject {
     /// A name in lower case, without the domain.
     Name(String),
@@ -23,7 +23,7 @@ pub enum Subject {
     Address(IpAddr),
 }
 
-/// A query for this zone, with its transport and subject.
+/// A query for this zone, with its transport and the name or address that it asks about.
 pub struct ZoneQuery<'a> {
     pub question: &'a Question<'a>,
     /// Whether the query arrived over UDP or TCP.
@@ -37,7 +37,7 @@ impl Zone {
         Self { domain: domain.trim_matches('.').to_ascii_lowercase(), datacenter: datacenter.to_ascii_lowercase() }
     }
 
-    /// Returns the subject of a query, or `None` if this zone is not authoritative for it.
+    /// Returns the name or address that a query asks about, or `None` if this zone is not authoritative for it.
     pub fn subject(&self, state: &State, question: &Question<'_>) -> Option<Subject> {
         let rest = question.name.strip_suffix(&self.domain);
         if let Some(below) = rest.and_then(|rest| if rest.is_empty() { Some("") } else { rest.strip_suffix('.') }) {
@@ -48,7 +48,7 @@ impl Zone {
         (whole && state.address_owner(&net.addr().to_string()).is_some()).then(|| Subject::Address(net.addr()))
     }
 
-    /// Builds the encoded reply to a query. `turn` is the round-robin offset of the first instance.
+    /// Builds the encoded reply to a query. `rotation` is the round-robin offset of the first instance.
     pub fn reply(&self, state: &State, query: &ZoneQuery<'_>, rotation: usize) -> Vec<u8> {
         let mut reply = match Reply::start(query.question, query.transport) {
             Ok(reply) => reply,

@@ -5,7 +5,7 @@ use discovery::{Labels, Node, Origin, Service, State};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 
-/// The metadata key that marks exported services in the external Consul. `IMPORTED_KEY` marks imported services here.
+/// The metadata key that marks exported services in the external Consul. `IMPORTED_KEY` marks imported services in this cluster.
 const EXPORTED_KEY: &str = "roost";
 const IMPORTED_KEY: &str = "from-consul";
 /// The prefix for the names of imported nodes, which keeps them from colliding with the cluster's servers.
@@ -45,8 +45,8 @@ pub struct ServiceRegistration<'a> {
     check: TtlCheck,
 }
 
-/// The TTL check of an exported service. It makes Consul remove the service when no endpoint renews it, in case the last endpoint
-/// is gone for good.
+/// The TTL check of an exported service. Consul removes the service when no discovery endpoint renews this check, which cleans up
+/// after the last endpoint is gone for good.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct TtlCheck {

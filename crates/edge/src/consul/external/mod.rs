@@ -1,5 +1,5 @@
-//! Synchronises services with an external Consul. The healthy services of the cluster's containers are registered there, and its
-//! healthy services are imported here.
+//! Synchronises services with an external Consul. The healthy services of the cluster's containers are exported to that Consul,
+//! and its healthy services are imported into the cluster.
 //!
 //! Both directions repeatedly reconcile the desired services with the existing ones, so an outage on either side needs no special
 //! handling. Several endpoints can do this at once, because they all compute the same result.
@@ -35,7 +35,7 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 /// The connection settings of an external Consul, and this cluster's identity there.
 #[derive(Clone, Debug)]
 pub struct ExternalConsul {
-    /// The host and port of one of its Consul agents.
+    /// The host and port of an agent of the external Consul.
     pub agent: String,
     /// The unique id of this cluster, which distinguishes its exported services from all others.
     pub cluster_id: String,

@@ -1,5 +1,5 @@
-//! Runs the TCP, HTTP and gRPC checks of registered services, for which no agent runs checks. Only status changes are reported to
-//! the manager.
+//! Runs the TCP, HTTP and gRPC checks of services that clients have registered, because no agent runs those checks. Only status
+//! changes are reported to the manager.
 
 pub mod request;
 
@@ -32,7 +32,7 @@ struct CheckState {
 /// The checks that this endpoint probes.
 #[derive(Default)]
 struct Schedule {
-    /// The index of the checks table when this schedule was last updated.
+    /// The modification index of the state's checks table when this schedule was last updated.
     seen: u64,
     checks: HashMap<String, CheckState>,
 }
@@ -40,7 +40,8 @@ struct Schedule {
 type SharedSchedule = Arc<Mutex<Schedule>>;
 
 impl Schedule {
-    /// Updates the schedule from the state's checks. A check whose probe is unchanged keeps its due time and its streak.
+    /// Updates the schedule from the state's checks. A check whose probe is unchanged keeps its due time and its count of
+    /// consecutive results.
     fn update(&mut self, state: &State, now: Instant) {
         let mut before = std::mem::take(&mut self.checks);
         for (key, row) in state.checks.iter().filter(|(_, row)| row.probe.is_some()) {

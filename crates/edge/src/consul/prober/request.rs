@@ -16,7 +16,8 @@ const MAX_BODY_OUTPUT: usize = 200;
 /// Headers that are not sent after a redirect to another host.
 const HOST_HEADERS: [&str; 3] = ["authorization", "cookie", "host"];
 
-/// Runs an HTTP or gRPC check once, and returns its status and output. An error is the output of a critical check.
+/// Runs an HTTP or gRPC check once, and returns its status and output. `Err` means that the check is critical, and holds its
+/// output.
 pub async fn run(request: &Request) -> Result<(Status, String), String> {
     let Some(service) = &request.grpc else { return check_http(request).await };
     let url = parse(&request.url)?;

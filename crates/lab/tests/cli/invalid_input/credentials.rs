@@ -94,7 +94,7 @@ fn an_expired_certificate_cannot_act() {
     let old = expired_identity(&lab);
     // Certificate validity is measured in whole seconds, so expiry may take a moment.
     eventually(TIMEOUT, "it is refused", || request_manager(&lab, &old).stderr.contains("certificate expired"));
-    // Repeat on the server itself, with the expired certificate as its agent's only identity.
+    // Repeat the check on s2 itself, with the expired certificate as its agent's only identity.
     old.save(&lab.server_dir("s2").join("lib/identity")).unwrap();
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     lab.sandbox(&["start", "s2"]).run().assert_code(0);

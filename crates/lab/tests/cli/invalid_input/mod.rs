@@ -376,7 +376,7 @@ fn a_server_that_is_down() {
       see: roost server list
     ");
     assert_snapshot!(rejected(&lab, "exec far -- /bin/true", 8), @"error: server s2 does not answer, and far is on it");
-    // A change that has to wait for the server is reported at once instead of blocking silently.
+    // A change that must wait for an unreachable server reports that at once instead of blocking silently.
     let out = lab.fails(&["restart", "far"], 8);
     assert!(out.elapsed < REJECT_DEADLINE && out.stderr.contains("far changes as soon as it does"), "{out}");
     assert_snapshot!(rejected(&lab, "logs far", 8), @"error: server s2 does not answer, and far is on it");

@@ -1,4 +1,4 @@
-//! Root in an unprivileged system container administers its own network, and still cannot forge addresses.
+//! Tests that root in an unprivileged system container can administer the container's network, but cannot forge addresses.
 
 use super::{TIMEOUT, exec};
 use lab::{
@@ -32,7 +32,8 @@ fn pings(lab: &Lab, to: Ipv4Addr) -> bool {
     exec(lab, "box", &words(&format!("/bin/ping -c 1 -W 1 {to}"))).code == 0
 }
 
-/// Sends ARP and IPv4 with the address and MAC address of `victim`, then a genuine frame. Only that one may arrive.
+/// Sends forged ARP and IPv4 frames with the IP and MAC address of `victim`, then a genuine frame. Asserts that only the genuine
+/// frame arrives.
 fn assert_forgeries_are_dropped(sender: (&Link, Ipv4Addr), receiver: (&Link, Ipv4Addr), victim: Ipv4Addr) {
     let to = Station { mac: receiver.0.mac, address: receiver.1 };
     let frames = |mac, address| {
@@ -62,7 +63,7 @@ fn root_has_raw_sockets_and_a_firewall_but_forges_nothing() {
     // Commands get only the privileges of their user in the container.
     assert_eq!(sh(lab, "id -u; cat /proc/self/uid_map").split_whitespace().collect::<Vec<_>>(), ["0", "0", "100000", "65536"]);
     assert!(lab.ok(&words("exec --user 1000 box grep CapEff /proc/self/status")).stdout.contains("0000000000000000"));
-    // BusyBox's ping needs a raw socket. A non-root user may open that one, but not a socket for capturing packets.
+    // BusyBox's ping needs a raw socket. A non-root user may open such a socket, but not one for capturing packets.
     lab.ok(&words(&format!("exec --user 1000 box /bin/ping -c 1 -W 5 {other}")));
     let out = lab.roost(&words("exec --user 1000 box /usr/bin/timeout 5 /usr/bin/tcpdump -i eth0"));
     assert!(out.stderr.contains("not permitted"), "{out}");

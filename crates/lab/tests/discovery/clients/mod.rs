@@ -48,8 +48,8 @@ fn cluster() -> Lab {
     lab
 }
 
-/// Writes the configuration file and starts the program. `FILES` in the file and the arguments becomes the lab's directory, and
-/// `ENDPOINT` in the file becomes the endpoint's address.
+/// Writes the configuration file and starts the program. The placeholder `FILES`, in the file or the arguments, is replaced with
+/// the lab's directory. `ENDPOINT` in the file is replaced with the discovery endpoint's address.
 fn start(lab: &Lab, argv: &[&str], file: ConfigFile) -> Background {
     let files = lab.files().display().to_string();
     std::fs::write(lab.files().join(file.name), file.text.replace("ENDPOINT", ENDPOINT).replace("FILES", &files)).unwrap();

@@ -1,4 +1,5 @@
-//! HTTPS and gRPC checks against real servers, registered in all three ways.
+//! Tests HTTPS and gRPC health checks against real servers. The checks are registered through the Consul API,
+//! `roost check publish` and `roost check add`.
 
 use super::{Endpoint, TIMEOUT};
 use lab::{Lab, eventually};
@@ -84,7 +85,7 @@ fn publish_checks(lab: &Lab, ca_file: &str) -> Vec<Expected> {
 }
 
 fn add_checks(lab: &Lab) -> Vec<Expected> {
-    // The container shares the server's network, where the servers listen.
+    // The container uses the host's network, in which the test's HTTPS and gRPC servers listen.
     lab.ok(&["run", "-d", "--name", "c1", "--network", "host", "--stop-timeout", "1", "tiny", "/bin/sleep", "600"]);
     let checks: [(&str, &[&str], _, _); 5] = [
         ("grpc 7001", &[], "passing", ""),

@@ -16,8 +16,8 @@ use std::{
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout for one request, including blocking queries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The timeout for the result of a one-second check to appear in all responses. It normally takes two seconds; the rest is a
-/// margin for load.
+/// The timeout for the result of a health check with a one-second interval to appear in all responses. That normally takes two
+/// seconds; the rest is a margin for load.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A discovery endpoint that runs on s1, on its own address.
@@ -214,7 +214,7 @@ fn wait_for_visibility(endpoint: &Endpoint, service: &str, is_found: bool) -> Du
 fn a_failing_service_quickly_leaves_and_rejoins_all_answers() {
     let lab = Lab::with_tiny(1);
     let endpoint = Endpoint::start(&lab, "127.0.0.2");
-    // The service `inside` is checked by its server's agent, and `beside` by the endpoint.
+    // The service `inside` is health-checked by its server's agent, and the service `beside` by the discovery endpoint.
     lab.ok(&["run", "-d", "--name", "c1", "tiny", "/bin/httpd", "-f", "-p", "80", "-h", "/srv"]);
     let page = |script: &str| lab.ok(&["exec", "c1", "/bin/sh", "-c", script]);
     page("echo well >/srv/index.html");

@@ -1,4 +1,5 @@
-//! Tests what Traefik and Fabio rely on: routing rules in tags, and a check list that changes whenever an instance does.
+//! Tests the discovery behaviour that Traefik and Fabio rely on: routing rules in service tags, and a list of health checks that
+//! changes whenever an instance does.
 
 use super::{Endpoint, TIMEOUT};
 use lab::{Lab, eventually};

@@ -130,12 +130,13 @@ fn a_revoked_certificate_is_renewed_early(setup: &Setup) {
     let checks = setup.requests("/renewalInfo/");
     assert!(checks[1].0 - checks[0].0 > 9.9, "{checks:?}");
     // This pebble version fails to recognise a replaced certificate if DER pads its serial number with a zero byte, which affects
-    // one in 256.
+    // one certificate in 256.
     let log = setup.pebble.process.stdout();
     assert!(log.contains("is a replacement of") || serial.as_str() >= "8", "{serial}\n{log}");
 }
 
-/// The CA rejects `replaces` from an account that did not order the old certificate.
+/// Checks that a site gets a new certificate after switching ACME accounts. The CA rejects the first order, because its
+/// `replaces` field names another account's certificate.
 fn another_account_replaces_the_certificate(setup: &Setup) {
     let (before, orders) = (setup.served_certificate(), setup.requests("/order-plz").len());
     setup.publish("a.example", Some(("second", SECOND_KEY))).run().assert_code(0);
@@ -152,7 +153,7 @@ fn a_rate_limit_postpones_the_order(setup: &Setup) {
     let renews = setup.view("b.example").renews.unwrap().0;
     assert!((began + 2 * HOUR - 1000..base::env::now_millis() + 2 * HOUR + 1000).contains(&renews), "{began} {renews}");
     assert_eq!(setup.requests("/order-plz").len(), orders + 1);
-    // Some CAs accept a key only once, so the second site uses the first one's account.
+    // Some CAs accept a binding key only once, so the second site reuses the first site's ACME account.
     assert_eq!(setup.pebble.process.stdout().matches(r#"using kid "first""#).count(), 1);
 }
 

@@ -270,7 +270,7 @@ fn check_installed_app(store: &Fixture) {
     let shown = lab.ok(&["apps", "got", "notes"]);
     assert!(!shown.stdout.contains("TOKEN"), "{shown}");
     assert!(lab.ok(&["apps", "got", "notes", "--secrets"]).stdout.contains("TOKEN"));
-    // Only an app's own host name resolves, and it also works from inside a container.
+    // Only the app's own host name resolves, and the app can also be reached under that name from inside a container.
     assert!(lab.dig("s1", "other.example").is_empty());
     let inside = lab.ok(&["run", "--rm", "test/tiny:1", "--", "/bin/wget", "-q", "-O", "-", "http://notes.example/"]);
     assert_eq!(inside.text(), "hello from notes");

@@ -11,7 +11,8 @@ const INSTALL_FORM: &str = "weblog_title=Birds+of+the+town&user_name=admin&admin
 fn apps_from_packages_are_installed_answer_and_keep_their_data() {
     let lab = Lab::up(2);
     if !is_long() {
-        // Other tests need these images too, so they come from the shared cache. `get` builds those of WordPress and memcached.
+        // Other tests need these images too, so they come from the shared cache. `roost get` builds the WordPress and memcached
+        // images.
         ["mariadb", "postgresql", "nginx", "keepalived"].into_iter().for_each(|app| lab.import_app_image(app));
     }
     wordpress_keeps_its_data(&lab);

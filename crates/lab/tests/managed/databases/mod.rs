@@ -173,7 +173,7 @@ fn check_backup(lab: &Lab, ann: Login<'_>) {
     lab.roost(&words(&format!("db restore db -f {cut} -y"))).assert_code(1);
     assert_eq!(ann.query(lab, "s1", "SELECT count(*) FROM t"), "1");
     if ann.engine == "mysql" {
-        // Change the definer, as if the dump came from another instance.
+        // Change the user in the dump's `DEFINER` clauses, as if the dump came from another instance.
         fs::write(&whole, String::from_utf8(bytes).unwrap().replace("`ann`@`%`", "`gone`@`elsewhere`")).unwrap();
     }
     let sleep = if ann.engine == "mysql" { "sleep" } else { "pg_sleep" };
@@ -190,7 +190,7 @@ fn check_backup(lab: &Lab, ann: Login<'_>) {
 fn check_promotion(lab: &Lab, ann: Login<'_>) {
     ok(lab, "db replica db s3");
     if ann.engine == "postgresql" {
-        // The replica must raise this setting too, or it stops replaying the primary's log.
+        // Raise `max_connections` on the primary. The replica must raise it too, or it stops replaying the primary's log.
         lab.command(&words("db shell db")).stdin("ALTER SYSTEM SET max_connections = 120").run().assert_code(0);
         ["stop", "start"].iter().for_each(|verb| drop(ok(lab, &format!("db {verb} db"))));
     }

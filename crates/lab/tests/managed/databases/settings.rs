@@ -184,8 +184,8 @@ fn check_replica_settings(lab: &Lab, engine: &str) {
     assert_eq!(setting_value(lab, replica, "max_connections"), "200");
     let ca = export_ca(lab);
     assert_verified(lab, engine, "db-replica.internal", &ca);
-    // Lowering the limit needs care: a PostgreSQL replica cannot start with a lower `max_connections` than its write-ahead log
-    // records.
+    // Lowering the limit needs care: a PostgreSQL replica cannot start with a `max_connections` below the value in its
+    // write-ahead log.
     ok(lab, "db set db --unset max_connections");
     follows(2);
     survives_strict_sessions(lab, ann);

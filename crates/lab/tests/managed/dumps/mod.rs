@@ -56,7 +56,8 @@ impl<'a> Instance<'a> {
         assert_eq!(self.query("other", "SELECT count(*) FROM precious"), "1");
     }
 
-    /// Checks and restores a backup of `from` as the command line of 0.1.0 does: unconverted, and without a nonce.
+    /// Verifies a backup of the database `from` and restores it into `to`, as the CLI of Roost 0.1.0 does: without converting the
+    /// dump, and without the final nonce line that marks it as complete.
     fn copy_as_the_first_release(&self, from: &str, to: &str) {
         let script = api::network::request_chain::control_command(&[]).join(" ");
         let backup = self.dump(&format!("{script} dump {from}"));

@@ -87,7 +87,7 @@ fn the_final_response_arrives_after_interim_ones() {
         "webserver add s1 -n ws".to_owned(),
         format!("site add ws plain.example {address}:80"),
         "site add ws secure.example app.app:80 -s".to_owned(),
-        // Nginx resolves this name for each request, in a second hop.
+        // Nginx passes each request for this backend to a local relay server, which resolves the name.
         "site add ws named.example alias.internal:80".to_owned(),
         "lb add nginx s1 -n ng -u lb.example -b app.app:80 -p 8001:80".to_owned(),
         format!("lb add haproxy s1 -n ha -b app.app:80 -c {certificate} -k {key} -p 8443:443"),

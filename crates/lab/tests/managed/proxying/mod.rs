@@ -153,7 +153,7 @@ fn sites_and_balancers_pass_http_alike() {
     let fronts = setup.start_frontends();
     let forward =
         format!("nc -ll -p 8001 -e nc {0} 8001 & nc -ll -p 8002 -e nc {0} 8002 & nc -ll -p 8003 -e nc {0} 8003", setup.outside);
-    // The alias exists only in DNS, so Nginx reaches it through a relay.
+    // The alias exists only in DNS, so Nginx reaches it through a local relay server that resolves the name.
     setup
         .lab
         .ok(&[&words("run -d --name forward --network-alias box --stop-timeout 0 tiny /bin/sh -c")[..], &[&forward]].concat());

@@ -141,8 +141,8 @@ fn follows_its_container(lab: &Lab) {
     });
 }
 
-/// Checks a change where Nginx loads the new files although the agent sees the reload fail. Reverting to the old files must still
-/// reload Nginx.
+/// Checks that a change can be reverted if Nginx loaded the new configuration although the agent saw the reload fail. Restoring
+/// the old configuration must still reload Nginx.
 fn a_half_applied_change_can_be_reverted(lab: &Lab) {
     for agent_dies in [false, true] {
         lab.ok(&["exec", "nginx1", "mv", "/bin/grep", "/bin/away"]);

@@ -45,7 +45,7 @@ fn https_answers_on_the_second_server_when_the_first_is_killed() {
 
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     assert_eq!(fetch_page(lab, second, "a.example"), "a");
-    // The manager may not have noticed the loss yet.
+    // The manager may not have noticed yet that s2 is down.
     let added = ok(lab, &format!("site add ws b.example a.app:80 {tls}"));
     assert!(added.stderr.contains("ws-s2 gets the change later"), "{added}");
     assert_eq!(fetch_page(lab, second, "b.example"), "a");

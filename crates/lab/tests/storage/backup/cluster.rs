@@ -80,7 +80,7 @@ fn restore_lost_manager(lab: &Lab, from: &str) {
     run_idle(lab, "s2:later", "--rm", "true");
 }
 
-/// Restores the lost server s2, and returns the `restore` arguments that select the last complete restore point.
+/// Takes s2 down and restores it from a backup. Returns the `restore` arguments that select the last complete restore point.
 fn restore_lost_server(lab: &Lab, from: &str) -> String {
     run_on(lab, "s2", "down -y").assert_code(0);
     fails(lab, "backup run cluster", 1, "is incomplete");

@@ -5,7 +5,8 @@ use crate::{fails, ok, script, volume_dir, words};
 use lab::Lab;
 use std::fs;
 
-/// Asserts that each slot sees the file that it wrote, which shows that it runs on the server with its volume.
+/// Asserts that each slot (a job's numbered replica) sees the file that it wrote, which shows that it runs on the server with its
+/// volume.
 #[track_caller]
 fn assert_slot_data(lab: &Lab, job: &str, texts: [&str; 2]) {
     for (slot, text) in (1..).zip(texts) {
@@ -69,7 +70,7 @@ fn a_job_and_a_secret_are_restored_from_the_clusters_backup() {
     let emptied = lab.container("work/2").server.unwrap();
     assert_prints(lab, "backup run cluster", &[&format!("volume queue on {emptied} lost all")]);
 
-    // The new cluster has no server s3, and different secret keys.
+    // The new cluster has no server s3, and uses different keys to encrypt secrets.
     let (new, point) = (&Lab::up(2), super::restore_points(lab, "cluster").remove(0).id);
     ok(new, &format!("backup add cluster --paused --to {to}"));
     ok(new, &format!("backup restore cluster --point {point} --only secret/key"));

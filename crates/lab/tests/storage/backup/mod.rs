@@ -35,8 +35,8 @@ fn with_passphrase(lab: &Lab, location: &str) -> String {
     format!("{location} --passphrase-file {}", file(lab, "passphrase"))
 }
 
-/// Creates an empty repository and returns its location and passphrase flag. Its key has the lowest scrypt cost, because restic's
-/// default would add half a second to every call.
+/// Creates an empty restic repository and returns its location and passphrase flag. The repository's key has the lowest scrypt
+/// cost, because restic's default would add half a second to every call.
 fn repository(lab: &Lab) -> String {
     sh(lab, OUTSIDE, concat!("cp -r ", env!("CARGO_MANIFEST_DIR"), "/tests/storage/backup/repository ."));
     with_passphrase(lab, &file(lab, "repository"))

@@ -1,4 +1,4 @@
-//! Tests retention by age, and restore points that are held because a volume lost its data.
+//! Tests retention by age, and restore points that are protected from expiry because a volume has since lost its data.
 
 use super::{
     RESTIC, assert_prints, backup_view, repository, restore_points, retry_until_ok, run_idle, sh, wait_for_content,
@@ -90,7 +90,7 @@ fn points_of_an_earlier_release_expire_as_restic_would_expire_them_and_are_held_
     assert_eq!(kept.iter().map(|point| point.id.clone()).collect::<BTreeSet<_>>(), expected);
     assert_eq!(kept.len(), 6);
 
-    // Forget the points that have the new tags, so that only old-format snapshots still have the data.
+    // Make restic forget the restore points with the current tag format, so that only old-format snapshots still have the data.
     sh(lab, "s1", &format!("{RESTIC} forget {} {}", first.id, newest.id));
     fs::remove_file(volume_dir(lab, "s1", "data").join("file")).unwrap();
     ok(lab, "backup set data --keep-daily 0 --keep-weekly 0 --keep-monthly 0");

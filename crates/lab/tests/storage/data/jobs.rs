@@ -66,7 +66,7 @@ fn a_job_is_placed_with_its_volumes_or_reports_why_not() {
     assert_prints(&lab, &format!("job add tiny 1 --name away --on s3 -v many:/v {IDLE}"), "the data of volume many is on s1, s2");
     ok(&lab, &format!("job add tiny 1 --name pair -v many:/v -v left:/l {IDLE}"));
     assert_eq!(read_marks(&lab, "pair/1", "/v /l"), "s2 s2");
-    // A job with a different name also takes over each slot's data.
+    // A job with a different name also takes over the data of each slot (numbered replica) of a deleted job.
     ok(&lab, &format!("job add tiny 3 --name old --per-server 1 -v own:/v {IDLE}"));
     (1..=3).for_each(|slot| write_marks(&lab, &format!("old/{slot}"), "/v", &slot.to_string()));
     ok(&lab, "job delete old");
@@ -85,7 +85,7 @@ fn data_in_the_writable_layer_of_an_older_instance_is_saved() {
     let lab = Lab::with_tiny(1);
     ok(&lab, &format!("job add tiny 1 --name db --userns {IDLE}"));
     script(&lab, "exec db/1", "echo old >/srv/mark; ln /srv/mark /srv/link; chmod 750 /srv; busybox chown -R 1000:1000 /srv");
-    // Earlier versions recorded an anonymous volume in this way, and mounted nothing there.
+    // Edit `pod.json` into the format of earlier versions, which recorded an anonymous volume but mounted nothing at its path.
     let edit = r#"sed -i -E 's|"volumes": ?\[\],?||; s|"workdir"|"volumes":["/srv"],&|' $(find /var/lib/roost -name pod.json)"#;
     lab.exec_on("s1", &["sh", "-c", edit]).run().assert_code(0);
     ok(&lab, "job delete db");

@@ -12,17 +12,17 @@ const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
 /// The maximum number of containers at any time. The same limit applies separately to jobs.
 const WORKLOADS_MAX: usize = 3;
 
-/// The expected marker text for each data directory of one container or slot.
+/// The expected text of the marker file in each data directory of one container or job replica.
 type Marks = BTreeMap<&'static str, String>;
 
-/// A container or job, with the markers that the test expects it to have.
+/// A container or job, with the marker files that the test expects it to have.
 #[derive(Clone)]
 struct Workload {
     name: String,
     /// The name used for its named volume and for its bind-mounted directory.
     volume: String,
     directories: Vec<&'static str>,
-    /// The expected markers: one entry for a container, or one for each slot that a job has ever had.
+    /// The expected marker files: one entry for a container, or one for each slot (numbered replica) that a job has ever had.
     marks: Vec<Marks>,
     /// The number of running instances.
     count: usize,
@@ -110,7 +110,7 @@ impl Scenario {
         }
     }
 
-    /// Checks all markers, then writes new ones so that stale data cannot be mistaken for current data.
+    /// Checks all marker files, then writes new ones so that stale data cannot be mistaken for current data.
     fn check(&mut self) {
         for at in 0..self.workloads.len() {
             for index in 0..self.workloads[at].count {
@@ -165,7 +165,7 @@ impl Scenario {
 
     fn drain(&mut self) {
         let server = *self.rng.choose(&SERVERS);
-        // Instances stay with their data, so the drain may time out.
+        // An instance does not leave the server that has its data, so the drain may time out.
         let out = self.lab.roost(&["drain", server, "--timeout", "1s"]);
         assert!(matches!(out.code, 0 | 6), "{out}");
         self.ok(&format!("undrain {server}"));
@@ -239,8 +239,8 @@ impl Scenario {
         self.workloads[at].marks[0].retain(|directory, _| !removed.stderr.contains(directory));
     }
 
-    /// Takes and restores a snapshot. Each directory must then have its older marker, unless the command reported that it was not
-    /// restored.
+    /// Takes and restores a snapshot. Each directory must then have the marker file from before the snapshot, unless the command
+    /// reported that the directory was not restored.
     fn restore(&mut self, at: usize) {
         let (before, snapshot, flag) = (self.workloads[at].clone(), self.unique("snap"), *self.rng.choose(&["", "--volumes"]));
         self.ok(&format!("snapshot {} {snapshot} {flag}", before.name));

@@ -203,7 +203,7 @@ fn disks_are_missing_after_a_reboot(lab: &Lab) {
     }
 }
 
-/// Forges a split brain by making each brick blame the others, because quorum prevents a real one.
+/// Forges a GlusterFS split brain by making each brick mark the others as outdated, because quorum prevents a real one.
 fn forge_split_brain(lab: &Lab) {
     run_on(lab, "s1", "cp /etc/passwd /run/roost/mounts/gl/split").assert_code(0);
     let bricks = ["s2", "s3", "s4"].map(|server| lab.files().join(format!("gl-{server}/brick")));

@@ -49,8 +49,8 @@ pub fn check_invalid_input(lab: &Lab) {
     assert_eq!(ok(lab, "pool list -q").stdout, "gl\nmoo\n");
 }
 
-/// A container that mounts the whole share can replace a volume with a symbolic link. Checks that the server follows the link
-/// neither to mount nor to delete.
+/// Checks that the server does not follow a symbolic link when it mounts or deletes a volume. A container that mounts the whole
+/// share can replace a volume with such a link.
 pub fn check_planted_links(lab: &Lab) {
     ok(lab, "volume add inner --source media");
     let (inner, secret) = (lab.files().join("media/.volumes/inner"), lab.files().join("used"));

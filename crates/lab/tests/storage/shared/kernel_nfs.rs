@@ -55,7 +55,8 @@ fn run_in_vm() {
 }
 
 fn check_kernel_server(lab: &Lab) {
-    // Set `rootdir`, because an overlay cannot serve even as the NFS 4 pseudo-root that clients traverse.
+    // Set `rootdir`, because the machine's root is an overlay, which cannot serve even as the NFS 4 pseudo-root that clients
+    // traverse.
     let start = "printf '[exports]\\nrootdir=/srv\\n' >/etc/nfs.conf && mkdir -p /etc/exports.d /srv/srv /srv/docs && mount --bind /srv /srv/srv &&
         mount -t nfsd nfsd /proc/fs/nfsd && exportfs -r && rpc.mountd -N 3 && rpc.nfsd -N 3 -G 10 2";
     run_on(lab, "s2", "busybox modprobe nfsd").assert_code(0);

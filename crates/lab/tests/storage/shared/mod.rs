@@ -1,5 +1,5 @@
-//! Tests shares and pools on the real nfs-ganesha, GlusterFS and MooseFS. s1 is the manager and a client, and the data is on s2
-//! to s4.
+//! Tests shares (NFS) and pools (distributed storage) on the real nfs-ganesha, GlusterFS and MooseFS. s1 is the manager and a
+//! client, and the data is on s2 to s4.
 
 mod faults;
 mod invalid_input;
@@ -15,7 +15,8 @@ use std::{fs, time::Duration};
 
 const POOLS: [&str; 2] = ["gl", "moo"];
 
-/// Returns a pool part as `server:path`. All servers of a sandbox see the same disk, so each part needs its own directory.
+/// Returns `server:path` for the directory that a server contributes to a storage pool. All servers of a sandbox see the same
+/// disk, so each needs its own directory.
 fn part(lab: &Lab, server: &str, name: &str) -> String {
     format!("{server}:{}/{name}-{server}", lab.files().display())
 }
@@ -84,8 +85,8 @@ fn daemons(lab: &Lab, server: &str) -> Vec<lab::Process> {
     lab.processes(server).into_iter().filter(|process| process.argv.first().is_some_and(is_ours)).collect()
 }
 
-/// Returns the host path of a shared volume's data on a server. The volume's own path is an absolute symbolic link, which would
-/// otherwise resolve against the host's root.
+/// Returns the host path of a shared volume's data on a server. The volume's usual path is an absolute symbolic link, which would
+/// resolve against the host's root instead of the server's.
 fn data_dir(lab: &Lab, server: &str, name: &str) -> std::path::PathBuf {
     let target = volume_dir(lab, server, name).components().as_path().read_link().unwrap();
     format!("/proc/{}/root{}", lab.init_pid(server), target.display()).into()
@@ -130,7 +131,7 @@ fn comparable_tree(top: &std::path::Path) -> Vec<String> {
         let (before, rest) = line.split_once("SystemTime").unwrap();
         format!("{before}{}", rest.split_once('}').unwrap().1.replace("true))", "false))"))
     };
-    // MooseFS has ACLs, but does not list them among the attributes.
+    // MooseFS supports ACLs, but does not list them among the extended attributes.
     let acls = [("sparse", "access"), ("shared", "default")].map(|(file, kind)| {
         let (path, key) = (top.join(file), format!("system.posix_acl_{kind}"));
         let acl = hex::encode(xattr::get(&path, &key).unwrap().unwrap());

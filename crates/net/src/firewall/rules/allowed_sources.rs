@@ -1,7 +1,7 @@
 //! Rules for pods that accept TCP connections only from certain addresses. This module does no I/O.
 //!
 //! The rules are in the bridge table, which sees frames from pods on the same bridge as well as routed ones. That table has no
-//! connection tracking, so it drops the SYN packet.
+//! connection tracking, so a connection is blocked by dropping its SYN packet.
 
 use ipnet::Ipv4Net;
 use std::{collections::BTreeMap, net::Ipv4Addr};

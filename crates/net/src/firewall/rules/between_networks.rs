@@ -15,8 +15,9 @@ pub const SETS: &str = "  set allowed { type ipv4_addr . ipv4_addr; flags interv
   }
 ";
 
-/// The rules for forwarded packets. Replies may take another path than their requests, so a server that sees only the replies has
-/// no conntrack entry. Packets that do not open a connection are therefore allowed back, even if that direction is denied.
+/// The rules for packets forwarded between networks. Replies may take another path than their requests, so a server that sees
+/// only the replies has no conntrack entry. Packets that do not open a connection are therefore accepted in the reverse direction
+/// of an allow rule, even if that direction is denied.
 pub const CHAIN: &str = "    tcp flags & (syn | ack) != syn ip daddr . ip saddr @allowed accept
     tcp flags & (syn | ack) != syn ip daddr . ip saddr . ip protocol . th sport @allowed_ports accept
     jump denials

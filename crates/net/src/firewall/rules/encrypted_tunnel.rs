@@ -4,7 +4,7 @@
 use super::TableConfig;
 use api::network::dataplane::{TUNNEL_RANGE, WIREGUARD_INTERFACE};
 
-/// The rule that lets a relay forward the tunnel's packets from one server behind NAT to another.
+/// Returns the rule that lets this server relay the tunnel's packets between two servers that are both behind NAT.
 pub(super) fn relayed() -> String {
     format!(
         r#"iifname "{WIREGUARD_INTERFACE}" oifname "{WIREGUARD_INTERFACE}" ip saddr {TUNNEL_RANGE} ip daddr {TUNNEL_RANGE} accept"#
@@ -12,10 +12,10 @@ pub(super) fn relayed() -> String {
 }
 
 impl TableConfig {
-    /// Renders the chains that keep the tunnel encrypted. `sealed` drops tunnel packets that arrive unencrypted. Other VXLAN
-    /// tunnels use the same port, so it matches the VNI, which follows the UDP header and a word of flags (RFC 7348, section 5).
-    /// `seal` stops the tunnel from sending through any other interface, and the last chain lets only servers send to the
-    /// tunnel's addresses.
+    /// Renders the chains that keep the tunnel encrypted. The chain `sealed` drops tunnel packets that arrive unencrypted. It
+    /// matches on the VNI, because other VXLAN tunnels use the same port. The VNI follows the UDP header and a word of flags (RFC
+    /// 7348, section 5). The chain `seal` lets the tunnel send only through WireGuard, and `apart_from_links` lets only servers
+    /// send to the tunnel's addresses.
     pub(super) fn encrypted_tunnel_chains(&self) -> String {
         let (Some(vni), port) = (self.encrypted_vni, self.tunnel_port) else { return String::new() };
         let relayed = relayed();

@@ -13,7 +13,8 @@ use ipnet::Ipv4Net;
 use std::{collections::BTreeSet, fmt::Write as _, net::Ipv4Addr};
 
 /// The bridge rules for IPv6. A pod may send only from its own addresses, may not act as a router, and may advertise only itself
-/// as a neighbour. `@th,160,32` is the last 32 bits of an advertisement's target, for which nft has no name before 1.0.9.
+/// as a neighbour. `@th,160,32` is the last 32 bits of a neighbour advertisement's target address, a field that nft cannot name
+/// before version 1.0.9.
 pub const BRIDGE: &str = "table bridge roost {
   set pods6 { type ether_addr . ipv6_addr; }
   set targets6 { typeof ether saddr . @th,160,32; }
@@ -108,9 +109,10 @@ impl TableConfig {
         if self.ipv6 { format!("ip6 saddr != @networks6 ip6 saddr != {LINK_LOCAL}") } else { "meta nfproto ipv6".to_owned() }
     }
 
-    /// Renders the IPv6 counterparts of the chains `fence`, `shield`, `apart` and `hide`. With `br_netfilter`, neighbour
-    /// discovery between bridge ports also passes the forward and postrouting hooks. Link-local and multicast packets are
-    /// therefore accepted, which is safe because the kernel routes neither.
+    /// Renders the IPv6 counterparts of the chains for additional networks: `fence` (anti-spoofing), `shield` and `apart`
+    /// (isolation) and `hide` (masquerading). With `br_netfilter`, neighbour discovery between bridge ports also passes the
+    /// forward and postrouting hooks. Link-local and multicast packets are therefore accepted, which is safe because the kernel
+    /// routes neither.
     pub(super) fn ipv6(&self) -> String {
         if !self.ipv6 {
             return String::new();

@@ -12,9 +12,9 @@ use api::network::dataplane::VXLAN_PORT;
 use ipnet::Ipv4Net;
 
 impl TableConfig {
-    /// Renders the chains for the veth pairs of LAN containers, which may reach only the server and its published ports. The
-    /// server's packets get its gateway address as their source, so that replies return through the pair. Other interfaces with
-    /// the same prefix are bridge ports, which these hooks do not see.
+    /// Renders the chains for the veth pairs between the server and its containers on a physical LAN. Through such a pair, a
+    /// container may reach only the server and its published ports. The server sends from its gateway address, so that replies
+    /// return through the pair. Other interfaces with the same name prefix are bridge ports, which these hooks do not see.
     pub(super) fn lan(&self) -> String {
         if !self.lan {
             return String::new();
@@ -49,7 +49,7 @@ impl TableConfig {
     }
 }
 
-/// Replaces the table of a pod's or relay's namespace with an empty one.
+/// The transaction that deletes the table `netdev roost` in the namespace of a pod or its LAN relay, whether or not it exists.
 const CLEAR: &str = "add table netdev roost\ndelete table netdev roost\n";
 
 /// Renders the table for a pod's own namespace, which is needed because the server's rules do not see the pod's LAN traffic.
@@ -85,7 +85,7 @@ fn filter(interface: &PodInterface<'_>, control_ports: &[u16], pass: &str) -> Ve
     rules
 }
 
-/// A chain on one interface that drops whatever its rules do not pass.
+/// Renders a chain on one interface that drops every packet that `rules` do not accept or forward.
 fn chain(hook: &str, device: &str, rules: &[String]) -> String {
     format!(
         r#"table netdev roost {{

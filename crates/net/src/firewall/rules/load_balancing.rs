@@ -3,8 +3,8 @@
 use api::{assignment::Backend, spec::Spread};
 use std::net::SocketAddrV4;
 
-/// The maximum size of one weighted round. Larger total weights are scaled down, because each turn is one element of a map in the
-/// kernel.
+/// The maximum number of entries in one cycle of the weighted round-robin. Larger total weights are scaled down, because each
+/// entry is one element of a map in the kernel.
 const TURNS_MAX: u64 = 8192;
 
 /// Renders the `dnat` statement, which picks backends round-robin or by a hash of the client's address.
@@ -17,7 +17,7 @@ pub fn spread(backends: &[Backend], how: Spread) -> String {
     format!("dnat ip addr . port to {}", choice(&turns, how))
 }
 
-/// The expression that chooses the address of a backend, without its port.
+/// Renders the expression that chooses the address of a backend, without its port.
 pub fn spread_addresses(backends: &[Backend], how: Spread) -> String {
     if let [only] = backends {
         return only.address.ip().to_string();
@@ -30,8 +30,8 @@ fn choice(turns: &[String], how: Spread) -> String {
     format!("{number} mod {} map {{ {} }}", turns.len(), turns.join(", "))
 }
 
-/// Returns one round of the weighted round-robin. A backend appears as often as its weight, evenly spaced, so that a heavy one
-/// gets no bursts.
+/// Returns the order of backends in one cycle of the weighted round-robin. Each backend appears as often as its weight, evenly
+/// spaced, so that one with a high weight gets no bursts.
 fn weighted_round(backends: &[Backend]) -> Vec<SocketAddrV4> {
     let weight = |backend: &Backend| u64::from(backend.weight.get());
     let total = backends.iter().map(weight).sum::<u64>().max(TURNS_MAX);

@@ -48,13 +48,13 @@ struct Published {
 }
 
 impl Published {
-    /// Returns the names of two nftables objects for this kind of port: the map of ports with backends, and the set of ports that
-    /// are refused.
+    /// Returns the names of the map of ports with backends and of the set of refused ports. Virtual addresses and the server's
+    /// own addresses each have such a pair.
     const fn map_and_set(self) -> [&'static str; 2] {
         if self.vip.is_some() { ["vips", "vacant"] } else { ["routes", "refused"] }
     }
 
-    /// Returns the port's key in that map or set.
+    /// Returns the port's key in the nftables map of forwarded ports or the set of refused ones.
     fn key(self) -> String {
         let own = format!("{} . {}", self.protocol.text(), self.port);
         self.vip.map_or(own.clone(), |vip| format!("{vip} . {own}"))
@@ -85,12 +85,13 @@ pub struct Ruleset {
     peers6: BTreeSet<IpAddr>,
     /// The underlay address and container subnet of each other server.
     homes: BTreeSet<(Ipv4Addr, Ipv4Net)>,
-    /// The connection mark for each ingress server, by the MAC address of its tunnel.
+    /// The connection mark for each server through which a client's connection can enter the cluster, by the MAC address of that
+    /// server's tunnel.
     entries: BTreeMap<[u8; 6], u32>,
     routes: Routes,
     /// Published port ranges.
     ranges: Vec<Route>,
-    /// The whole range and the local subnet of each additional network.
+    /// The cluster-wide address range and this server's subnet of each additional network.
     segments: BTreeSet<(Ipv4Net, Ipv4Net)>,
     /// The ranges of the additional networks that are encrypted.
     encrypted: BTreeSet<Ipv4Net>,
@@ -113,7 +114,7 @@ struct TableConfig {
     subnet: Ipv4Net,
     range: Ipv4Net,
     control_ports: Vec<u16>,
-    /// Whether the server has additional networks, or IPv6, which needs the same chains.
+    /// Whether the table needs the chains for additional networks, because the server has such networks or uses IPv6.
     further: bool,
     /// Whether traffic from remote containers arrives on the server's own interfaces, and not only through the tunnel.
     routed: bool,
@@ -143,8 +144,8 @@ impl Proto {
 }
 
 impl Ruleset {
-    /// Derives a server's rules from its dataplane. `control_ports` are the TCP ports of managers and agents, which are closed to
-    /// pods.
+    /// Derives a server's rules from its desired network state. `control_ports` are the TCP ports of managers and agents, which
+    /// are closed to pods.
     pub fn new(dataplane: &Dataplane, control_ports: &[u16]) -> Self {
         let overlay = dataplane.overlay.as_ref();
         let remotes = overlay.map(|overlay| &overlay.remotes[..]).unwrap_or_default();
@@ -200,7 +201,8 @@ impl Ruleset {
 }
 
 impl Ruleset {
-    /// Renders the transaction that replaces the whole bridge table. That is needed only when the [`TableConfig`] changes.
+    /// Renders the transaction that replaces the whole nftables table `bridge roost`. That is needed only when the
+    /// [`TableConfig`] changes.
     pub fn render_bridge(&self) -> String {
         let further = if self.fixed.further { segments::BRIDGE } else { "" };
         let own = bridge::render(self.fixed.subnet, self.fixed.gateway);
@@ -208,7 +210,7 @@ impl Ruleset {
         format!("{own}{further}{ipv6}{}", self.bridge_changes(None))
     }
 
-    /// Renders the incremental changes to the bridge table since `former`, for an unchanged [`TableConfig`].
+    /// Renders the incremental changes to the table `bridge roost` since the rule set `former`, for an unchanged [`TableConfig`].
     pub fn bridge_changes(&self, former: Option<&Self>) -> String {
         let none = BTreeSet::new();
         segments::pairs(former.map_or(&none, |former| &former.segments), &self.segments)
@@ -309,8 +311,8 @@ fn change_route(out: &mut String, published: Published, old: Option<&PortForward
         let address = address.map(|address| format!("ip daddr {address} ")).unwrap_or_default();
         let mut lead = |to: String| line(format!("add rule inet roost {chain} {address}meta l4proto {protocol} {to}"));
         lead(spread(targets, *how));
-        // A connection that starts while the kernel swaps rules may match the old rule and find its map already empty. The server
-        // itself would then refuse it. A fallback rule with one literal address always works.
+        // While the kernel swaps rules, a new connection may match the old rule and find its backend map already empty, so that
+        // the server refuses it. A second rule with one literal backend address catches such connections.
         if let [first, _, ..] = &targets[..] {
             lead(spread(std::slice::from_ref(first), *how));
         }
@@ -363,8 +365,9 @@ impl TableConfig {
         format!("{{ \"{}\", \"{}\" }}", self.bridge, self.tunnel)
     }
 
-    /// Renders the prerouting chains. `guard` drops packets that can only be forged. `remember` records through which server an
-    /// external connection entered, and marks its replies so that policy routing sends them back through that server.
+    /// Renders the prerouting chains. The chain `guard` drops packets that must be spoofed. The chain `remember` records through
+    /// which server an external connection entered, and marks its replies so that policy routing sends them back through that
+    /// server.
     fn ingress_chains(&self) -> String {
         let Self { bridge, tunnel, subnet, range, .. } = self;
         let links = self.links();
@@ -389,8 +392,8 @@ impl TableConfig {
         )
     }
 
-    /// Renders the DNAT chains. `arrive` and `depart` forward published ports to pods, except for queries to the DNS server on
-    /// the bridge. Packets that other machines send to 127.0.0.1 are not forwarded.
+    /// Renders the DNAT chains `arrive` and `depart`. They forward published ports to pods, except for queries to the DNS server
+    /// on the bridge. Packets that other machines send to 127.0.0.1 are not forwarded.
     fn dnat_chains(&self) -> String {
         let to_routes = format!(
             "ip daddr {} meta l4proto {{ tcp, udp }} th dport 53 accept
@@ -413,16 +416,15 @@ impl TableConfig {
         )
     }
 
-    /// Renders the postrouting chains. `leave` masquerades source addresses to which replies could not return:
+    /// Renders the postrouting chains. The chain `leave` masquerades packets whose replies could not otherwise return:
     ///
-    /// - 127.0.0.1.
-    /// - A pod's, when it reaches a pod on the same bridge through a published port.
-    /// - Another server's, when it reaches its own pod through this server, because it would reject a packet with its own
-    ///   address.
-    /// - A pod's or a build's, on external traffic.
+    /// - Packets from 127.0.0.1.
+    /// - Packets from a pod to a pod on the same bridge, through a published port.
+    /// - Packets from another server to one of its own pods, through this server. That server would reject its own address.
+    /// - Packets from a pod or a build to external hosts.
     ///
-    /// `forget` clears the mark before the tunnel encapsulates a packet. Otherwise the outer packet would be routed into the
-    /// tunnel too.
+    /// The chain `forget` clears the packet mark before the tunnel encapsulates a packet. Otherwise the outer packet would be
+    /// routed into the tunnel too.
     fn egress_chains(&self) -> String {
         let Self { bridge, tunnel, subnet, range, .. } = self;
         let links = self.links();

@@ -1,8 +1,8 @@
 //! Renders published port ranges, each as one rule. This module does no I/O.
 //!
-//! Single ports are looked up in a map first. The chain `ranges` has the rules for the rest, and is rewritten as a whole when any
-//! range changes. nftables cannot add an offset to a port, so a range whose ports differ in the container has a map that
-//! translates them.
+//! Packets are first looked up in the map of single ports, and then pass the chain `ranges`. That chain is rewritten as a whole
+//! when any range changes. nftables cannot add an offset to a port, so a range with different port numbers in the container has a
+//! map that translates each port.
 
 use super::load_balancing::spread_addresses;
 use crate::kernel::netfilter::UdpTargets;
@@ -31,7 +31,8 @@ pub(super) fn changes(old: &[Route], new: &[Route]) -> String {
     out
 }
 
-/// The maps that shifted ranges need, by name, each with its range and the first port in the container.
+/// Returns the port translation maps for ranges that have different port numbers in the container. Each map is listed by name,
+/// with its range and the first port in the container.
 fn port_maps(routes: &[Route]) -> BTreeMap<String, (&Route, u16)> {
     routes.iter().filter_map(|route| port_map(route).map(|(name, target)| (name, (route, target)))).collect()
 }
@@ -67,10 +68,11 @@ fn rules(route: &Route) -> String {
     };
     match backends[..] {
         [] if route.vip.is_some() => format!("add rule inet roost vacant-ranges {matches} {destination} jump refuse\n"),
-        // No socket is bound to these ports, so the server refuses them itself.
+        // A range without backends needs no rule. No socket is bound to its ports, so the server itself refuses connections.
         [] => String::new(),
         [_] => forward(&backends),
-        // The second rule serves connections that begin while the first one's map is replaced, as for a single port.
+        // The second rule names one backend directly. It serves connections that begin while the first rule's backend map is
+        // being replaced.
         [first, ..] => forward(&backends) + &forward(&[first]),
     }
 }
@@ -82,7 +84,7 @@ pub(super) fn udp_targets(routes: &[Route]) -> UdpTargets {
         let backends = backends(route);
         for port in route.ports().numbers().filter(|port| !route.except.contains(port)) {
             let shifted = |to: &Backend| SocketAddrV4::new(*to.address.ip(), to.address.port().saturating_add(port - route.port));
-            // The first rule that matches wins, and a range without backends has none.
+            // If ranges overlap, the first one with backends wins, because a range without backends has no nftables rule.
             let targets = leads.entry((route.vip, port)).or_default();
             if targets.is_empty() {
                 targets.extend(backends.iter().map(shifted));

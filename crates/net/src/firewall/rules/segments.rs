@@ -50,12 +50,13 @@ pub fn pairs(old: &BTreeSet<(Ipv4Net, Ipv4Net)>, new: &BTreeSet<(Ipv4Net, Ipv4Ne
 }
 
 impl TableConfig {
-    /// Renders the chains for additional networks. `fence` drops packets that can only be forged. `shield` and `apart` isolate
-    /// the networks from each other and from managers and agents. `hide` masquerades, as `leave` does for the default network.
+    /// Renders the chains for additional networks. The chain `fence` drops packets that must be spoofed. `shield` and `apart`
+    /// isolate the networks from each other and from managers and agents. `hide` masquerades outbound traffic.
     ///
     /// Traffic within an encrypted network may pass only between local containers and the WireGuard interface, and no other
-    /// traffic may use that interface. An open network is reachable from outside the cluster, where its containers keep their own
-    /// addresses. Containers of other networks are still blocked from it by their own server.
+    /// traffic may use that interface. A network that is announced to external routers is reachable from outside the cluster, and
+    /// its containers are not masqueraded. Containers of other networks still cannot reach it, because their own server blocks
+    /// them.
     pub(super) fn segments(&self) -> String {
         let (links, port) = (self.links(), self.tunnel_port);
         let (sets, crossings, outside) = (between_networks::SETS, between_networks::CHAIN, self.external_match());
@@ -65,7 +66,8 @@ impl TableConfig {
         let fence6 =
             if self.ipv6 { "meta nfproto ipv6 goto fence6".to_owned() } else { format!("{here} meta nfproto ipv6 drop") };
         let apart6 = if self.ipv6 { "\n    meta nfproto ipv6 goto apart6" } else { "" };
-        // Match by source address to cover remote containers too, which can reach the bridge's address like a neighbour's.
+        // Match by source address instead of interface, because containers on other servers can also reach the bridge's address
+        // directly.
         let (input, forward) =
             (self.block_control_ports("ip saddr @networks"), self.block_control_ports(&format!("{here} ip daddr @peers")));
         format!(

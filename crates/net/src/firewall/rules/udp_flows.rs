@@ -5,8 +5,8 @@ use crate::kernel::netfilter::UdpTargets;
 use api::spec::Protocol;
 
 impl Ruleset {
-    /// The published UDP ports whose targets differ from those in `former`, with their new targets. Existing flows would keep the old
-    /// target for as long as their client sends. Returns all UDP ports if the former rules are not known.
+    /// Returns the published UDP ports whose backends differ from those in `former`, with their new backends. Existing flows
+    /// would keep the old backend for as long as their client sends. Returns all UDP ports if the former rules are not known.
     pub(crate) fn udp_changes(&self, former: Option<&Self>) -> UdpTargets {
         // Listing the ports of a range takes milliseconds, so that is done only after a change.
         if former.is_some_and(|former| former.routes == self.routes && former.ranges == self.ranges) {
@@ -19,8 +19,8 @@ impl Ruleset {
             all
         };
         let (mut changes, former) = (udp(self), former.map(udp).unwrap_or_default());
-        // A client on the server may briefly use a port of a range, which excludes it from the range. That must not delete the
-        // flows to that port.
+        // A port is left out of its range while the server itself uses it, which a local client may do briefly. Keep the flows to
+        // such a port.
         let is_spared = |port| self.ranges.iter().any(|range| range.protocol == Protocol::Udp && range.except.contains(&port));
         let gone: Vec<_> = former.keys().filter(|key| !changes.contains_key(key) && !is_spared(key.1)).copied().collect();
         changes.retain(|port, targets| former.get(port) != Some(targets));

@@ -47,7 +47,7 @@ pub struct Port<'a> {
     pub netlink: &'a Netlink,
     /// The pod's network namespace.
     pub namespace: &'a Namespace,
-    /// The namespace that holds the macvlan if the pod's is delegated. See [`relay`].
+    /// The separate namespace that holds the macvlan if root in the pod can administer the pod's own namespace. See [`relay`].
     pub relay: Option<&'a Namespace>,
     /// The desired configuration of the pod's interface.
     pub interface: &'a PodInterface<'a>,
@@ -61,7 +61,7 @@ impl Port<'_> {
         self.interface.lan.and_then(|lan| lan.mtu).map_or(self.parent.mtu, |asked| asked.min(self.parent.mtu))
     }
 
-    /// The server's addresses on the LAN.
+    /// Returns the server's own addresses on the LAN.
     fn server_addresses(&self) -> Result<Vec<Ipv4Addr>> {
         let own = self.netlink.addresses()?.into_iter().filter_map(|(_, own, _)| match own {
             IpAddr::V4(own) if self.subnet().contains(&own) => Some(own),
@@ -134,7 +134,7 @@ impl Port<'_> {
         for server in self.server_addresses()?.iter().chain([&gateway]) {
             inside.push(neighbour_request(Change::Add, peer.index, (*server, host_mac(parent))));
             inside.push(route(peer.index, (*server).into(), interface.table()));
-            // If another interface has the default route, the pod reaches DNS through that one.
+            // Add the route to the main table too, except for the DNS address if another interface has the default route.
             if *server != gateway || interface.source_rule().is_none() {
                 inside.push(route(peer.index, (*server).into(), MAIN_TABLE));
             }
@@ -152,7 +152,7 @@ impl Port<'_> {
         format!("host{}", self.interface.number)
     }
 
-    /// Attributes that give a new interface the pod's MAC address and put it into a namespace.
+    /// Returns the attributes that give a new interface the pod's MAC address and put it into `namespace`.
     fn placement_attributes(&self, namespace: &Namespace) -> [LinkAttribute; 2] {
         [LinkAttribute::Address(address_mac(self.interface.address).to_vec()), LinkAttribute::NetNsFd(namespace.file.as_raw_fd())]
     }
@@ -175,8 +175,9 @@ impl Port<'_> {
     }
 }
 
-/// Returns the MAC address for the server's end of the veth pair, which encodes the parent's interface index. A recreated parent
-/// has a new index and has lost its macvlans, and the server can thus detect that without entering any pod.
+/// Returns the MAC address for the server's end of the veth pair, which encodes the index of the LAN interface `parent`. If that
+/// interface is recreated, it loses its macvlans and gets a new index. The server can then detect the loss without entering any
+/// pod.
 fn host_mac(parent: &Link) -> [u8; 6] {
     let [a, b, c, d] = parent.index.to_be_bytes();
     [0x06, 0x52, a, b, c, d]

@@ -1,8 +1,9 @@
-//! The relay between a LAN and a pod with a delegated namespace.
+//! The relay between a LAN and a pod whose root user may administer its network namespace.
 //!
-//! Root in such a pod could remove a filter in its own namespace, and could stack more macvlans on a macvlan. So the macvlan is in a
-//! second namespace that only the server administers. A veth pair leads from there to the pod, and nftables filters the frames and
-//! forwards them between the two. In the relay, the macvlan is named like the server's end of the link, and the veth like the pod's.
+//! Root in such a pod could remove a filter in its own namespace, and could stack more macvlans on a macvlan. So the macvlan is
+//! in a second namespace, the relay, that only the server administers. A veth pair leads from there to the pod, and nftables
+//! filters the frames and forwards them between the two. In the relay, the macvlan has the name of the link's server end, and the
+//! veth has the name of its pod end.
 
 use super::{MACVLAN, Port, VETH, existing, host_mac};
 use crate::{
@@ -20,7 +21,7 @@ use rtnetlink::{
     packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute, LinkFlags, LinkMessage},
 };
 
-/// Returns whether both interfaces of a link exist in the relay.
+/// Returns whether the macvlan and the veth of a pod's LAN link both exist in the relay namespace.
 pub fn is_connected(port: &Port<'_>, relay: &Namespace) -> Result<bool> {
     Ok(relay.netlink.link(&port.interface.host)?.is_some() && relay.netlink.link(&port.interface.inside)?.is_some())
 }
@@ -34,7 +35,7 @@ pub fn connect(port: &Port<'_>, relay: &Namespace) -> Result<()> {
     peer.attributes.push(LinkAttribute::IfName(inside.clone()));
     peer.attributes.extend(port.placement_attributes(port.namespace));
     let pair = new_link(inside, InfoKind::Veth, Some(InfoData::Veth(InfoVeth::Peer(peer))));
-    // The macvlan cannot know which multicast groups the pod joins.
+    // Make the macvlan receive all multicast, because it cannot know which groups the pod joins.
     let mut multicast = LinkMessage::default();
     multicast.header.index = existing(&relay.netlink, host)?.index;
     (multicast.header.flags, multicast.header.change_mask) = (LinkFlags::Allmulti, LinkFlags::Allmulti);
@@ -44,7 +45,7 @@ pub fn connect(port: &Port<'_>, relay: &Namespace) -> Result<()> {
     ])
 }
 
-/// Sets both interfaces of a link up. The relay's rules must be loaded first.
+/// Sets the macvlan and the veth of a pod's LAN link up. The relay's filter rules must be loaded first.
 pub fn set_up(port: &Port<'_>, relay: &Namespace) -> Result<()> {
     let PodInterface { host, inside, address, .. } = port.interface;
     [(host, address_mac(*address)), (inside, host_mac(port.parent))]
@@ -52,7 +53,8 @@ pub fn set_up(port: &Port<'_>, relay: &Namespace) -> Result<()> {
         .try_for_each(|(name, mac)| relay.netlink.batch(link_repairs(&existing(&relay.netlink, name)?, mac, port.mtu()).0))
 }
 
-/// Removes the interfaces of all links except `kept`. The pod's end of a veth pair goes with the relay's.
+/// Removes the relay's interfaces for all links except `kept`. Deleting the relay's end of a veth pair also deletes the pod's
+/// end.
 pub fn remove_others(relay: &Netlink, kept: &[PodInterface<'_>]) -> Result<()> {
     let is_kept = |name: &String| {
         kept.iter().any(|interface| interface.lan.is_some() && [&interface.host, &interface.inside].contains(&name))

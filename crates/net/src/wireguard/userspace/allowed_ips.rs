@@ -21,7 +21,7 @@ impl Subnets {
         self.peers.insert(subnet.trunc(), peer);
     }
 
-    /// Removes all subnets of a peer. Their prefix lengths stay recorded, and each costs one extra lookup.
+    /// Removes all subnets of a peer. Their prefix lengths stay in `lengths`, where each unused one costs an extra map lookup.
     pub fn remove_peer(&mut self, peer: usize) {
         self.peers.retain(|_, owner| *owner != peer);
     }

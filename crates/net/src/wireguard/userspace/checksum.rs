@@ -6,7 +6,8 @@
 /// The offset of the checksum in a TCP header.
 pub const TCP_CHECKSUM: usize = 16;
 
-/// Returns the unfolded sum of `bytes`. Two sums can be added if the first covers an even number of bytes.
+/// Returns the checksum sum of `bytes`, not yet folded to 16 bits. Two sums can be added if the first covers an even number of
+/// bytes.
 pub fn sum(bytes: &[u8]) -> u64 {
     let words = bytes.chunks_exact(4);
     let mut last = [0; 4];
@@ -50,7 +51,7 @@ mod tests {
 
     #[test]
     fn an_example_of_the_rfc() {
-        // RFC 1071, section 3: the sum of these is ddf2.
+        // The example from RFC 1071, section 3, whose sum is 0xddf2.
         let bytes = [0x00, 0x01, 0xf2, 0x03, 0xf4, 0xf5, 0xf6, 0xf7];
         assert_eq!(fold(sum(&bytes)).to_ne_bytes(), [0xdd, 0xf2]);
         assert_eq!(fold(sum(&bytes[..6]) + sum(&bytes[6..])).to_ne_bytes(), [0xdd, 0xf2]);

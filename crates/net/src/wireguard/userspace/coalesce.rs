@@ -36,7 +36,7 @@ pub struct Merger {
     /// The end of the used part of the buffer.
     end: usize,
     first: Option<(usize, Segment)>,
-    /// The payload ranges of the packets after the first. `length` is the size of the coalesced packet.
+    /// The buffer ranges that hold the payloads of all packets after the first. `length` is the size of the coalesced packet.
     parts: Vec<Range<usize>>,
     length: usize,
     next_sequence: u32,
@@ -62,8 +62,8 @@ impl Merger {
         &mut self.buffer[self.end..]
     }
 
-    /// Adds the packet of `length` bytes that was written to [`Self::spare_buffer`]. It goes to `sink` now or later. Buffered
-    /// packets that it cannot be coalesced with are written first.
+    /// Adds the packet of `length` bytes that was written to [`Self::spare_buffer`]. The packet is written to `sink` now or by a
+    /// later call. If it cannot be coalesced with the buffered packets, those are written first.
     pub fn push(&mut self, length: usize, sink: &mut impl Sink) {
         let at = self.end;
         let Some(segment) = Segment::read(&self.buffer[at..at + length]) else {

@@ -48,7 +48,7 @@ pub struct Calls {
 impl Calls {
     pub fn next(&self) -> Option<Call> {
         let call = self.calls.try_recv().ok()?;
-        // The read never blocks. An empty counter means that an earlier call has already reset it.
+        // Reset the wake-up counter. The read never blocks, and fails harmlessly if an earlier call has already reset it.
         let _ = self.wakeup.read();
         Some(call)
     }
@@ -61,8 +61,8 @@ impl AsFd for Calls {
 }
 
 impl Control {
-    /// Binds the socket, and replaces one that a killed process left behind. The caller holds the link, so no other process can
-    /// be using the path.
+    /// Binds the socket, and replaces one that a killed process left behind. The caller has exclusive use of the link's TUN
+    /// device, so no other process can be using the path.
     pub fn open(path: &Path) -> Result<Self> {
         let failed = |error: io::Error| Error::kernel(format!("listen at {}", path.display()), error);
         match std::fs::remove_file(path) {

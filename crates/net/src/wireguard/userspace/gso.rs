@@ -6,9 +6,9 @@ use super::checksum::{TCP_CHECKSUM, fold, pseudo_header, sum, write_ipv4_checksu
 
 /// The size of the virtio header before each packet.
 pub const HEADER: usize = 10;
-/// The flag that leaves the checksum to the receiver of the header (`VIRTIO_NET_HDR_F_NEEDS_CSUM`).
+/// The flag for a packet whose checksum the receiver must still complete (`VIRTIO_NET_HDR_F_NEEDS_CSUM`).
 const NEEDS_CHECKSUM: u8 = 1;
-/// The offload types: a packet that needs no segmentation (`VIRTIO_NET_HDR_GSO_NONE`), and below it TCP over IPv4 and IPv6.
+/// The offload types: no segmentation (`VIRTIO_NET_HDR_GSO_NONE`), TCP over IPv4 and TCP over IPv6.
 const GSO_NONE: u8 = 0;
 const TCP_V4: u8 = 1;
 const TCP_V6: u8 = 4;

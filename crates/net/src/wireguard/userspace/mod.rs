@@ -67,7 +67,7 @@ fn report_failure(why: &str) -> ExitCode {
 }
 
 fn start(name: &str, socket: &Path) -> Result<()> {
-    // Open the link first. The kernel gives it to only one process, which rules out a second daemon.
+    // Open the TUN device first. The kernel lets only one process attach to it, which rules out a second daemon.
     let mut carrier = Forwarder::new(Tun::open(name)?)?;
     let control = Control::open(socket)?;
     // The caller waits only for the parent process, and the forked child continues here. Forking is safe because there is still
@@ -108,8 +108,8 @@ impl Forwarder {
             }
             while let Some(call) = calls.next() {
                 if matches!(call.request, Request::End) {
-                    // Leak the call, so that the client's connection closes only when this process has exited and released its
-                    // descriptors.
+                    // Leak the stop request, so that the client's connection closes only when this process has exited and
+                    // released its descriptors.
                     std::mem::forget(call);
                     return Ok(());
                 }

@@ -5,8 +5,8 @@ use super::udp::Udp;
 use boringtun::noise::{Tunn, TunnResult};
 use std::net::SocketAddr;
 
-/// The maximum number of bytes in one send. The kernel first treats the batch as one datagram, so the limit for a datagram over
-/// IPv6 applies.
+/// The maximum number of bytes in one send. The kernel handles a batch as one datagram until it splits it, so the size limit for
+/// a datagram over IPv6 applies.
 const SENT_MAX: usize = 65_487;
 /// The maximum number of datagrams in one send (`UDP_MAX_SEGMENTS`; newer kernels allow 128).
 const DATAGRAMS_MAX: usize = 64;
@@ -27,8 +27,8 @@ impl Outbox {
         Self { buffer: vec![0; SENT_MAX + SPARE_BYTES], used: 0, to: None, datagram_size: 0 }
     }
 
-    /// Calls `make` to write a datagram into the buffer, and queues it for `to`. It is dropped if `to` is `None`, and otherwise
-    /// sent with later datagrams or by [`Self::flush`]. Returns whether `make` produced a datagram.
+    /// Calls `make` to write a datagram into the buffer, and queues it for `to`. The datagram is sent with later ones or by
+    /// [`Self::flush`], or is dropped if `to` is `None`. Returns whether `make` produced a datagram.
     pub fn enqueue<M>(&mut self, tunnel: &mut Tunn, to: Option<SocketAddr>, udp: &mut Udp, make: M) -> bool
     where
         M: for<'a> FnOnce(&mut Tunn, &'a mut [u8]) -> TunnResult<'a>,

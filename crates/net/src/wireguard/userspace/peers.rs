@@ -16,8 +16,8 @@ use std::{
     sync::Arc,
 };
 
-/// The rate limit for handshakes. Above it, senders must first prove their address with a cookie. Each handshake counts twice:
-/// once before its peer is identified, and once in that peer's session. One costs about 0.1 ms.
+/// The rate limit for handshakes, above which senders must first prove their address with a cookie. Each handshake counts twice:
+/// once before its peer is identified, and once in that peer's session. A handshake takes about 0.1 ms.
 const HANDSHAKES_PER_SECOND: u64 = 2 * 1000;
 /// The size of the longest message other than data, which is the handshake initiation.
 const MESSAGE_MAX: usize = 148;
@@ -65,7 +65,8 @@ impl Peers {
         }
     }
 
-    /// Applies an update to one peer. A new peer gets a handshake at once, so that it drops any session with an earlier process.
+    /// Applies an update to one peer. A new peer is sent a handshake at once, so that it drops any session with an earlier daemon
+    /// on this server.
     pub fn apply_update(&mut self, order: &PeerUpdate, udp: &mut Udp) {
         match order {
             PeerUpdate::Remove(key) => self.remove(key),
@@ -86,7 +87,8 @@ impl Peers {
         }
     }
 
-    /// Adds a peer, or replaces the entry `known` and keeps its endpoint. Returns the peer's number.
+    /// Adds a peer, or replaces the peer with the number `known` and keeps its endpoint. Returns the peer's number, or `None` if
+    /// there are too many peers.
     fn add(&mut self, key: PublicKey, keep_alive: u16, known: Option<usize>) -> Option<usize> {
         let endpoint = known.and_then(|number| self.peers[number].as_ref()?.endpoint);
         let free = known.or_else(|| self.peers.iter().position(Option::is_none)).unwrap_or(self.peers.len());
@@ -132,8 +134,8 @@ impl Peers {
         Some((number, self.peers.get_mut(number)?.as_mut()?))
     }
 
-    /// Identifies the peer that sent a handshake initiation. Rejecting a message for another key costs one hash. Above the rate
-    /// limit, the sender gets a cookie reply instead.
+    /// Identifies the peer that sent a handshake initiation. A message that is addressed to another public key is rejected at the
+    /// cost of one hash. Above the rate limit, the sender gets a cookie reply instead.
     fn identify_initiator(&self, from: SocketAddr, datagram: &[u8], udp: &mut Udp) -> Option<usize> {
         let mut answer = [0; MESSAGE_MAX];
         match self.limiter.verify_packet(Some(from.ip()), datagram, &mut answer) {
@@ -193,8 +195,8 @@ impl Peer {
                     udp.send(to, due, due.len());
                 }
             }
-            // The peer has not responded for 90 seconds. With a keepalive, retry now. Without one, the next packet starts a
-            // handshake.
+            // The peer has not responded for 90 seconds. If it has a keepalive, retry the handshake now. Otherwise the next
+            // outbound packet starts one.
             TunnResult::Err(WireGuardError::ConnectionExpired) if self.keep_alive > 0 => self.start_handshake(udp),
             _ => {}
         }

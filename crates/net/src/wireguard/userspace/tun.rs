@@ -50,7 +50,7 @@ impl Tun {
                 Ok(Some((GsoHeader::read(header), packet)))
             }
             Err(Errno::EAGAIN | Errno::EINTR) => Ok(None),
-            // This includes the removal of the link, after which the process has nothing left to do.
+            // The read also fails when the link has been removed, after which the process has nothing left to do.
             Err(error) => Err(Error::kernel("read from the link", error)),
         }
     }

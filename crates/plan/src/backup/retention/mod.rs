@@ -1,6 +1,7 @@
 //! Decides which snapshots of a backup have expired.
 //!
-//! The rules by count and by period match those of `restic forget`. Holds ([`super::hold`]) keep additional restore points.
+//! The rules by count and by period match those of `restic forget`. A restore point with the last copy of a volume's data is kept
+//! as well (see [`super::hold`]).
 
 use super::hold::{self, Finding, Inventory};
 use api::{
@@ -15,18 +16,18 @@ use std::collections::BTreeSet;
 pub struct Expiry {
     /// The ids of the snapshots to remove.
     pub expired: Vec<String>,
-    /// The active holds, oldest first.
+    /// The holds, oldest first. Each keeps a restore point that has the last copy of a volume's data.
     pub held: Vec<Hold>,
 }
 
 /// The inputs of the retention rules, other than the snapshots themselves.
 #[derive(Clone, Copy)]
 pub struct Retention<'a> {
-    /// Only snapshots of this series expire.
+    /// Identifies the snapshots of this backup and cluster. No other snapshot expires.
     pub series: &'a Series,
     /// The backup's spec, which sets how many restore points to keep.
     pub spec: &'a Backup,
-    /// The backup's status, which records the last proven restore point and the released holds.
+    /// The backup's status, which records the restore point that last passed a test restore, and the holds that were released.
     pub status: &'a Status,
     /// The current time. Restore points with a later time were created with a wrong clock. They are kept and do not count towards
     /// the limits.
@@ -34,8 +35,8 @@ pub struct Retention<'a> {
 }
 
 impl Retention<'_> {
-    /// Applies the retention rules. An incomplete restore point never causes a complete one to expire, and the last proven point
-    /// is always kept.
+    /// Applies the retention rules. An incomplete restore point never causes a complete one to expire, and the one that last
+    /// passed a test restore is always kept.
     pub fn apply(self, snapshots: &[ResticSnapshot]) -> Expiry {
         let own = Point::from_snapshots(snapshots).into_iter().filter(|point| point.series == *self.series);
         let (points, future): (Vec<_>, Vec<_>) = own.partition(|point| point.time <= self.now);
@@ -64,10 +65,11 @@ impl Retention<'_> {
     }
 }
 
-/// Adds to `kept` the restore points that are the only remaining evidence of a data loss, for example after an emptied volume has
-/// filled up again. Holds are recomputed from the repository in every run, and would disappear without that evidence.
+/// Adds to `kept` each restore point that is the only remaining evidence of a data loss, such as the one that shows a volume
+/// empty before it filled up again. Losses are detected afresh in every run, so without that evidence the restore point with the
+/// lost data would expire.
 fn keep_witnesses(kept: &mut BTreeSet<Timestamp>, inventories: &[Inventory<'_>], findings: &[Finding<'_>]) {
-    // Each iteration except the last keeps one more witness, so the number of findings bounds the loop.
+    // Each iteration except the last adds one finding's witness to `kept`, so the number of findings bounds the loop.
     for _ in findings {
         let remaining = hold::find_losses(&inventories.iter().filter(|one| kept.contains(&one.point.time)).collect::<Vec<_>>());
         let is_forgotten = |finding: &&Finding<'_>| {
@@ -80,8 +82,8 @@ fn keep_witnesses(kept: &mut BTreeSet<Timestamp>, inventories: &[Inventory<'_>],
 
 /// Returns the times of the restore points that the backup's `keep*` settings retain. `times` is ordered newest first.
 ///
-/// Each setting keeps the newest point of that many periods. Periods without a point are not counted. If there are fewer periods
-/// than the setting allows, the oldest point is kept too.
+/// A setting of N keeps the newest restore point in each of the last N periods, such as days, that have one. If fewer than N
+/// periods have one, the oldest restore point is kept too.
 fn retained_by_policy(times: &[Timestamp], spec: &Backup) -> BTreeSet<Timestamp> {
     let mut kept: BTreeSet<_> = times.iter().copied().take(spec.keep as usize).collect();
     for (period, count) in [(Period::Day, spec.keep_daily), (Period::Week, spec.keep_weekly), (Period::Month, spec.keep_monthly)]

@@ -36,8 +36,8 @@ const START_PERIOD: Span = Span::seconds(86_400);
 /// The grace period for stopping a database. A clean shutdown has to write all dirty pages.
 const STOP_GRACE: Span = Span::seconds(120);
 
-/// Validates a database spec, and fills in its allowed ranges and its history. Rejects a change of server that is not a safe
-/// promotion.
+/// Validates a database spec, and fills in its allowed address ranges and its `history` field. Rejects a change of server unless
+/// it safely promotes the replica.
 pub fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option<&Db>) -> Result<Db> {
     let (name, now) = (&record.name, record.changed);
     replica_name(name)?;
@@ -121,7 +121,8 @@ pub fn replica_address(state: &ClusterState, name: &Name) -> Option<Ipv4Addr> {
     placement(state, &replica_name(name).ok()?).map(|at| at.address)
 }
 
-/// Expands a database into the containers of its primary, its replica and, during an upgrade, the upgrade helper.
+/// Generates the containers of a database: the primary, the replica and, during an upgrade, the helper that checks and converts
+/// the data.
 pub fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
     let mut out = Expansion::default();
     let name = &record.name;
@@ -147,8 +148,8 @@ pub fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
     primary.allow.extend(spec.replica.as_ref().and(replica_address(state, name)).map(Ipv4Net::from));
     let power = if spec.stopped { Power::Off } else { Power::On };
     if starting.is_some_and(|upgrade| upgrade.major) {
-        // Keep clients out. If the new version fails to start, the database returns to the old data, which would lose their
-        // writes.
+        // Keep clients out. If the new version fails to start, the database returns to the old data, and any writes made in
+        // between would be lost.
         primary.allow = vec![Ipv4Net::from(Ipv4Addr::LOCALHOST)];
     }
     let primary = on(&spec.server, spec.history.primary, primary);
@@ -182,7 +183,7 @@ fn add_upgrade_helper(state: &ClusterState, record: &Record, spec: &Db, out: &mu
     out.containers.push(ContainerSpec { name, server, created: upgrade.started, ..container_spec(record, template) });
 }
 
-/// Returns the files that a running database container needs to validate the settings, limits and certificate of this spec.
+/// Returns the files with which a running database container validates the settings, limits and certificate of this spec.
 pub fn database_validation_files(spec: &Db) -> Vec<(String, ProjectedText)> {
     let mut dir = ConfigDir::new("");
     add_settings(&mut dir, spec);

@@ -77,7 +77,8 @@ fn ensure_role(name: &str, rights: &str) -> String {
 /// Generates the psql script for PostgreSQL. Each database is owned by its own role, which its users assume, so that all of them
 /// can alter all of its tables.
 pub fn postgresql(spec: &Db) -> String {
-    // The control script reads the first line, and takes over any of these databases that an administrator has already created.
+    // The control script reads the database names from the first line of this SQL, and takes over any that an administrator has
+    // already created.
     let names: Vec<&str> = spec.databases.iter().map(String::as_str).collect();
     let mut text = format!("-- databases: {}\n", names.join(" "));
     text += &[ensure_role(REPLICA_USER, "LOGIN REPLICATION"), ensure_role("roost_users", "NOLOGIN")].concat();

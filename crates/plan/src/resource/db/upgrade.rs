@@ -35,7 +35,7 @@ pub(super) fn admit(state: &ClusterState, record: &Record, mut spec: Db, before:
         return admit_during_upgrade(name, upgrade, spec, before);
     }
     if spec.server != before.server {
-        // The old version's data stays behind on the old primary's server.
+        // The data kept for a rollback stays on the old primary's server, so forget the earlier upgrade.
         spec.upgrades = Default::default();
     }
     match action {
@@ -84,8 +84,8 @@ fn start_upgrade(state: &ClusterState, record: &Record, mut spec: Db, before: &D
     let is_crashing = current_report(state, name)
         .is_some_and(|report| !report.is_ready() && (is_down(report.phase) || report.exit_code.is_some_and(|code| code != 0)));
     if is_crashing && !before.stopped {
-        // The new image may be what fixes the crash, so switch to it directly. The container rejects data that its engine cannot
-        // read.
+        // The database is crashing, and the new image may be the fix, so switch to it without the usual checks. The container
+        // rejects data that its engine cannot read.
         spec.history.upgrades += 1;
         spec.upgrades.latest = Some(new_upgrade(record.changed, &spec, UpgradePhase::Done));
         return Ok(spec);
@@ -182,7 +182,8 @@ fn complete(mut db: Db, upgrade: &Upgrade, now: Timestamp) -> Db {
         db.settings.extend(upgrade.settings.clone());
         db.history.replica = now;
     }
-    // The primary has already restarted with the new image, so keep the sum of its restart counters unchanged.
+    // The primary has already restarted with the new image. Keep the sum of these two counters unchanged, so that it does not
+    // restart again.
     db.history.upgrades += 1;
     db.history.primary_restarts = db.history.primary_restarts.saturating_sub(1);
     db.upgrades.latest = Some(Upgrade { phase: UpgradePhase::Done, message: String::new(), ..upgrade.clone() });

@@ -1,5 +1,4 @@
-//! Validates the rules that allow or deny traffic between networks, and converts them into firewall entries for each network
-//! segment.
+//! Validates the rules that allow or deny traffic between networks, and converts them into firewall entries for each server.
 
 use crate::resource::network;
 use api::{
@@ -65,7 +64,7 @@ pub(crate) fn deny_rule<'a>(state: &'a ClusterState, from: &str, to: &str) -> Op
     all(state).find(|(_, rule)| denies(rule)).map(|(name, _)| name)
 }
 
-/// Converts the rules that involve a network into the firewall entries for its segments.
+/// Converts the rules that involve a network into the firewall entries for that network on each server.
 pub(crate) fn cross_network_rules(state: &ClusterState, network: &Name) -> Vec<CrossNetworkRule> {
     let crossing = |(_, rule): (&Name, &Rule)| {
         let (from, to) = (range(state, &rule.from)?, range(state, &rule.to)?);
@@ -75,8 +74,8 @@ pub(crate) fn cross_network_rules(state: &ClusterState, network: &Name) -> Vec<C
     rules_involving(state, network).filter_map(crossing).collect()
 }
 
-/// Returns the networks that an `allow` rule connects, in either direction, to one of the networks in `here`. A server with the
-/// networks in `here` needs segments of those too. The default network counts as being on every server.
+/// Returns the networks that an `allow` rule connects, in either direction, to one of the networks in `here`. A server that has
+/// the networks in `here` must set up the returned ones too. The default network counts as being on every server.
 pub(crate) fn connected_networks<'a>(state: &'a ClusterState, here: &[&'a Name]) -> Vec<&'a Name> {
     let joins = all(state).filter(|(_, rule)| rule.action == Action::Allow).map(|(_, rule)| (&rule.from, &rule.to));
     let is_here = |name: &Name| name.as_str() == DEFAULT || here.contains(&name);

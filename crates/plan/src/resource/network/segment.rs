@@ -1,5 +1,5 @@
-//! Computes each server's network segments: which networks the server needs, and how it reaches their containers on other
-//! servers.
+//! Computes each server's network segments. A segment is one network's part on one server: a bridge, and the link to the
+//! network's containers on other servers.
 
 use super::rule;
 use crate::{network::mesh, resource::network};
@@ -16,8 +16,8 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// Returns a server's segment of every network that its pods are in, and of every network whose routes it announces or whose
-/// packets it relays.
+/// Returns the segments (the local parts of networks) that a server needs: one for each network that its pods are in, whose
+/// routes it announces, or whose packets it relays.
 pub(crate) fn segments<'a>(
     state: &'a ClusterState,
     own: &ServerSpec,
@@ -92,7 +92,8 @@ fn address_owners(state: &ClusterState) -> AddressOwners<'_> {
     found
 }
 
-/// Adds to each VXLAN segment the addresses that are in use on other servers, each with the address of its server.
+/// Tells each VXLAN network on the server `own` which of its addresses are in use on other servers, and the address of each such
+/// server.
 fn add_remotes(state: &ClusterState, own: &ServerSpec, segments: &mut BTreeMap<Name, Segment>) {
     let holders = LazyCell::new(|| address_owners(state));
     for (name, segment) in segments {

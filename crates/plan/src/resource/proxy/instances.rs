@@ -47,15 +47,15 @@ pub(crate) fn address(state: &ClusterState, record: &Record, server: &Name) -> O
     Some(state.container_plans.get(&name)?.placement.as_ref()?.address)
 }
 
-/// The addresses of all containers that keepalived checks.
+/// Returns the addresses of the web server and load balancer containers that have a floating IP, which keepalived checks.
 pub(crate) fn checked_addresses(state: &ClusterState) -> Vec<Option<Ipv4Addr>> {
     let floating = api::resource::Kind::MANAGED.iter().flat_map(|kind| state.records.of_kind(*kind));
     let floating = floating.filter(|record| record.spec.floating_ip().is_some());
     floating.flat_map(|record| record.spec.instance_servers().iter().map(move |server| address(state, record, server))).collect()
 }
 
-/// Returns the old and new names of the containers that storing `record` renames. The same commit must move their plans to the
-/// new names.
+/// Returns the old and new name of each container that is renamed when `record` is stored. The commit that stores `record` must
+/// also move those containers' plans to the new names.
 pub fn renames(state: &ClusterState, record: &Record) -> Result<Vec<(Name, Name)>> {
     let Some(before) = state.records.get(record.spec.kind(), &record.name) else { return Ok(Vec::new()) };
     let (old, new) = (before.spec.instance_servers(), record.spec.instance_servers());
@@ -76,8 +76,8 @@ pub fn renames(state: &ClusterState, record: &Record) -> Result<Vec<(Name, Name)
     Ok(all)
 }
 
-/// Returns the cluster state against which the containers of `record` are admitted. In it, the containers that remain have their
-/// new names, and the others are removed.
+/// Returns the cluster state against which the containers of `record` are validated. In that state, the resource's remaining
+/// containers have their new names, and those on servers that it no longer lists are removed.
 pub fn with_renames(state: &ClusterState, record: &Record) -> Result<ClusterState> {
     let (kind, servers, mut next) = (record.spec.kind(), record.spec.instance_servers(), state.clone());
     let Some(before) = state.records.get(kind, &record.name).filter(|before| before.spec.instance_servers() != servers) else {
@@ -93,7 +93,7 @@ pub fn with_renames(state: &ClusterState, record: &Record) -> Result<ClusterStat
     for server in before.spec.instance_servers().iter().filter(|server| !servers.contains(server)) {
         next.containers.remove(&part_name(&record.name, server)?);
     }
-    // A new single container takes the resource's name, so that name must be free.
+    // If the resource shrinks to one container, that container takes the resource's name, so the name must be free.
     next.records.remove(kind, &record.name);
     Ok(next)
 }
@@ -102,7 +102,8 @@ fn set_command(record: &Record) -> String {
     format!("{} servers <servers>", record.spec.kind().command("set", &record.name))
 }
 
-/// Returns a failed hop, for `roost show`, for each of the resource's servers that has left the cluster.
+/// Returns a failed hop for each of the resource's servers that has left the cluster. `roost show` draws these hops in the path
+/// of a request.
 pub(crate) fn departed_server_links(state: &ClusterState, record: &Record) -> Vec<Link> {
     let gone = record.spec.instance_servers().iter().filter(|server| !state.servers.contains_key(*server));
     let why = || format!("it has left the cluster; name the remaining ones: {}", set_command(record));

@@ -1,5 +1,5 @@
-//! Expands a load balancer into a container on each of its servers, a single-instance job if it has no fixed servers, or a port
-//! that the kernel forwards.
+//! Expands a load balancer into one of three forms: a container on each of its servers, a single-instance job if it has no fixed
+//! servers, or a port that the kernel forwards.
 
 use super::{
     backends::{Member, Resolver, is_container_address},
@@ -23,7 +23,8 @@ use api::{
 };
 use std::{num::NonZeroU16, sync::Arc};
 
-/// Validates a load balancer against the cluster state, and fills in the port that its floating IP checks.
+/// Validates a load balancer against the cluster state, and fills in the port whose health decides which server holds its
+/// floating IP.
 pub fn admit(state: &ClusterState, name: &Name, mut spec: Lb, before: Option<&Lb>) -> Result<Lb> {
     before.map_or(Ok(()), |before| check_change(name, before, &spec))?;
     if spec.engine == Engine::L4 {
@@ -46,8 +47,8 @@ pub fn admit(state: &ClusterState, name: &Name, mut spec: Lb, before: Option<&Lb
     Ok(spec)
 }
 
-/// Rejects a change of engine. Also rejects a change between fixed servers and none, which would swap containers for a job or the
-/// reverse.
+/// Rejects a change of the load balancer's engine. Also rejects adding the first fixed server or removing the last, because that
+/// would replace the job with containers or the containers with a job.
 fn check_change(name: &Name, before: &Lb, spec: &Lb) -> Result<()> {
     let why = if before.engine != spec.engine {
         "its engine"
@@ -82,7 +83,7 @@ fn config_dir(spec: &Lb, https: Https<'_>, pool: Vec<Member>) -> ConfigDir {
         nginx::Route::Pool(nginx::Pool { members: pool.clone(), scheme: spec.scheme(), path: path.map(str::to_owned) })
     };
     let stripped = spec.strip_prefix.as_deref().map(|prefix| (prefix, route(Some("/"))));
-    // The prefix routes to the same backends, so it needs the same TLS options.
+    // Requests below the stripped prefix go to the same backends as all others, so they need the same TLS options.
     let path_http = spec.strip_prefix.iter().map(|prefix| (prefix.clone(), spec.http.clone())).collect();
     let site = Site { http: spec.http.clone(), path_http, ..Site::default() };
     let routes = [("", route(None))].into_iter().chain(stripped).collect();
@@ -119,8 +120,8 @@ fn job(record: &Record, template: PodTemplate) -> JobSpec {
     }
 }
 
-/// Converts a member into a target for kernel forwarding. Only containers qualify, because the client's source address is
-/// preserved and replies must return through the cluster.
+/// Converts a backend address into a target for kernel forwarding. Only containers qualify, because the client's source address
+/// is preserved and replies must return through the cluster.
 fn forward_target(state: &ClusterState, member: &Member) -> Option<Backend> {
     let address = member.address().filter(|address| is_container_address(state, *address.ip()))?;
     Some(Backend { address, weight: NonZeroU16::new(member.weight.into())? })

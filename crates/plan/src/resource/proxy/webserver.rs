@@ -17,8 +17,8 @@ use api::{
     spec::{ContainerSpec, ContainerTemplate, HealthCheck, PodTemplate, Probe},
 };
 
-/// Normalises the server list so that a single server is stored in the backward-compatible form, and fills in the port that the
-/// floating IP checks.
+/// Validates a web server's floating IP, and fills in the port whose health decides which server holds it. Also normalises the
+/// server list: a single server is stored only in `server`, for backward compatibility.
 pub fn admit(state: &ClusterState, name: &Name, mut spec: Webserver, floating_before: Option<&Vip>) -> Result<Webserver> {
     let servers = spec.all_servers().to_vec();
     spec.set_servers(&servers);

@@ -1,8 +1,10 @@
 //! Sorted indexes over the schedulable servers, so that choosing a server takes a few lookups instead of a scan.
 //!
-//! Servers are sorted in two ways. *By free share*, best first, separately for each machine size: within one size, few servers
-//! that are too small come before one that fits, whereas in a mixed list all small servers could come first. *By fullness*:
-//! servers in use are sorted by free memory within each bucket of free CPU, and empty servers are sorted largest first.
+//! The first order is by the fraction of capacity that is free, largest first. Each machine size has its own list, because in a
+//! mixed list the search might have to skip all small servers before it finds one that fits.
+//!
+//! The second order is by fullness. Servers in use are grouped by free CPU and then sorted by free memory. Empty servers are
+//! sorted largest first.
 
 use super::{Host, Resources};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Key(u64);
 
 impl Key {
-    /// The largest score. As an amount of memory it is 256 TiB; servers with more are treated as equal.
+    /// The largest score that fits into a key. As an amount of memory it is 256 TiB, and servers with more are treated as equal.
     const MAX_SCORE: u64 = (1 << 48) - 1;
 
     fn new(score: u64, rank: u32) -> Self {
@@ -44,14 +46,14 @@ pub(crate) struct Index {
     pub empty: BTreeSet<Key>,
 }
 
-/// Servers of similar size: their memory and their CPU capacity are each within the same power of two.
+/// A group of servers of similar size. Their memory lies between the same two powers of two, and so does their CPU capacity.
 pub(crate) struct SizeClass {
     bounds: (u8, u8),
     /// The memory of the largest server in the class. No larger request fits on any of them.
     pub memory: u64,
     /// The CPU capacity of the largest server in the class. No larger request fits on any of them.
     pub cpu: u32,
-    /// The servers of the class, with the largest free share first.
+    /// The servers of this size class, starting with the one that has the largest fraction of its capacity free.
     pub by_share: BTreeSet<Key>,
 }
 
@@ -126,11 +128,11 @@ impl Index {
     }
 }
 
-/// The granularity at which free shares are compared, in millionths. Without it, all instances that reserve nothing would go to
-/// the one server with marginally the most free capacity.
+/// The step, in millionths, in which the free fractions of servers' capacity are compared. With an exact comparison, all
+/// instances that reserve nothing would go to the one server with marginally the most free capacity.
 const SHARE_GRANULARITY: u64 = 50_000;
 
-/// Returns a key that sorts servers by largest free share, then by fewest instances.
+/// Returns a key that sorts servers by the largest fraction of free capacity, then by the fewest instances.
 pub(crate) fn share_key(host: &Host<'_>) -> Key {
     let taken = (1_000_000 - host.free_share().min(1_000_000)) / SHARE_GRANULARITY;
     // The instance count fits in 16 bits, because a server has fewer than 2¹⁶ addresses and each instance uses one.
@@ -151,8 +153,8 @@ fn log2(value: u64) -> u8 {
     u8::try_from(value.checked_ilog2().map_or(0, |log| log + 1)).unwrap_or(u8::MAX)
 }
 
-/// Maps an amount of CPU to a bucket, with two buckets per power of two. Every server in a higher bucket than a request's has
-/// enough CPU for it.
+/// Maps an amount of CPU to a bucket, with two buckets per power of two. A server whose free CPU is in a higher bucket than a
+/// request always has enough CPU for that request.
 pub(crate) fn cpu_bucket(cpu: u32) -> u8 {
     let power = log2(u64::from(cpu));
     let upper_half = power >= 2 && cpu & (1 << (power - 2)) != 0;

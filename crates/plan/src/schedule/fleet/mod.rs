@@ -62,7 +62,7 @@ impl Resources {
 /// The state of one server during placement.
 pub(crate) struct Host<'a> {
     pub spec: &'a ServerSpec,
-    /// `None` if the server has not reported its architecture.
+    /// The server's CPU platform, or `None` if the server has not reported its architecture.
     pub platform: Option<Platform>,
     pub unschedulable: Option<Unschedulable>,
     pub reserved: Resources,
@@ -165,12 +165,13 @@ impl<'a> Fleet<'a> {
         self.visits.get()
     }
 
-    /// Returns the position of the server with this rank.
+    /// Returns the position in `hosts` of the server with this tie-breaking rank.
     pub fn at_rank(&self, rank: u32) -> usize {
         self.by_rank[rank as usize]
     }
 
-    /// Accounts for an existing placement without updating the indexes. `resources` is the reservation of its template.
+    /// Reserves the resources and address of an existing instance, without updating the sorted server indexes. `resources` is the
+    /// reservation of the instance's template.
     pub fn add_existing(&mut self, server: usize, placement: &Placement, resources: Resources) {
         let host = &mut self.hosts[server];
         host.reserved = host.reserved.plus(resources);
@@ -208,7 +209,7 @@ impl<'a> Fleet<'a> {
         self.next_instance
     }
 
-    /// Accounts for a new placement and updates the indexes.
+    /// Reserves the resources and address of a newly placed instance, and updates the sorted server indexes.
     pub fn add_placement(&mut self, server: usize, placement: &Placement, resources: Resources) {
         for index in &mut self.indexes {
             index.remove(server, &self.hosts[server]);
@@ -219,8 +220,9 @@ impl<'a> Fleet<'a> {
         }
     }
 
-    /// Returns the position of the index for the rarest of these labels, or of the index of all servers if `labels` is empty.
-    /// Each index is built on first use and then kept up to date.
+    /// Selects the sorted server index to search, and returns its position. It is the index for the label in `labels` that the
+    /// fewest servers have, or that of all servers if `labels` is empty. Each index is built on first use and then kept up to
+    /// date.
     pub fn index_for_labels(&mut self, labels: &BTreeMap<String, String>) -> usize {
         let wanted: Vec<Option<(&str, &str)>> = match labels.is_empty() {
             true => vec![None],

@@ -3,7 +3,8 @@
 use api::spec::{PodTemplate, PortRange, Protocol};
 use std::collections::BTreeMap;
 
-/// Published ports with the names of their owners. Single ports are many and are indexed; ranges are few.
+/// Published ports with the names of their owners. Single ports are indexed because there are many of them, whereas port ranges
+/// are few.
 #[derive(Default)]
 pub(super) struct PortOwners {
     singles: BTreeMap<(Protocol, u16), String>,

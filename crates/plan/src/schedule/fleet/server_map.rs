@@ -6,9 +6,9 @@ use std::{
     hash::{BuildHasherDefault, Hasher},
 };
 
-/// A map keyed by a server's position in the fleet.
+/// A map keyed by a server's position in `Fleet::hosts`.
 pub(crate) type ByServer<V> = HashMap<usize, V, BuildHasherDefault<FibonacciHasher>>;
-/// A set of server positions in the fleet.
+/// A set of servers, each identified by its position in `Fleet::hosts`.
 pub(crate) type ServerSet = HashSet<usize, BuildHasherDefault<FibonacciHasher>>;
 
 /// A Fibonacci hasher: one multiplication by 2⁶⁴ divided by the golden ratio (Knuth, volume 3, section 6.4).

@@ -16,8 +16,8 @@ use api::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum number of deleted jobs that are remembered. A recreated job without such a record still finds its volumes, but
-/// they may go to different slots.
+/// The maximum number of deleted jobs whose data locations are remembered. A job that is recreated after it was forgotten still
+/// finds its volumes, but they may go to different slots.
 const RECORDS_MAX: usize = 1_000;
 
 /// Maps a slot number to the server that has its data.
@@ -26,7 +26,7 @@ type Homes = BTreeMap<u32, Name>;
 /// Returns the servers on which the slots of a new job must run because their data is there. `base` is the container from which
 /// the job is created.
 ///
-/// Servers that `--on` excludes are ignored, because the user has then asked for other servers.
+/// Data on a server that `--on` excludes is ignored, because the user has explicitly asked for other servers.
 pub fn initial_homes(state: &ClusterState, spec: &JobSpec, base: Option<&Name>) -> Result<Vec<Home>> {
     let (template, count) = (spec.template.as_ref(), spec.count.max(1));
     if !has_data(state, template) {
@@ -67,8 +67,8 @@ fn allows_server(spec: &JobSpec, server: &Name) -> bool {
     spec.placement.servers.is_empty() || spec.placement.servers.contains(server)
 }
 
-/// Returns the record of the deleted job whose data a new job uses: the one with the same name, or else the newest one that
-/// shares a volume with it.
+/// Returns the deleted job whose data a new job uses: the one with the same name, or else the most recently deleted one that
+/// shares a volume with the new job.
 fn predecessor<'a>(state: &'a ClusterState, spec: &JobSpec) -> Option<&'a DeletedJob> {
     let (all, volumes) = (sources(state, &spec.template), unrecorded_volumes(state, &spec.template));
     let shares = |record: &DeletedJob, own: &BTreeSet<&str>| own.iter().any(|source| record.sources.contains(*source));
@@ -77,8 +77,8 @@ fn predecessor<'a>(state: &'a ClusterState, spec: &JobSpec) -> Option<&'a Delete
     same_name.or_else(other).map(AsRef::as_ref)
 }
 
-/// Returns the homes of a job's deleted predecessor that still have its data. A server that has not reported is assumed to have
-/// the data.
+/// Maps slots to the servers that still have their data from the deleted job that `spec` succeeds. A server that has not reported
+/// is assumed to have the data.
 pub(super) fn previous_homes(state: &ClusterState, spec: &JobSpec, is_allowed: &dyn Fn(&Name) -> bool) -> Homes {
     let Some(record) = predecessor(state, spec) else { return Homes::new() };
     let (volumes, anonymous) = (unrecorded_volumes(state, &spec.template), slot_volumes(state, spec));
@@ -98,7 +98,7 @@ pub(super) fn previous_homes(state: &ClusterState, spec: &JobSpec, is_allowed: &
     homes
 }
 
-/// For each slot of a job with anonymous volumes: the name of one of them, and the servers that have reported any.
+/// Maps each slot of a job to the name of one of its anonymous volumes, and to the servers that report any of those volumes.
 pub(super) fn slot_volumes<'a>(state: &'a ClusterState, spec: &JobSpec) -> BTreeMap<u32, (&'a str, Vec<Name>)> {
     let mut found = BTreeMap::<u32, (&str, Vec<Name>)>::new();
     if anonymous_paths(state, &spec.template).is_empty() {
@@ -122,7 +122,7 @@ pub(crate) fn base_container<'a>(state: &'a ClusterState, template: &PodTemplate
     state.containers.get(base).map(|spec| &spec.name)
 }
 
-/// Returns the server of a job's base container, if the job and the container mount the same data.
+/// Returns the server of `base`, the container from which a job is created, if the job and the container mount the same data.
 fn base_server<'a>(state: &'a ClusterState, template: &PodTemplate, base: &Name) -> Option<&'a Name> {
     let theirs = &state.containers.get(base)?.template;
     let is_shared = !unrecorded_volumes(state, theirs).is_disjoint(&unrecorded_volumes(state, template))
@@ -130,7 +130,7 @@ fn base_server<'a>(state: &'a ClusterState, template: &PodTemplate, base: &Name)
     crate::storage::volume::servers_of(state, Owner::Container(base)).first().copied().filter(|_| is_shared)
 }
 
-/// The servers on which a slot of a job may run, because its data is there. Empty: any server.
+/// Returns the servers on which a slot of a job may run, because its data is there. An empty list allows any server.
 pub(crate) fn servers_of_slot(state: &ClusterState, spec: &JobSpec, plan: &JobPlan, slot: u32) -> Vec<Name> {
     if let Ok(at) = plan.homes.binary_search_by_key(&slot, |home| home.slot) {
         return vec![plan.homes[at].server.clone()];

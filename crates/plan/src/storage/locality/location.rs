@@ -9,8 +9,8 @@ use api::{
 };
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Returns the servers that have a volume on disk. If no server has reported it yet, returns the servers of the containers that
-/// mount it.
+/// Returns the servers that have a volume on disk. If no server has reported the volume yet, returns the servers of the
+/// containers that mount it.
 pub fn holders<'a>(state: &'a ClusterState, volume: &str) -> BTreeSet<&'a Name> {
     if let Some(record) = state.volumes.get(volume) {
         return record.holder.iter().collect();
@@ -24,22 +24,23 @@ pub fn holders<'a>(state: &'a ClusterState, volume: &str) -> BTreeSet<&'a Name> 
     placed.filter(|server| state.servers.contains_key(*server)).collect()
 }
 
-/// The volumes of a template that exist without a record, each with the servers that have it.
+/// Returns the template's volumes that exist on servers but are not registered in the cluster state, each with the servers that
+/// have it.
 pub(super) fn existing_volumes<'t>(state: &ClusterState, template: &'t PodTemplate) -> Vec<VolumeAffinity<'t>> {
     let affinity = |volume: &'t str| VolumeAffinity { volume, servers: holders(state, volume).into_iter().cloned().collect() };
     unrecorded_volumes(state, template).into_iter().map(affinity).filter(|affinity| !affinity.servers.is_empty()).collect()
 }
 
-/// Returns the servers that have every existing volume of a template. The list is empty if the template has no existing volume
-/// without a record, or if no server has them all.
+/// Returns the servers that have all of a template's existing, unregistered volumes (see `existing_volumes`). The list is empty
+/// if there are no such volumes, or if no server has them all.
 pub(crate) fn servers_with_all_volumes(state: &ClusterState, template: &PodTemplate) -> Vec<Name> {
     let (existing, recorded) = (existing_volumes(state, template), affinities(state, template));
     let has_all = |server: &&Name| existing.iter().chain(&recorded).all(|affinity| affinity.servers.contains(server));
     existing.iter().take(1).flat_map(|affinity| &affinity.servers).filter(has_all).cloned().collect()
 }
 
-/// Returns the template's existing volumes as constraints if no single server has them all. These constraints make the template
-/// unplaceable.
+/// If no single server has all of the template's existing volumes, returns those volumes as placement constraints, which no
+/// server can then meet. Otherwise returns an empty list.
 pub(crate) fn conflicting_affinities<'t>(state: &ClusterState, template: &'t PodTemplate) -> Vec<VolumeAffinity<'t>> {
     if servers_with_all_volumes(state, template).is_empty() { existing_volumes(state, template) } else { Vec::new() }
 }
@@ -70,9 +71,9 @@ pub fn check_container(state: &ClusterState, spec: &ContainerSpec) -> Result<()>
     }
 }
 
-/// Resolves the anonymous volumes that a new container takes from other containers, and pins it to their server. Volumes of a
-/// job's instance are real volumes and become mounts. The others are in a writable layer, which cannot be shared, so they remain
-/// copies.
+/// Resolves the anonymous volumes that a new container takes from other containers, and pins the new container to their server. A
+/// job instance's anonymous volumes are real volumes, so they are mounted. Any others are stored in a writable layer, which
+/// cannot be shared, so they are copied.
 pub fn share_volumes(state: &ClusterState, spec: &mut ContainerSpec) -> Result<()> {
     for container in &mut Arc::make_mut(&mut spec.template).containers {
         for copy in std::mem::take(&mut container.copied_volumes) {

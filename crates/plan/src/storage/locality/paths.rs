@@ -8,7 +8,8 @@ use api::{
 };
 use std::collections::BTreeSet;
 
-/// Returns the record of a container's image, or `None` if its tag now points to another digest and no other name refers to it.
+/// Returns the record of a container's image. Returns `None` if the image's tag now points to another digest and the image has no
+/// other name.
 pub(super) fn image_of<'a>(state: &'a ClusterState, container: &ContainerTemplate) -> Option<&'a ImageRecord> {
     let digest = container.image.digest.as_ref()?;
     let named = normalise(&container.image.name).ok().and_then(|name| state.images.get(&name));
@@ -32,7 +33,8 @@ pub(super) fn host_paths(template: &PodTemplate) -> BTreeSet<&str> {
     writable.map(|mount| mount.source.as_str()).filter(is_data).collect()
 }
 
-/// The volumes of a template that have no record, so that several servers may each have one of that name.
+/// Returns the template's volumes that are not registered in the cluster state. Several servers may each have a different volume
+/// of such a name.
 pub(super) fn unrecorded_volumes<'a>(state: &ClusterState, template: &'a PodTemplate) -> BTreeSet<&'a str> {
     template.volumes().filter(|volume| !state.volumes.contains_key(*volume)).collect()
 }
@@ -47,8 +49,8 @@ pub(crate) fn has_data(state: &ClusterState, template: &PodTemplate) -> bool {
     !sources(state, template).is_empty()
 }
 
-/// Copies the anonymous volumes of a job's previous template and of its images into its next template. They then stay mounted
-/// when a new image no longer declares them, and stay known when an image is untagged.
+/// Adds to a job's `next` template the anonymous volumes of its `previous` template, and those that the images declare. The
+/// volumes then stay mounted when a new image no longer declares them, and stay known when an image is untagged.
 pub fn carry_volumes(state: &ClusterState, previous: Option<&PodTemplate>, next: &mut PodTemplate) {
     for container in &mut next.containers {
         let before = previous.into_iter().flat_map(|template| &template.containers).filter(|one| one.name == container.name);

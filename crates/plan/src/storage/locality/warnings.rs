@@ -45,8 +45,8 @@ pub fn create_container(state: &ClusterState, spec: &ContainerSpec, here: Option
     lines
 }
 
-/// Warns if a container follows its volume to another server, where its bind mounts refer to different directories than on
-/// `here`.
+/// Warns if a container is placed on its volume's server instead of `here`, the server on which the command was run. Its bind
+/// mounts then refer to that other server's directories.
 fn bind_mount_warning(state: &ClusterState, spec: &ContainerSpec, here: Option<&Name>) -> Option<String> {
     let recorded = || spec.template.volumes().find_map(|volume| state.volumes.get(volume)?.holder.clone());
     let (server, here) = (servers_with_all_volumes(state, &spec.template).pop().or_else(recorded)?, here?);
@@ -71,7 +71,7 @@ pub fn remove_container(state: &ClusterState, spec: &ContainerSpec) -> Vec<Strin
     Vec::from_iter((!paths.is_empty()).then(|| format!("the data in {} is deleted with {}", list(paths), spec.name)))
 }
 
-/// The warnings for a new job whose slots go to `homes`.
+/// Returns the warnings for a new job. `homes` lists the slots that must run on a particular server because their data is there.
 pub fn create_job(state: &ClusterState, spec: &JobSpec, homes: &[Home]) -> Vec<String> {
     let (name, template) = (&spec.name, spec.template.as_ref());
     let mut lines = Vec::new();
@@ -123,13 +123,14 @@ fn unmounted_warnings(state: &ClusterState, spec: &JobSpec) -> impl Iterator<Ite
     )
 }
 
-/// The warnings for a job that had `before` instances and is scaled.
+/// Returns the warnings for scaling a job that had `before` instances.
 pub fn scale_job(state: &ClusterState, spec: &JobSpec, before: u32) -> Vec<String> {
     let homes = state.job_plans.get(&spec.name).map_or(&[][..], |plan| plan.homes.as_slice());
     empty_volume_warnings(state, spec, homes, before + 1)
 }
 
-/// Returns a warning for each existing volume that slots from `first` onwards may not find on their servers.
+/// Returns a warning for each existing volume that a slot numbered `first` or higher may not find on its server, so that the slot
+/// would get an empty one.
 fn empty_volume_warnings(state: &ClusterState, spec: &JobSpec, homes: &[Home], first: u32) -> Vec<String> {
     let mut lines = Vec::new();
     for affinity in existing_volumes(state, &spec.template) {
@@ -171,7 +172,8 @@ pub fn delete_job(state: &ClusterState, spec: &JobSpec) -> Vec<String> {
     }))
 }
 
-/// Returns the warnings for moving volumes. Job instances move with the volumes, but their other data stays behind.
+/// Returns the warnings for moving a group of volumes. A job that mounts them moves too, but leaves its anonymous volumes and
+/// bind mounts behind.
 pub fn move_volumes(state: &ClusterState, group: &Group) -> Vec<String> {
     let jobs = users(state, group).into_iter().filter(|owner| matches!(owner, Owner::Job(_)));
     let line = |owner: Owner<'_>| {
@@ -198,7 +200,7 @@ pub fn clone_container(state: &ClusterState, clone: &ContainerSpec, from: &Name)
 }
 
 /// Returns the warnings for restoring a container snapshot that includes the volumes `saved`. Rejects a snapshot with a volume
-/// that the container does not mount, because it was taken of an earlier container with the same name.
+/// that the container does not mount, because such a snapshot is of an earlier container with the same name.
 pub fn restore_snapshot(state: &ClusterState, spec: &ContainerSpec, saved: &BTreeSet<String>) -> Result<Vec<String>> {
     let (own, mounted) = (Owner::Container(&spec.name), BTreeSet::from_iter(spec.template.volumes()));
     if let Some(volume) = saved.iter().find(|volume| !mounted.contains(volume.as_str())) {

@@ -1,4 +1,4 @@
-//! The health of shares and pools, for `show`, `why` and metrics.
+//! Reports the health of NFS shares and storage pools, for `roost show`, `roost why` and metrics.
 
 use super::{find, report, volumes};
 use api::{
@@ -19,7 +19,8 @@ use std::collections::BTreeSet;
 /// The usage, in percent, from which a share or pool is reported as full. GlusterFS reserves the last percent for itself.
 const FULL_PERCENT: u8 = 98;
 
-/// Returns the status of one part of a share or pool. The last report of a server that is not alive is ignored.
+/// Returns the status of the part of a share or pool that `server` provides at `port`, such as a GlusterFS brick. The last report
+/// of a server that is not alive is ignored.
 pub fn part_report(state: &ClusterState, name: &Name, server: &Name, port: u16) -> PartReport {
     let said = report(state, server, name).and_then(|report| report.parts.iter().find(|part| part.port == port));
     let fault = match (state.liveness(server), said) {

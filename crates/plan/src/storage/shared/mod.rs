@@ -22,13 +22,13 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// Returns every share and pool. Shares and pools have one common namespace.
+/// Returns every NFS share and storage pool. Shares and pools have one common namespace.
 pub fn sources(state: &ClusterState) -> impl Iterator<Item = (&Record, Source)> {
     let records = state.records.of_kind(Kind::Share).chain(state.records.of_kind(Kind::Pool));
     records.filter_map(|record| Some((record.as_ref(), Source::from_spec(&record.spec)?)))
 }
 
-/// The share or pool of this name.
+/// Returns the NFS share or storage pool with this name.
 pub fn find<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Record> {
     [Kind::Share, Kind::Pool].into_iter().find_map(|kind| state.records.get(kind, name)).map(AsRef::as_ref)
 }
@@ -50,7 +50,7 @@ pub fn data_on(state: &ClusterState, server: &Name) -> Option<String> {
     source.or_else(|| volume().map(|volume| format!("volume {}", volume.name)))
 }
 
-/// Returns the IPv4 address by which a server is allowed to access shared storage. A server behind NAT has none, because it
+/// Returns the IPv4 address from which a server is allowed to access shared storage. A server behind NAT has none, because it
 /// shares its address with machines outside the cluster.
 fn address(server: &ServerSpec) -> Option<Ipv4Addr> {
     match server.address {
@@ -63,7 +63,7 @@ fn report<'a>(state: &'a ClusterState, server: &Name, name: &Name) -> Option<&'a
     state.reports.get(server)?.shared.get(name)
 }
 
-/// Returns the shares and pools as they appear in every server's assignment.
+/// Returns the NFS shares and storage pools in the form in which they are sent to every agent.
 pub(crate) fn assigned_sources(state: &ClusterState) -> BTreeMap<Name, AssignedSource> {
     let one = |(record, source): (&Record, Source)| {
         let addresses = state.servers.values().filter_map(|server| Some((server.name.clone(), address(server)?))).collect();

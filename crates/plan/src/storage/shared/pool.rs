@@ -1,4 +1,5 @@
-//! Validates changes to storage pools: adding parts, replacing a part, and promoting a new master.
+//! Validates changes to storage pools: adding parts, replacing a part, and promoting a new master. A part is one directory of the
+//! pool: a GlusterFS brick, or the disk of a MooseFS chunk server.
 
 use super::health::part_report;
 use crate::{
@@ -46,7 +47,8 @@ pub fn add(state: &ClusterState, mut spec: Pool) -> Result<Pool> {
     Ok(spec)
 }
 
-/// Validates a change to a pool, which may either append parts or replace exactly one. New parts are given ports.
+/// Validates a change to a pool, which may either append parts (storage directories) or replace exactly one. New parts are given
+/// ports.
 pub fn change(state: &ClusterState, name: &Name, mut spec: Pool, before: &Pool) -> Result<Pool> {
     if (spec.kind, spec.replicas) != (before.kind, before.replicas) || spec.parts.len() < before.parts.len() {
         return Err(Error::usage(format!("pool {name} cannot shrink, or change its type or replicas")));
@@ -65,7 +67,7 @@ pub fn change(state: &ClusterState, name: &Name, mut spec: Pool, before: &Pool) 
     Ok(Pool { master: before.master, ..spec })
 }
 
-/// Rejects the replacement of a part that may have the only good copy of some data.
+/// Rejects the replacement of a pool's storage directory if that directory may have the only good copy of some data.
 fn check_replaceable(state: &ClusterState, name: &Name, pool: &Pool, index: usize) -> Result<()> {
     let (old, seen) = (&pool.parts[index], |part: &Part| part_report(state, name, &part.server, part.port));
     if pool.master_part() == Some(old) {
@@ -81,8 +83,8 @@ fn check_replaceable(state: &ClusterState, name: &Name, pool: &Pool, index: usiz
     let refused = |why: String| {
         Err(Error::conflict(format!("{old} cannot be replaced while {why}")).hint(format!("see: roost pool show {name}")))
     };
-    // MooseFS restores copies from the remaining parts. GlusterFS needs both other bricks to be up, so that they mark the new one
-    // as empty.
+    // MooseFS restores copies from the remaining chunk servers. GlusterFS needs both other bricks to be up, so that they mark the
+    // new brick as empty.
     let needs_all = is_up || pool.kind == PoolType::Gluster;
     match peers.iter().find(|peer| needs_all && *peer != old && seen(peer).fault.is_some()) {
         Some(peer) => refused(format!("{peer} is down")),
@@ -91,10 +93,10 @@ fn check_replaceable(state: &ClusterState, name: &Name, pool: &Pool, index: usiz
     }
 }
 
-/// Returns the pool with its master moved to the metalogger that has the newest metadata.
+/// Returns the MooseFS pool with its master moved to the metalogger that has the newest metadata.
 ///
-/// The parts on the old master's server are removed from the pool, because they may have chunks whose ids the new master will
-/// reuse.
+/// The storage directories on the old master's server are removed from the pool, because they may have chunks whose ids the new
+/// master will reuse.
 pub fn promote(state: &ClusterState, name: &Name, pool: &Pool, request: &Promotion) -> Result<Pool> {
     let Some((master, old)) = pool.master.zip(pool.master_part()) else {
         return Err(Error::usage(format!("pool {name} has no master: only moosefs pools have one")));

@@ -20,8 +20,8 @@ pub fn add(state: &ClusterState, name: &Name, spec: Share) -> Result<Share> {
     Ok(Share { number: number.ok_or_else(|| Error::conflict("every NFS export id is in use"))?, ..spec })
 }
 
-/// Validates a change to a share. Only its client servers can change, and none can be removed while an instance on it mounts the
-/// share.
+/// Validates a change to a share. Only its list of client servers can change, and a server cannot be removed while one of its
+/// instances mounts the share.
 pub fn change(state: &ClusterState, name: &Name, spec: Share, before: &Share) -> Result<Share> {
     if (&spec.server, &spec.path) != (&before.server, &before.path) {
         return Err(Error::usage(format!("share {name} cannot change its server or path")).hint("add another share"));

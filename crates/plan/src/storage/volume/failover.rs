@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 
 /// Returns the servers that could get a copy of a volume, best first. The criteria, in order:
 ///
-/// 1. The server can run the volume's users. Otherwise its copy could not take over.
+/// 1. The server can run the workloads that mount the volume. Otherwise its copy could not take over.
 /// 2. It has copies of the pod's other volumes, because they can only fail over together.
-/// 3. It is not a manager. The holder needs the manager or its copies to continue, so they should not fail together.
+/// 3. It is not a manager. The volume's server needs the manager or the copies to continue, so those should not fail together.
 /// 4. It held the volume before, and so already has most of the data.
 /// 5. It has the most free disk space.
 pub fn copy_servers<'a>(state: &'a ClusterState, volume: &Volume) -> Vec<&'a Name> {
@@ -29,11 +29,11 @@ pub fn copy_servers<'a>(state: &'a ClusterState, volume: &Volume) -> Vec<&'a Nam
     std::collections::BTreeSet::from_iter(ranked).into_iter().map(|(_, name)| name).collect()
 }
 
-/// A server that could take over in a failover, because it has a complete copy of each volume of a group.
+/// A server that could take over in a failover, because it has a complete copy of every volume that must move together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     pub server: Name,
-    /// The maximum span of recent writes that the server's copies lack.
+    /// The longest period of recent writes that may be missing from the server's copies.
     pub loss: Span,
     /// Whether each copy is within its volume's declared recovery point objective (RPO).
     pub is_fresh: bool,
@@ -50,7 +50,7 @@ pub fn choose_failover<'a>(volume: &Volume, candidates: &'a [Candidate], accepte
         let Some(Candidate { server, loss, .. }) = candidates.iter().min_by_key(|one| one.loss) else {
             return Error::conflict(format!("volume {name} cannot fail over: no server that answers has a complete copy"));
         };
-        // Add one second, because the loss is measured again when the user runs the suggested command.
+        // Add one second to the suggested data loss, because the loss is measured again when the user runs the suggested command.
         let (seconds, declared) = (loss.0.div_ceil(1000) + 1, volume.replication.map_or(0, |replication| replication.rpo.0 / 1000));
         Error::conflict(format!("volume {name} does not fail over: its newest copy, on {server}, lacks up to {seconds}s of writes, and {declared}s are declared"))
             .hint(format!("to accept that loss: roost volume failover {name} --accept-loss {seconds}s"))

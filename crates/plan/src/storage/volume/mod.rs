@@ -48,7 +48,7 @@ fn templates(state: &ClusterState) -> impl Iterator<Item = (Owner<'_>, &PodTempl
 }
 
 /// Returns the templates that mount a volume of this name, on any server. A job's templates also count as mounting the anonymous
-/// volumes of all its slots.
+/// volumes of all the job's replicas.
 pub fn mounting<'a>(state: &'a ClusterState, name: &'a str) -> impl Iterator<Item = (Owner<'a>, &'a PodTemplate)> {
     let job = Slot::from_volume_name(name).map(|slot| slot.job);
     templates(state).filter(move |(owner, template)| {
@@ -93,8 +93,8 @@ pub fn first_server<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Name>
     mounting.map(|(_, one)| one).min_by_key(|one| one.id).map(|one| &one.server)
 }
 
-/// Returns the cluster state after a group of volumes has moved to the server `to`. Their users' instances on other servers are
-/// removed from the plan, so that the planner places them again.
+/// Returns the cluster state after a group of volumes has moved to the server `to`. Instances that mount these volumes on other
+/// servers are removed from the plan, so that the planner places them again.
 pub fn relocated(state: &ClusterState, group: &Group, to: &Name, why: Departure) -> ClusterState {
     let mut next = state.clone();
     let had_data = group.iter().any(|name| state.volumes.get(name).is_some_and(|volume| volume.holder.is_some()));
@@ -128,15 +128,15 @@ fn hand_over(volume: &mut Volume, to: &Name, why: Departure) {
     (volume.epoch, volume.failed_over) = (volume.epoch + 1, why == Departure::Lost);
 }
 
-/// Ends a volume's move, and marks the target server so that it deletes the data that it has received.
+/// Ends a volume's move. The move's target server is marked so that it deletes the data it has received.
 pub fn end_move(volume: &mut Volume) {
     if let Some(moving) = volume.moving.take() {
         volume.former.entry(moving.to).or_insert(Departure::Dropped);
     }
 }
 
-/// Pins a container to the server that its volumes have moved to, and records that server in the container's app, if any. A
-/// container that had already exited stays stopped.
+/// Pins a container to the server that its volumes have moved to. If the container belongs to an app, the app records the new
+/// server too. A container that had already exited stays stopped.
 fn repin_container(next: &mut ClusterState, name: &Name, to: &Name, old_placement: Option<&Placement>) {
     let has_ended = old_placement
         .and_then(|one| next.report_of(one))
@@ -151,7 +151,7 @@ fn repin_container(next: &mut ClusterState, name: &Name, to: &Name, old_placemen
     }
 }
 
-/// Returns the volumes for a server's assignment, each with the server's role for it.
+/// Returns the volumes that a server's agent must know about, each with the server's role for it, such as holding its data.
 pub(crate) fn assigned_volumes<'a>(
     state: &ClusterState,
     server: &Name,
@@ -188,7 +188,7 @@ fn role(volume: &Volume, server: &Name) -> Option<Role> {
     roles.into_iter().find_map(|(has, role)| has.then_some(role))
 }
 
-/// A volume that has a record, together with the only servers that can mount it.
+/// A volume that is registered in the cluster state, together with the only servers that can mount it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct VolumeAffinity<'a> {
     pub volume: &'a str,

@@ -10,12 +10,13 @@ use api::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The amount by which an adopted volume's epoch is raised, because servers may have stored epochs that the restored manager has
-/// never seen.
+/// The amount by which a volume's epoch is raised when it is reassigned to the server that has its data. The epoch counts changes
+/// of server, and servers may have stored higher values than the restored manager has seen.
 const SKIPPED_EPOCHS: u64 = 1 << 20;
 
-/// Creates a record for each backed-up volume that only standalone containers use and that was on a single server other than the
-/// manager. The record pins the volume to that server, so that it is never recreated empty elsewhere.
+/// Registers backed-up volumes in the cluster state, pinned to the server that saved them, so that they are never recreated empty
+/// elsewhere. This applies to each volume that only standalone containers use, and that was on a single server other than the
+/// manager.
 pub fn pin_saved(state: &mut ClusterState, manager: &Name, parts: &BTreeMap<Name, Contents>) {
     let others = parts.iter().filter(|(server, _)| *server != manager);
     for (server, name) in others.flat_map(|(server, part)| part.volumes.iter().map(move |name| (server, name))) {
@@ -28,7 +29,8 @@ pub fn pin_saved(state: &mut ClusterState, manager: &Name, parts: &BTreeMap<Name
     }
 }
 
-/// Returns the servers that have data under a volume's name, if its recorded holder reports no such data or has left the cluster.
+/// Returns the servers that have data under a volume's name, if the server recorded for that volume reports no such data or has
+/// left the cluster.
 pub fn servers_with_stray_data<'a>(state: &'a ClusterState, name: &str) -> Vec<&'a Name> {
     let has = |server: &Name| state.reports.get(server).map(|report| report.usage.volumes.contains(name));
     let holder = state.volumes.get(name).and_then(|volume| volume.holder.as_ref());
@@ -36,7 +38,7 @@ pub fn servers_with_stray_data<'a>(state: &'a ClusterState, name: &str) -> Vec<&
     state.servers.keys().filter(|server| is_missing && has(server) == Some(true)).collect()
 }
 
-/// Returns the cluster state after the server `by` has become the holder of a group of volumes whose data it already has.
+/// Returns the cluster state after a group of volumes has been reassigned to the server `by`, which already has their data.
 /// Existing copies are marked as incomplete until they have been made again.
 pub fn adopted(state: &ClusterState, group: &Group, by: &Name) -> ClusterState {
     let mut next = relocated(state, group, by, Departure::Lost);

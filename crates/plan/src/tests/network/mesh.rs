@@ -28,8 +28,8 @@ fn store(state: &mut ClusterState, servers: Vec<ServerSpec>) {
     state.servers.extend(servers.into_iter().map(|server| (server.name.clone(), Arc::new(server))));
 }
 
-/// Stores a server's key report and runs one rotation step. Returns whether s1 may switch to its new key, or `None` if its
-/// rotation has finished.
+/// Stores a server's report about its WireGuard keys, and runs one rotation step. Returns whether s1 may switch to its new key,
+/// or `None` if its rotation has finished.
 fn step_with_report(state: &mut ClusterState, server: &str, keys: KeyReport) -> Option<bool> {
     Arc::make_mut(state.reports.get_mut(server).unwrap()).keys = keys;
     store(state, key_rotation::steps(state, Timestamp(7)));

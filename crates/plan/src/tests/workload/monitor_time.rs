@@ -1,10 +1,10 @@
-//! Tests of an upgrade's monitor time, which catches a new revision that starts well and fails later.
+//! Tests of the monitor time, for which an upgrade watches new instances to catch a revision that starts well and fails later.
 
 use super::rollouts::{revisions, run_upgrade, three_servers};
 use crate::tests::simulation::World;
 use api::plan::RolloutState;
 
-/// Plans until an instance of this revision of the job `web` is ready, and then once more.
+/// Runs planning passes until the job `web` has a ready instance of this revision, and then runs one more.
 fn plan_until_ready(world: &mut World, revision: u32) {
     for _ in 0..200 {
         world.step();

@@ -90,7 +90,7 @@ fn an_instance_that_disappears_from_the_reports_is_gone_at_once() {
     let (begun, told) = (placed(&world).placed, world.state.clone());
     world.run("look");
     assert!(world.state.container_plans.is_empty() && world.now.since(begun) < api::Span::seconds(1));
-    // If the server has never reported the instance, its assignment may just not have arrived yet.
+    // If the server has never reported the instance, the order to run it may simply not have arrived yet.
     let unnamed = api::ClusterState { departed: Default::default(), ..told };
     let proposal = crate::propose(&unnamed, world.now, 0);
     assert!(proposal.containers.is_empty() && proposal.requeue_after.is_some(), "{proposal:?}");

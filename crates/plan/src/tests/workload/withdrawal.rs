@@ -38,7 +38,8 @@ fn retired(world: &World) -> Vec<&Placement> {
     world.plan("web").placements.iter().filter(|one| one.wanted != Wanted::Run).collect()
 }
 
-/// Plans until an instance is retired, and returns the timeout and the delay of its withdrawal in milliseconds.
+/// Plans until an instance is no longer meant to run. Returns, in milliseconds, the timeout for removing it from traffic and the
+/// delay that follows.
 fn first_withdrawal(world: &mut World) -> Option<(u64, u64)> {
     for _ in 0..20 {
         if retired(world).is_empty() {

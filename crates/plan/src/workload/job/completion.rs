@@ -11,8 +11,8 @@ use crate::{
 use api::plan::{Completed, JobPlan, Wanted};
 
 impl Draft<'_> {
-    /// Records newly completed slots. Discards completions that belong to an earlier job of this name or to a revision that is no
-    /// longer in the history.
+    /// Records the slots that have just run to completion. Discards the entries that belong to an earlier job of this name, or to
+    /// a revision that is no longer in the job's history.
     pub(super) fn record_completions(&mut self, view: &ClusterView<'_>) {
         let (spec, now) = (self.spec, view.now.max(self.spec.created));
         for one in
@@ -28,8 +28,8 @@ impl Draft<'_> {
         self.plan.failures = failures;
     }
 
-    /// Discards the completions of slots above the job's count. A completion is kept while its instance exists, because it
-    /// exempts the instance from reserving capacity. Call this after all other changes.
+    /// Forgets the completed slots whose number is above the job's instance count. A slot stays listed while its instance exists,
+    /// so that the instance reserves no capacity. Call this after all other changes.
     pub fn prune_completions(&mut self) {
         let JobPlan { placements, completed, .. } = &mut self.plan;
         let is_there = |done: &Completed| placements.iter().any(|one| (one.slot, one.revision) == (done.slot, done.revision));

@@ -1,8 +1,8 @@
-//! Tracks the home of each job slot: the server that has the slot's data.
+//! Tracks the home of each slot (a job's numbered replica). The home is the server that has the slot's data.
 //!
-//! A slot whose template has [data](crate::storage::locality) returns to its home or waits for it, because an empty volume of the same name on
-//! another server would look like data loss. The slot starts elsewhere with empty volumes only if the user asked for that
-//! ([`JobSpec::emptied`]), or if its server was removed from the cluster.
+//! A slot whose template has [data](crate::storage::locality) returns to its home or waits for it, because an empty volume of the
+//! same name on another server would look like data loss. The slot starts elsewhere with empty volumes only if the user asked for
+//! that ([`JobSpec::emptied`]), or if its server was removed from the cluster.
 
 use super::{Draft, Job};
 use crate::{planner::cluster_view::ClusterView, storage::locality, workload::template::template_of};
@@ -14,7 +14,7 @@ use api::{
 use std::collections::BTreeSet;
 
 impl Draft<'_> {
-    /// Removes homes that are no longer valid, and records new ones.
+    /// Updates the plan's list of which server has each slot's data: removes entries that are no longer valid, and adds new ones.
     pub(super) fn update_homes(&mut self, view: &ClusterView<'_>) {
         let spec = self.spec;
         self.plan.homes.retain(|home| view.index(&home.server).is_some() && is_data_current(spec, home.slot, home.since));
@@ -35,13 +35,14 @@ impl Draft<'_> {
     }
 }
 
-/// Returns the initial plan of a new job. Admission has already rejected the job if its data cannot be assigned to its slots.
+/// Returns the initial plan of a new job. A job whose existing data cannot be assigned to its slots has already been rejected
+/// when it was submitted.
 pub(super) fn initial_plan(view: &ClusterView<'_>, spec: &JobSpec) -> JobPlan {
     let homes = locality::initial_homes(view.state, spec, locality::base_container(view.state, &spec.template));
     JobPlan { homes: homes.unwrap_or_default(), ..JobPlan::default() }
 }
 
-/// The revisions of a job's instances that keep data on their servers.
+/// Returns those revisions of a job's instances whose template keeps data on the server.
 fn revisions_with_data(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -> BTreeSet<u32> {
     let mut revisions = BTreeSet::new();
     revisions.extend(plan.placements.iter().map(|placement| placement.revision));
@@ -54,13 +55,13 @@ fn is_data_current(spec: &JobSpec, slot: u32, since: api::Timestamp) -> bool {
     since >= spec.created && spec.emptied.iter().all(|emptied| emptied.slot != slot || since >= emptied.at)
 }
 
-/// Whether this instance may have written to its volumes. An instance that a live server never started has not.
+/// Whether this instance may have written to its volumes. Returns `false` if its server is alive and has never started it.
 fn may_have_written(view: &ClusterView<'_>, spec: &JobSpec, placement: &Placement) -> bool {
     let ran = || match view.server(&placement.server) {
         Some(server) if server.liveness == Liveness::Alive => view.report(placement).is_some_and(|report| report.has_run()),
         known => known.is_some(),
     };
-    // An instance cannot start until each of its volumes has a holder.
+    // An instance cannot start until each of its volumes has been assigned to a server.
     let waits = |name| {
         view.state.volumes.get(name).is_some_and(|volume| crate::storage::volume::accessible_from(view.state, volume).is_none())
     };
@@ -68,7 +69,7 @@ fn may_have_written(view: &ClusterView<'_>, spec: &JobSpec, placement: &Placemen
     could_run() && placement.wanted == Wanted::Run && is_data_current(spec, placement.slot, placement.placed) && ran()
 }
 
-/// Whether the plan records a home for every instance that needs one.
+/// Whether the plan records the location of the data of every instance that has any.
 pub(super) fn are_recorded(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -> bool {
     let noted = |one: &Placement| plan.homes.binary_search_by_key(&one.slot, |home| home.slot).is_ok();
     let stateful = revisions_with_data(view, spec, plan);

@@ -20,15 +20,15 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
 };
 
-/// The anchor server of each placement group that has one.
+/// The server on which each placement group runs, called its anchor. A placement group is a set of jobs that must share a server.
 #[derive(Default)]
 pub(crate) struct Groups {
     anchors: HashMap<Name, usize>,
 }
 
 impl Groups {
-    /// Anchors each group on the server that has most of its slots. A slot counts where its newest instance is. Lost and draining
-    /// servers are ignored.
+    /// Finds each group's server, which is the one that has most of the group's slots. A slot is counted on the server of its
+    /// newest instance. Lost and draining servers are ignored.
     pub fn from_view(view: &ClusterView<'_>) -> Self {
         let mut counts: HashMap<&Name, BTreeMap<usize, usize>> = HashMap::new();
         for (job, spec) in &view.state.jobs {
@@ -43,13 +43,13 @@ impl Groups {
         Self { anchors: anchors.collect() }
     }
 
-    /// Returns the position of the server on which a group is anchored.
+    /// Returns the position of the server on which a placement group runs, if one has been chosen.
     pub fn anchor(&self, group: Option<&Name>) -> Option<usize> {
         self.anchors.get(group?).copied()
     }
 
-    /// Anchors the job's group, if it has no anchor yet, on a server where the whole group fits. Does nothing if there is no such
-    /// server.
+    /// Chooses a server on which the job's whole placement group fits, unless the group already has one. Does nothing if there is
+    /// no such server.
     pub fn choose_anchor(&mut self, cluster: &ClusterView<'_>, fleet: &mut Fleet<'_>, spec: &JobSpec) {
         let Some(group) = spec.placement.group.as_ref().filter(|group| !self.anchors.contains_key(*group)) else { return };
         let whole = GroupRequirements::collect(cluster, group);
@@ -88,7 +88,7 @@ impl Groups {
         }
     }
 
-    /// Anchors a group on the server where its first instance was placed, so that the other instances follow.
+    /// Assigns a placement group to the server on which its first instance was placed, so that the other instances follow.
     pub fn record_placement(&mut self, group: Option<&Name>, server: usize) {
         if let Some(group) = group {
             self.anchors.entry(group.clone()).or_insert(server);
@@ -96,8 +96,9 @@ impl Groups {
     }
 }
 
-/// Returns the id and server of each slot's newest instance that counts towards the group's anchor. While a group moves, its old
-/// instances no longer count. An instance that is stopping to free capacity counts until it is gone.
+/// Returns, for each slot, the id and server of the newest instance that helps decide the group's server. Using only the newest
+/// means that old instances no longer count while a group moves. An instance that is stopping to free capacity counts until it is
+/// gone.
 fn anchoring_instances(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -> BTreeMap<u32, (InstanceId, usize)> {
     let mut newest: BTreeMap<u32, (InstanceId, usize)> = BTreeMap::new();
     let own = plan.placements.iter().filter(|placement| placement.belongs_to(spec.created) && placement.slot <= spec.count);
@@ -108,15 +109,15 @@ fn anchoring_instances(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -
     newest
 }
 
-/// Returns the instance's server if the instance counts towards its group's anchor: it must still exist, on a server that is
-/// neither lost nor draining.
+/// Returns the instance's server if the instance helps decide where its placement group runs. For that it must still exist, on a
+/// server that is neither lost nor draining.
 fn anchoring_server(view: &ClusterView<'_>, placement: &Placement) -> Option<usize> {
     let at = view.index(&placement.server).filter(|_| !view.is_gone(placement, placement.wanted))?;
     let server = &view.servers[at];
     (server.liveness != Liveness::Lost && !server.spec.draining).then_some(at)
 }
 
-/// The combined requirements of all jobs in a group.
+/// The combined requirements of all jobs in a placement group, which must share one server.
 struct GroupRequirements<'l> {
     members: Vec<&'l Name>,
     resources: Resources,

@@ -28,12 +28,12 @@ use api::{
 };
 use std::collections::{HashMap, HashSet};
 
-/// A slot's failure count is reset once its instance is ready and at least this old. An instance that always fails sooner counts
-/// as failing repeatedly, even if it was briefly ready.
+/// A slot's failure count is reset once its instance is ready and at least this old. If the slot's instances always fail before
+/// this age, they count as repeated failures, even if each was briefly ready.
 pub(crate) const FAILURE_RESET_AGE: Span = Span::seconds(10);
 
-/// The maximum number of reconcile rounds for a job that is upgrading. Each round retires instances or ends a wait, and there are
-/// only a few kinds of each.
+/// The maximum number of times that an upgrading job is reconciled in one planning pass. Each repetition retires instances or
+/// ends a wait, and there are only a few kinds of such steps.
 const MAX_RECONCILE_ROUNDS: usize = 8;
 
 /// The working copy of a job's plan during one planning pass.
@@ -44,7 +44,7 @@ pub(crate) struct Draft<'a> {
     /// The revision that instances should run.
     pub target: u32,
     pub needs: Vec<Need>,
-    /// The state of the job's slots before anything was placed.
+    /// The number of the job's slots (numbered replicas) in each state, counted before this planning pass placed anything.
     slots: slot::SlotSummary,
     /// The slots that fit on no server.
     pub unplaced: Vec<u32>,
@@ -75,7 +75,7 @@ pub(crate) struct PlacementInputs<'a, 'f> {
     pub groups: &'a Groups,
 }
 
-/// A slot that needs an instance.
+/// A slot (a job's numbered replica) that needs a new instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Need {
     pub slot: u32,
@@ -95,12 +95,13 @@ pub(crate) enum Cause {
     Unhealthy,
     /// The slot's instance has to leave this server.
     Moved(Name),
-    /// The slot's instance runs a revision other than the target.
+    /// The slot's instance does not run the revision that the job should run.
     Outdated,
 }
 
 impl<'a> Draft<'a> {
-    /// Creates the draft and applies every change that needs no new placement. Returns `None` if there is nothing to change.
+    /// Creates the working copy of the job's plan, and applies every change that needs no new placement. Returns `None` if there
+    /// is nothing to change.
     pub fn prepare(view: &ClusterView<'_>, groups: &Groups, spec: &'a JobSpec, plan: Option<&JobPlan>) -> Option<Self> {
         if plan.is_some_and(|plan| is_steady(view, groups, spec, plan)) {
             return None;
@@ -125,7 +126,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Applies every change that needs no new placement. During an upgrade this repeats until the plan stops changing, because
-    /// retiring an instance can unblock the upgrade, and the reverse.
+    /// retiring an instance can advance the upgrade, which can in turn retire more instances.
     pub fn reconcile(&mut self, view: &ClusterView<'_>, groups: &Groups) {
         self.reconcile_once(view, groups);
         for _ in 1..MAX_RECONCILE_ROUNDS {
@@ -206,8 +207,8 @@ impl<'a> Draft<'a> {
             if absent && placement.wanted != Wanted::Run && view.may_be_in_transit(placement) {
                 wake = Some(placement.placed.after(crate::planner::cluster_view::REPORT_GRACE));
             }
-            // A failed instance keeps its placement until the slot is retried. That keeps its capacity reserved and records where
-            // it failed.
+            // A failed instance keeps its placement until the slot is retried. The placement keeps the capacity reserved, and
+            // records the server on which the instance failed.
             let held = absent && placement.wanted == Wanted::Stop && retry.is_some_and(|at| view.now < *at);
             held || !view.is_gone(placement, placement.wanted)
         });
@@ -335,8 +336,8 @@ pub(crate) fn backoff_status(failures: &SlotFailures) -> Waiting {
     }
 }
 
-/// Whether the job needs no change. This is a conservative fast path: after a wrong `false`, [`Draft::reconcile`] runs and
-/// changes nothing.
+/// Whether the job needs no change, so that planning can skip it. It is safe to return `false` when in doubt, because
+/// [`Draft::reconcile`] then runs and changes nothing.
 fn is_steady(view: &ClusterView<'_>, groups: &Groups, spec: &JobSpec, plan: &JobPlan) -> bool {
     let quiet = plan.waiting.is_empty() && plan.failures.is_empty() && plan.placements.len() == spec.count as usize;
     let target = effective_revision(spec, Some(plan));

@@ -1,4 +1,4 @@
-//! Places new instances for the slots of a job that need one.
+//! Places a new instance for each of a job's slots (numbered replicas) that needs one.
 
 use super::{
     Cause, Draft, Groups, Job, Need, PlacementInputs, backoff_status, data_homes::homes, group::allowed_servers,
@@ -43,8 +43,8 @@ struct Placer<'w, 'f> {
     placed: Vec<(u32, usize, Cause)>,
     /// The slots that already count as being replaced, because their old instances are terminating.
     in_progress: HashSet<u32>,
-    /// The number of slots whose replacement started in this pass. `others_started` counts those that had a cause other than an
-    /// outdated revision.
+    /// The number of slots whose replacement started in this pass. `others_started` counts those among them that were replaced
+    /// for a reason other than an outdated revision.
     started: u32,
     others_started: Option<u32>,
 }
@@ -54,12 +54,12 @@ struct Placer<'w, 'f> {
 struct ExistingInstance {
     /// The instance's position in the plan's placements.
     at: usize,
-    /// The position of the instance's server in the fleet.
+    /// The position of the instance's server in `Fleet::hosts`.
     server: usize,
 }
 
 /// Places an instance for each slot that needs one. Returns `true` if an upgrade failed for lack of capacity, in which case the
-/// draft must be reconciled again.
+/// caller must run `Draft::reconcile` again.
 pub(crate) fn place<'f>(draft: &mut Draft<'_>, view: &ClusterView<'f>, fleet: &mut Fleet<'f>, groups: &mut Groups) -> bool {
     let mut needs = std::mem::take(&mut draft.needs);
     if needs.is_empty() {
@@ -115,7 +115,8 @@ pub(crate) fn scheduling_request<'r>(view: &ClusterView<'r>, groups: &Groups, sp
     }
 }
 
-/// Counts the job's slots on each server. This includes instances that should run, and slots that will return to their volumes.
+/// Counts the job's slots on each server. A slot counts where it has an instance that should run, or where it will return because
+/// its volumes are there.
 pub(crate) fn count_slots(view: &ClusterView<'_>, Job { spec, plan }: Job<'_>) -> SlotCounts {
     let mut counts = SlotCounts::default();
     let mut seen = HashSet::new();
@@ -149,7 +150,7 @@ impl Placer<'_, '_> {
         SchedulingContext { fleet: self.fleet, request: &self.request, slot_counts: &self.slot_counts }
     }
 
-    /// Tries to place one slot. Returns the failure message if a lack of capacity fails the upgrade.
+    /// Tries to place an instance for one slot. If a lack of capacity makes the job's upgrade fail, returns the failure message.
     fn place_slot(&mut self, draft: &mut Draft<'_>, need: Need) -> Option<String> {
         if need.cause == Cause::Outdated && !self.may_replace_outdated(draft) {
             return None;
@@ -185,8 +186,8 @@ impl Placer<'_, '_> {
         None
     }
 
-    /// Whether another outdated instance may be replaced in this pass. Slots without an instance come first, and the upgrade
-    /// continues once they are ready.
+    /// Whether another outdated instance may be replaced in this pass. Slots without an instance are filled first, and the
+    /// upgrade continues once those are ready.
     fn may_replace_outdated(&mut self, draft: &Draft<'_>) -> bool {
         let others = *self.others_started.get_or_insert(self.started);
         let running = draft.plan.rollout.as_ref().is_some_and(|rollout| rollout.state == RolloutState::Running);
@@ -224,7 +225,8 @@ impl Placer<'_, '_> {
         self.placed.push((need.slot, server, need.cause));
     }
 
-    /// Anchors the job's group on the server of its first instance, so that the remaining instances are placed there too.
+    /// Assigns the job's placement group to the server of its first instance, so that the remaining instances are placed there
+    /// too.
     fn anchor_group(&mut self, server: usize) {
         if self.request.rules.group.is_some() && self.request.anchor.is_none() {
             self.groups.record_placement(self.request.rules.group.as_ref(), server);
@@ -259,8 +261,8 @@ impl Placer<'_, '_> {
         }
     }
 
-    /// Handles a slot whose new instance does not fit while the old one runs. If it would fit without the old one, the old one is
-    /// stopped first.
+    /// Handles a slot whose new instance fits on no server while the old instance runs. If stopping the old instance would make
+    /// room, it is stopped first.
     fn handle_no_capacity(&mut self, draft: &mut Draft<'_>, need: &Need, slot: &Slot) -> Option<String> {
         let outdated = need.cause != Cause::Unhealthy;
         if outdated && self.capacity_pending && slot.homes.is_empty() {
@@ -374,7 +376,7 @@ impl Draft<'_> {
     }
 }
 
-/// Describes why a placement replaces an earlier instance. Returns `None` for new slots and upgrades.
+/// Describes why a new instance replaces an earlier one. Returns `None` for new slots and upgrades.
 fn describe_cause(cause: &Cause) -> Option<String> {
     match cause {
         Cause::New | Cause::Outdated => None,

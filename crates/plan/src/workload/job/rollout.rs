@@ -61,7 +61,7 @@ impl Draft<'_> {
         });
     }
 
-    /// Returns the revision that is being rolled back from, or was, after a failed upgrade.
+    /// Returns the revision whose upgrade failed, both during the rollback and after it.
     pub(super) fn abandoned_revision(&self) -> Option<u32> {
         let rollout = self.plan.rollout.as_ref()?;
         let given_up = matches!(rollout.state, RolloutState::RollingBack | RolloutState::RolledBack);
@@ -99,8 +99,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Tracks the monitor time while all new instances are healthy, and marks the revision as proven when it has elapsed.
-    /// `youngest` is the time at which the newest instance was placed.
+    /// Tracks how long all new instances have been healthy. Once that reaches the job's monitor time, sets the rollout's `proven`
+    /// flag. `youngest` is the time at which the newest instance was placed.
     fn monitor_rollout(&mut self, now: Timestamp, youngest: Option<Timestamp>) {
         let monitor = self.spec.update.monitor_time(&self.spec.template);
         let Some(rollout) = self.plan.rollout.as_mut() else { return };
@@ -108,7 +108,7 @@ impl Draft<'_> {
             rollout.healthy_since = None;
             return;
         };
-        // An instance that was placed after monitoring started restarts the monitor time.
+        // If an instance was placed after the monitoring period began, the period starts again.
         let since = rollout.healthy_since.filter(|since| *since > youngest).unwrap_or(now);
         rollout.healthy_since = Some(since);
         if since.after(monitor) <= now {
@@ -133,7 +133,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Whether all new instances have been healthy for the monitor time. Also true if there are no new instances.
+    /// Whether all new instances have been healthy for the upgrade's whole monitoring period. Also true if there are no new
+    /// instances.
     fn has_monitor_elapsed(&self, now: Timestamp) -> bool {
         let monitor = self.spec.update.monitor_time(&self.spec.template);
         let since = self.plan.rollout.as_ref().and_then(|rollout| rollout.healthy_since);

@@ -1,4 +1,4 @@
-//! Evaluates each slot of a job: which of its instances are kept, and whether it needs a new one.
+//! Evaluates each slot (numbered replica) of a job: which of its instances are kept, and whether it needs a new one.
 
 use super::{Cause, Draft, Groups, Need};
 use crate::{
@@ -18,7 +18,7 @@ pub(super) struct LiveInstance {
     /// The instance's position in the plan's placements.
     pub at: usize,
     pub observed: ObservedState,
-    /// Whether the instance runs the target revision.
+    /// Whether the instance runs the revision that the job should run.
     pub current: bool,
     /// Whether the instance has to leave its server.
     pub must_move: bool,
@@ -40,7 +40,7 @@ pub(super) enum UpgradePhase {
 pub(super) enum SlotState {
     /// The slot has a ready instance of the target revision.
     Ready,
-    /// The new instance is ready, and the old one is kept until the monitor time has elapsed.
+    /// The new instance is ready, and the old one is kept until the upgrade's monitoring period has elapsed.
     Monitored,
     /// The slot's instance is starting.
     Starting,
@@ -50,7 +50,7 @@ pub(super) enum SlotState {
     Unhealthy,
     /// The slot's instance has to leave its server.
     MustMove,
-    /// The slot's instance runs a revision other than the target.
+    /// The slot's instance does not run the revision that the job should run.
     Outdated,
 }
 
@@ -168,8 +168,8 @@ impl Draft<'_> {
         self.needs.push(Need { slot, cause });
     }
 
-    /// Whether to keep an instance of a completed slot. It is kept for its logs, unless it is outdated or has to leave its
-    /// server.
+    /// Whether to keep the instance of a slot that has run to completion. The instance is kept for its logs, unless it is
+    /// outdated or has to leave its server.
     fn should_keep_completed(&self, view: &ClusterView<'_>, groups: &Groups, at: usize) -> bool {
         let one = &self.plan.placements[at];
         let there = matches!(view.observe(one), ObservedState::Completed | ObservedState::Lost);

@@ -1,4 +1,5 @@
-//! Slots whose old instance must stop before the new one can start: why, in which order, and whether it drains.
+//! Handles replacements in which the old instance must stop before the new one can start. Determines the reason, the order of
+//! such replacements, and whether the old instance is drained.
 
 use super::{Cause, Draft};
 use crate::{
@@ -26,7 +27,7 @@ pub(super) enum Conflict {
 }
 
 impl Conflict {
-    /// Determines the conflict for a slot whose second instance could not be placed.
+    /// Determines why a slot's new instance could not be placed alongside its old one.
     pub fn for_slot(draft: &Draft<'_>, slot: &Slot) -> Self {
         match (slot.homes.is_empty(), draft.replaces_on_host_network()) {
             (false, _) => Self::Data,
@@ -59,9 +60,9 @@ impl Draft<'_> {
         self.plan.placements.iter().filter_map(|placement| view.index(&placement.server)).collect()
     }
 
-    /// Whether an instance with data is drained before it stops. An instance that receives no requests has nothing to drain.
-    /// Draining a job's only instance, such as a database with pooled connections, lengthens the outage, so it is drained only
-    /// behind a load balancer or web server.
+    /// Whether an instance with data is drained before it stops. An instance that receives no requests is not. Nor is a job's
+    /// only instance, unless it is behind a frontend such as a load balancer or web server. Draining it would only lengthen the
+    /// outage, as for a database with pooled connections.
     pub(super) fn drains_before_stop(&self, view: &ClusterView<'_>, placement: &Placement) -> bool {
         is_routable(view, placement) && (self.spec.count > 1 || has_frontend(view.state, self.spec, &self.plan))
     }
@@ -84,7 +85,7 @@ impl Draft<'_> {
             let lowest = lowest_slots.entry(&placement.server).or_insert(placement.slot);
             *lowest = placement.slot.min(*lowest);
         }
-        // A server is identified and ranked by its lowest slot.
+        // Each server is represented by the lowest slot number that it runs, which also determines the order of the servers.
         let server_of = |placement: &Placement| lowest_slots.get(&placement.server).copied();
         let servers: HashMap<u32, Option<u32>> = placements.iter().map(|one| (one.slot, server_of(one))).collect();
         let server_of_slot = |slot: u32| servers.get(&slot).copied().flatten();

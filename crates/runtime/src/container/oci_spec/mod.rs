@@ -94,8 +94,8 @@ pub fn render(input: &RenderInput<'_>) -> Value {
     config
 }
 
-/// Merges the variables `overrides` into the container's environment. The container's other variables are kept even if the
-/// command runs as a different user, including `HOME`.
+/// Returns the container's environment `env` with an exec command's `overrides` applied. All other variables, including `HOME`,
+/// are kept even if the command runs as a different user.
 pub fn merge_env(env: &[String], overrides: &[String]) -> Vec<String> {
     let key = |entry: &String| entry.split('=').next().unwrap_or_default().to_owned();
     let kept = env.iter().filter(|entry| !overrides.iter().any(|one| key(one) == key(entry)));
@@ -175,7 +175,7 @@ fn mounts(input: &RenderInput<'_>) -> Vec<Value> {
         sysfs_mount(container.user_namespace, access),
         mount("/sys/fs/cgroup", "tmpfs", "tmpfs", &["nosuid", "noexec", "nodev", "mode=755", "size=64k"]),
     ];
-    // A container in the host's cgroup namespace sees host paths, so it gets the whole hierarchies.
+    // A container in the host's cgroup namespace sees the host's cgroup paths, so each hierarchy is mounted from its root.
     for (source, target) in input.layout.container_mounts(if input.shared.cgroups { "" } else { input.cgroup }) {
         let options = ["bind", access, "nosuid", "noexec", "nodev"];
         all.push(json!({ "destination": target, "type": "bind", "source": source, "options": options }));
@@ -248,8 +248,8 @@ fn linux(input: &RenderInput<'_>) -> Value {
     linux
 }
 
-/// Returns the container's namespaces. The network namespace is omitted: the creating process has already joined it, because that
-/// is not possible from a new user namespace.
+/// Returns the container's namespaces. The network namespace is omitted: the process that creates the container joins it earlier,
+/// because it cannot be joined from a new user namespace.
 fn namespaces(input: &RenderInput<'_>) -> Vec<Value> {
     let shared = |kind: &str, file: &str| match input.leader {
         Some(pid) => json!({ "type": kind, "path": format!("/proc/{pid}/ns/{file}") }),
@@ -275,8 +275,8 @@ fn device_as_file(node: &Node) -> Value {
     json!({ "path": node.target, "type": node.kind, "major": major, "minor": minor, "fileMode": node.mode, "uid": uid, "gid": gid })
 }
 
-/// Returns the `resources` object, which holds only device rules. Roost writes all other limits itself ([`crate::cgroup::limits`]), as it
-/// does when they are updated. On v1 it also writes the device rules itself.
+/// Returns the OCI `resources` object, which holds only device rules. Roost itself writes all other limits to the cgroup
+/// ([`crate::cgroup::limits`]), as it does for later updates. On cgroups v1 it also writes the device rules.
 fn resources(input: &RenderInput<'_>) -> Value {
     let mut devices = vec![json!({ "allow": false, "access": "rwm" })];
     devices.extend(devices::cgroup_rules(&input.container.rights, input.devices).iter().map(|rule| {

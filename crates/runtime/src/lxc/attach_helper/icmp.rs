@@ -20,41 +20,43 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-/// One command and its children get at most this many sockets, because their memory does not count against the container's limit.
+/// Maximum number of raw ICMP sockets for one command and its children. Their memory does not count against the container's
+/// limit.
 const SOCKETS_MAX: u32 = 1_024;
 /// The number of `CAP_NET_RAW` (capabilities(7)).
 const NET_RAW: u32 = 13;
 
-/// The thread that answers a command's requests. Dropping it waits until the command and all that it started have ended, because the
-/// kernel would fail their requests without it.
+/// The thread that opens raw ICMP sockets for a command. Dropping it waits until the command and all its descendants have exited,
+/// because their `socket` calls for ICMP would fail without the thread.
 pub struct Broker(Option<JoinHandle<()>>);
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        // A panic has been printed already.
+        // Ignore the result: if the thread panicked, the message has already been printed.
         let _ = self.0.take().map(JoinHandle::join);
     }
 }
 
-/// Starts a command that will enter the container whose first process is `init`. There is no broker if root in the container lacks
-/// `CAP_NET_RAW`, or if the kernel refuses the filter.
+/// Starts a command that will enter the container whose first process is `init`, and a [`Broker`] that opens raw ICMP sockets for
+/// it. There is no broker if root in the container lacks `CAP_NET_RAW`, or if the kernel refuses the seccomp filter.
 pub fn spawn(command: &mut Command, init: i32) -> io::Result<(Child, Option<Broker>)> {
     let bounding_set = procfs::status_field(init, "CapBnd:").and_then(|mask| u64::from_str_radix(&mask, 16).ok());
     if bounding_set.is_none_or(|mask| mask >> NET_RAW & 1 == 0) {
         return Ok((command.spawn()?, None));
     }
-    // A filter applies to the thread that installs it and to that thread's children, so the helper's other threads stay without it.
+    // Install the seccomp filter on a temporary thread. It applies only to that thread and its children, and not to the helper's
+    // other threads.
     let (listener, child) = thread::scope(|scope| {
         let filtered =
             thread::Builder::new().spawn_scoped(scope, || (seccomp::intercept_icmp_sockets().ok(), command.spawn()))?;
         filtered.join().map_err(|_| io::Error::other("the thread that starts the command panicked"))
     })?;
-    // Without the thread the command still runs, and only its requests fail.
+    // If the thread cannot be started, the command still runs but cannot open raw ICMP sockets.
     let thread = listener.and_then(|listener| thread::Builder::new().spawn(move || serve(&listener, init)).ok());
     Ok((child?, Some(Broker(thread))))
 }
 
-/// Answers requests until no process has the filter any more.
+/// Answers the `socket` calls that the seccomp filter intercepts, until all filtered processes have exited.
 fn serve(listener: &OwnedFd, init: i32) {
     let network = format!("/proc/{init}/ns/net");
     let joined = sys::join_network(Path::new(&network)).ok().and_then(|()| inode("/proc/thread-self/ns/net"));
@@ -62,7 +64,7 @@ fn serve(listener: &OwnedFd, init: i32) {
     while has_request(listener) {
         // SAFETY: the structure holds only integers, and the kernel requires it to be zeroed.
         let mut request: libc::seccomp_notif = unsafe { std::mem::zeroed() };
-        // The caller may have been killed meanwhile.
+        // Receiving fails if the process that made the system call has been killed meanwhile.
         if !ioctl(listener, libc::SECCOMP_IOCTL_NOTIF_RECV, &mut request) {
             continue;
         }
@@ -82,16 +84,16 @@ fn inode(path: &str) -> Option<u64> {
     fs::metadata(path).ok().map(|metadata| metadata.ino())
 }
 
-/// Waits for a request. Returns false when no more can come.
+/// Waits for a seccomp notification. Returns false when no more can arrive.
 fn has_request(listener: &OwnedFd) -> bool {
     let mut polled = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
     while poll(&mut polled, PollTimeout::NONE) == Err(nix::errno::Errno::EINTR) {}
     polled[0].revents().is_some_and(|events| events.contains(PollFlags::POLLIN))
 }
 
-/// Opens the socket if it is a raw ICMP socket, and returns it to the caller as the result of its system call.
+/// If the intercepted call asks for a raw ICMP socket, opens one and makes it the result of that call.
 fn grant(listener: &OwnedFd, request: &libc::seccomp_notif) -> bool {
-    // The kernel, too, reads only the lower half of these arguments.
+    // Truncate the arguments to 32 bits, as the kernel does for this call.
     let [family, kind, protocol, ..] = request.data.args.map(|argument| argument as i32);
     let is_icmp = [(libc::AF_INET, libc::IPPROTO_ICMP), (libc::AF_INET6, libc::IPPROTO_ICMPV6)].contains(&(family, protocol));
     if !is_icmp || kind & !(libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK) != libc::SOCK_RAW {
@@ -114,7 +116,8 @@ fn grant(listener: &OwnedFd, request: &libc::seccomp_notif) -> bool {
     ioctl(listener, libc::SECCOMP_IOCTL_NOTIF_ADDFD, &mut answer)
 }
 
-/// Sends a request to the listener, and returns whether it succeeded. `argument` must have the type that the request takes.
+/// Calls `ioctl` on the seccomp notification descriptor, and returns whether it succeeded. `argument` must have the type that
+/// `request` takes.
 fn ioctl<T>(listener: &OwnedFd, request: libc::c_ulong, argument: &mut T) -> bool {
     // SAFETY: each caller in this file passes the structure of its request, which lives through the call.
     unsafe { libc::ioctl(listener.as_raw_fd(), request, std::ptr::from_mut(argument)) >= 0 }

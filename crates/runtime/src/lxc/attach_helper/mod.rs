@@ -37,8 +37,8 @@ const POLL: (Duration, u32) = (Duration::from_millis(1), 20_000);
 /// The environment variable that holds a unique id for each command.
 const INVOCATION_ID_VAR: &str = "INVOCATION_ID";
 
-/// Starts `lxc-attach` with these streams or a terminal, and waits until the command runs in the container. A command that does
-/// not run as root also gets a [`Broker`], which the caller keeps until it is done with the command.
+/// Starts `lxc-attach` with these streams or a terminal, and waits until the command runs in the container. A non-root command
+/// also gets a [`Broker`], which opens raw ICMP sockets for it. The caller keeps the broker until it is done with the command.
 pub fn start(
     attach: &Attach,
     streams: Vec<OwnedFd>,
@@ -49,8 +49,8 @@ pub fn start(
     let mut command = program.command();
     command.args(&attach.arguments).current_dir("/").env_clear();
     command.envs(attach.env.iter().filter_map(|entry| entry.split_once('=')));
-    // The id identifies descendants that are reparented before we see them. systemd marks each start of a service in the same way
-    // (systemd.exec(5)).
+    // A random id in the environment identifies the command's descendants, even if they are reparented before we see them.
+    // systemd marks each start of a service in the same way (systemd.exec(5)).
     let mark: String = base::env::random_bytes::<16>().iter().map(|byte| format!("{byte:02x}")).collect();
     command.env(INVOCATION_ID_VAR, &mark);
     let mut streams = streams.into_iter().map(Stdio::from);
@@ -89,7 +89,7 @@ fn inherit_rlimits(command: &mut Command, attach: &Attach) {
 /// Waits for the process that `lxc-attach` starts in the container and returns its pid. Returns `None` if it has already exited.
 fn find_command(child: i32) -> Option<i32> {
     for _ in 0..POLL.1 {
-        // Wait until it has executed the command. Before that, LXC is still moving it between cgroups.
+        // Wait until the new process has called `execve`. Before that, LXC is still moving it between cgroups.
         if let Some(main) = procfs::nested_children(child).into_iter().find(|main| !same_program(child, *main)) {
             return Some(main);
         }

@@ -4,11 +4,11 @@
 pub struct Calls {
     /// The architecture's `AUDIT_ARCH_*` value (linux/audit.h).
     pub arch: u32,
-    /// The calls that are allowed with any arguments.
+    /// The calls that are allowed with any arguments: those of every architecture, then those of this one only.
     pub allowed: [&'static [u32]; 2],
     /// The calls that fail with `EPERM`. Calls that are in no list fail with `ENOSYS`.
     pub denied: [&'static [u32]; 2],
-    /// The calls that each capability allows, by capability number. The capability would be useless without them.
+    /// The calls that each capability allows, by capability number. A capability would be useless without its calls.
     pub by_capability: &'static [(u32, &'static [u32])],
     /// The `mknod` calls, each with the index of its mode argument.
     pub nodes: &'static [(u32, u32)],

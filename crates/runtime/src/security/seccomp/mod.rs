@@ -1,9 +1,9 @@
 //! The default seccomp filter: an allow list of system calls, compiled to classic BPF.
 //!
 //! The list follows Docker's default profile. Calls for kernel modules, mounts, clocks, keyrings, kexec, kernel tracing and new
-//! namespaces are denied, unless the container has the capability that they need. `tests/docker_profile.rs` compares the two, call by
-//! call. Roost compiles the filter itself because that is a page of code, runs in microseconds, works for both the first process
-//! and `exec`, and needs no C library.
+//! namespaces are denied, unless the container has the capability that they need. `tests/docker_profile.rs` compares the list
+//! with Docker's, call by call. Roost compiles the filter itself: the compiler is a page of code, runs in microseconds, works for
+//! both the first process and `exec`, and needs no C library.
 
 mod calls;
 
@@ -33,7 +33,7 @@ const RETURN: u16 = 0x06;
 
 const ALLOW: u32 = libc::SECCOMP_RET_ALLOW;
 const DENY: u32 = libc::SECCOMP_RET_ERRNO | libc::EPERM as u32;
-/// Fails with `ENOSYS`, as on a kernel without the call, so that programs fall back to an older one.
+/// The verdict that fails a call with `ENOSYS`, as on a kernel without it, so that programs fall back to an older call.
 const UNKNOWN: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32;
 
 /// The flags of `clone(2)` and `unshare(2)` that create namespaces (linux/sched.h). `CLONE_NEWTIME` is omitted, because its bit
@@ -92,7 +92,8 @@ fn compile_for(calls: &Calls, capabilities: u64, nodes: bool) -> Vec<Instruction
 fn ranges(verdicts: BTreeMap<u32, u32>) -> Vec<(u32, u32)> {
     let mut all = vec![(0, UNKNOWN)];
     for (call, verdict) in verdicts {
-        // After each call a range for unlisted numbers is opened. Drop that range if it turns out to be empty.
+        // The previous call opened a range for the unlisted numbers after it. That range is empty if this call follows directly,
+        // so drop it.
         if all.last().is_some_and(|(begin, _)| *begin == call) {
             all.pop();
         }

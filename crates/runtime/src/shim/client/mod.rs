@@ -1,7 +1,8 @@
-//! One connection to a shim's socket. It carries either line-based requests or, for a console, the frames of [`api::stream`].
+//! One connection to a shim's socket. It carries either line-based requests or, for a console (a client attached to a container's
+//! streams), the frames of [`api::stream`].
 //!
-//! Nothing here blocks. For a console that reads too slowly, at most one read of output is buffered. The rest is dropped and
-//! counted, and the client receives the number of missed bytes.
+//! Nothing here blocks. If a console reads too slowly, the shim buffers at most the data of one read from the container. Further
+//! output is dropped, and the client is told how many bytes it missed.
 
 use super::control::{LINE_MAX, Request, Response};
 use api::stream::{FRAME_MAX, FrameKind};
@@ -17,16 +18,18 @@ use std::{
 
 /// The size of a frame header: one byte for the kind and four for the length.
 const HEADER: usize = 5;
-/// Maximum payload of a frame other than input.
+/// Maximum payload in bytes of a client's control frame, which is any frame other than input.
 const MAX_CONTROL_PAYLOAD: usize = 16;
 /// The socket send buffer of a console. It covers a pause of a few tenths of a second at full output speed.
 const SEND_BUFFER: usize = 1 << 20;
-/// How long the foreground client may stall before the program continues without it. It also gets this long to read the final
-/// output.
+/// How long the program's output is paused for a stalled foreground client (the one that started the program). That client also
+/// gets this long to read the final output.
 const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(600);
-/// How long other consoles get to read their remaining output after the exit record has been written.
+/// How long attached clients other than the foreground one get to read their remaining output after the exit record has been
+/// written.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum output buffered for the foreground client. It covers what the pipes can hold when the program exits.
+/// Maximum number of output bytes buffered for the client that started the program in the foreground. It is enough for what the
+/// container's pipes can hold when the program exits.
 const UNSENT_MAX: usize = 2 << 20;
 
 /// A connection to the shim's control socket.
@@ -50,7 +53,7 @@ pub struct Console {
     pub foreground: bool,
     /// The output that the socket has not accepted yet.
     unsent: Vec<u8>,
-    /// The number of output bytes dropped since the last report.
+    /// The number of output bytes dropped since the client was last told about a loss.
     missed: u64,
     /// The time of the last write to the socket.
     last_write: Instant,
@@ -154,8 +157,8 @@ impl Client {
         }
     }
 
-    /// Sends a response and returns whether that worked. A response fits in the socket buffer, so a client that cannot take it
-    /// counts as gone.
+    /// Sends a response and returns whether that worked. A response always fits in the socket buffer, so a failed write means
+    /// that the client is gone.
     pub fn send_response(&mut self, response: &Response) -> bool {
         let mut text = serde_json::to_vec(response).unwrap_or_default();
         text.push(b'\n');
@@ -163,14 +166,14 @@ impl Client {
         self.stream.write(&text).is_ok_and(|written| written == text.len())
     }
 
-    /// Turns the connection into a console. Frames follow after the response.
+    /// Attaches the client to a container's streams. After the response, the connection carries frames instead of lines.
     pub fn open(&mut self, container: usize, foreground: bool, now: Instant) {
-        // Only root may force the buffer size. Otherwise the kernel's default is sufficient.
+        // Only root may force the buffer size. If that fails, the kernel's default is sufficient.
         let _ = setsockopt(&self.stream, sockopt::SndBufForce, &SEND_BUFFER);
         self.console = Some(Console { container, foreground, unsent: Vec::new(), missed: 0, last_write: now });
     }
 
-    /// Whether this is a console of that container.
+    /// Whether this client is attached to the container with this index.
     pub fn watches(&self, container: usize) -> bool {
         self.console.as_ref().is_some_and(|console| console.container == container)
     }
@@ -180,7 +183,8 @@ impl Client {
         self.console.as_ref().is_some_and(|console| !console.unsent.is_empty())
     }
 
-    /// Returns the time until which the container's output is paused for this client, if it is a stalled foreground client.
+    /// If this is a foreground client with unsent output, returns the time until which the shim stops reading the container's
+    /// output to wait for it.
     pub fn pauses_output_until(&self, now: Instant) -> Option<Instant> {
         let console = self.console.as_ref().filter(|console| console.foreground && !console.unsent.is_empty())?;
         Some(console.last_write + FOREGROUND_TIMEOUT).filter(|until| now < *until)

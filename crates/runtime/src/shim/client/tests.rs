@@ -108,7 +108,8 @@ fn the_foreground_client_pauses_output_until_a_timeout() {
     }
     assert_eq!(client.pauses_output_until(now), Some(now + FOREGROUND_TIMEOUT));
     assert!(client.pauses_output_until(now + FOREGROUND_TIMEOUT).is_none());
-    // Output that is read anyway, because the program has exited, is buffered up to the capacity of the pipes.
+    // After the program has exited, the shim reads its output even for a stalled client, and buffers as much as the pipes can
+    // hold.
     while client.console.as_ref().unwrap().unsent.len() < UNSENT_MAX {
         assert!(client.send_output(FrameKind::Stdout, &[b'x'; 30_000], now));
         assert_eq!(client.console.as_ref().unwrap().missed, 0);

@@ -41,8 +41,8 @@ impl EventLoop<'_> {
         }
     }
 
-    /// Handles a container that exited by itself. The pod continues if the exit was successful and other containers wait for it.
-    /// Any other exit stops the remaining containers.
+    /// Handles a container that exited without being asked to. The pod continues if the exit code is 0 and other containers wait
+    /// for this one to complete. Any other exit stops the remaining containers.
     fn handle_exit(&mut self, name: Name, code: i32) {
         let all = &self.task.pod.containers;
         let early = |name| start_order::runs_to_completion(all, name);
@@ -54,7 +54,7 @@ impl EventLoop<'_> {
         }
     }
 
-    /// Starts the containers whose dependencies are met. Clients that watch the pod are then disconnected, which makes them
+    /// Starts the containers whose dependencies are met. Clients that watch the pod are then disconnected, which prompts them to
     /// request the status again.
     fn start_pending(&mut self) {
         let before = self.pod.containers.len();
@@ -93,9 +93,9 @@ impl EventLoop<'_> {
         written
     }
 
-    /// Returns the pod's exit code, which is that of its first container. If that container never started, it is the code of the
-    /// container whose exit prevented the start, and never 0, because the work was not done. `lxc-start` does not pass on a
-    /// system's exit status, so that is 0 unless the shim killed it.
+    /// Returns the pod's exit code, which is that of its first container. If that container never started, the pod gets the code
+    /// of the container whose exit prevented the start, but never 0. `lxc-start` does not pass on a system container's exit
+    /// status, so its code is 0 unless the shim killed it.
     pub(super) fn exit_code(&self) -> i32 {
         if self.killed && self.task.pod.containers.iter().any(|c| c.kind == ContainerKind::System) {
             return KILLED;

@@ -38,13 +38,13 @@ const READ_BYTES: usize = 32 << 10;
 const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a system container's readiness notification. After that it counts as running anyway.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum size of a readiness notification. `READY` is the line in it that reports readiness (sd_notify(3)).
+/// Maximum size in bytes of a readiness notification, and the line in it that reports readiness (sd_notify(3)).
 const READY_BYTES: usize = 4096;
 const READY: &[u8] = b"READY=1";
 /// The interval at which the stop request is repeated to a system container that could not receive it.
 const STOP_RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// Maximum poll timeout in milliseconds while a partial line waits to be logged. Its due time is on the wall clock, which can
-/// jump.
+/// Maximum poll timeout in milliseconds while a partial line waits to be logged. The limit is needed because the line's due time
+/// is on the wall clock, which can jump.
 const MAX_FLUSH_DELAY_MS: u64 = 1000;
 /// The interval at which SIGKILL is repeated.
 const KILL_RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -55,7 +55,8 @@ struct Output {
     fd: OwnedFd,
     lines: LineSplitter,
     kind: FrameKind,
-    /// Whether the foreground client can no longer show this stream. It is then closed, so that the program's next write fails.
+    /// Whether the foreground client can no longer display this stream. The shim then closes the stream, so that the program's
+    /// next write fails.
     abandoned: bool,
 }
 
@@ -86,18 +87,18 @@ pub struct EventLoop<'a> {
     drain_until: Option<Instant>,
     /// The name and exit code of the container whose exit caused the pod to stop.
     first_exit: Option<(Name, i32)>,
-    /// The failure of a container that could not be started after its dependencies.
+    /// The error of a container that waited for its dependencies and then failed to start.
     start_failure: Option<StartFailure>,
     stopping: bool,
     killed: bool,
     /// The deadline for system containers to finish booting.
     booting: Option<Instant>,
-    /// The fencing timer for the leases of the pod's volumes.
+    /// The timer that kills the pod when the lease of one of its volumes expires.
     pub fence: Option<Fence>,
 }
 
 impl<'a> EventLoop<'a> {
-    /// Takes over a pod that has just been started.
+    /// Creates the event loop for a pod that has just been started.
     pub fn new(task: &'a ShimTask, pod: Pod, listener: UnixListener, signals: SignalFd) -> Self {
         let mut new = Self {
             task,
@@ -184,14 +185,14 @@ impl<'a> EventLoop<'a> {
     fn output_paused_until(&self, container: usize, now: Instant) -> Option<Instant> {
         let of = &self.pod.containers[container];
         let to_come = of.attach_deadline.filter(|until| now < *until);
-        // Do not pause after the program has exited. Little is left in its pipes, and a slow reader must not delay the exit
-        // report.
+        // Do not pause the output after the program has exited. Little is left in its pipes, and a slow client must not delay the
+        // exit report.
         let clients = self.clients.iter().filter(|client| of.exit_code.is_none() && client.watches(container));
         to_come.or_else(|| clients.filter_map(|client| client.pauses_output_until(now)).max())
     }
 
-    /// Polls and returns the sources that are ready. Only sources that will be handled are polled, because an unhandled hang-up
-    /// would make `poll` return at once every time.
+    /// Polls and returns the descriptors that are ready. Only descriptors that will be handled are polled, because an unhandled
+    /// hang-up would make `poll` return at once every time.
     fn wait(&self) -> Result<Vec<Source>> {
         let (asked, timeout) = self.poll_set();
         let mut all: Vec<PollFd<'_>> = asked.iter().map(|(_, fd, flags)| PollFd::new(*fd, *flags)).collect();
@@ -239,8 +240,8 @@ impl<'a> EventLoop<'a> {
         (all, timeout)
     }
 
-    /// Handles the ready sources. It goes from last to first, so that removing an entry does not change an index that is still to
-    /// be handled.
+    /// Handles the ready descriptors from last to first, so that removing a client or output does not shift an index that is
+    /// still to be handled.
     fn dispatch(&mut self, ready: &[Source], buffer: &mut [u8]) {
         for source in ready.iter().rev() {
             match *source {

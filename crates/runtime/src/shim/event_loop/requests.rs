@@ -129,8 +129,8 @@ impl EventLoop<'_> {
         Ok(opened)
     }
 
-    /// Sends a new console the current partial line, which is usually a prompt. The foreground client reads the log first, so it
-    /// gets only the part that is not logged yet.
+    /// Sends a newly attached client the current unfinished line, which is usually a prompt. The foreground client reads the log
+    /// first, so it gets only the part that is not logged yet.
     fn send_partial_lines(&mut self, index: usize) -> bool {
         let (outputs, client) = (&self.outputs, &mut self.clients[index]);
         let whole = client.console.as_ref().is_some_and(|console| console.foreground);

@@ -11,8 +11,8 @@ use crate::shared::{
 use api::resource::{Pool, pool::REPLICA_SET_SIZE};
 use std::{io, path::Path};
 
-/// Runs the fix-layout worker if the brick at `index` is the first of a newly added replica set. It runs until it has written a
-/// marker file beside the brick.
+/// Starts the worker that adds a new replica set to the layout of every directory, if the brick at `index` is the first of that
+/// set. A marker file in the brick's directory records that the worker has finished.
 pub fn ensure(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<()> {
     let part = &pool.parts[index];
     let done = Path::new(&part.path).join("laid-out");

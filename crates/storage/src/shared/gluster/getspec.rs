@@ -1,8 +1,8 @@
-//! Serves GETSPEC, the only glusterd call that GlusterFS's programs need, over ONC RPC (RFC 5531) on a socket that only root can
-//! reach.
+//! Serves GETSPEC, the glusterd call that returns a volfile and the only one that GlusterFS's programs need. It uses ONC RPC
+//! (RFC 5531) on a socket that only root can reach.
 //!
-//! A program that reads its volfile from disk never reloads it. One that fetches it does so again on SIGHUP, and keeps its files
-//! open. While the agent is down, the program keeps its current volfile.
+//! A program that reads its volfile from disk never reloads it. A program that uses GETSPEC fetches the volfile again on SIGHUP,
+//! without closing its open files. While the agent is down, the program keeps its current volfile.
 
 use crate::shared::context::remove;
 use nix::sys::socket::{Shutdown, shutdown};
@@ -22,7 +22,7 @@ use std::{
 const GETSPEC: [u32; 3] = [14_398_633, 2, 2];
 /// The bit in an RPC record mark that flags the last fragment.
 const LAST_FRAGMENT: u32 = 1 << 31;
-/// The maximum size of an RPC call, in bytes. A real one has about 200.
+/// The maximum size of an RPC call, in bytes. A real call has about 200 bytes.
 const CALL_MAX: u32 = 1 << 16;
 /// The delay after accepting a connection has failed.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -1,5 +1,5 @@
-//! Runs GlusterFS without glusterd. The cluster state already lists the bricks, so each agent renders the volfiles that glusterd
-//! would.
+//! Runs GlusterFS without its management daemon, glusterd. The cluster state already lists the bricks (storage directories), so
+//! each agent renders the configuration files (volfiles) that glusterd would.
 
 mod fix_layout;
 mod getspec;
@@ -30,7 +30,7 @@ use std::{
 const SOCKET: &str = "volfile.socket";
 /// The arguments that keep a GlusterFS program in the foreground and log its warnings to standard error.
 const FOREGROUND_ARGS: [&str; 5] = ["-N", "-l", "/dev/stderr", "-L", "WARNING"];
-/// The limit at which counting the files that wait for healing stops.
+/// The maximum number of files that are counted as waiting for GlusterFS's self-heal. Counting stops there.
 const PENDING_MAX: usize = 100_000;
 /// How often the files that wait for healing are checked for split brain.
 const SPLIT_BRAIN_INTERVAL: Duration = Duration::from_secs(30);
@@ -42,8 +42,8 @@ pub struct Gluster {
     split: Option<(Instant, u64)>,
 }
 
-/// Returns the arguments that make a GlusterFS program fetch its volfile from the agent, so that it can reload it. The transport
-/// option must follow the server option, which resets it.
+/// Returns the arguments that make a GlusterFS program fetch its volfile from the agent, which lets the program reload the
+/// volfile later. The transport option must come after the server option, because the latter resets the transport.
 fn volfile_server_args(here: Context<'_>, volfile: &str) -> Vec<String> {
     let socket = here.file(SOCKET).display().to_string();
     FOREGROUND_ARGS
@@ -117,8 +117,8 @@ fn internal_client(daemon: &Daemon, pid: &str) -> Command {
     command
 }
 
-/// Makes the other bricks record that this replacement brick lacks all data, before it starts. Otherwise they would treat it as a
-/// valid, empty copy.
+/// Makes the other bricks record that a replacement brick lacks all data. This must happen before that brick starts, or they
+/// would treat it as a valid, empty copy.
 fn mark_as_empty(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<()> {
     let marker = part::daemon(here, "replace", &pool.parts[index]);
     let at = marker.file("mount");
@@ -145,8 +145,8 @@ pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<MountMethod>>
     if !daemon.is_running() && (!subprocess::is_installed("glusterfs") || here.address(here.server).is_err()) {
         return Ok(None);
     }
-    // Add a new replica set to a running client's volfile only once the set is up. Until then, the client would fail to create
-    // the files that belong on it.
+    // Add a new replica set to a running client's volfile only once the set is up. If it were added earlier, the client would
+    // fail to create the files that belong on that set.
     let known = fs::read_to_string(daemon.file("vol")).unwrap_or_default();
     let is_coming = |(index, part): &(usize, &Part)| {
         !known.contains(&volfile::client_name(*index)) && here.connect(&part.server, part.port).is_err()

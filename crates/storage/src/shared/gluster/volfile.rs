@@ -27,8 +27,8 @@ pub fn directory(part: &Part) -> String {
     format!("{}/brick", part.path)
 }
 
-/// Returns the name under which other bricks record pending changes for the brick at `index`. A replacement brick inherits the
-/// name.
+/// Returns the name under which other bricks record pending changes for the brick at `index`. A brick that replaces it keeps the
+/// same name.
 pub fn client_name(index: usize) -> String {
     format!("{VOLUME}-client-{index}")
 }
@@ -48,8 +48,8 @@ fn translator(name: &str, kind: &str, below: &str, options: &[&str]) -> String {
     format!("volume {name}\n    type {kind}\n{options}{below}end-volume\n\n")
 }
 
-/// Renders a translator with TCP options that close a connection soon after its peer disappears. A brick releases a client's
-/// locks only then.
+/// Renders a GlusterFS translator (one module of a volfile) with TCP options that close a connection soon after its peer
+/// disappears. A brick releases a client's locks only when the connection closes.
 fn tcp_translator(name: &str, kind: &str, below: &str, options: &[&str]) -> String {
     let timeout = format!("transport.tcp-user-timeout {}", 2 * PING_TIMEOUT);
     let tcp = [
@@ -91,7 +91,7 @@ pub fn brick(here: Context<'_>, pool: &Pool, index: usize) -> String {
     .concat()
 }
 
-/// Renders the replica set that contains the part at `index`. Writes need a majority of the set's bricks.
+/// Renders the replica set that contains the brick at `index`. Writes need a majority of the set's bricks.
 pub fn replica_set(here: Context<'_>, pool: &Pool, index: usize, more: &[&str]) -> String {
     let members = index - index % REPLICA_SET_SIZE..index - index % REPLICA_SET_SIZE + REPLICA_SET_SIZE;
     let client = |index: usize| {
@@ -126,8 +126,8 @@ pub fn self_heal_daemon(here: Context<'_>, pool: &Pool, index: usize) -> String 
     replica_set(here, pool, index, &options) + &translator("glustershd", "debug/io-stats", &set_name(index), &[])
 }
 
-/// Renders the volfile for mounting the pool. Lookups query every replica set, because files are not moved when the pool grows.
-/// `close` waits for earlier writes.
+/// Renders the volfile for mounting the pool. It makes lookups query every replica set, because files are not moved when the pool
+/// grows. It also makes `close` wait for earlier writes.
 pub fn mount(here: Context<'_>, pool: &Pool) -> String {
     let sets = (0..pool.parts.len()).step_by(REPLICA_SET_SIZE);
     let above = [

@@ -31,7 +31,7 @@ impl Responder {
         Ok(Self { name: format!("_acme-challenge.{}.", host.trim_start_matches("*.")), udp, tcp })
     }
 
-    /// Answers queries with `proof` until the future is dropped.
+    /// Answers queries with the challenge's TXT value, `proof`, until the future is dropped.
     pub async fn serve(&self, proof: &str) -> Infallible {
         let streams = join_all((0..MAX_CONNECTIONS).map(|_| self.serve_tcp(proof)));
         tokio::join!(self.serve_udp(proof), streams);

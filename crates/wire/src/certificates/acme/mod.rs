@@ -61,7 +61,7 @@ impl Account {
         Ok(Self { inner: opened.map_err(|error| transport.failure(to_api_error(error)))?, transport })
     }
 
-    /// Returns the account key's thumbprint, which ends the response to every HTTP-01 challenge.
+    /// Returns the account key's thumbprint, which is the last part of the response to every HTTP-01 challenge.
     pub fn thumbprint(&self) -> &str {
         self.inner.key_thumbprint()
     }
@@ -120,10 +120,11 @@ impl Account {
         Ok((chain.ok_or_else(|| Error::failed("the CA sent no certificate"))?, key))
     }
 
-    /// Polls an order while it has this status, and returns the next one.
+    /// Polls an order while it has this status, and returns the next status.
     ///
-    /// The library's own loop ignores the `Retry-After` of the response that began the wait, and abandons the order at a long one.
-    /// This loop polls a last time at its deadline, because an abandoned order may still count against the CA's limits.
+    /// The ACME library's own loop ignores the `Retry-After` of the response that began the wait, and abandons the order if a
+    /// later `Retry-After` is long. This loop polls a last time at its deadline, because an abandoned order may still count
+    /// against the CA's limits.
     async fn poll_while(&self, order: &mut Order, status: OrderStatus) -> Result<OrderStatus> {
         let (deadline, mut backoff) = (base::env::timer() + POLL_TIMEOUT, POLL_PAUSE.0);
         while order.state().status == status {

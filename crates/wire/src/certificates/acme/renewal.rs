@@ -11,7 +11,7 @@ use instant_acme::CertificateIdentifier;
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use serde::Deserialize;
 
-/// A CA's advice for one certificate.
+/// A CA's recommendation on when to renew one certificate.
 #[derive(Debug, PartialEq, Eq)]
 pub struct RenewalInfo {
     /// When the certificate should be renewed.
@@ -28,7 +28,7 @@ struct Directory {
     renewal_info: Option<String>,
 }
 
-/// Fetches the advice for the first certificate of a chain in PEM. None: the CA offers none.
+/// Fetches the CA's renewal information for the first certificate of a PEM chain. Returns `None` if the CA offers none.
 pub async fn renewal_info(acme: &Acme, chain: &str) -> Result<Option<RenewalInfo>, Failure> {
     let Some(id) = certificate_id(chain) else { return Ok(None) };
     let transport = Transport::new(acme)?;
@@ -39,7 +39,8 @@ pub async fn renewal_info(acme: &Acme, chain: &str) -> Result<Option<RenewalInfo
     parse(&body, transport.retry_after()).map(Some).map_err(|error| transport.failure(error))
 }
 
-/// The identifier of the first certificate of a chain in PEM. None: the certificate has no authority key identifier.
+/// Returns the renewal identifier (RFC 9773) of the first certificate of a PEM chain, or `None` if it has no authority key
+/// identifier.
 pub fn certificate_id(chain: &str) -> Option<CertificateIdentifier<'static>> {
     let first = CertificateDer::from_pem_slice(chain.as_bytes()).ok()?;
     CertificateIdentifier::try_from(&first).ok().map(CertificateIdentifier::into_owned)

@@ -79,7 +79,7 @@ impl Transport {
         let response = request.send().await.map_err(|error| unreachable(web_request::root_cause(&error)))?;
         let (mut head, body) = Response::<reqwest::Body>::from(response).into_parts();
         self.set_retry_after(parse_retry_after(&head.headers, Timestamp(base::env::now_millis())));
-        // The library adds the header's value to a time without a check, and panics at a huge one.
+        // The ACME library adds `Retry-After` to a time without an overflow check, and panics if the value is huge.
         head.headers.remove(header::RETRY_AFTER);
         let body = Limited::new(body, BODY_MAX).collect().await.map_err(|error| unreachable(web_request::root_cause(&*error)))?;
         Ok(Response::from_parts(head, body.to_bytes()))

@@ -182,7 +182,8 @@ fn wrong_key(all: &[Certificate<'_>]) -> Error {
     }
 }
 
-/// The leaf and its issuers, nearest first. Cross-signed versions of an issuer are all kept, and of a renewed one only the latest.
+/// Returns the leaf and its issuers, nearest first. All cross-signed versions of an issuer are kept. If an issuer was renewed,
+/// only the version that expires last is kept.
 fn with_issuers<'c, 'a>(leaf: &'c Certificate<'a>, all: &'c [Certificate<'a>]) -> Vec<&'c Certificate<'a>> {
     let mut latest_first: Vec<_> = all.iter().collect();
     latest_first.sort_by_key(|one| Reverse(one.expires()));

@@ -8,9 +8,9 @@ pub const BIT_STRING: u8 = 0x03;
 pub const OCTET_STRING: u8 = 0x04;
 pub const OID: u8 = 0x06;
 pub const SEQUENCE: u8 = 0x30;
-/// The field `[0]` of a structure.
+/// The tag of the context-specific field `[0]` in an ASN.1 structure.
 pub const FIELD_0: u8 = 0xa0;
-/// The field `[1]` of a structure.
+/// The tag of the context-specific field `[1]` in an ASN.1 structure.
 pub const FIELD_1: u8 = 0xa1;
 
 /// Characters in a line of PEM (RFC 7468, 2).
@@ -28,7 +28,8 @@ pub struct Element<'a> {
 }
 
 impl<'a> Element<'a> {
-    /// The value at the start of `bytes`. BER is accepted too, because Windows and Java write containers in it.
+    /// Parses the value at the start of `bytes`. BER is accepted too, because Windows and Java write certificate container files
+    /// in it.
     pub fn first(bytes: &'a [u8]) -> Option<Self> {
         let (rest, any) = Any::from_ber(bytes).ok()?;
         Some(Self { tag: *bytes.first()?, content: any.data, raw: bytes.get(..bytes.len() - rest.len())? })
@@ -39,7 +40,7 @@ impl<'a> Element<'a> {
         elements(self.content).collect()
     }
 
-    /// The dotted form of an object identifier. None: the value has another type.
+    /// Returns the dotted form of an object identifier, or `None` if the value has another type.
     pub fn oid(self) -> Option<String> {
         (self.tag == OID).then(|| Oid::new(self.content.into()).to_id_string())
     }

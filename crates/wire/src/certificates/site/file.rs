@@ -225,7 +225,8 @@ impl CertificateFile {
     }
 }
 
-/// Returns the certificates of both files and the key, all as PEM. Without a key file, the key is that in the certificate's file, if any.
+/// Returns the certificates of both files and the private key, all as PEM. Without a key file, the key comes from the certificate
+/// file, if that has one.
 pub fn split_certificates_and_key(
     certificate: &CertificateFile,
     key: Option<&CertificateFile>,
@@ -275,10 +276,11 @@ fn pkcs7(content: Element<'_>) -> Option<Vec<&[u8]>> {
     Some(certificates.children().iter().map(|one| one.raw).collect())
 }
 
-/// The ASCII text of a file, without lines that are commented out, and with the line ends of a JSON string restored.
+/// Returns the ASCII text of a file. Commented-out lines are removed, and line ends that were escaped for a JSON string are
+/// restored.
 ///
-/// PEM is ASCII, so dropping all other bytes and NUL reads UTF-16 and UTF-32, skips byte order marks wherever `cat` left them, and
-/// ignores the encoding of bag attributes and comments.
+/// PEM is ASCII, so NUL and all non-ASCII bytes can be dropped. This reads UTF-16 and UTF-32, skips byte order marks anywhere in
+/// concatenated files, and ignores the encoding of bag attributes and comments.
 fn ascii(bytes: &[u8]) -> String {
     let text: String = bytes.iter().filter(|byte| (1..0x80).contains(*byte)).map(|byte| char::from(*byte)).collect();
     let text = text.replace("\\r", "\n").replace("\\n", "\n");

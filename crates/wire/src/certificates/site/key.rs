@@ -17,7 +17,7 @@ const ED448: &str = "1.3.101.113";
 const P256: &str = "1.2.840.10045.3.1.7";
 const P384: &str = "1.3.132.0.34";
 const P521: &str = "1.3.132.0.35";
-/// Curves that OpenSSL makes keys on, but does not use in a TLS handshake by default.
+/// Curves for which OpenSSL generates keys, but which it does not use in a TLS handshake by default.
 const OTHER_CURVES: [(&str, &str); 6] = [
     ("1.2.840.10045.3.1.1", "P-192"),
     ("1.3.132.0.33", "P-224"),
@@ -108,7 +108,8 @@ enum Parts {
 }
 
 impl PrivateKey {
-    /// Parses a key, whose form is recognised by its structure. None: the value is not a private key, or is damaged.
+    /// Parses a private key, and detects its format from its structure. Returns `None` if the value is not a private key, or is
+    /// damaged.
     pub fn parse(key: Element<'_>) -> Option<Self> {
         let fields = key.children();
         let (label, parts) = match fields.iter().map(|field| field.tag).collect::<Vec<_>>()[..] {
@@ -180,7 +181,8 @@ fn ec_fits(scalar: &[u8], point: Option<&[u8]>, public: &PublicKey<'_>) -> bool 
             return point.map_or_else(|| theirs.len().abs_diff(scalar.len() + 1) <= 1, |point| compressed(point) == theirs);
         }
     };
-    // Some libraries write the scalar without its leading zeros, or with one more. ring takes exactly the size of a coordinate.
+    // Some libraries write the scalar without its leading zeros, or with an extra one. `ring` requires exactly the size of a
+    // coordinate.
     let digits = BigUint::from_bytes_be(scalar).to_bytes_be();
     let scalar = [vec![0; (public.bytes.len() / 2).saturating_sub(digits.len())], digits].concat();
     EcdsaKeyPair::from_private_key_and_public_key(algorithm, &scalar, public.bytes, &ring::rand::SystemRandom::new()).is_ok()

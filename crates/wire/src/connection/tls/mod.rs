@@ -75,7 +75,7 @@ impl ClientCertificate {
 }
 
 /// Returns the TLS configuration for the servers of [`crate::server`]. They send the CA's certificate after their own, because a
-/// joining server pins it. A client certificate is optional, but an invalid one is rejected.
+/// joining server knows only the CA's fingerprint. A client certificate is optional, but an invalid one is rejected.
 pub(crate) fn server_config(identity: &Identity) -> Result<Arc<ServerConfig>> {
     let authority = identity.authority_der()?;
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(authority.clone())?, provider())

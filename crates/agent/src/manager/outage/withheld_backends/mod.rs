@@ -20,8 +20,8 @@ pub const STATUS_TTL: Duration = Duration::from_millis(1250);
 /// The number of consecutive unanswered probes after which a server is unreachable. A single lost packet therefore removes no
 /// backend.
 const MISSES_MAX: u8 = 2;
-/// The number of consecutive answered probes after which a server counts as back, even without a status from its agent. A running
-/// agent reports sooner, so instances that are still starting after a reboot get no traffic.
+/// The number of consecutive answered probes after which a server counts as reachable again, even if its agent has not reported.
+/// After a reboot the agent reports sooner than this, so instances that are still starting get no traffic.
 const ANSWERS_MIN: u8 = 3;
 /// How long another server must respond before this server stops treating itself as isolated. When a partition heals, one server
 /// responds first, and the others must not be declared dead meanwhile.
@@ -33,8 +33,8 @@ const ISOLATION_ENDS_AFTER: Duration = Duration::from_secs(3);
 pub struct Status {
     /// All addresses of the instances that run and are healthy.
     pub serving: BTreeSet<Ipv4Addr>,
-    /// The DNS names that have no ready host-network instance on this server. They are listed by name, because such instances
-    /// share the server's address.
+    /// The DNS names whose host-network instances on this server are all not ready. Names are listed instead of addresses,
+    /// because such instances share the server's address.
     pub stopped_host_names: BTreeSet<String>,
 }
 
@@ -105,7 +105,8 @@ pub type BackendKey = (Ipv4Addr, Option<String>);
 pub struct BackendLocation<'a> {
     /// The server on which the backend runs.
     pub server: &'a Name,
-    /// Whether the address is known to belong to an instance, so that its server's [`Status`] lists it while it is ready.
+    /// Whether the address is known to belong to an instance. If so, its server's [`Status`] lists the address while the instance
+    /// is ready.
     is_instance: bool,
 }
 
@@ -119,7 +120,7 @@ pub fn locate(assignment: &Assignment) -> BTreeMap<BackendKey, BackendLocation<'
         let (_, (name, subnet)) = subnets.range(..=address).next_back()?;
         subnet.contains(&address).then_some(*name)
     };
-    // Servers behind one router share its address, which then identifies none of them.
+    // Servers behind one NAT router share its address, so that address identifies none of them.
     let mut machines: BTreeMap<IpAddr, Option<&Name>> = BTreeMap::new();
     for (name, address, _) in &servers {
         machines.entry(*address).and_modify(|known| *known = None).or_insert(Some(*name));
@@ -143,7 +144,7 @@ pub fn locate(assignment: &Assignment) -> BTreeMap<BackendKey, BackendLocation<'
     located
 }
 
-/// The backends that this server has removed on its own during a manager outage.
+/// The backends that this server has removed from its routes and DNS answers during a manager outage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Withheld {
@@ -157,7 +158,7 @@ pub struct Withheld {
 }
 
 impl Withheld {
-    /// Computes the next set of withheld backends from this one, this server's own status and the other servers' responses.
+    /// Computes which backends to remove next, from the current set, this server's own status and the other servers' responses.
     pub fn next(&self, assignment: &Assignment, own: &Status, peers: &BTreeMap<Name, PeerRecord>, now: Instant) -> Self {
         let mut next = Self::default();
         for (key, BackendLocation { server, is_instance }) in locate(assignment) {
@@ -183,8 +184,8 @@ impl Withheld {
         next
     }
 
-    /// Drops the backends that `earlier` does not withhold, so that the set can only shrink. Once the manager is back, only the
-    /// manager removes further backends.
+    /// Keeps only the backends that are also in `earlier`, so that this set can only shrink. Once the manager is back, only the
+    /// manager takes further backends out of service.
     pub fn limit_to(&mut self, earlier: &Self) {
         let was_withheld = |key: &BackendKey| earlier.stopped.contains(key) || earlier.unreachable.contains(key);
         self.stopped.retain(was_withheld);
@@ -192,7 +193,6 @@ impl Withheld {
         self.isolated &= !self.unreachable.is_empty();
     }
 
-    /// Whether nothing is withheld.
     pub fn is_empty(&self) -> bool {
         self.stopped.is_empty() && self.unreachable.is_empty()
     }

@@ -1,4 +1,5 @@
-//! Tests of which backends server s1 withholds for the job `web`, which has one instance on each of s1, s2 and s3.
+//! Tests of which backends server s1 removes from its routes and DNS answers during a manager outage. The job `web` has one
+//! instance on each of s1, s2 and s3.
 
 use super::*;
 use crate::testing::{self, name};
@@ -57,7 +58,7 @@ impl Fixture {
         outcomes.iter().for_each(|answered| self.peers.entry(name(server)).or_default().record_probe(*answered, self.now));
     }
 
-    /// Recomputes the withheld set, and returns the numbers of the servers that each of the two ports routes to.
+    /// Recomputes which backends are removed, and returns the numbers of the servers that each of the two ports routes to.
     fn ports(&mut self) -> [Vec<u8>; 2] {
         self.withheld = self.withheld.next(&self.assignment, &self.own, &self.peers, self.now);
         let mut routes = self.assignment.routes.to_vec();

@@ -127,8 +127,8 @@ impl Database<'_> {
         })
     }
 
-    /// Converts a dump and loads it into the instance. The instance receives the whole script before it runs any of it, so a
-    /// conversion error changes nothing.
+    /// Converts a dump to an SQL script and loads it into the instance. The instance receives the whole script before it runs any
+    /// of it, so a conversion error changes nothing.
     async fn load(&self, verb: &str, input: Input, options: Options) -> Result<LoadResult> {
         let target = self.target(options).await?;
         let stream =

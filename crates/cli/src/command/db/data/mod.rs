@@ -227,8 +227,8 @@ impl<'a> Database<'a> {
         format!("{}-{}-{time}.{}", self.instance, self.name, if self.engine == Engine::Mysql { "sql" } else { "dump" }).into()
     }
 
-    /// Drops the data first and then removes the database from the spec. If this is interrupted, the database is still listed and
-    /// the command can be repeated.
+    /// Drops the database in the engine first, and then removes it from the instance's spec. If this is interrupted, the database
+    /// is still listed and the command can be repeated.
     async fn delete(&self) -> Result<()> {
         self.run("drop", io::empty(), io::sink()).await?.success_or(Error::failed(format!("{} cannot be dropped", self.name)))?;
         let forget = |spec: &mut Db| {

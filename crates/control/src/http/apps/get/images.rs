@@ -67,8 +67,8 @@ pub struct ImageProvider<'a> {
 }
 
 impl ImageProvider<'_> {
-    /// Obtains the image of each part that does not exist yet, and marks whether the part uses packages. A part that was
-    /// installed before keeps its origin.
+    /// Obtains the image for each of an app's containers (parts) that does not exist yet, and marks whether that image is built
+    /// from packages. A part that was installed before keeps its image source: upstream or packages.
     pub async fn obtain_for_parts(
         &self,
         order: &Installation<'_>,
@@ -169,7 +169,8 @@ impl ImageProvider<'_> {
     }
 }
 
-/// Whether a build failed in the step that installs packages, for another reason than a package that the mirror does not have.
+/// Whether the base image may be to blame for a failed build: installing packages failed, and not because the mirror lacks a
+/// package.
 fn is_fault_of_base(error: &Error) -> bool {
     let says = |words: &[&str]| error.details.iter().any(|line| words.iter().any(|word| line.contains(word)));
     let is_unknown_package = says(&["Hit:", "Fetched "]) && says(&["Unable to locate package", "has no installation candidate"]);

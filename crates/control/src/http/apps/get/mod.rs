@@ -167,7 +167,8 @@ impl InstallRequest {
         Ok(Arc::new(record))
     }
 
-    /// Returns the app's site, if it has one. If a new web server is needed, also obtains its image.
+    /// Returns the web site that routes to the app, if it has one. If a new web server is needed, also obtains that server's
+    /// image.
     async fn site(
         &self,
         store: &images::ImageProvider<'_>,
@@ -258,8 +259,8 @@ impl InstallRequest {
     }
 }
 
-/// Rejects an app whose data was on a server that has left the cluster. Only the user may decide to start that part without its
-/// data.
+/// Rejects an app if one of its containers had its data on a server that has left the cluster. Only the user may decide to start
+/// that container without its data.
 fn check_data_servers_exist(state: &ClusterState, record: &AppRecord) -> Result<()> {
     let absent = record.parts.iter().filter(|part| !part.volumes.is_empty() && !state.containers.contains_key(&part.container));
     let mut homes = absent.filter_map(|part| Some((&part.container, part.server.as_ref()?)));

@@ -90,7 +90,7 @@ fn every_released_route_and_field_exists() {
     let (document, file) = (describe(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compat/api.txt"));
     let mut released: BTreeSet<String> = fs::read_to_string(&file).unwrap().lines().map(str::to_owned).collect();
     if let Ok(release) = std::env::var("ROOST_RELEASE") {
-        // The variable may also name the saved document of an earlier release.
+        // `ROOST_RELEASE` may also be the path of an earlier release's saved OpenAPI document.
         let saved = fs::read(release).ok().map(|bytes| serde_json::from_slice(&bytes).unwrap());
         list(saved.as_ref().unwrap_or(&document), &mut released);
         fs::write(&file, released.iter().map(|line| format!("{line}\n")).collect::<String>()).unwrap();

@@ -47,14 +47,15 @@ fn every_reference_resolves_to_a_schema() {
 fn schemas_have_their_types_names_and_descriptions() {
     let document = describe();
     for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
-        // The library appends a number when two types have the same name.
+        // The schema generator appends a number when two types have the same name.
         assert!(
             name.chars().all(|c| c.is_ascii_alphabetic()) || name == "Ipv4Net" || name == "Ipv6Net",
             "two types are named alike: {name}"
         );
         let mut described = |at: &str, value: &Value| {
             let fields: Vec<_> = value.get("properties").and_then(Value::as_object).into_iter().flatten().collect();
-            // An enum variant's description covers its tag and, if it has only one other field, that field too.
+            // An enum variant's description also counts as that of its tag field and, if the variant has only one other field, of
+            // that field.
             let telling = fields.iter().filter(|(_, schema)| schema.get("const").is_some()).count();
             let variant =
                 |schema: &Value| at.contains("/oneOf/") && (fields.len() - telling <= 1 || schema.get("const").is_some());
@@ -228,8 +229,8 @@ async fn reads_query_field(router: &Router, operation: &Operation, field: &str) 
 async fn the_table_and_the_handlers_know_the_same_queries() {
     let router = super::super::router(sample::control().await);
     let document = describe();
-    // Skip the routes that are forwarded to agents, which parse the described type themselves, the stats and settled routes,
-    // which wait for agents, and discovery, whose stream never ends.
+    // Skip the routes that are forwarded to agents, which parse the query themselves. Also skip `stats` and `settled`, which wait
+    // for agents, and `discovery`, whose stream never ends.
     let elsewhere = ["exec", "attach", "logs", "archive", "stats", "settled", "discovery"];
     for operation in super::operations().filter(|operation| !elsewhere.iter().any(|verb| operation.path.ends_with(verb))) {
         let parameters = document["paths"][operation.path][operation.method]["parameters"].as_array().unwrap();

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tower::ServiceExt as _;
 use wire::identity::Principal;
 
-/// The nominal URL of the document. Nothing is fetched from it.
+/// The nominal URL of the OpenAPI document. Nothing is fetched from it.
 const DOCUMENT_URL: &str = "https://roost.invalid/openapi.json";
 
 /// A validator for the API's schemas. Compiling a schema also checks it against the rules of JSON Schema.
@@ -61,7 +61,7 @@ impl Validator {
 
 fn forbid_unknown_fields(schema: &mut Value) {
     if schema.get("properties").is_some() {
-        // Fields of the matching alternative count as described.
+        // Reject unknown fields, but accept those that the matching alternative of the schema declares.
         schema["unevaluatedProperties"] = false.into();
         return;
     }

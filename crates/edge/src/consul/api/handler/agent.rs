@@ -89,7 +89,7 @@ fn service(ctx: &Context<'_>, state: &State) -> Result<Reply> {
 }
 
 impl Context<'_> {
-    /// Returns this agent's node if it still has to be registered.
+    /// Returns the node that this endpoint acts as the agent for, or `None` if that node is already registered.
     fn unregistered_node(&self) -> Option<Node> {
         let unknown = self.endpoint.replica.current().nodes.get(self.node()).is_none();
         let address = self.endpoint.options.address.to_string();
@@ -101,8 +101,8 @@ impl Context<'_> {
         self.endpoint.replica.current().checks.get(&format!("{}/{id}", self.node())).map(|check| check.status)
     }
 
-    /// Returns the default address for a service that registers without one. That is the client's address, because the client
-    /// runs in its own container rather than on the agent's machine. For a local client it is empty.
+    /// Returns the default address for a service that registers without one. This is the client's address, because the client
+    /// runs in its own container rather than on the agent's machine. For a local client the result is empty.
     fn client_address(&self) -> String {
         let (from, own): (IpAddr, IpAddr) = (self.call.from, self.endpoint.options.address);
         if from.is_loopback() || from == own { String::new() } else { from.to_string() }
@@ -125,7 +125,7 @@ async fn register_service(ctx: &Context<'_>) -> Result<Reply> {
         .await
 }
 
-/// Converts the checks in a service registration. A check without an id or name gets one that is derived from the service's.
+/// Converts the checks in a service registration. A check without an id or name gets one based on the service's id or name.
 fn service_checks(ctx: &Context<'_>, given: &ServiceDefinition, service: &Service) -> Result<Vec<Check>> {
     let all: Vec<&CheckDefinition> = given.check.iter().chain(&given.checks).filter(|check| !check.is_empty()).collect();
     let named = |(number, given): (usize, &&CheckDefinition)| {

@@ -18,7 +18,8 @@ use std::sync::Arc;
 /// The id of a node's maintenance check, and the id prefix of a service's. These checks are critical for as long as they exist.
 pub const MAINTENANCE: (&str, &str) = ("_node_maintenance", "_service_maintenance:");
 
-/// Handles `name/<service>` if `by` is `name`, and `id/<id>` otherwise.
+/// Replies with the health of the service at the end of the path. The service is looked up by name if `by` is `name`, and
+/// otherwise by instance id.
 pub async fn handle(ctx: &Context<'_>, by: &str) -> Result<Reply> {
     let wanted = ctx.call.path_after(5);
     match by {

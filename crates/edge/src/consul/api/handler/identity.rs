@@ -8,8 +8,8 @@ use api::Result;
 use discovery::State;
 use serde_json::{Value, json};
 
-/// The Consul release whose API the endpoint implements. Clients compare it with a minimum or choose features by it, so they
-/// would reject Roost's own version. It has no suffix, because version parsers would treat that as a prerelease.
+/// The Consul release whose API the endpoint implements. Clients compare the reported version with a minimum or choose features
+/// by it, so they would reject Roost's own version. There is no suffix, because version parsers would treat one as a prerelease.
 const CONSUL_VERSION: &str = "1.16.0";
 /// Roost's own version, which is reported in place of Consul's commit hash.
 const REVISION: &str = concat!("roost-", env!("CARGO_PKG_VERSION"));

@@ -51,8 +51,8 @@ fn normalise_fields(value: Value) -> Value {
     }
 }
 
-/// The longest duration in Go, which counts nanoseconds in 63 bits, in milliseconds. A duration within this limit cannot overflow
-/// a deadline.
+/// The maximum duration in milliseconds. It matches Go's limit of 63 bits of nanoseconds. A duration within this limit cannot
+/// overflow a deadline.
 const MILLIS_MAX: u64 = i64::MAX as u64 / 1_000_000;
 
 /// Parses a Go duration such as `1m30s` or `500ms` into milliseconds.
@@ -197,8 +197,8 @@ impl CheckDefinition {
         Ok(check)
     }
 
-    /// Converts the definition into a check on `node`. Unless the definition has a status, the check keeps the previous one,
-    /// which `before` looks up by id.
+    /// Converts the definition into a check on `node`. If the definition has no status, the check keeps its previous status,
+    /// which `before` looks up by check id.
     pub fn to_check(&self, node: &str, before: impl Fn(&str) -> Option<Status>) -> Result<Check> {
         let id = [&self.checkid, &self.id, &self.name].into_iter().find(|id| !id.is_empty()).cloned().unwrap_or_default();
         let status = match self.status.as_str() {

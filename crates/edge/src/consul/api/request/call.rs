@@ -16,14 +16,12 @@ const PARAMETER_HEADERS: [(&str, &str); 2] = [("x-consul-namespace", "ns"), ("x-
 
 /// A parsed HTTP request to the Consul API.
 pub struct ApiCall {
-    /// The HTTP method.
     pub method: Method,
     /// The percent-decoded path, without its leading slash.
     path: String,
     query: Vec<(String, String)>,
     /// Whether the `Accept` header asks for plain text.
     accepts_text: bool,
-    /// The request body.
     pub body: Bytes,
     /// The client's IP address.
     pub from: IpAddr,
@@ -98,7 +96,8 @@ impl ApiCall {
 
     /// For a blocking query, returns the index that the client has already seen, and how long to wait for a newer one.
     pub fn wait(&self) -> Result<Option<(u64, Duration)>> {
-        // The content hash that this API returns is the index at which the service last changed, in hex.
+        // The `hash` parameter can be read as an index, because the content hash that this API returns is the service's last
+        // modification index in hex.
         let hash = self.get("hash").and_then(|hash| u64::from_str_radix(hash, 16).ok());
         let index = if self.get("index") == Some("") { None } else { self.number("index")? };
         let Some(index) = hash.or(index).filter(|index| *index > 0) else { return Ok(None) };

@@ -3,14 +3,14 @@
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// Fields that can safely be ignored, because clients only send them back as they read them, or because they carry an ACL token.
+/// Fields that can safely be ignored. Clients either just echo them from an earlier response, or use them to send an ACL token.
 const HARMLESS: [&str; 9] =
     ["createindex", "modifyindex", "contenthash", "servicename", "servicetags", "type", "datacenter", "token", "writerequest"];
 /// The prefix that marks the name of a rejected field in the message of a deserialisation error.
 const MARKER: &str = "unsupported field: ";
 
 /// A catch-all for the remaining fields of an object, for use with `#[serde(flatten)]`. Deserialisation fails unless each such
-/// field is harmless or has its default value, which many clients send for every field that they support.
+/// field is listed in `HARMLESS` or has its default value. Many clients send default values for all the fields that they know.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(try_from = "Map<String, Value>")]
 pub struct NoOtherFields;

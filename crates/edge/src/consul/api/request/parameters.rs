@@ -6,12 +6,13 @@ use crate::consul::api::{ApiCall, Reply};
 use api::{Error, Result};
 use http::Method;
 
-/// The parameters that every route accepts, because clients add them to all requests. There are no ACLs, so any token is allowed
-/// everything, and `wait` has an effect only together with `index` or `hash`.
+/// The parameters that every route accepts, because clients add them to all requests. There are no ACLs, so every token has full
+/// access. `wait` has an effect only together with `index` or `hash`.
 const COMMON_PARAMETERS: [&str; 9] =
     ["dc", "datacenter", "pretty", "token", "wait", "stale", "consistent", "cached", "max_stale"];
 
-/// Parameters that a route may not support, each group with the default values that are accepted because they request nothing.
+/// Groups of parameters, each with their default values. A default value requests nothing, so it is accepted even on a route that
+/// does not support the parameter.
 const DEFAULT_VALUES: [(&[&str], &[&str]); 5] = [
     (&["ns", "namespace", "partition", "ap"], &["", "default"]),
     (&["peer", "sameness-group", "filter", "near", "tag", "node-meta", "hash"], &[""]),
@@ -60,7 +61,7 @@ fn read_route(path: &[&str]) -> Option<Route> {
     })
 }
 
-/// Returns the accepted parameters of the modifying route with this method and path.
+/// Returns the accepted parameters of the write route with this method and path.
 fn write_route(method: &Method, path: &[&str]) -> Option<Route> {
     Some(plain(match path {
         ["kv", ..] if method == Method::DELETE => &["recurse", "cas"],

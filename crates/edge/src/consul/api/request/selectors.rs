@@ -21,7 +21,8 @@ pub enum Shape {
 }
 
 impl Shape {
-    /// Returns a JSON value that has every field of this kind. Its maps with user-defined keys are empty.
+    /// Returns a sample JSON value with every field that a filter on this shape can select. Maps with user-defined keys are left
+    /// empty.
     pub fn sample(self) -> Value {
         let instance =
             Instance { node: empty_row(), service: empty_row(), checks: vec![empty_row()], status: Status::Passing, ip: None };

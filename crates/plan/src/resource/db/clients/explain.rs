@@ -58,7 +58,7 @@ fn firewall<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a [Ipv4Net]> {
     Some(template.allow.as_slice()).filter(|allow| !allow.is_empty())
 }
 
-/// Returns the first of a client's addresses if the firewall allows none of them.
+/// Returns the first of the client's addresses `own`, if the firewall allows none of them.
 fn blocked_address(firewall: &[Ipv4Net], own: &[Ipv4Addr]) -> Option<Ipv4Addr> {
     let is_admitted = own.iter().any(|address| firewall.iter().any(|range| range.contains(address)));
     own.first().copied().filter(|_| !is_admitted)
@@ -116,8 +116,8 @@ pub(crate) fn refusal_at(state: &ClusterState, address: Ipv4Addr, client: &Name)
     Some(format!("{message}; {hint}"))
 }
 
-/// Adds the databases whose firewall blocks a container or job to its `roost why` explanation. Databases that its template
-/// mentions come first.
+/// Extends the `roost why` explanation of a container or job with the databases whose firewall blocks it. Databases that the
+/// workload's template mentions come first.
 pub(crate) fn with_refusals(state: &ClusterState, target: &Target, mut why: Explanation) -> Explanation {
     let Some((owner, placement)) = instances(state, target).next().filter(|_| !state.owners.contains_key(&target.name)) else {
         return why;

@@ -1,9 +1,9 @@
-//! Resolves the named clients of a database to addresses.
+//! Resolves the clients that a database allows by name, such as jobs or servers, to addresses.
 //!
-//! The firewall gets the exact addresses and is updated when the plan changes. It drops the first packet of a connection, which
-//! the client retransmits, so an instance that starts before the firewall is updated is only delayed. The database engine would
-//! reject such a client outright. The engine's own rules therefore allow the whole cluster when clients are named, and do not
-//! change as instances come and go.
+//! The firewall gets the exact addresses, and is updated when the plan changes. An instance that connects before that update is
+//! only delayed, because the firewall drops its first packet and the client retransmits it. The database engine would reject such
+//! a client outright. When clients are named, the engine's own rules therefore allow the whole cluster, and do not change as
+//! instances come and go.
 
 pub(crate) mod explain;
 
@@ -57,8 +57,8 @@ pub(crate) fn admit(state: &ClusterState, record: &Record, mut spec: Db, before:
     db::admit(state, record, spec, before)
 }
 
-/// Resolves each client name to its kind, and returns the clients sorted. Rejects a new client that does not exist. An existing
-/// client that has since been deleted does not block other changes.
+/// Determines whether each client name means a job, container, network or server, and returns the clients sorted. Rejects a new
+/// client that does not exist. A client that was allowed earlier and has since been deleted does not block other changes.
 fn resolve(state: &ClusterState, spec: &Db, before: Option<&Db>) -> Result<Vec<DbClient>> {
     let is_known = |client: &DbClient| before.is_some_and(|before| before.clients.contains(client));
     let resolved = |client: &DbClient| if is_known(client) { Ok(client.clone()) } else { resolve_one(state, spec, client) };
@@ -80,7 +80,7 @@ fn resolve_one(state: &ClusterState, spec: &Db, client: &DbClient) -> Result<DbC
     let is_bare = matches!(client, DbClient::Named(_));
     let kinds = [
         (is_job, DbClient::Job(name.clone())),
-        // A job may have the name of the container that it was made from.
+        // A job may have the name of the container that it was made from. A name without a kind then means the job.
         (is_container && !(is_job && is_bare), DbClient::Container(name.clone())),
         (network_range(state, name).is_some(), DbClient::Network(name.clone())),
         (state.servers.contains_key(name), DbClient::Server(name.clone())),
@@ -109,12 +109,13 @@ pub(crate) fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expans
     }
     let (access, engine) = (access(state, spec), engine_ranges(state, spec));
     let mut out = db::expand(state, record, &Db { allow: engine.clone(), ..spec.clone() });
-    // A container that is temporarily closed to clients does not have the engine's ranges, so it is skipped and stays closed.
+    // Replace the ranges in `engine` with the clients' exact addresses. A container that is temporarily closed to clients does
+    // not list those ranges, so it is skipped and stays closed.
     for container in out.containers.iter_mut().filter(|container| container.template.allow.starts_with(&engine)) {
         let template = Arc::make_mut(&mut container.template);
         template.allow = [&access.firewall[..], &template.allow[engine.len()..]].concat();
-        // Only the primary joins the networks. The replica must reach the primary from the address that replication is allowed
-        // from.
+        // Only the primary joins the clients' networks, because the replica must connect to it from the address that is allowed
+        // to replicate.
         let joined = access.networks.iter().take(Attachment::MAX_PER_POD).filter(|_| container.name == record.name);
         template.attachments.extend(joined.map(|network| Attachment {
             network: network.clone(),
@@ -135,8 +136,8 @@ fn cluster_ranges(state: &ClusterState) -> Vec<Ipv4Net> {
     state.cluster.iter().map(|cluster| cluster.range).chain(further).collect()
 }
 
-/// Returns a database's explicitly allowed ranges, plus the ranges of the clients that are a server, a network or the whole
-/// cluster.
+/// Returns the address ranges that a database allows explicitly, plus the range of each allowed server or network, or of the
+/// whole cluster if that is allowed.
 fn allowed_ranges(state: &ClusterState, spec: &Db) -> Vec<Ipv4Net> {
     let of_client = |client: &DbClient| match client {
         DbClient::Cluster => cluster_ranges(state),
@@ -170,7 +171,7 @@ fn access(state: &ClusterState, spec: &Db) -> Access {
     Access { firewall: firewall.into_iter().collect(), networks: networks_to_join(state, &spec.server, &spec.clients) }
 }
 
-/// Whether a client entry matches this instance.
+/// Whether the entry `client` of a database's allow list covers this instance.
 fn matches_instance(state: &ClusterState, client: &DbClient, owner: Owner<'_>, placement: &Placement) -> bool {
     match (client, owner) {
         (DbClient::Job(name), Owner::Job(own)) => name == own,

@@ -17,9 +17,10 @@ pub struct MissingBackend<'a> {
     pub name: String,
     /// Whether the backend refers to a service, as opposed to a job or container.
     pub is_service: bool,
-    /// The existing names of the kind that the backend refers to.
+    /// The names of all existing services if the backend refers to a service, or else of all workloads.
     pub known: BTreeSet<&'a str>,
-    /// Whether a job or container has the name of the missing service, or the reverse.
+    /// Whether the name exists as the other kind: a job or container where a service was meant, or a service where a job or
+    /// container was meant.
     pub is_other_kind: bool,
 }
 
@@ -48,7 +49,8 @@ fn site_targets(site: &Site) -> impl Iterator<Item = (&str, BackendTarget)> {
         .filter_map(|(path, to)| if let Destination::Backend(backend) = to { Some((path, backend.place)) } else { None })
 }
 
-/// Returns the backends that refer to a workload or service that their load balancer, site or path did not refer to before.
+/// Returns the backends that are new in `spec`. A backend is new if its load balancer, site or path did not refer to the same
+/// workload or service in `before`.
 fn added_backends(state: &ClusterState, spec: &Spec, before: Option<&Spec>) -> Vec<(BackendTarget, Reference)> {
     let new = |now: Vec<(&str, BackendTarget)>, old: Vec<(&str, BackendTarget)>| -> Vec<(BackendTarget, Reference)> {
         let old: BTreeSet<_> =
@@ -69,8 +71,8 @@ fn added_backends(state: &ClusterState, spec: &Spec, before: Option<&Spec>) -> V
     changed.flat_map(|(site, old)| new(site_targets(site).collect(), old.into_iter().flat_map(site_targets).collect())).collect()
 }
 
-/// Returns the first backend that `spec` adds to `before` and that refers neither to anything in the cluster nor to one of the
-/// `registered` services.
+/// Returns the first backend that is new in `spec`, compared with `before`, and whose target does not exist in the cluster or
+/// among the `registered` services.
 ///
 /// A stopped container, a job without instances and a service without healthy instances all count as existing.
 pub fn missing_backend<'a>(

@@ -30,9 +30,9 @@ pub struct Member {
     pub target: String,
     /// The name of the backend, if it has one.
     pub label: Option<Name>,
-    /// The member's relative share of the requests.
+    /// The share of requests that this address gets, relative to the other backend addresses.
     pub weight: u8,
-    /// Whether this is a fixed container address in the cluster that no healthy container currently has.
+    /// Whether the target is a fixed container address in the cluster at which no healthy container is running at the moment.
     pub vacant: bool,
 }
 
@@ -47,14 +47,14 @@ impl Member {
         self.target.split(':').next().filter(|_| self.address().is_none())
     }
 
-    /// Returns the member's server name in the HAProxy configuration. The name includes the address, so it changes when the
+    /// Returns this backend's server name in the HAProxy configuration. The name includes the address, so it changes when the
     /// address does.
     pub fn name(&self) -> String {
         self.label.as_ref().map_or_else(|| self.target.clone(), |label| format!("{label}:{}", self.target))
     }
 }
 
-/// Resolves backends to their members in one cluster state. Each index is built on first use.
+/// Resolves backends to their addresses in one cluster state. Each lookup table is built on first use.
 pub struct Resolver<'a> {
     state: &'a ClusterState,
     view: OnceCell<ClusterView<'a>>,
@@ -76,13 +76,13 @@ impl<'a> Resolver<'a> {
         self.view.get_or_init(|| ClusterView::new(self.state, Timestamp::default()))
     }
 
-    /// Resolves several backends to their members, without duplicate addresses.
+    /// Resolves several backends to their addresses, without duplicates.
     pub fn pool(&self, backends: &[Backend]) -> Vec<Member> {
         let mut seen = BTreeSet::new();
         backends.iter().flat_map(|backend| self.members(backend)).filter(|member| seen.insert(member.target.clone())).collect()
     }
 
-    /// Resolves one backend to its members.
+    /// Resolves one backend to its addresses.
     pub fn members(&self, backend: &Backend) -> Vec<Member> {
         let member = |target: String, vacant| Member { target, label: backend.label.clone(), weight: backend.weight, vacant };
         let found = match &backend.place {
@@ -97,8 +97,8 @@ impl<'a> Resolver<'a> {
         found.into_iter().map(|at| member(at.to_string(), false)).collect()
     }
 
-    /// Resolves a host name to the instances of the service, job or container that it names. Otherwise returns, as the error, the
-    /// name to look up in DNS.
+    /// Resolves a host name to the instances of the service, job or container that it names. If it names none of these, `Err`
+    /// holds the name to look up in DNS.
     fn resolve_host(&self, host: &str, port: u16) -> Result<Vec<SocketAddrV4>, String> {
         if let Some(service) = service_name(host) {
             return Ok(self.resolve_service(&service, Some(port)));
@@ -118,7 +118,7 @@ impl<'a> Resolver<'a> {
 
     fn resolve_workload(&self, name: &str, port: Option<u16>) -> Option<Vec<SocketAddrV4>> {
         let all = self.workloads.get_or_init(|| {
-            // A job wins over its base container if they have the same name.
+            // If a job has the same name as the container that it was created from, the job wins.
             let all: Vec<_> = workload::workloads(self.state).collect();
             all.into_iter().rev().map(|workload| (workload.name.as_str(), workload)).collect()
         });

@@ -12,8 +12,8 @@ const HOPS_MAX: u8 = 8;
 const FORGEABLE: [&str; 7] =
     ["X-Real-IP", "X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "X-Forwarded-Port", "Forwarded", "Proxy"];
 
-/// Returns the name and content of the file with the trusted proxy ranges. The name contains a hash of the ranges, because the
-/// control script reloads HAProxy only when a line of its configuration changes.
+/// Returns the name and content of the file that lists the trusted proxy ranges. The name contains a hash of the ranges, because
+/// the control script reloads HAProxy only when a line of the main configuration changes.
 pub fn trusted_file(options: &HttpOptions) -> Option<(String, String)> {
     let text: String = options.trusted_proxies.iter().map(|range| format!("{}\n", range.trunc())).collect();
     (!text.is_empty()).then(|| (format!("trusted-{:016x}.lst", crate::resource::fingerprint(text.as_bytes())), text))
@@ -29,7 +29,8 @@ pub fn client_rules(options: &HttpOptions) -> Vec<String> {
             rules.push(format!("set-var(txn.forwarded) str({scheme}) if {trusted} {said}"));
         }
         rules.push("set-var(txn.scheme) var(txn.forwarded)".to_owned());
-        // An entry that is not an address ends the search, because no trusted proxy vouches for the entries before it.
+        // An `X-Forwarded-For` entry that is not an address ends the search for the client, because no trusted proxy vouches for
+        // the entries before it.
         rules.push("set-var(txn.hops) int(0)".to_owned());
         for hop in 1..=HOPS_MAX {
             let entry = format!("req.hdr_ip(X-Forwarded-For,-{hop})");
@@ -82,8 +83,8 @@ pub fn rewrites(spec: &Lb) -> Vec<String> {
         .collect()
 }
 
-/// Adds the rules that strip `prefix` from request paths and restore it in the backend's redirects, unless the application has
-/// already added it.
+/// Adds the rules that strip `prefix` from request paths, and put it back into the backend's redirects. A redirect that already
+/// has the prefix is left alone.
 fn strip_prefix(prefix: &str, request: &mut Vec<String>, response: &mut Vec<String>) {
     let (pattern, stripped) = (prefix.replace('.', "[.]"), "{ var(txn.origin) -m found }");
     let dots = r"'(/|%2f|%5c|\x5c)([.]|%2e){2}(/|%2f|%5c|\x5c|;|$)'";
@@ -102,8 +103,8 @@ fn strip_prefix(prefix: &str, request: &mut Vec<String>, response: &mut Vec<Stri
     ]);
 }
 
-/// Returns a rule that removes the headers in every spelling, with hyphens or underscores, that an application may treat as the
-/// same name.
+/// Returns a rule that removes these headers, whether they are spelt with hyphens or underscores. An application may treat both
+/// spellings as the same name.
 fn remove_spellings(names: &[&str]) -> String {
     let pattern = |name: &&str| canonical(name).replace('-', "[-_]");
     format!("del-header '^({})$' -m reg", names.iter().map(pattern).collect::<Vec<_>>().join("|"))

@@ -7,7 +7,8 @@ use super::backends::Member;
 use crate::resource::config_dir::{ConfigDir, Https, ca_file, https_port_suffix};
 use api::resource::{Lb, frontend::backend::Scheme, lb::Traffic};
 
-/// The health check options. A backend is checked every second, and is marked down if a failed check fails again 200 ms later.
+/// The health check options. A backend is checked every second. After a failure it is checked again 200 ms later, and is marked
+/// down if that check fails too.
 const HEALTH_CHECK_OPTIONS: &str = "check inter 1s fastinter 200ms fall 2 rise 1";
 /// Buffer settings that fit the largest allowed set of header rules. By default HAProxy reserves 1 kB for header rewrites, and
 /// returns status 500 when that is too little.
@@ -108,8 +109,8 @@ fn backend(spec: &Lb, pool: &[Member]) -> String {
         let host = spec.http.host_header().or(spec.url.as_deref()).unwrap_or("localhost").trim_start_matches("*.");
         lines.extend(["option httpchk".to_owned(), format!("http-check send meth GET uri {path} ver HTTP/1.1 hdr Host {host}")]);
     }
-    // Repeating the options in a comment forces a reload when they change. For running servers, the control script compares only
-    // the weights.
+    // The server options are repeated in a comment line, so that changing them forces a reload. In the `server` lines of running
+    // backends, the control script compares only the weights.
     let proxy = if spec.proxy_protocol { " send-proxy-v2 check-send-proxy" } else { "" };
     lines.push(format!("# {HEALTH_CHECK_OPTIONS}{proxy}{}", transport(spec, None)));
     lines.extend(pool.iter().map(|member| {

@@ -39,8 +39,8 @@ impl<'a> Rewrite<'a> {
         block(&format!("map $request_uri {}", self.variable()), &format!("\"{dots}\" '';\n\"{own}\" {base}/$1;\n"))
     }
 
-    /// Generates the directives that reverse the rewrite in the backend's redirects, unless the application has already added the
-    /// prefix.
+    /// Generates the directives that reverse the path rewrite in the backend's redirects. A redirect that already has the prefix
+    /// is left alone.
     fn redirects(self, trust: &TrustedProxies) -> String {
         let Self { prefix, base } = self;
         let own = format!("{}://$host$asked_port", trust.scheme());
@@ -59,8 +59,8 @@ fn escaped(path: &str) -> String {
     path.replace('.', "[.]")
 }
 
-/// Generates all `location` blocks of a host. `inherited` is the set of trusted proxies that the request headers of the `http`
-/// block were generated for.
+/// Generates all `location` blocks of a host. `inherited` is the set of trusted proxies that the header directives in the
+/// enclosing `http` block assume.
 pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies) -> String {
     let mut text = String::new();
     if host.routes.iter().all(|(path, _)| !path.is_empty()) {

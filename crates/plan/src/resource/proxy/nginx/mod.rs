@@ -68,7 +68,7 @@ pub enum Route {
     Redirect(String),
 }
 
-/// The members that share the requests of a route.
+/// The backend addresses that share the requests of a route.
 pub struct Pool {
     pub members: Vec<Member>,
     pub scheme: Scheme,
@@ -135,13 +135,14 @@ impl Nginx<'_> {
         text + &headers::response(&none.response_headers) + &headers::timeouts(&none) + &trust.real_ip()
     }
 
-    /// Returns the proxies that a host trusts, if it adds any to those that all hosts trust.
+    /// Returns all proxies that a virtual host trusts, or `None` if it trusts only those that every host trusts.
     fn own_trust(&self, host: &Host<'_>) -> Option<TrustedProxies> {
         let own = &host.site?.http.trusted_proxies;
         (!own.is_empty()).then(|| TrustedProxies::from_lists(&[self.trusted_proxies, own]))
     }
 
-    /// Generates the `upstream` blocks. Sites with the same members share an upstream, and therefore its open connections.
+    /// Generates the `upstream` blocks. Sites with the same backend addresses share an upstream, and therefore its open
+    /// connections.
     fn upstreams(&self) -> String {
         let mut blocks = BTreeSet::new();
         for host in &self.hosts {
@@ -224,7 +225,7 @@ impl Host<'_> {
 }
 
 impl Route {
-    /// The route to the members of a backend.
+    /// Creates the route that passes requests to `members`, the resolved addresses of `backend`.
     pub fn from_backend(backend: &Backend, members: Vec<Member>) -> Self {
         Self::Pool(Pool { members, scheme: backend.scheme, path: backend.path.clone() })
     }

@@ -1,5 +1,5 @@
-//! Generates Nginx `upstream` blocks. Nginx reaches a pool's members directly, or through a local relay server that resolves a
-//! host name.
+//! Generates Nginx `upstream` blocks. Nginx reaches a backend either directly, or through a relay: a local `server` block that
+//! resolves the backend's host name.
 
 use super::{
     Pool, block, fingerprint,
@@ -16,8 +16,8 @@ pub struct Upstream<'a> {
     pool: &'a Pool,
     options: &'a HttpOptions,
     host: &'a str,
-    /// Whether every member is reached through a relay. TLS is a setting of the whole pool, so if a relay handles TLS for one
-    /// member, relays must handle it for all.
+    /// Whether every backend is reached through a relay (a local `server` block). TLS is a setting of the whole upstream, so if a
+    /// relay handles TLS for one backend, relays must handle it for all.
     relays_all: bool,
 }
 
@@ -65,8 +65,8 @@ impl<'a> Upstream<'a> {
         format!("pool{:016x}", fingerprint(identity.as_bytes()))
     }
 
-    /// Generates the `server` lines of the upstream. Members without a healthy container are marked as down, unless that applies
-    /// to all of them, in which case trying them costs nothing.
+    /// Generates the `server` lines of the upstream. A backend address without a healthy container is marked as down. If no
+    /// address has one, none is marked, because trying them costs nothing.
     fn members(&self) -> String {
         let any = self.pool.members.iter().any(|member| !member.vacant);
         let line = |member: &Member| {
@@ -92,11 +92,11 @@ impl<'a> Upstream<'a> {
         lines.iter().map(|line| format!("{}_ssl_{line};\n", self.module().directive_prefix())).collect()
     }
 
-    /// Generates the body of a member's relay server, if the member needs one.
+    /// Generates the body of the local `server` block that relays requests to this backend, if the backend needs one.
     ///
-    /// An upstream resolves a host name only once, and Nginx does not start if that fails. Each host name therefore gets a relay
-    /// server, which resolves it for each request and closes the connection on failure, so that the next member is tried. The
-    /// route's idle timeout applies in front of the relay, so the relay itself uses the maximum.
+    /// An upstream resolves a host name only once, and Nginx does not start if that fails. Each host name therefore gets a relay,
+    /// which resolves the name for each request. On failure the relay closes the connection, so that the next backend is tried.
+    /// The route's idle timeout applies in front of the relay, so the relay itself uses the maximum timeout.
     fn relay(&self, member: &Member) -> Option<String> {
         if member.address().is_some() && !self.relays_all {
             return None;

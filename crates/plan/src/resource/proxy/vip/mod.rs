@@ -13,8 +13,8 @@ use std::net::{IpAddr, Ipv4Addr};
 /// The VRRP priority of the preferred server. All priorities are high, because a backup with a lower priority waits longer before
 /// it takes over (RFC 3768, 6.1).
 const PRIORITY: usize = 250;
-/// The amount subtracted from the priority of a server whose Nginx or HAProxy does not respond. It exceeds the spread of all
-/// priorities.
+/// The amount subtracted from the VRRP priority of a server whose Nginx or HAProxy does not respond. It exceeds the difference
+/// between any two servers' priorities.
 const UNRESPONSIVE_PENALTY: usize = 100;
 
 /// Rejects a floating IP whose address is already in use or has changed, and chooses its VRRP virtual router id.

@@ -56,8 +56,8 @@ fn all_architectures() -> [BTreeMap<&'static str, u32>; 2] {
 
 #[test]
 fn common_calls_are_allowed_on_every_architecture() {
-    // Each row lists variants of one operation. Older architectures have all of them, and newer ones only the last. A C library
-    // uses the first that its headers define.
+    // Each row lists the system calls for one operation. Older architectures have all of them, and newer ones only the last. A C
+    // library uses the first call that its headers define.
     let forms: [&[&str]; 20] = [
         &["rename", "renameat", "renameat2"],
         &["chmod", "fchmodat", "fchmodat2"],
