@@ -109,7 +109,8 @@ impl State {
     fn with_references(&self, keep: &BTreeSet<Digest>) -> BTreeSet<Digest> {
         let mut all = keep.clone();
         let mut next: Vec<&Digest> = keep.iter().collect();
-        while let Some(held) = next.pop().and_then(|digest| self.held.get(digest)) {
+        while let Some(digest) = next.pop() {
+            let Some(held) = self.held.get(digest) else { continue };
             next.extend(held.references.iter().filter(|inner| all.insert((*inner).clone())));
         }
         all

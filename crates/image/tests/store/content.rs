@@ -175,6 +175,9 @@ fn an_index_is_stored_whole_and_the_local_platform_runs() {
     // Keeping an index also keeps all its images.
     store.store.prune(&[sha(&index)]).unwrap().discard().unwrap();
     assert!(store.store.size(&other).is_some() && store.store.size(&own).is_some());
+    // That also holds when the list has a digest that no client has pushed.
+    store.store.prune(&[sha(&index), format!("sha256:{}", "f".repeat(64))]).unwrap().discard().unwrap();
+    assert!(store.store.size(&other).is_some() && store.store.size(&own).is_some());
     let mut archive = Vec::new();
     store.store.export(&sha(&index), "web:1", ArchiveFormat::Oci, &mut archive).unwrap();
     let text = String::from_utf8_lossy(&archive);
