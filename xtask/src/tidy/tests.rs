@@ -18,7 +18,7 @@ const GOOD: [(&str, &str); 8] = [
     ("docs/dependencies.md", "| crate | why |\n|---|---|\n| `serde` | values |\n| `libc` | calls |\n"),
 ];
 
-const TABLE: &str = "# The house\n\n## The import table\n\n| crate | purpose | may import |\n|---|---|---|\n\
+const TABLE: &str = "# Architecture\n\n## The import table\n\n| crate | purpose | may import |\n|---|---|---|\n\
     | `api` | values | – |\n| `base` | loops | – |\n| `store` | keys | `api`, `base` |\n";
 
 fn create_workspace(changes: &[(&str, &str)]) -> TempDir {
