@@ -14,8 +14,8 @@ use std::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The number of bytes at the start of a response that a [`Failure`] keeps.
-const MAX_RECORDED_BYTES: usize = 1024;
+/// The number of bytes after which [`status_line`] stops waiting for the end of the line.
+const MAX_STATUS_LINE_BYTES: usize = 1024;
 
 /// A request that is ready to be sent.
 pub type Request = http::Request<Full<Bytes>>;
@@ -26,14 +26,6 @@ pub struct Response {
     pub headers: HeaderMap,
     /// The start of the body, up to the limit that the caller set.
     pub body: String,
-}
-
-/// The failure of a request for which no complete status line and headers were received.
-pub struct Failure {
-    /// The cause, for the output of the check.
-    pub message: String,
-    /// The first bytes that the server sent, if any.
-    pub received: Vec<u8>,
 }
 
 /// The method and target of an HTTP request.
@@ -67,10 +59,21 @@ fn escape(target: &str) -> String {
 }
 
 /// Sends the request, and reads the response head and up to `max_body` bytes of the body.
-pub async fn send(stream: Box<dyn Stream>, request: Request, max_body: usize) -> Result<Response, Failure> {
-    let mut stream = Recorder { stream, has_written: false, reader: None, received: Vec::new() };
-    let response = exchange(&mut stream, request, max_body).await;
-    response.map_err(|error| Failure { message: error.to_string(), received: stream.received })
+pub async fn send(stream: Box<dyn Stream>, request: Request, max_body: usize) -> Result<Response, String> {
+    let mut stream = Recorder { stream, has_written: false, reader: None, first_line: None };
+    exchange(&mut stream, request, max_body).await.map_err(|error| error.to_string())
+}
+
+/// Sends the request, and returns the start of the response as soon as its first line is complete.
+///
+/// The rest may be malformed or never arrive, as with `echo 'HTTP/1.1 200 OK' | nc -l`.
+pub async fn status_line(stream: Box<dyn Stream>, request: Request) -> Result<Vec<u8>, String> {
+    let mut stream = Recorder { stream, has_written: false, reader: None, first_line: Some(Vec::new()) };
+    let response = exchange(&mut stream, request, 0).await;
+    match (stream.first_line.unwrap_or_default(), response) {
+        (line, Err(error)) if line.is_empty() => Err(error.to_string()),
+        (line, _) => Ok(line),
+    }
 }
 
 async fn exchange(stream: &mut Recorder, request: Request, max_body: usize) -> hyper::Result<Response> {
@@ -105,7 +108,8 @@ struct Recorder {
     stream: Box<dyn Stream>,
     has_written: bool,
     reader: Option<Waker>,
-    received: Vec<u8>,
+    /// If set, this collects the start of the response, and the stream ends after the first line.
+    first_line: Option<Vec<u8>>,
 }
 
 impl AsyncRead for Recorder {
@@ -114,10 +118,14 @@ impl AsyncRead for Recorder {
             self.reader = Some(context.waker().clone());
             return Poll::Pending;
         }
+        if self.first_line.as_ref().is_some_and(|line| line.contains(&b'\n') || line.len() >= MAX_STATUS_LINE_BYTES) {
+            return Poll::Ready(Ok(()));
+        }
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-        let free = MAX_RECORDED_BYTES - self.received.len();
-        self.received.extend(buffer.filled()[before..].iter().take(free));
+        if let Some(line) = &mut self.first_line {
+            line.extend_from_slice(&buffer.filled()[before..]);
+        }
         Poll::Ready(Ok(()))
     }
 }
@@ -147,7 +155,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     /// Sends a request to a server that has already written `response`. Returns the result and the request as the server read it.
-    async fn probe(target: &str, response: &str) -> (Result<Response, Failure>, String) {
+    async fn probe(target: &str, response: &str) -> (Result<Response, String>, String) {
         let (client, mut server) = tokio::io::duplex(4096);
         server.write_all(response.as_bytes()).await.unwrap();
         server.shutdown().await.unwrap();
@@ -162,15 +170,22 @@ mod tests {
     #[tokio::test]
     async fn a_response_may_arrive_before_the_request() {
         let (result, sent) = probe("/a b?q=é", "HTTP/1.0 200 OK\n\nhealthy").await;
-        let response = result.ok().unwrap();
+        let response = result.unwrap();
         assert_eq!((response.status.as_u16(), response.body.as_str()), (200, "heal"));
         assert_eq!(sent, "GET /a%20b?q=%C3%A9 HTTP/1.1\r\nHost: web\r\nConnection: close\r\nAccept: text/plain\r\n\r\n");
     }
 
     #[tokio::test]
-    async fn a_failure_keeps_what_the_server_sent() {
-        for response in ["HTTP/1.1 200 OK\r\n", "SSH-2.0-OpenSSH\r\n", ""] {
-            assert_eq!(probe("/", response).await.0.err().unwrap().received, response.as_bytes());
+    async fn the_status_line_is_returned_while_the_connection_stays_open() {
+        for response in ["HTTP/1.1 200 OK\r\n", "HTTP/1.1 200 OK\r\n\r\n", "SSH-2.0-OpenSSH\r\n", ""] {
+            let (client, mut server) = tokio::io::duplex(4096);
+            server.write_all(response.as_bytes()).await.unwrap();
+            if response.is_empty() {
+                server.shutdown().await.unwrap();
+            }
+            let request = request(Line { method: "GET", target: "/" }, &[], &BTreeMap::new(), "").unwrap();
+            let line = tokio::time::timeout(std::time::Duration::from_secs(10), status_line(Box::new(client), request)).await;
+            assert_eq!(line.unwrap().ok(), (!response.is_empty()).then(|| response.as_bytes().to_vec()));
         }
     }
 }

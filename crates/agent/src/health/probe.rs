@@ -204,7 +204,7 @@ async fn http_with_options(address: SocketAddrV4, path: &str, host: &str, option
     let stream =
         if options.tls { healthcheck::tls::connect(stream, host, Trust::Any, "http/1.1").await? } else { Box::new(stream) };
     let max_body = if options.body.is_some() { MAX_BODY_BYTES } else { 0 };
-    let response = client::send(stream, request, max_body).await.map_err(|failure| failure.message)?;
+    let response = client::send(stream, request, max_body).await?;
     options.failure_reason(response.status.as_u16(), &response.body).map_or(Ok(()), Err)
 }
 
@@ -212,16 +212,8 @@ async fn http_with_options(address: SocketAddrV4, path: &str, host: &str, option
 /// malformed.
 async fn http(address: Ipv4Addr, port: u16, path: &str, host: &str) -> Result<(), String> {
     let stream = connect(address, port).await?;
-    let result = match client::send(Box::new(stream), http_request(path, host, &HttpOptions::default())?, 0).await {
-        Ok(response) => check_status_code(response.status.as_u16()),
-        Err(failure) if failure.received.is_empty() => Err(failure.message),
-        Err(failure) => check_status_line(&failure.received),
-    };
-    result.map_err(|why| format!("http {address}:{port}{path}: {why}"))
-}
-
-fn check_status_code(code: u16) -> Result<(), String> {
-    if (200..=399).contains(&code) { Ok(()) } else { Err(format!("status {code}")) }
+    let line = client::status_line(Box::new(stream), http_request(path, host, &HttpOptions::default())?).await;
+    line.and_then(|line| check_status_line(&line)).map_err(|why| format!("http {address}:{port}{path}: {why}"))
 }
 
 /// Accepts a status line with a code from 200 to 399, as documented for [`Probe::Http`].
@@ -229,7 +221,8 @@ fn check_status_line(answer: &[u8]) -> Result<(), String> {
     let line = String::from_utf8_lossy(answer.split(|byte| *byte == b'\n').next().unwrap_or_default()).trim().to_owned();
     let code = line.strip_prefix("HTTP/1.").and_then(|rest| rest.split(' ').nth(1)).and_then(|code| code.parse::<u16>().ok());
     match code {
-        Some(code) => check_status_code(code),
+        Some(200..=399) => Ok(()),
+        Some(code) => Err(format!("status {code}")),
         None => Err(format!("answered {:?}, which is not HTTP", line.chars().take(60).collect::<String>())),
     }
 }

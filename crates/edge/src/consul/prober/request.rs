@@ -124,7 +124,7 @@ pub fn validate(request: &Request) -> Result<(), String> {
 async fn send(url: &Uri, request: &Request) -> Result<Response, String> {
     let message = build(url, request)?;
     let stream = open(url, request, "http/1.1").await?;
-    client::send(stream, message, MAX_BODY_OUTPUT).await.map_err(|failure| failure.message)
+    client::send(stream, message, MAX_BODY_OUTPUT).await
 }
 
 #[cfg(test)]
