@@ -1,8 +1,9 @@
 //! The only access to clocks and randomness. `clippy.toml` bans direct calls elsewhere, so that tests can control them.
 
+use crate::simulation::{self, ProcessClocks};
 use std::{
     sync::{
-        OnceLock,
+        LazyLock,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
@@ -11,9 +12,20 @@ use std::{
 /// The number of milliseconds that tests have added to the wall clock.
 static SHIFT: AtomicU64 = AtomicU64::new(0);
 
+fn with_clocks<T>(read: impl FnOnce(&ProcessClocks) -> T) -> T {
+    static REAL: LazyLock<ProcessClocks> = LazyLock::new(ProcessClocks::default);
+    match simulation::installed() {
+        Some(environment) => read(&environment.clocks()),
+        None => read(&REAL),
+    }
+}
+
 /// Returns the wall-clock time in milliseconds since the Unix epoch.
 #[allow(clippy::disallowed_methods, reason = "this is the one permitted wrapper")]
 pub fn now_millis() -> u64 {
+    if let Some(environment) = simulation::installed() {
+        return environment.wall_millis();
+    }
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX).saturating_add(SHIFT.load(Ordering::Relaxed))
 }
@@ -21,14 +33,27 @@ pub fn now_millis() -> u64 {
 /// Returns milliseconds since the Unix epoch on a monotonic clock. It reads the wall clock on the first call and ignores later
 /// adjustments, so use it only to compare times within one process.
 pub fn steady_millis() -> u64 {
-    static BEGIN: OnceLock<(Instant, u64)> = OnceLock::new();
-    let (begin, millis) = BEGIN.get_or_init(|| (instant(), now_millis()));
-    millis.saturating_add(u64::try_from(begin.elapsed().as_millis()).unwrap_or(u64::MAX))
+    let (begin, millis) = with_clocks(|clocks| *clocks.steady_origin.get_or_init(|| (instant(), now_millis())));
+    millis.saturating_add(u64::try_from(instant().saturating_duration_since(begin).as_millis()).unwrap_or(u64::MAX))
+}
+
+/// Returns the time of [`steady_millis`], plus whatever [`advance_logical_to`] has added in this process.
+pub fn logical_millis() -> u64 {
+    steady_millis().saturating_add(with_clocks(|clocks| clocks.logical_offset.load(Ordering::Relaxed)))
+}
+
+/// Moves [`logical_millis`] forward, if necessary, so that it is not earlier than `millis`. Other clocks are not affected.
+pub fn advance_logical_to(millis: u64) {
+    let behind = millis.saturating_sub(steady_millis());
+    with_clocks(|clocks| clocks.logical_offset.fetch_max(behind, Ordering::Relaxed));
 }
 
 /// Returns the milliseconds since the machine booted, including time suspended. This clock is the same for all processes and
 /// cannot be set.
 pub fn boot_millis() -> u64 {
+    if let Some(environment) = simulation::installed() {
+        return environment.boot_millis();
+    }
     let since = nix::time::ClockId::CLOCK_BOOTTIME.now().map_or(Duration::ZERO, Duration::from);
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
@@ -36,7 +61,7 @@ pub fn boot_millis() -> u64 {
 /// Returns the current monotonic time, for measuring durations.
 #[allow(clippy::disallowed_methods, reason = "this is the one permitted wrapper")]
 pub fn instant() -> Instant {
-    Instant::now()
+    if simulation::installed().is_some() { timer().into_std() } else { Instant::now() }
 }
 
 /// Returns the current time on Tokio's timer clock, which tests can pause and advance.
@@ -51,9 +76,8 @@ pub fn timer() -> tokio::time::Instant {
 /// Tasks whose periods are equal or multiples of each other therefore wake the process together. On an idle server, waking the
 /// process costs more than running most of those tasks.
 pub fn next_tick(period: Duration) -> tokio::time::Instant {
-    static BEGIN: OnceLock<tokio::time::Instant> = OnceLock::new();
     let now = timer();
-    let since = now.saturating_duration_since(*BEGIN.get_or_init(timer));
+    let since = now.saturating_duration_since(with_clocks(|clocks| *clocks.tick_origin.get_or_init(timer)));
     let beyond = since.saturating_add(period / 2).as_nanos() % period.as_nanos().max(1);
     let left = period.saturating_sub(Duration::from_nanos(u64::try_from(beyond).unwrap_or(0)));
     now + period / 2 + left
@@ -69,8 +93,11 @@ pub fn shift_clock(millis: u64) {
 pub fn random_bytes<const N: usize>() -> [u8; N] {
     use rand::Rng as _;
     let mut bytes = [0; N];
-    #[allow(clippy::disallowed_methods, reason = "this is the one permitted wrapper")]
-    rand::rng().fill_bytes(&mut bytes);
+    match simulation::installed() {
+        Some(environment) => environment.fill_random(&mut bytes),
+        #[allow(clippy::disallowed_methods, reason = "this is the one permitted wrapper")]
+        None => rand::rng().fill_bytes(&mut bytes),
+    }
     bytes
 }
 
@@ -82,6 +109,14 @@ pub fn seed() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_logical_clock_only_moves_forward_and_leaves_the_steady_clock_alone() {
+        let later = steady_millis() + 3_600_000;
+        advance_logical_to(later);
+        advance_logical_to(0);
+        assert!(logical_millis() >= later && steady_millis() < later);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn ticks_of_related_periods_coincide() {

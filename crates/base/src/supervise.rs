@@ -1,15 +1,20 @@
 //! Supervised async tasks. This is the only module that spawns tasks. Tasks belong to a group, called a scope. If a long-running
 //! task (a component) exits, its whole scope stops and reports the reason.
 
+use crate::simulation;
 use std::{
     any::Any,
     future::Future,
     panic::{AssertUnwindSafe, catch_unwind},
+    pin::{Pin, pin},
     sync::Arc,
     task::Poll,
     time::Duration,
 };
-use tokio::sync::{Mutex, watch};
+use tokio::{
+    runtime::Handle,
+    sync::{Mutex, oneshot, watch},
+};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// A group of tasks that are stopped together. Clones refer to the same group.
@@ -111,13 +116,26 @@ impl Scope {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.tracker.spawn(future);
+        // Boxing here keeps each kind of task from being compiled once for Tokio and once for the simulation.
+        let task: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(self.tracker.track_future(future));
+        match simulation::installed() {
+            Some(environment) => environment.spawn(task),
+            None => drop(tokio::spawn(task)),
+        }
     }
 
-    /// Runs blocking work on Tokio's blocking thread pool and returns its result. Fails if the work panics.
+    /// Runs blocking work on Tokio's blocking thread pool and returns its result. Fails if the work panics. The work must wait
+    /// only through [`block_on`] and [`block_for`], because a simulation runs it on the thread of all other tasks.
     #[allow(clippy::disallowed_methods, reason = "this is the one permitted wrapper")]
     pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-        tokio::task::spawn_blocking(work).await.map_err(|e| format!("blocking task: {e}"))
+        if simulation::installed().is_none() {
+            return tokio::task::spawn_blocking(work).await.map_err(|e| format!("blocking task: {e}"));
+        }
+        let (sender, result) = oneshot::channel();
+        if let Some(environment) = simulation::installed() {
+            environment.spawn_blocking(Box::new(move || drop(sender.send(work()))));
+        }
+        result.await.map_err(|_| "blocking task: it panicked".to_owned())
     }
 
     /// Signals all tasks in the scope to stop, without waiting for them.
@@ -137,6 +155,26 @@ impl Scope {
         self.tracker.close();
         self.tracker.wait().await;
         self.failure.lock().await.take().map_or(Ok(()), Err)
+    }
+}
+
+/// Waits for a future from within [`Scope::blocking`].
+pub fn block_on<T>(runtime: &Handle, future: impl Future<Output = T>) -> T {
+    let Some(environment) = simulation::installed() else { return runtime.block_on(future) };
+    let (mut future, mut output) = (pin!(future), None);
+    loop {
+        environment.block_on(pin!(async { output = Some(future.as_mut().await) }));
+        if let Some(output) = output.take() {
+            return output;
+        }
+    }
+}
+
+/// Sleeps from within [`Scope::blocking`].
+pub fn block_for(duration: Duration) {
+    match simulation::installed() {
+        Some(environment) => environment.block_on(pin!(tokio::time::sleep(duration))),
+        None => std::thread::sleep(duration),
     }
 }
 

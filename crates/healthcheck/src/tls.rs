@@ -12,7 +12,6 @@ use rustls::{
     server::ParsedCertificate,
 };
 use std::sync::{Arc, LazyLock};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// The CA certificates that this machine trusts. They are loaded once, because checks repeat every few seconds.
@@ -32,7 +31,12 @@ pub enum Trust<'a> {
 
 /// Performs the TLS handshake on a connection. `name` is sent as the server name and checked against the certificate. `protocol`
 /// is offered through ALPN.
-pub async fn connect(stream: TcpStream, name: &str, trust: Trust<'_>, protocol: &str) -> Result<Box<dyn Stream>, String> {
+pub async fn connect(
+    stream: impl Stream + 'static,
+    name: &str,
+    trust: Trust<'_>,
+    protocol: &str,
+) -> Result<Box<dyn Stream>, String> {
     let server = ServerName::try_from(name.trim_matches(['[', ']']).to_owned());
     let server = server.map_err(|_| format!("{name:?} is not a host name or an IP address"))?;
     let authorities = match trust {

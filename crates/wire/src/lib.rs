@@ -14,6 +14,7 @@ pub mod identity;
 pub mod join_token;
 pub mod metrics;
 pub mod server;
+pub mod transport;
 pub mod web_request;
 pub mod webhook;
 

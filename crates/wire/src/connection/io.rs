@@ -1,8 +1,8 @@
 //! Byte streams: connecting with timeouts, closing without a reset, and the stream that follows an HTTP upgrade.
 
-use crate::connection::{
-    tcp::Tcp,
-    tls::{Remote, explain_io},
+use crate::{
+    connection::tls::{Remote, explain_io},
+    transport,
 };
 use api::{Error, Result};
 use hyper_util::rt::TokioIo;
@@ -18,9 +18,10 @@ use std::{
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf},
-    net::{TcpStream, UnixStream},
     time::timeout,
 };
+
+pub(crate) use crate::transport::{Connection, Stream};
 
 /// Longest wait for a connection to be accepted.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,13 +36,6 @@ const LINGER_TIME: Duration = Duration::from_secs(2);
 const LINGER_BYTES: usize = 512 * 1024 * 1024;
 /// The buffer size for each direction when copying between two streams.
 pub(crate) const COPY_BUFFER: usize = 64 * 1024;
-
-/// Any bidirectional byte stream.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-/// A connection over any transport.
-pub(crate) type Connection = Box<dyn Stream>;
 
 /// The stream after an HTTP upgrade, on either side. Ends when the peer shuts its half down.
 pub struct Upgraded {
@@ -87,7 +81,7 @@ pub(crate) async fn copy_duplex(mut a: impl Stream, mut b: impl Stream) {
 }
 
 /// Connects to a local Unix socket, within [`CONNECT_TIMEOUT`].
-pub(crate) async fn connect_unix(path: &Path) -> Result<UnixStream> {
+pub(crate) async fn connect_unix(path: &Path) -> Result<Connection> {
     let shown = path.display();
     match timeout(CONNECT_TIMEOUT, connect_unix_with_retries(path)).await {
         Ok(Ok(stream)) => Ok(stream),
@@ -104,11 +98,11 @@ pub(crate) async fn connect_unix(path: &Path) -> Result<UnixStream> {
 }
 
 /// Connects to a Unix socket, and retries while it refuses connections, because its process may be restarting.
-async fn connect_unix_with_retries(path: &Path) -> io::Result<UnixStream> {
+async fn connect_unix_with_retries(path: &Path) -> io::Result<Connection> {
     let began = base::env::timer();
     let mut was_there = false;
     loop {
-        match UnixStream::connect(path).await {
+        match transport::connect_unix(path).await {
             Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => was_there = true,
             // A restarting process removes the socket and creates it again.
             Err(e) if was_there && e.kind() == io::ErrorKind::NotFound => {}
@@ -122,10 +116,10 @@ async fn connect_unix_with_retries(path: &Path) -> io::Result<UnixStream> {
 }
 
 /// Opens a TCP connection, and retries refused connections for `retry_for`.
-async fn dial(address: SocketAddr, retry_for: Duration) -> io::Result<TcpStream> {
+async fn dial(address: SocketAddr, retry_for: Duration) -> io::Result<Connection> {
     let began = base::env::timer();
     loop {
-        match TcpStream::connect(address).await {
+        match transport::connect_monitored(address).await {
             Err(e) if e.kind() == io::ErrorKind::ConnectionRefused && began.elapsed() < retry_for => {
                 tokio::time::sleep(RETRY_INTERVAL).await
             }
@@ -134,26 +128,20 @@ async fn dial(address: SocketAddr, retry_for: Duration) -> io::Result<TcpStream>
     }
 }
 
-async fn connect_tcp(address: SocketAddr, retry_for: Duration) -> Result<Tcp> {
-    let stream = match timeout(CONNECT_TIMEOUT, dial(address, retry_for)).await {
-        Ok(Ok(stream)) => stream,
+async fn connect_tcp(address: SocketAddr, retry_for: Duration) -> Result<Connection> {
+    match timeout(CONNECT_TIMEOUT, dial(address, retry_for)).await {
+        Ok(Ok(stream)) => Ok(stream),
         Ok(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => {
-            return Err(Error::unreachable(format!("server at {address} refuses connections")).hint("is roost running there?"));
+            Err(Error::unreachable(format!("server at {address} refuses connections")).hint("is roost running there?"))
         }
-        Ok(Err(e)) => return Err(Error::unreachable(format!("cannot connect to the server at {address}: {e}"))),
-        Err(_) => {
-            return Err(Error::unreachable(format!(
-                "server at {address} does not answer within {} s",
-                CONNECT_TIMEOUT.as_secs()
-            ))
-            .hint("is it up, and does a firewall let this port through?"));
-        }
-    };
-    Tcp::new(stream).map_err(|e| Error::failed(format!("cannot set up the connection to {address}: {e}")))
+        Ok(Err(e)) => Err(Error::unreachable(format!("cannot connect to the server at {address}: {e}"))),
+        Err(_) => Err(Error::unreachable(format!("server at {address} does not answer within {} s", CONNECT_TIMEOUT.as_secs()))
+            .hint("is it up, and does a firewall let this port through?")),
+    }
 }
 
 /// Opens a TLS connection, and verifies that the peer is a server of the cluster.
-pub(crate) async fn connect_tls(remote: &Remote) -> Result<tokio_rustls::client::TlsStream<Tcp>> {
+pub(crate) async fn connect_tls(remote: &Remote) -> Result<tokio_rustls::client::TlsStream<Connection>> {
     remote.check_not_expired()?;
     handshake(remote, connect_tcp(remote.address, remote.retry_for).await?).await
 }

@@ -1,5 +1,4 @@
-//! The transport below the HTTP client and server: connecting, TCP liveness checks and TLS.
+//! The layer between the sockets and HTTP: connecting with timeouts and retries, and TLS.
 
 pub mod io;
-pub mod tcp;
 pub mod tls;

@@ -7,18 +7,26 @@
 //! The manager acknowledges every second heartbeat with a datagram of the same form and a different magic. An agent therefore
 //! detects a dead manager in about a second, where TCP takes ten.
 
+use crate::transport::{
+    self,
+    simulation::{self, Datagrams},
+};
 use api::{Error, Name, Result};
-use base::{env, sync::IgnorePoison as _};
+use base::{env, supervise::Scope, sync::IgnorePoison as _};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use std::{
     collections::HashMap,
-    fmt, io,
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    fmt,
+    future::poll_fn,
+    io,
+    net::{SocketAddr, UdpSocket},
     sync::{Arc, Condvar, Mutex, MutexGuard},
+    task::{Context, Poll, Waker},
     thread::JoinHandle,
     time::Duration,
 };
+use tokio::io::ReadBuf;
 
 /// The time between two heartbeats.
 pub const INTERVAL: Duration = Duration::from_millis(250);
@@ -126,9 +134,12 @@ impl Sender {
     pub fn with_acks(name: Name, manager: SocketAddr, key: Key, acknowledged: impl Fn() + Send + 'static) -> Self {
         let shared = Arc::new(Shared { state: Mutex::new(State { manager, stop: false }), changed: Condvar::new() });
         let theirs = Arc::clone(&shared);
-        let thread = std::thread::Builder::new()
-            .name("heartbeat".to_owned())
-            .spawn(move || send_heartbeats(&theirs, &name, &key, acknowledged));
+        let beats = Beats { name, key, acknowledged, socket: None, failing: false, counter: 0, newest_ack: 0 };
+        if simulation::with(|_| ()).is_some() {
+            Scope::new().job(beats.send_from_task(theirs));
+            return Self { shared, thread: None };
+        }
+        let thread = std::thread::Builder::new().name("heartbeat".to_owned()).spawn(move || beats.send_from_thread(&theirs));
         let thread = thread.inspect_err(|error| tracing::error!(%error, "cannot start the heartbeat thread")).ok();
         Self { shared, thread }
     }
@@ -150,37 +161,98 @@ impl Drop for Sender {
     }
 }
 
-fn send_heartbeats(shared: &Shared, name: &Name, key: &Key, acknowledged: impl Fn()) {
-    let mut socket = None;
-    let mut failing = false;
-    let (mut counter, mut newest_ack) = (0, 0);
-    let mut state = shared.lock();
-    while !state.stop {
-        let manager = state.manager;
-        drop(state);
-        if let Some(ack) = socket.as_ref().and_then(|socket| read_acks(socket, key)).filter(|ack| *ack > newest_ack) {
-            newest_ack = ack;
-            acknowledged();
+/// The progress of one sender.
+struct Beats<F> {
+    name: Name,
+    key: Key,
+    acknowledged: F,
+    socket: Option<Socket>,
+    /// Whether the last send failed.
+    failing: bool,
+    counter: u64,
+    newest_ack: u64,
+}
+
+impl<F: Fn()> Beats<F> {
+    fn send_from_thread(mut self, shared: &Shared) {
+        let mut state = shared.lock();
+        while !state.stop {
+            let manager = state.manager;
+            drop(state);
+            self.send_next(manager);
+            state = shared.lock();
+            if !state.stop && state.manager == manager {
+                (state, _) = shared.changed.wait_timeout(state, INTERVAL).ignore_poison();
+            }
         }
-        counter += 1;
-        let sent = send(&mut socket, manager, &seal(name, counter, key));
+    }
+
+    /// Sends the heartbeats in a simulation, which has only one thread.
+    async fn send_from_task(mut self, shared: Arc<Shared>) {
+        while !shared.lock().stop {
+            let manager = shared.lock().manager;
+            self.send_next(manager);
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
+    fn send_next(&mut self, manager: SocketAddr) {
+        let ack = self.socket.as_ref().and_then(|socket| read_acks(socket, &self.key));
+        if let Some(ack) = ack.filter(|ack| *ack > self.newest_ack) {
+            self.newest_ack = ack;
+            (self.acknowledged)();
+        }
+        self.counter += 1;
+        let sent = send(&mut self.socket, manager, &seal(&self.name, self.counter, &self.key));
         match &sent {
-            Err(error) if !failing => tracing::warn!(%error, %manager, "cannot send heartbeats"),
-            Ok(()) if failing => tracing::info!(%manager, "heartbeats are sent again"),
+            Err(error) if !self.failing => tracing::warn!(%error, %manager, "cannot send heartbeats"),
+            Ok(()) if self.failing => tracing::info!(%manager, "heartbeats are sent again"),
             _ => {}
         }
-        failing = sent.is_err();
-        state = shared.lock();
-        if !state.stop && state.manager == manager {
-            (state, _) = shared.changed.wait_timeout(state, INTERVAL).ignore_poison();
+        self.failing = sent.is_err();
+    }
+}
+
+/// A sender's socket. It never blocks and needs no async runtime.
+enum Socket {
+    Kernel(UdpSocket),
+    Simulated(Box<dyn Datagrams>),
+}
+
+impl Socket {
+    fn bind(address: SocketAddr) -> io::Result<Self> {
+        if let Some(simulated) = simulation::with(|network| network.bind_datagrams(address)) {
+            return simulated.map(Self::Simulated);
+        }
+        let socket = UdpSocket::bind(address)?;
+        socket.set_nonblocking(true)?;
+        Ok(Self::Kernel(socket))
+    }
+
+    fn address(&self) -> io::Result<SocketAddr> {
+        match self {
+            Self::Kernel(socket) => socket.local_addr(),
+            Self::Simulated(socket) => socket.local_addr(),
+        }
+    }
+
+    /// Reads a datagram if one is waiting, and returns its length.
+    fn receive(&self, buffer: &mut [u8]) -> Option<usize> {
+        match self {
+            Self::Kernel(socket) => socket.recv(buffer).ok(),
+            Self::Simulated(socket) => {
+                let mut buffer = ReadBuf::new(buffer);
+                let received = socket.poll_recv_from(&mut Context::from_waker(Waker::noop()), &mut buffer);
+                matches!(received, Poll::Ready(Ok(_))).then(|| buffer.filled().len())
+            }
         }
     }
 }
 
 /// Reads the pending acknowledgements from a non-blocking socket, and returns the highest valid counter.
-fn read_acks(socket: &UdpSocket, key: &Key) -> Option<u64> {
+fn read_acks(socket: &Socket, key: &Key) -> Option<u64> {
     let mut buffer = [0; DATAGRAM_MAX + 1];
-    let received = (0..ACKS_READ_MAX).map_while(|_| socket.recv(&mut buffer).ok().map(|length| open_ack(&buffer[..length], key)));
+    let received = (0..ACKS_READ_MAX).map_while(|_| socket.receive(&mut buffer).map(|length| open_ack(&buffer[..length], key)));
     received.flatten().max()
 }
 
@@ -191,24 +263,22 @@ fn open_ack(datagram: &[u8], key: &Key) -> Option<u64> {
 }
 
 /// Sends a datagram. A new socket is opened if the address family has changed or the previous send failed.
-fn send(socket: &mut Option<UdpSocket>, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
+fn send(socket: &mut Option<Socket>, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
     let open = match socket.take() {
-        Some(open) if open.local_addr()?.is_ipv4() == to.is_ipv4() => open,
-        _ => {
-            let any = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-            let open = UdpSocket::bind(SocketAddr::new(any, 0))?;
-            open.set_nonblocking(true)?;
-            open
-        }
+        Some(open) if open.address()?.is_ipv4() == to.is_ipv4() => open,
+        _ => Socket::bind(transport::any_port_towards(to))?,
     };
-    open.send_to(datagram, to)?;
+    match &open {
+        Socket::Kernel(open) => open.send_to(datagram, to)?,
+        Socket::Simulated(open) => open.try_send_to(datagram, to)?,
+    };
     *socket = Some(open);
     Ok(())
 }
 
 /// Receives the heartbeats of the servers whose keys are registered with it.
 pub struct Listener {
-    socket: tokio::net::UdpSocket,
+    socket: Box<dyn Datagrams>,
     sessions: Mutex<HashMap<Name, Session>>,
 }
 
@@ -221,7 +291,7 @@ struct Session {
 impl Listener {
     /// Binds the UDP socket at this address.
     pub async fn bind(address: SocketAddr) -> Result<Self> {
-        let socket = tokio::net::UdpSocket::bind(address).await;
+        let socket = transport::bind_datagrams(address).await;
         let socket = socket.map_err(|e| crate::server::cannot_listen(&format!("{address}/udp"), &e))?;
         Ok(Self { socket, sessions: Mutex::default() })
     }
@@ -249,13 +319,14 @@ impl Listener {
     pub async fn next(&self) -> Result<Name> {
         let mut buffer = [0; DATAGRAM_MAX + 1];
         loop {
-            let (length, from) = match self.socket.recv_from(&mut buffer).await {
-                Ok(received) => received,
+            let mut buffer = ReadBuf::new(&mut buffer);
+            let from = match poll_fn(|cx| self.socket.poll_recv_from(cx, &mut buffer)).await {
+                Ok(from) => from,
                 // This is an ICMP error for an earlier datagram, so keep listening.
                 Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => continue,
                 Err(e) => return Err(Error::failed(format!("cannot receive heartbeats: {e}"))),
             };
-            if let Some(name) = self.accept(buffer.get(..length).unwrap_or_default()) {
+            if let Some(name) = self.accept(buffer.filled()) {
                 self.acknowledge(&name, from);
                 return Ok(name);
             }

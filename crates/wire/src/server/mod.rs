@@ -7,7 +7,7 @@ mod tunnel;
 mod unix_socket;
 mod upgrade;
 
-pub use crate::connection::io::Upgraded;
+pub use crate::{connection::io::Upgraded, transport::Listener};
 pub use body::{ApiError, Body, RegistryError, ndjson, ndjson_results, receiver_stream};
 pub use breaker::Breaker;
 pub use certificate::Certificate;
@@ -16,10 +16,7 @@ pub use unix_socket::{UnixSocket, bind_unix};
 pub use upgrade::upgrade;
 
 use crate::{
-    connection::{
-        io::{Connection, HANDSHAKE_TIMEOUT, linger},
-        tcp::Tcp,
-    },
+    connection::io::{Connection, HANDSHAKE_TIMEOUT, linger},
     identity::{Identity, Principal},
 };
 use api::{Error, Result};
@@ -30,7 +27,6 @@ use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::{convert::Infallible, future::Future, io, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use tokio::{
-    net::{TcpListener, TcpStream, UnixStream},
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{sleep, timeout},
 };
@@ -62,7 +58,7 @@ pub async fn serve_unix_on(router: Router, socket: UnixSocket, scope: Scope) -> 
         &scope,
         |stream, permit| {
             let (router, scope) = (router.clone(), scope.clone());
-            async move { Caller { principal: Principal::Root, address: None, permit }.serve(Box::new(stream), router, scope).await }
+            async move { Caller { principal: Principal::Root, address: None, permit }.serve(stream, router, scope).await }
         },
     )
     .await
@@ -74,12 +70,12 @@ pub async fn serve_tls(router: Router, address: SocketAddr, identity: Identity, 
 }
 
 /// Like [`serve_tls`], on a socket that is bound already.
-pub async fn serve_tls_on(router: Router, listener: TcpListener, identity: Identity, scope: Scope) -> Result<()> {
+pub async fn serve_tls_on(router: Router, listener: Listener, identity: Identity, scope: Scope) -> Result<()> {
     serve_tls_with(router, listener, Certificate::fixed(&identity)?, scope).await
 }
 
 /// Like [`serve_tls_on`], with a certificate that may change.
-pub async fn serve_tls_with(router: Router, listener: TcpListener, certificate: Certificate, scope: Scope) -> Result<()> {
+pub async fn serve_tls_with(router: Router, listener: Listener, certificate: Certificate, scope: Scope) -> Result<()> {
     accept(
         || listener.accept(),
         &scope,
@@ -99,29 +95,21 @@ pub async fn serve_tls_with(router: Router, listener: TcpListener, certificate: 
 }
 
 /// Serves the router without TLS or authentication, on a socket that is already bound. Use it only on loopback.
-pub async fn serve_plain_on(router: Router, listener: TcpListener, scope: Scope) -> Result<()> {
+pub async fn serve_plain_on(router: Router, listener: Listener, scope: Scope) -> Result<()> {
     accept(
         || listener.accept(),
         &scope,
         |(stream, address), permit| {
             let (router, scope) = (router.clone(), scope.clone());
-            async move {
-                match Tcp::new(stream) {
-                    Ok(stream) => {
-                        let caller = Caller { principal: Principal::Anonymous, address: Some(address), permit };
-                        caller.serve(Box::new(stream), router, scope).await;
-                    }
-                    Err(error) => tracing::debug!(%address, %error, "connection lost"),
-                }
-            }
+            Caller { principal: Principal::Anonymous, address: Some(address), permit }.serve(stream, router, scope)
         },
     )
     .await
 }
 
 /// Binds a TCP socket, so that the caller can detect a failure before it starts anything else.
-pub async fn bind(address: SocketAddr) -> Result<TcpListener> {
-    TcpListener::bind(address).await.map_err(|e| cannot_listen(&address.to_string(), &e))
+pub async fn bind(address: SocketAddr) -> Result<Listener> {
+    Listener::bind(address).await.map_err(|e| cannot_listen(&address.to_string(), &e))
 }
 
 pub(crate) fn cannot_listen(address: &str, error: &io::Error) -> Error {
@@ -163,8 +151,8 @@ where
 }
 
 /// Performs the server's TLS handshake, and returns the stream and the authenticated client.
-async fn accept_tls(stream: TcpStream, acceptor: &TlsAcceptor) -> io::Result<(Connection, Principal)> {
-    let handshake = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(Tcp::new(stream)?).into_fallible());
+async fn accept_tls(stream: Connection, acceptor: &TlsAcceptor) -> io::Result<(Connection, Principal)> {
+    let handshake = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream).into_fallible());
     let stream = match handshake.await? {
         Ok(stream) => stream,
         Err((error, stream)) => {
@@ -227,9 +215,4 @@ impl Caller {
         }
         router.oneshot(request)
     }
-}
-
-/// Whether the peer process runs as root.
-fn is_root(stream: &UnixStream) -> io::Result<bool> {
-    Ok(stream.peer_cred()?.uid() == 0)
 }

@@ -4,7 +4,7 @@ use super::{accept, bind_unix};
 use crate::{
     client::outage,
     connection::{
-        io::{connect_tls, copy_duplex, linger},
+        io::{Connection, connect_tls, copy_duplex, linger},
         tls::Remote,
     },
     identity::Identity,
@@ -14,7 +14,6 @@ use base::supervise::Scope;
 use std::{net::SocketAddr, path::Path, sync::Arc};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::UnixStream,
     sync::watch,
     time::timeout,
 };
@@ -42,7 +41,7 @@ pub async fn tunnel(path: &Path, manager: watch::Receiver<SocketAddr>, identity:
     .await
 }
 
-async fn relay(caller: UnixStream, manager: SocketAddr, identity: &Identity) {
+async fn relay(caller: Connection, manager: SocketAddr, identity: &Identity) {
     let connected = async { connect_tls(&Remote::new(manager, identity, None)?).await };
     match connected.await {
         Ok(onward) => copy_duplex(caller, onward).await,
@@ -52,7 +51,7 @@ async fn relay(caller: UnixStream, manager: SocketAddr, identity: &Identity) {
 
 /// Responds to any request with the error. It first reads the request's headers, because an unsolicited response would be a
 /// protocol error.
-async fn respond_with_error(mut caller: UnixStream, error: &Error) {
+async fn respond_with_error(mut caller: Connection, error: &Error) {
     let body = serde_json::to_string(error).unwrap_or_default();
     let status = http::StatusCode::from_u16(error.kind.http_status()).unwrap_or(http::StatusCode::SERVICE_UNAVAILABLE);
     let answer = format!(

@@ -1,36 +1,54 @@
 //! The root-only Unix socket. It has mode 0600, checks each client's user id, and never replaces the socket of a live process.
 
-use super::{cannot_listen, is_root};
+use super::cannot_listen;
+use crate::transport::{
+    Connection,
+    simulation::{self, Acceptor, Address},
+};
 use api::{Error, Result};
 use std::{
-    fs, io,
+    fs,
+    future::poll_fn,
+    io,
+    net::{Ipv4Addr, SocketAddr},
     os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
+    task::{Context, Poll, ready},
 };
 use tokio::net::{UnixListener, UnixStream};
 
-/// A listening Unix socket that removes its file when dropped.
-pub struct UnixSocket {
+/// A listening Unix socket that only root can use.
+pub struct UnixSocket(Box<dyn Acceptor>);
+
+impl UnixSocket {
+    /// Accepts the next connection. Cancel safe.
+    pub(crate) async fn accept(&self) -> io::Result<Connection> {
+        Ok(poll_fn(|cx| self.0.poll_accept(cx)).await?.0)
+    }
+}
+
+/// A socket in the file system, which removes its file when dropped.
+struct SocketFile {
     listener: UnixListener,
     path: PathBuf,
     /// The device and inode of the socket file. If another process has replaced the file, it is not removed.
     file: (u64, u64),
 }
 
-impl UnixSocket {
-    /// Accepts the next connection from root, and closes connections from other users. Cancel safe.
-    pub(crate) async fn accept(&self) -> io::Result<UnixStream> {
+impl Acceptor for SocketFile {
+    /// Accepts the next connection from root, and closes connections from other users. The client's address is unspecified.
+    fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(Connection, SocketAddr)>> {
         loop {
-            let (stream, _) = self.listener.accept().await?;
-            if is_root(&stream)? {
-                return Ok(stream);
+            let (stream, _) = ready!(self.listener.poll_accept(cx))?;
+            if stream.peer_cred()?.uid() == 0 {
+                return Poll::Ready(Ok((Box::new(stream), (Ipv4Addr::UNSPECIFIED, 0).into())));
             }
             tracing::debug!(path = %self.path.display(), "rejected a client that is not root");
         }
     }
 }
 
-impl Drop for UnixSocket {
+impl Drop for SocketFile {
     fn drop(&mut self) {
         if inode(&self.path).is_ok_and(|file| file == self.file) {
             fs::remove_file(&self.path).ok();
@@ -40,8 +58,11 @@ impl Drop for UnixSocket {
 
 /// Binds a root-only socket at this path, and creates its directory if necessary.
 pub async fn bind_unix(path: &Path) -> Result<UnixSocket> {
-    ensure_not_in_use(path).await?;
     let cannot = |e: io::Error| cannot_listen(&path.display().to_string(), &e);
+    if let Some(simulated) = simulation::with(|network| network.listen(Address::Unix(path.to_owned()))) {
+        return simulated.map(UnixSocket).map_err(cannot);
+    }
+    ensure_not_in_use(path).await?;
     if let Some(dir) = path.parent() {
         fs::create_dir_all(dir).map_err(cannot)?;
     }
@@ -53,7 +74,7 @@ pub async fn bind_unix(path: &Path) -> Result<UnixSocket> {
         fs::set_permissions(&new, fs::Permissions::from_mode(0o600))?;
         let file = inode(&new)?;
         fs::rename(&new, path)?;
-        Ok(UnixSocket { listener, path: path.to_owned(), file })
+        Ok(UnixSocket(Box::new(SocketFile { listener, path: path.to_owned(), file })))
     });
     bound.map_err(|e| {
         fs::remove_file(&new).ok();
