@@ -43,6 +43,19 @@ pub struct Report {
     /// The state of each share (NFS export) and pool (replicated file system) on this server.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub shared: BTreeMap<Name, crate::volume::shared_storage::SourceReport>,
+    /// The progress of each of the agent's sections, such as `networks` or `volumes`. An older agent omits the field.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sections: BTreeMap<String, SectionReport>,
+}
+
+/// One section's entry in a report.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SectionReport {
+    /// The section's generation in the assignment once the server matches the section's part, and 0 until then.
+    pub applied: u64,
+    /// The observed value of a section that has no field of its own in the report.
+    #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
+    pub observed: serde_json::Value,
 }
 
 /// A port that one of the server's own processes uses.

@@ -201,6 +201,7 @@ fn with_all_ready(mut state: ClusterState) -> ClusterState {
     for (server, instances) in instances {
         let (images, problems) = (Vec::new(), Vec::new());
         let report = Report {
+            sections: Default::default(),
             shared: Default::default(),
             server: server.clone(),
             generation: 1,

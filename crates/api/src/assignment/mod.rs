@@ -1,8 +1,10 @@
 //! Assignments: the complete desired state of one server. The control plane derives them from specs, the plan and reports.
 
 mod backend;
+pub mod sections;
 
 pub use backend::Backend;
+pub use sections::AssignedSection;
 
 use crate::{
     network::{
@@ -66,6 +68,10 @@ pub struct Assignment {
     pub names: Arc<NameTable>,
     /// The published ports of this server and the pods behind them.
     pub routes: Arc<Vec<Route>>,
+    /// The generation of each section, such as `networks` or `volumes`, and the desired values of the sections that have no field
+    /// of their own. An agent ignores a section that it does not know.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sections: BTreeMap<String, AssignedSection>,
 }
 
 /// One version of the content of a projected file.

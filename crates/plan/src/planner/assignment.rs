@@ -209,6 +209,7 @@ impl AssignmentBuilder {
             templates: self.templates,
             names: Arc::clone(names),
             routes,
+            sections: BTreeMap::new(),
         }
     }
 }

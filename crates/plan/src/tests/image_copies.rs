@@ -24,6 +24,7 @@ fn servers(count: usize) -> World {
 /// Sets the free disk space and the images that a server reports.
 fn report_images(world: &mut World, server: &str, free: u64, images: &[&str]) {
     let report = Report {
+        sections: Default::default(),
         shared: Default::default(),
         server: name(server),
         generation: 1,

@@ -435,6 +435,7 @@ impl World {
                 machine.insert(*id, report(phase, health));
             }
             let report = Report {
+                sections: Default::default(),
                 shared: Default::default(),
                 applied: 1,
                 server: server.clone(),
