@@ -19,6 +19,7 @@ mod manager;
 mod network;
 mod pod;
 mod resource_usage;
+mod sections;
 #[cfg(test)]
 mod testing;
 mod volumes;
@@ -134,9 +135,10 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
         parallel: options.parallel,
         drivers,
         sources: images::peer_blobs::sources(&options, tokio::runtime::Handle::current()),
+        secrets: files::keyring::load(&options.state_dir),
         scope: scope.clone(),
     };
-    let engine = Engine::start(setup, changed).await?;
+    let engine = Engine::start(setup, sections::built_in(), changed).await?;
     let manager = Arc::new(network::address_change::ManagerLocation::new(options.manager, Arc::clone(&options.follow)));
     let router = http_api::router(&engine).layer(axum::Extension(Arc::clone(&manager)));
     let router = router.layer(axum::Extension(http_api::metrics::Expiry(options.identity.expires()?)));

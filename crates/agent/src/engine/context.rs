@@ -62,6 +62,8 @@ pub struct EngineConfig {
     pub drivers: Drivers,
     /// Provides the source from which missing images are fetched.
     pub sources: BlobSourceFactory,
+    /// The keys for decrypting secrets.
+    pub secrets: Keys,
     /// The scope that supervises the engine's tasks.
     pub scope: Scope,
 }
@@ -89,8 +91,6 @@ pub struct AgentContext {
     pub dirty: Signal,
     /// Signalled when the server's kernel network state may need to change.
     pub network: Signal,
-    /// Signalled when the assigned shares or pools have changed.
-    pub shared: Signal,
     /// Signalled when volumes may need to change.
     pub storage: Signal,
     /// Limits how many expensive pod operations run concurrently.
@@ -122,9 +122,8 @@ pub struct AgentContext {
 }
 
 impl AgentContext {
-    /// Creates a context with empty state. `secrets` holds the keys for decrypting secrets, and `spawn_worker` starts a pod's
-    /// worker.
-    pub fn new(setup: EngineConfig, ledger: Ledger, secrets: Keys, spawn_worker: fn(Arc<Self>, InstanceId)) -> Self {
+    /// Creates a context with empty state. `spawn_worker` starts a pod's worker.
+    pub fn new(setup: EngineConfig, ledger: Ledger, spawn_worker: fn(Arc<Self>, InstanceId)) -> Self {
         let runtimes = setup.drivers.runtimes.iter().map(|runtime| (runtime.info(), runtime));
         let usable = runtimes.filter(|(info, _)| info.unavailable.is_none());
         Self {
@@ -139,7 +138,6 @@ impl AgentContext {
             sources: setup.sources,
             dirty: Signal::new(),
             network: Signal::new(),
-            shared: Signal::new(),
             storage: Signal::new(),
             pod_work: Semaphore::new(setup.parallel.max(1)),
             pulls: Semaphore::new(MAX_PULLS),
@@ -152,7 +150,7 @@ impl AgentContext {
             content: Arc::default(),
             copies: ImageCopies::default(),
             spawn_worker,
-            secrets,
+            secrets: setup.secrets,
             samples: Mutex::default(),
             state: Mutex::default(),
         }

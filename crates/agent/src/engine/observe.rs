@@ -1,7 +1,7 @@
 //! Observes the actual state of pods: at start-up, whenever a runtime reports a change, and periodically.
 
 use crate::{
-    engine::{context::AgentContext, ledger::PodRecord, runtime_events::ChangedReceiver, state::State},
+    engine::{context::AgentContext, ledger::PodRecord, runtime_events::ChangedReceiver, section::Section, state::State},
     health::{self, probe},
     pod::{Pod, desired::Desired},
 };
@@ -24,12 +24,12 @@ const MIN_INTERVAL: Duration = Duration::from_millis(5);
 
 type Observed = BTreeMap<InstanceId, (ContainerKind, PodStatus)>;
 
-/// Reads the status of all pods from the runtimes at start-up, retrying until that succeeds. Otherwise the agent would treat
-/// running pods as missing.
-pub async fn observe_at_startup(ctx: &Arc<AgentContext>) -> Result<(), String> {
+/// Lets each section recover and reads the status of all pods from the runtimes, retrying until that succeeds. Otherwise the
+/// agent would treat running pods as missing.
+pub async fn observe_at_startup(ctx: &Arc<AgentContext>, sections: &[Box<dyn Section>]) -> Result<(), String> {
     let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
     loop {
-        match observe_all(ctx).await {
+        match observe_all(ctx, sections).await {
             Ok(()) => return Ok(()),
             Err(why) => tracing::error!(why, "cannot see what runs here yet"),
         }
@@ -37,14 +37,14 @@ pub async fn observe_at_startup(ctx: &Arc<AgentContext>) -> Result<(), String> {
     }
 }
 
-async fn observe_all(ctx: &Arc<AgentContext>) -> Result<(), String> {
-    let images = Arc::clone(&ctx.drivers.images);
-    let images = Scope::blocking(move || images.list()).await?.map_err(|e| format!("images: {e}"))?;
+async fn observe_all(ctx: &Arc<AgentContext>, sections: &[Box<dyn Section>]) -> Result<(), String> {
+    for section in sections {
+        section.recover(ctx).await?;
+    }
     let network = Arc::clone(&ctx.drivers.network);
     let links = Scope::blocking(move || network.observe_pods()).await?.map_err(|e| format!("network: {e}"))?;
     let observed = observe(ctx).await?;
     let mut state = ctx.lock();
-    state.images = images.into_iter().map(|image| (image.digest.clone(), Arc::new(image))).collect();
     for id in links {
         state.pods.entry(id).or_insert_with(|| Pod::new(PodRecord::new(id.to_string(), ContainerKind::App))).linked = true;
     }

@@ -10,7 +10,6 @@ use crate::{
     },
 };
 use api::{
-    network::mesh::KeyReport,
     primitives::name::{InstanceId, Name},
     report::{Health, InstanceReport, Phase, Report},
 };
@@ -18,42 +17,23 @@ use tokio::time::Instant;
 
 const AWAITS_ROLLING_RESTART: &str = "has its old files, and restarts with the new ones when the other instances answer";
 
-/// Builds the server's complete report.
+/// Builds the server's report without the parts that its sections add.
 pub fn report(server: &Name, state: &State, now: Instant) -> Report {
     let present = state.pods.iter().filter(|(id, _)| !state.is_gone(**id, now));
+    let generation = state.assignment.as_ref().map_or(0, |assignment| assignment.generation);
     Report {
         server: server.clone(),
-        generation: state.assignment.as_ref().map_or(0, |assignment| assignment.generation),
-        // Report no applied generation while projected files, network links or shared storage are still being updated, so that
-        // clients also wait for those.
-        applied: if state.is_delivering(now)
-            || state.is_joining(now)
-            || state.assignment.as_ref().is_some_and(|assignment| state.gate.has_pending_changes(assignment))
-        {
-            0
-        } else {
-            state.applied_generation
-        },
+        generation,
+        applied: generation,
         instances: present.map(|(id, pod)| (*id, instance(state, *id, pod, now))).collect(),
-        images: state.images.keys().cloned().collect(),
         usage: state.usage.clone(),
-        problems: state
-            .problems
-            .values()
-            .chain(state.gate.volumes.values().filter_map(|volume| volume.failure.as_ref()))
-            .cloned()
-            .collect(),
-        ports: state.ports.clone(),
-        keys: keys(state),
-        shared: state.gate.sources.clone(),
+        problems: state.problems.values().cloned().collect(),
+        images: Default::default(),
+        ports: Default::default(),
+        keys: Default::default(),
+        shared: Default::default(),
+        sections: Default::default(),
     }
-}
-
-/// Builds the WireGuard key report. Another server's new key counts as accepted once it is configured in the kernel and the
-/// assignment that names it is on disk.
-fn keys(state: &State) -> KeyReport {
-    let durable = state.applied.iter().filter(|_| !state.unwritten);
-    KeyReport { own: state.keys, accepted: durable.flat_map(|(made, _)| made.mesh.successors.values().copied()).collect() }
 }
 
 fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceReport {

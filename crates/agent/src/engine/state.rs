@@ -18,13 +18,10 @@ use crate::{
 };
 use api::{
     assignment::Assignment,
-    network::{
-        dataplane::{Dataplane, Segment},
-        mesh::OwnKeys,
-    },
+    network::dataplane::{Dataplane, Segment},
     plan::{Lease, Wanted},
     primitives::name::{InstanceId, Name},
-    report::{HeldPort, Phase, ServerUsage},
+    report::{Phase, ServerUsage},
     spec::ContainerKind,
     volume::AssignedVolume,
 };
@@ -47,16 +44,8 @@ pub struct State {
     pub images: LocalImages,
     /// The kernel network state that was last applied, and when.
     pub applied: Option<(Dataplane, Instant)>,
-    /// This server's WireGuard keys during a key rotation.
-    pub keys: Option<OwnKeys>,
-    /// When the host was last scanned for ports that its own programs use.
-    pub verified: Option<Instant>,
-    /// The generation of the assignment whose dataplane and DNS names have been applied.
-    pub applied_generation: u64,
     /// The errors that do not belong to a pod, keyed by the component that reported them.
     pub problems: BTreeMap<&'static str, String>,
-    /// The ports that the host's own programs were using at the last scan.
-    pub ports: Vec<HeldPort>,
     /// Whether the assignment still has to be written to disk.
     pub unwritten: bool,
     /// The server's latest measured resource usage.

@@ -11,8 +11,17 @@ use api::{
     path::AGENT_KEY,
 };
 use base::supervise::Scope;
-use std::sync::Arc;
-use wire::client::Client;
+use std::{path::Path, sync::Arc};
+use wire::{client::Client, encryption::Keys};
+
+/// The file in the state directory that holds the keys for decrypting secrets.
+const KEY_FILE: &str = "secrets.key";
+
+/// Reads this server's keys from the state directory. A missing or damaged file counts as no keys, which are then fetched again.
+pub fn load(state_dir: &Path) -> Keys {
+    let file = state_dir.join(KEY_FILE);
+    Keys::load(&file).unwrap_or_else(|_| Keys::empty(&file))
+}
 
 /// Fetches the keys that an assignment needs and this server lacks.
 pub async fn fetch(ctx: &Arc<AgentContext>, manager: &Client, assignment: &Assignment) -> Result<()> {

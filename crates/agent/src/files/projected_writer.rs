@@ -33,8 +33,6 @@ use wire::encryption::Keys;
 
 /// The directory for projected files, inside the run directory.
 pub const PROJECTED_DIR: &str = "given";
-/// The file in the state directory that holds the keys for decrypting secrets.
-pub const SECRETS_KEY_FILE: &str = "secrets.key";
 /// The mount options of the tmpfs. The size limits all projected files together.
 const TMPFS_OPTIONS: &str = "mode=700,size=256m";
 /// The timeout for the command that a container runs after its files have changed.

@@ -12,8 +12,12 @@ use api::{
 use base::{
     reconcile::{self, Outcome},
     supervise::Scope,
+    sync::IgnorePoison as _,
 };
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// How often the dataplane is reapplied. A restarted firewall removes all rules, and a restarted network service removes links
@@ -22,50 +26,92 @@ const REAPPLY_INTERVAL: Duration = Duration::from_secs(2);
 /// How often the server is scanned for interfering firewalls and for ports used by other programs.
 const HOST_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Reconciles the dataplane until shutdown.
-pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
-    reconcile::run(&ctx.network, REAPPLY_INTERVAL, || reconcile_once(Arc::clone(&ctx))).await
+/// Applies the dataplane, and records how far it has come and what it has seen on the server.
+#[derive(Default)]
+pub struct Reconciler(Mutex<NetworkStatus>);
+
+/// The progress and the observations of the [`Reconciler`].
+#[derive(Default)]
+pub struct NetworkStatus {
+    /// While the kernel is not known to match the assignment, the last generation that it did match.
+    pub held_at: Option<u64>,
+    /// This server's WireGuard keys during a key rotation.
+    pub keys: Option<OwnKeys>,
+    /// The ports that the host's own programs were using at the last scan.
+    pub ports: Vec<HeldPort>,
+    /// When the host was last scanned for ports that its own programs use.
+    scanned: Option<Instant>,
+    /// The number of times that the assigned networks have changed. It shows whether a pass was overtaken by a change.
+    changes: u64,
 }
 
-async fn reconcile_once(ctx: Arc<AgentContext>) -> Outcome {
-    let Some((generation, wanted)) = pending_dataplane(&ctx) else { return Outcome::Done };
-    let done = match wanted {
-        Some(wanted) => ensure(&ctx, wanted).await,
-        None => Ok(()),
-    };
-    match done {
-        Ok(()) => {
-            let before = std::mem::replace(&mut ctx.lock().applied_generation, generation);
-            if before != generation {
-                ctx.dirty.wake();
-            }
-            Outcome::Done
-        }
-        Err(why) => {
-            tracing::warn!(why, "network");
-            ctx.set_problem("network", Some(format!("network: {why}")));
-            Outcome::Failed
-        }
+impl NetworkStatus {
+    /// Records that the assignment after the generation `previous` has changed the networks.
+    pub fn record_change(&mut self, previous: u64) {
+        self.changes += 1;
+        self.held_at.get_or_insert(previous);
     }
 }
 
-/// Returns the assignment's generation and the kernel network state to apply. The state is `None` if an identical one was applied
-/// recently.
-fn pending_dataplane(ctx: &AgentContext) -> Option<(u64, Option<Dataplane>)> {
-    let state = ctx.lock();
-    let assignment = state.assignment.as_ref()?;
-    let mut wanted = dataplane::dataplane(assignment);
-    state.withheld.filter_routes(&mut wanted.routes);
-    let fresh = |(made, at): &(Dataplane, Instant)| {
-        *made == wanted && base::env::timer().saturating_duration_since(*at) < REAPPLY_INTERVAL
-    };
-    Some((assignment.generation, (!state.applied.as_ref().is_some_and(fresh)).then_some(wanted)))
+/// The input of one pass of the reconciler.
+struct Pass {
+    /// The generation of the assignment that the pass applies.
+    generation: u64,
+    /// The value of `NetworkStatus::changes` for that assignment.
+    changes: u64,
+    /// The kernel network state to apply, or `None` if an identical one was applied recently.
+    wanted: Option<Dataplane>,
 }
 
-async fn ensure(ctx: &Arc<AgentContext>, wanted: Dataplane) -> Result<(), String> {
+impl Reconciler {
+    /// Locks the status. Never lock the agent's state while holding this lock, because reports take them in the opposite order.
+    pub fn lock(&self) -> MutexGuard<'_, NetworkStatus> {
+        self.0.lock().ignore_poison()
+    }
+
+    /// Reconciles the dataplane until shutdown.
+    pub async fn run(self: Arc<Self>, ctx: Arc<AgentContext>) -> Result<(), String> {
+        reconcile::run(&ctx.network, REAPPLY_INTERVAL, || self.reconcile_once(&ctx)).await
+    }
+
+    async fn reconcile_once(&self, ctx: &Arc<AgentContext>) -> Outcome {
+        let Some(Pass { generation, changes, wanted }) = self.next_pass(ctx) else { return Outcome::Done };
+        let done = match wanted {
+            Some(wanted) => ensure(ctx, self, wanted).await,
+            None => Ok(()),
+        };
+        if let Err(why) = done {
+            tracing::warn!(why, "network");
+            self.lock().held_at.get_or_insert(generation);
+            ctx.set_problem("network", Some(format!("network: {why}")));
+            return Outcome::Failed;
+        }
+        let mut status = self.lock();
+        let held_at = (status.changes != changes).then_some(generation);
+        if std::mem::replace(&mut status.held_at, held_at) != held_at {
+            ctx.dirty.wake();
+        }
+        Outcome::Done
+    }
+
+    /// Returns the work for the next pass, or `None` before the first assignment.
+    fn next_pass(&self, ctx: &AgentContext) -> Option<Pass> {
+        let state = ctx.lock();
+        let assignment = state.assignment.as_ref()?;
+        let mut wanted = dataplane::dataplane(assignment);
+        state.withheld.filter_routes(&mut wanted.routes);
+        let fresh = |(made, at): &(Dataplane, Instant)| {
+            *made == wanted && base::env::timer().saturating_duration_since(*at) < REAPPLY_INTERVAL
+        };
+        let wanted = (!state.applied.as_ref().is_some_and(fresh)).then_some(wanted);
+        Some(Pass { generation: assignment.generation, changes: self.lock().changes, wanted })
+    }
+}
+
+async fn ensure(ctx: &Arc<AgentContext>, reconciler: &Reconciler, wanted: Dataplane) -> Result<(), String> {
     let now = base::env::timer();
     let (network, ports) = (Arc::clone(&ctx.drivers.network), Arc::clone(&ctx.drivers.ports));
-    let verify = ctx.lock().verified.is_none_or(|at| now.saturating_duration_since(at) >= HOST_SCAN_INTERVAL);
+    let verify = reconciler.lock().scanned.is_none_or(|at| now.saturating_duration_since(at) >= HOST_SCAN_INTERVAL);
     let keys = rotate(ctx, wanted.mesh.rotation).await;
     let (made, taken, result) = Scope::blocking(move || {
         let (ranges, singles): (Vec<_>, Vec<_>) = wanted.routes.iter().partition(|route| route.count > 1);
@@ -82,19 +128,19 @@ async fn ensure(ctx: &Arc<AgentContext>, wanted: Dataplane) -> Result<(), String
     let seen = result.map_err(|error| error.message)?;
     let is_news = verify || ctx.lock().applied.as_ref().is_none_or(|(before, _)| *before != made);
     ctx.lock().applied = Some((made, now));
-    if std::mem::replace(&mut ctx.lock().keys, keys) != keys {
+    if std::mem::replace(&mut reconciler.lock().keys, keys) != keys {
         ctx.dirty.wake();
     }
     ctx.set_problem("network", None);
     ctx.set_problem("ports", port_conflict_message(&taken));
     if let Some((problems, held)) = seen {
         ctx.set_problem("firewall", Some(problems.join("; ")).filter(|text| !text.is_empty()));
-        let mut state = ctx.lock();
+        let mut status = reconciler.lock();
         // Ephemeral UDP ports mostly belong to clients that are waiting for a reply, so reports omit them.
-        state.ports =
+        status.ports =
             held.into_iter().filter(|held| held.protocol == Protocol::Tcp || held.port < FIRST_EPHEMERAL_PORT).collect();
-        state.verified = Some(now);
-        drop(state);
+        status.scanned = Some(now);
+        drop(status);
         ctx.dirty.wake();
     }
     if is_news {

@@ -70,6 +70,7 @@ pub fn assignment(generation: u64) -> Assignment {
         templates: BTreeMap::from([("t1".to_owned(), Arc::new(template()))]),
         names: Arc::new(NameTable::default()),
         routes: Arc::new(Vec::new()),
+        sections: BTreeMap::new(),
     }
 }
 

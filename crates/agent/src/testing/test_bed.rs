@@ -2,8 +2,9 @@
 
 use crate::{
     Drivers,
-    engine::{Engine, context::EngineConfig, runtime_events::change_channel},
-    testing,
+    engine::{Engine, context::EngineConfig, runtime_events::change_channel, section::Section},
+    files::keyring,
+    sections, testing,
 };
 use api::{
     assignment::{Assignment, NameTable},
@@ -114,6 +115,11 @@ impl TestBed {
 
     /// Starts a new agent on this server.
     pub async fn agent(&self) -> Agent {
+        self.agent_with(sections::built_in()).await
+    }
+
+    /// Starts a new agent with the given sections on this server.
+    pub async fn agent_with(&self, sections: Vec<Box<dyn Section>>) -> Agent {
         let (callback, changed) = change_channel();
         self.runtime.set_changed(callback);
         let (drivers, elsewhere, scope) = (self.drivers(), Arc::clone(&self.peer_images), Scope::new());
@@ -124,9 +130,10 @@ impl TestBed {
             parallel: 4,
             drivers,
             sources: Arc::new(move |_| Arc::new(PeerSource(Arc::clone(&elsewhere)))),
+            secrets: keyring::load(self.directory.path()),
             scope: scope.clone(),
         };
-        Agent { engine: Engine::start(setup, changed).await.unwrap(), scope }
+        Agent { engine: Engine::start(setup, sections, changed).await.unwrap(), scope }
     }
 }
 

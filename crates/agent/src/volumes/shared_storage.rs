@@ -11,7 +11,10 @@ use api::{
     spec::Power,
     volume::shared_storage::{MountState, SourceReport},
 };
-use base::{backoff::Backoff, supervise::Scope};
+use base::{
+    backoff::Backoff,
+    supervise::{Scope, Signal},
+};
 use driver::shared_storage::SharedStorage;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -22,9 +25,10 @@ const RECONCILE_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(150), Duration::from_secs(1));
 
 /// Runs one reconcile task for each share or pool that is assigned or already present. It is idle while there are none.
-pub async fn run(ctx: Arc<AgentContext>, driver: Arc<dyn SharedStorage>) -> Result<(), String> {
+/// `changes` is signalled when the assigned shares or pools have changed.
+pub async fn run(ctx: Arc<AgentContext>, driver: Arc<dyn SharedStorage>, changes: Arc<Signal>) -> Result<(), String> {
     let (mut wakes, mut running, mut tasks, own) =
-        (ctx.shared.listen(), BTreeSet::new(), FuturesUnordered::new(), Arc::clone(&driver));
+        (changes.listen(), BTreeSet::new(), FuturesUnordered::new(), Arc::clone(&driver));
     let mut names = Scope::blocking(move || own.present()).await?;
     loop {
         let assignment = ctx.lock().assignment.clone();
@@ -33,7 +37,7 @@ pub async fn run(ctx: Arc<AgentContext>, driver: Arc<dyn SharedStorage>) -> Resu
             names.extend(assignment.shared.keys().cloned());
             for name in std::mem::take(&mut names) {
                 if running.insert(name.clone()) {
-                    tasks.push(run_source(Arc::clone(&ctx), Arc::clone(&driver), name));
+                    tasks.push(run_source(Arc::clone(&ctx), Arc::clone(&driver), &changes, name));
                 }
             }
         }
@@ -45,8 +49,13 @@ pub async fn run(ctx: Arc<AgentContext>, driver: Arc<dyn SharedStorage>) -> Resu
 }
 
 /// Reconciles one share or pool in a loop. Returns its name once it has been removed completely.
-async fn run_source(ctx: Arc<AgentContext>, driver: Arc<dyn SharedStorage>, name: Name) -> Result<Name, String> {
-    let (mut wakes, mut backoff) = (ctx.shared.listen(), Backoff::new(RETRY_BACKOFF.0, RETRY_BACKOFF.1));
+async fn run_source(
+    ctx: Arc<AgentContext>,
+    driver: Arc<dyn SharedStorage>,
+    changes: &Signal,
+    name: Name,
+) -> Result<Name, String> {
+    let (mut wakes, mut backoff) = (changes.listen(), Backoff::new(RETRY_BACKOFF.0, RETRY_BACKOFF.1));
     loop {
         let (own, driver, source) = (Arc::clone(&ctx), Arc::clone(&driver), name.clone());
         let Some(report) = Scope::blocking(move || reconcile_source(&own, driver.as_ref(), &source)).await? else {

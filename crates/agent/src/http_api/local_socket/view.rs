@@ -1,6 +1,6 @@
 //! Converts this server's containers to the view types that the manager's API returns. It does no I/O.
 //!
-//! An assignment has no creation times or revisions, so those fields are empty.
+//! An assignment has no creation times, revisions or object metadata, so those fields are empty.
 
 use crate::{
     engine::{report, state::State},
@@ -57,6 +57,7 @@ fn view(assignment: &Assignment, id: InstanceId, told: &Desired<'_>, report: Ins
         last_lines: report.last_lines,
         pid: report.pid,
         created: None,
+        metadata: None,
         started: report.started,
         exit_code: report.exit_code,
         restarts: report.restarts,

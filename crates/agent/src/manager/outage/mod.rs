@@ -17,7 +17,6 @@ use crate::{
     pod::desired::Desired,
 };
 use api::{
-    assignment::Assignment,
     report::{Health, Phase},
     spec::NetworkMode,
 };
@@ -87,7 +86,7 @@ async fn apply(ctx: &Arc<AgentContext>, next: Withheld) {
     if std::mem::replace(&mut ctx.lock().withheld, next.clone()) == next {
         return;
     }
-    publish_names(ctx);
+    crate::sections::names::publish(ctx, &ctx.lock());
     ctx.network.wake();
     if next.is_empty() {
         tracing::info!("all backends of the assignment are in use again");
@@ -99,21 +98,6 @@ async fn apply(ctx: &Arc<AgentContext>, next: Withheld) {
     let path = withheld_file(ctx);
     if let Ok(Err(error)) = Scope::blocking(move || save(&path, &next)).await {
         tracing::warn!(%error, "cannot save the withheld backends, so the next agent has to find them again");
-    }
-}
-
-/// Gives the DNS server the assignment's records, without the backends removed during an outage. The state lock is held so that
-/// older records cannot overwrite newer ones. That is cheap, because the callback only sends to a channel.
-pub fn publish_names(ctx: &AgentContext) {
-    let state = ctx.lock();
-    let Some(assignment) = &state.assignment else { return };
-    if state.withheld.is_empty() {
-        (ctx.drivers.names)(assignment);
-    } else {
-        (ctx.drivers.names)(&Assignment {
-            names: Arc::new(state.withheld.filter_names(&assignment.names)),
-            ..Assignment::clone(assignment)
-        });
     }
 }
 

@@ -1,0 +1,51 @@
+//! The section for the kernel's network state: bridges, links between servers, published ports, allow lists and WireGuard keys.
+
+use crate::{
+    engine::{
+        context::AgentContext,
+        section::{Change, Progress, Section, Status, Task},
+        state::State,
+    },
+    network::reconciler::Reconciler,
+};
+use api::{
+    assignment::{Assignment, sections::NETWORKS},
+    network::mesh::KeyReport,
+    report::Report,
+};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+#[derive(Default)]
+pub struct Networks(Arc<Reconciler>);
+
+impl Section for Networks {
+    fn name(&self) -> &'static str {
+        NETWORKS
+    }
+
+    fn start(&self, ctx: &Arc<AgentContext>) -> Vec<Task> {
+        vec![Task::new("dataplane", Arc::clone(&self.0).run(Arc::clone(ctx)))]
+    }
+
+    fn changed(&self, ctx: &AgentContext, _state: &mut State, change: Change<'_>) {
+        self.0.lock().record_change(change.previous.map_or(0, |previous| previous.generation));
+        ctx.network.wake();
+    }
+
+    fn clear(&self, assignment: &mut Assignment) {
+        assignment.routes = Arc::default();
+    }
+
+    fn report(&self, state: &State, now: Instant, report: &mut Report) -> Status {
+        // Another server's new key counts as accepted once it is configured in the kernel and the assignment that names it is on
+        // disk.
+        let durable = state.applied.iter().filter(|_| !state.unwritten);
+        let accepted = durable.flat_map(|(made, _)| made.mesh.successors.values().copied()).collect();
+        let held_at = if state.is_joining(now) { Some(0) } else { self.0.lock().held_at };
+        let observed = self.0.lock();
+        report.keys = KeyReport { own: observed.keys, accepted };
+        report.ports.clone_from(&observed.ports);
+        held_at.map_or(Progress::Applied, Progress::HeldAt).into()
+    }
+}

@@ -1,0 +1,58 @@
+//! The section for this server's role for each volume, such as holding the live data or keeping a copy.
+
+use crate::{
+    engine::{
+        context::AgentContext,
+        section::{Change, Progress, Section, Status, Task},
+        state::State,
+    },
+    volumes::{self, roles},
+};
+use api::{
+    assignment::{Assignment, sections::VOLUMES},
+    report::Report,
+};
+use base::supervise::Scope;
+use futures_util::{FutureExt as _, future::BoxFuture};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+pub struct Volumes;
+
+impl Section for Volumes {
+    fn name(&self) -> &'static str {
+        VOLUMES
+    }
+
+    fn recover<'a>(&'a self, ctx: &'a AgentContext) -> BoxFuture<'a, Result<(), String>> {
+        remove_incomplete(ctx).boxed()
+    }
+
+    fn start(&self, ctx: &Arc<AgentContext>) -> Vec<Task> {
+        vec![Task::new("volumes", roles::run(Arc::clone(ctx)))]
+    }
+
+    fn changed(&self, ctx: &AgentContext, _state: &mut State, _change: Change<'_>) {
+        ctx.storage.wake();
+    }
+
+    fn clear(&self, assignment: &mut Assignment) {
+        assignment.volumes.clear();
+    }
+
+    fn report(&self, state: &State, _now: Instant, report: &mut Report) -> Status {
+        let known = &state.gate.volumes;
+        report.problems.extend(known.values().filter_map(|volume| volume.failure.clone()));
+        let mut assigned = state.assignment.iter().flat_map(|assignment| &assignment.volumes);
+        let is_applied = assigned.all(|(name, told)| known.get(name).is_some_and(|volume| volume.applied.as_ref() == Some(told)));
+        Status::from(if is_applied { Progress::Applied } else { Progress::Pending })
+    }
+}
+
+async fn remove_incomplete(ctx: &AgentContext) -> Result<(), String> {
+    let directory = ctx.volumes.clone();
+    if let Err(error) = Scope::blocking(move || volumes::remove_incomplete(&directory)).await? {
+        tracing::warn!(%error, "cannot remove the remains of unfinished volumes");
+    }
+    Ok(())
+}
