@@ -10,8 +10,18 @@ use api::{
 };
 use std::sync::Arc;
 
+/// Like [`prepare`], and also checks that the container could be placed. A transaction runs its own trial placement, so this is for
+/// checks before one starts.
+pub fn create(state: &ClusterState, spec: ContainerSpec, now: Timestamp) -> Result<ContainerSpec> {
+    let spec = prepare(state, spec, now)?;
+    let mut trial = state.clone();
+    trial.containers.insert(spec.name.clone(), Arc::new(spec.clone()));
+    place(&trial, &spec.name, now)?;
+    Ok(spec)
+}
+
 /// Validates a new container and fills in its defaults.
-pub fn create(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) -> Result<ContainerSpec> {
+pub fn prepare(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) -> Result<ContainerSpec> {
     plan::storage::locality::share_volumes(state, &mut spec)?;
     plan::storage::locality::check_container(state, &spec)?;
     let mut template = spec.template.as_ref().clone();
@@ -42,9 +52,6 @@ pub fn create(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) -> 
     if let Some(first) = in_use.chain(plan::port_conflicts(state, &spec.template, &spec.name, reach)).next() {
         return Err(Error::conflict(first));
     }
-    let mut trial = state.clone();
-    trial.containers.insert(spec.name.clone(), Arc::new(spec.clone()));
-    place(&trial, &spec.name, now)?;
     Ok(spec)
 }
 

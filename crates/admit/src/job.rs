@@ -1,7 +1,7 @@
 //! Admission of requests that create, scale, upgrade or roll back a job.
 
 use super::{container, image, network_attach, place, references};
-use crate::image_commit;
+use crate::committed_image;
 use api::{
     ClusterState, Error, Name, Result, Span, Target, Timestamp,
     cluster::server::Liveness,
@@ -130,7 +130,7 @@ pub fn with_committed_base(state: &ClusterState, base: &str, image: &ImageRecord
     seen.images.insert(image.name.clone(), Arc::new(image.clone()));
     let name = seen.containers.keys().find(|name| name.as_str() == base).cloned();
     if let Some(spec) = name.and_then(|name| seen.containers.get_mut(&name)) {
-        let template = image_commit::with_image(&spec.template, image);
+        let template = committed_image::with_image(&spec.template, image);
         *spec = Arc::new(ContainerSpec { template, ..spec.as_ref().clone() });
     }
     seen

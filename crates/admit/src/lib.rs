@@ -1,8 +1,11 @@
-//! Admission: defaults, validation and a trial placement. These are pure functions of the cluster state and a request. Validation
-//! errors are reported together.
+//! Admission: authorisation, defaults, validation and trial placement.
+//!
+//! *Invariant:* everything here is a pure function of the cluster state and a request. Validation errors are reported together.
 
+pub mod access;
 pub mod address;
 pub mod backends;
+pub mod committed_image;
 pub mod container;
 pub mod https;
 pub mod image;
@@ -14,10 +17,12 @@ pub mod references;
 pub mod resource;
 pub mod secret_values;
 pub mod snapshot;
+pub mod target;
 #[cfg(test)]
 mod tests;
 pub mod transfer;
 mod trial_placement;
 pub mod volume;
 
-pub use trial_placement::{place, predict_servers};
+pub use access::{Actor, Verb};
+pub use trial_placement::{Trial, place, predict_servers};

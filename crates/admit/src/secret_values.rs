@@ -2,7 +2,7 @@
 
 use super::https;
 use api::{
-    Error, Result,
+    Error, Result, Timestamp,
     resource::{Record, Secret, Spec},
 };
 use base64::Engine as _;
@@ -12,7 +12,7 @@ use wire::encryption::Keys;
 const PASSWORD_MAX: usize = 256;
 
 /// Rejects missing secrets, and new certificates and keys that are corrupt or do not match.
-pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys) -> Result<Record> {
+pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys, now: Timestamp) -> Result<Record> {
     if let Some((what, _)) = record.spec.secrets().into_iter().find(|(_, secret)| secret.sealed.is_none()) {
         let error = Error::usage(format!("{what} is missing"));
         let is_key = what == "the key" || what.starts_with("the key of ");
@@ -25,13 +25,13 @@ pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys) -> Res
     }
     let before = before.map(|before| &before.spec);
     https::check(&mut record.spec, &record.name, before, &|key| decrypt_secret(key, secrets))?;
-    https::check_expiry(&record.spec, before, crate::clock::now())?;
+    https::check_expiry(&record.spec, before, now)?;
     Ok(record)
 }
 
 /// Returns warnings about the certificates that a request changes.
-pub fn warnings(requested: &Spec, before: Option<&Record>, secrets: &Keys) -> Vec<String> {
-    https::warnings(requested, before.map(|before| &before.spec), &|key| decrypt_secret(key, secrets), crate::clock::now())
+pub fn warnings(requested: &Spec, before: Option<&Record>, secrets: &Keys, now: Timestamp) -> Vec<String> {
+    https::warnings(requested, before.map(|before| &before.spec), &|key| decrypt_secret(key, secrets), now)
 }
 
 fn check_password(text: &str) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Admission of container snapshots: naming, finding and restoring them.
 
 use super::container;
-use crate::{image_commit, proxy};
+use crate::committed_image;
 use api::{ClusterState, Error, Name, Result, Target, Timestamp, image::ImageRecord, spec::ContainerSpec};
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ const MAX_NAME_LEN: usize = 64;
 
 /// Validates the name requested for a new snapshot, or picks the first free one of `snap0`, `snap1`….
 pub fn choose_name(state: &ClusterState, container: &Name, asked: Option<&str>) -> Result<String> {
-    let taken = |name: &str| state.images.contains_key(&image_commit::snapshot_name(container, name));
+    let taken = |name: &str| state.images.contains_key(&committed_image::snapshot_name(container, name));
     let Some(asked) = asked else {
         let free = (0..).map(|number: u32| format!("snap{number}")).find(|name| !taken(name));
         return free.ok_or_else(|| Error::failed("all names are taken"));
@@ -44,7 +44,7 @@ pub fn find<'a>(state: &'a ClusterState, container: &Name, name: &str) -> Result
         return Ok(found);
     }
     if all.is_empty() && !state.containers.contains_key(container) {
-        return Err(proxy::no_container(state, &Target { server: None, name: container.clone(), slot: None }));
+        return Err(crate::target::no_container(state, &Target { server: None, name: container.clone(), slot: None }));
     }
     let error = Error::not_found(format!("{container} has no snapshot {name}"));
     let error = error.hint(format!("it has none; make one: roost snapshot {container}"));
@@ -62,7 +62,7 @@ pub fn restore(state: &ClusterState, spec: &ContainerSpec, image: &ImageRecord, 
                 .hint(format!("first: roost server undrain {server}")));
         }
     }
-    let mut fresh = ContainerSpec { template: image_commit::with_image(&spec.template, image), ..spec.clone() };
+    let mut fresh = ContainerSpec { template: committed_image::with_image(&spec.template, image), ..spec.clone() };
     if let Some(placement) = placement {
         fresh.server = Some(placement.server.clone());
         fresh.address = Some(placement.address);

@@ -1,12 +1,9 @@
-//! Resolves a target that the user typed to its placement and to the agent that runs it.
+//! Resolves a target that the user typed to its placement.
 
-use crate::{Control, agents};
 use api::{
     ClusterState, Error, Name, Result, Target,
-    cluster::server::ServerSpec,
     plan::{Owner, Placement, Wanted},
 };
-use wire::client::Client;
 
 /// Resolves a target to the placement of a standalone container, else of a job's instance by its number, or of a job's only
 /// instance.
@@ -14,7 +11,7 @@ pub fn resolve<'a>(state: &'a ClusterState, target: &Target) -> Result<(Owner<'a
     if let Some(server) = &target.server
         && !state.servers.contains_key(server)
     {
-        return Err(crate::admit::container::no_server(state, server));
+        return Err(crate::container::no_server(state, server));
     }
     // A job may have the same name as the container that it was created from. Without an instance number, the name refers to the
     // container.
@@ -75,17 +72,4 @@ pub fn no_container(state: &ClusterState, target: &Target) -> Error {
         api::error::suggest::similar(target.name.as_str(), state.containers.keys().chain(state.jobs.keys()).map(Name::as_str));
     Error::not_found(format!("no container {target}"))
         .hint(api::error::suggest::did_you_mean(&near).unwrap_or_else(|| "see: roost ls".to_owned()))
-}
-
-/// Returns a client for a server's agent.
-pub fn agent(control: &Control, state: &ClusterState, server: &Name) -> Result<Client> {
-    let spec = state.servers.get(server).ok_or_else(|| crate::admit::container::no_server(state, server))?;
-    control.agents.client(spec).map_err(|error| agents::with_server_name(server, error))
-}
-
-/// Chooses the server for an operation that any server could run: the requested one, else the manager's own.
-pub fn choose_server<'a>(control: &Control, state: &'a ClusterState, requested: Option<&Name>) -> Result<&'a ServerSpec> {
-    let name = requested.unwrap_or(&control.server);
-    crate::admit::container::check_server_alive(state, name)?;
-    state.servers.get(name).map(AsRef::as_ref).ok_or_else(|| crate::admit::container::no_server(state, name))
 }

@@ -369,8 +369,8 @@ fn image_of_c1(named: Option<&str>, digest: &str) -> ImageRecord {
     config.labels.insert(COMMIT_LABEL.to_owned(), "c1".to_owned());
     config.labels.extend(named.map(|named| (SNAPSHOT_LABEL.to_owned(), named.to_owned())));
     let name = match named {
-        Some(named) => crate::image_commit::snapshot_name(&name("c1"), named),
-        None => crate::image_commit::commit_image_name("c1", digest),
+        Some(named) => crate::committed_image::snapshot_name(&name("c1"), named),
+        None => crate::committed_image::commit_image_name("c1", digest),
     };
     ImageRecord {
         name,
@@ -398,7 +398,7 @@ fn a_job_of_a_container_is_made_of_its_image_and_finds_its_base_again() {
     let used = &spec.template.containers[0].image;
     assert_eq!((used.name.as_str(), used.digest.as_deref()), (image.name.as_str(), Some(image.digest.as_str())));
     assert_eq!(cluster.containers["c1"].template.containers[0].image.name, "web", "the base stays as it is");
-    let base = crate::image_commit::base_of(&seen, &spec.template).unwrap();
+    let base = crate::committed_image::base_of(&seen, &spec.template).unwrap();
     assert_eq!(base.name.as_str(), "c1");
     // Upgrade the job to a new commit of its base, then roll it back.
     let next = image_of_c1(None, "sha256:ffff");
@@ -410,7 +410,7 @@ fn a_job_of_a_container_is_made_of_its_image_and_finds_its_base_again() {
     let spec = job::upgrade(&seen, &spec, &back, NOW).unwrap();
     assert_eq!(spec.template.containers[0].image.digest.as_deref(), Some("sha256:0123456789abcdef"));
     // An image that the user named is not treated as a commit of a container.
-    assert_eq!(crate::image_commit::base_of(&seen, &template("web", |_| {})), None);
+    assert_eq!(crate::committed_image::base_of(&seen, &template("web", |_| {})), None);
 }
 
 #[test]

@@ -2,20 +2,59 @@
 
 use api::{
     ClusterState, Error, Name, Result, Target, Timestamp,
+    plan::{Home, JobPlan},
     spec::{ContainerSpec, JobSpec, PodTemplate},
 };
 use plan::Proposal;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Runs the planner on a cluster state that includes the new spec. Fails if any instance of `name` cannot be placed.
+/// The containers and jobs that must be placeable after a change. One run of the planner checks them all, so they compete for
+/// capacity as they will after the commit.
+#[derive(Clone, Debug, Default)]
+pub struct Trial {
+    names: Vec<Name>,
+    homes: BTreeMap<Name, Vec<Home>>,
+}
+
+impl Trial {
+    /// Adds a container or job.
+    pub fn add(&mut self, name: &Name) {
+        self.names.push(name.clone());
+    }
+
+    /// Adds a new job. `homes` are the servers that its slots must run on, because their volumes are already there.
+    pub fn add_new_job(&mut self, name: &Name, homes: Vec<Home>) {
+        self.add(name);
+        self.homes.insert(name.clone(), homes);
+    }
+
+    /// Whether there is nothing to place.
+    pub fn is_empty(&self) -> bool {
+        self.names.is_empty()
+    }
+
+    /// Runs the planner on a cluster state that includes the new specs. Fails if any of their instances cannot be placed.
+    pub fn run(&self, state: &ClusterState, now: Timestamp) -> Result<Proposal> {
+        let mut state = state.clone();
+        self.names.iter().for_each(|name| clear_start_order(&mut state, name));
+        for (name, homes) in &self.homes {
+            state.job_plans.insert(name.clone(), Arc::new(JobPlan { homes: homes.clone(), ..JobPlan::default() }));
+        }
+        let proposal = plan::propose(&state, now, 0);
+        self.names.iter().try_for_each(|name| check_placed(&state, &proposal, name, now))?;
+        Ok(proposal)
+    }
+}
+
+/// Runs a [`Trial`] for one container or job.
 pub fn place(state: &ClusterState, name: &Name, now: Timestamp) -> Result<Proposal> {
-    let mut state = state.clone();
-    clear_start_order(&mut state, name);
-    let state = &state;
-    let proposal = plan::propose(state, now, 0);
+    Trial { names: vec![name.clone()], ..Trial::default() }.run(state, now)
+}
+
+fn check_placed(state: &ClusterState, proposal: &Proposal, name: &Name, now: Timestamp) -> Result<()> {
     let fix = |slot| {
         let target = Target { server: None, name: name.clone(), slot };
-        plan::remedy(&plan::apply(state, &proposal), &target, now)
+        plan::remedy(&plan::apply(state, proposal), &target, now)
     };
     let job = proposal.jobs.iter().find(|(job, _)| job == name).and_then(|(_, plan)| plan.as_ref());
     // A slot that is backing off after a failure does not count as unplaceable.
@@ -33,7 +72,7 @@ pub fn place(state: &ClusterState, name: &Name, now: Timestamp) -> Result<Propos
         let error = Error::not_placed(format!("cannot place {name}"));
         return Err(with_reasons(error, &plan.waiting, fix(None)));
     }
-    Ok(proposal)
+    Ok(())
 }
 
 /// Adds the planner's reasons and a suggested fix to an error.

@@ -10,6 +10,8 @@ pub mod cluster;
 pub mod error;
 pub mod image;
 pub mod network;
+pub mod object;
+pub mod operation;
 pub mod path;
 pub mod plan;
 pub mod primitives;
@@ -26,4 +28,4 @@ pub use primitives::name::{InstanceId, Name, Target};
 pub use primitives::quantity::{Bytes, Cpu, Span, Timestamp};
 
 /// The version of every stored and transmitted format in this crate. A store written by a newer version is rejected.
-pub const FORMAT_VERSION: u32 = 1;
+pub const FORMAT_VERSION: u32 = 2;

@@ -1,6 +1,6 @@
 //! Bootstraps a new cluster by writing the first commit to its store.
 
-use crate::store_codec::{encode, store_error};
+use crate::codec::{encode, store_error};
 use api::{
     Error, Result,
     cluster::{server::ServerSpec, store_key},
@@ -8,7 +8,7 @@ use api::{
 };
 use store::{Commit, Guard, Store, StoreError, Write};
 
-/// Writes the cluster and its first server into an empty store.
+/// Writes the cluster and its first server into an empty store. The manager adds their metadata when it starts.
 pub async fn create_cluster(store: &dyn Store, cluster: &ClusterSpec, server: &ServerSpec) -> Result<()> {
     let put = |key: &str, value| Write::Put { key: key.to_owned(), value };
     let writes = vec![

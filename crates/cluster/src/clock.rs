@@ -3,21 +3,15 @@
 //! or another manager takes over.
 
 use api::{ClusterState, Timestamp};
-use std::sync::atomic::{AtomicU64, Ordering};
-
-/// The offset of the cluster's clock from this process's clock, in milliseconds. Zero unless the machine's clock was set back
-/// after a timestamp was stored.
-static OFFSET_MILLIS: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the current time on the cluster's clock.
 pub fn now() -> Timestamp {
-    Timestamp(base::env::steady_millis().saturating_add(OFFSET_MILLIS.load(Ordering::Relaxed)))
+    Timestamp(base::env::logical_millis())
 }
 
 /// Advances the clock, if necessary, so that it is not earlier than any stored timestamp.
 pub fn advance_past_stored(state: &ClusterState) {
-    let behind = latest_timestamp(state).0.saturating_sub(base::env::steady_millis());
-    OFFSET_MILLIS.fetch_max(behind, Ordering::Relaxed);
+    base::env::advance_logical_to(latest_timestamp(state).0);
 }
 
 fn latest_timestamp(state: &ClusterState) -> Timestamp {
@@ -33,11 +27,11 @@ fn latest_timestamp(state: &ClusterState) -> Timestamp {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::sample;
+    use crate::sample;
 
     #[tokio::test]
     async fn the_clock_advances_past_stored_timestamps() {
-        let mut state = sample::control().await.cache.current().state;
+        let mut state = sample::cluster().await.state();
         assert_eq!(latest_timestamp(&state), Timestamp(1000));
         advance_past_stored(&state);
         assert!(now().0.abs_diff(base::env::now_millis()) < 60_000, "an old time changes nothing");

@@ -1,8 +1,27 @@
-//! Encodes values for the store, and converts store errors to API errors.
+//! Encodes and decodes values for the store, and converts store errors to API errors.
 
 use api::{Error, Result};
-use serde::Serialize;
+use serde::{Serialize, de::DeserializeOwned};
 use store::StoreError;
+
+/// The error for a stored value that cannot be deserialised.
+#[derive(Debug, thiserror::Error)]
+#[error("the value of key {key} is not in the format that this version writes")]
+pub struct DecodeError {
+    key: String,
+    source: serde_json::Error,
+}
+
+impl From<DecodeError> for Error {
+    fn from(error: DecodeError) -> Self {
+        Self::from_chain(api::Kind::Failed, "the cluster's store cannot be read", &error)
+    }
+}
+
+/// Deserialises a stored value. `key` is used only in the error.
+pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, DecodeError> {
+    serde_json::from_slice(bytes).map_err(|source| DecodeError { key: key.to_owned(), source })
+}
 
 /// Encodes a value as JSON for the store.
 pub fn encode<T: Serialize>(value: &T) -> Result<bytes::Bytes> {

@@ -1,13 +1,16 @@
 //! Finds the encrypted values in the store and re-encrypts them with the current key.
 //!
-//! *Invariant:* once the store names a new encryption key, no value is written that is encrypted with an older one ([`fence`]).
+//! *Invariant:* once the store names a new encryption key, no value is written that is encrypted with an older one (`fence`).
 //! One pass over the store therefore completes a rotation.
 
 use crate::{
-    Control, clock,
-    state_cache::{CachedState, decode},
-    store_codec::{encode, store_error},
+    Cluster,
+    cache::CachedState,
+    clock,
+    codec::{decode, encode},
+    operation_record::StoredOperation,
 };
+use admit::Actor;
 use api::{
     Error, Result,
     cluster::{keyring::Keyring, store_key},
@@ -21,51 +24,52 @@ use store::{Commit, Entry, Write};
 use wire::encryption::{Keys, SealKey};
 
 /// The key prefixes in the store that hold encrypted values.
-const PREFIXES: [&str; 3] = [store_key::RESOURCES, store_key::ISSUED, store_key::ACME_ACCOUNTS];
+const PREFIXES: [&str; 4] = [store_key::RESOURCES, store_key::ISSUED, store_key::OPERATIONS, store_key::ACME_ACCOUNTS];
 
 /// Creates the first key ring of a cluster that has none. A key whose id is already in the store is never replaced here, because
 /// it may be recoverable.
-pub async fn ensure_initialised(control: &Control) -> Result<()> {
-    if !control.cache.current().state.keyring.keys.is_empty() {
+pub async fn ensure_initialised(cluster: &Cluster) -> Result<()> {
+    if !cluster.state().keyring.keys.is_empty() {
         return Ok(());
     }
-    if control.secrets.newest().is_none() {
-        with_keys(control, |keys| keys.add(&SealKey::random().to_hex())).await?;
+    if cluster.keys().newest().is_none() {
+        with_keys(cluster, |keys| keys.add(&SealKey::random().to_hex())).await?;
     }
-    let ring = Keyring { keys: control.secrets.ids(), created: clock::now(), ..Keyring::default() };
-    let commit = Commit::new().if_absent(store_key::KEYRING).put(store_key::KEYRING, encode(&ring)?);
-    control.cache.wait_for_revision(control.store.commit(commit).await.map_err(store_error)?).await;
-    Ok(())
+    let ring = Keyring { keys: cluster.keys().ids(), created: clock::now(), ..Keyring::default() };
+    let actor = Actor::system("keyring");
+    let stored =
+        cluster.transact_now(&actor, false, |txn| if txn.state().keyring.keys.is_empty() { txn.put(&ring) } else { Ok(()) });
+    stored.await.map(drop)
 }
 
 /// Runs `work` with the encryption keys on a thread that may block.
 pub async fn with_keys<T: Send + 'static>(
-    control: &Control,
+    cluster: &Cluster,
     work: impl FnOnce(&Keys) -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    let keys = control.secrets.clone();
+    let keys = cluster.keys().clone();
     Scope::blocking(move || work(&keys)).await.map_err(Error::failed)?
 }
 
 /// Whether the manager lacks one of the encryption keys that the stored key ring lists.
-pub fn is_locked(control: &Control) -> bool {
-    let lacks = || !control.secrets.has(&control.cache.current().state.keyring.keys);
+pub fn is_locked(cluster: &Cluster) -> bool {
+    let lacks = || !cluster.keys().has(&cluster.state().keyring.keys);
     // Check twice, because a rotation may delete its old key between reading the cached state and reading the keys.
     lacks() && lacks()
 }
 
 /// Returns the key that encrypts new values. Fails if the manager lacks one of the key ring's keys.
-pub fn current_key(control: &Control) -> Result<SealKey> {
+pub fn current_key(cluster: &Cluster) -> Result<SealKey> {
     let locked =
         || Error::conflict("the manager lacks the key that secrets are encrypted with").hint("see: roost secret key recover");
-    control.secrets.newest().filter(|_| !is_locked(control)).ok_or_else(locked)
+    cluster.keys().newest().filter(|_| !is_locked(cluster)).ok_or_else(locked)
 }
 
 /// Encrypts the new secrets in a spec. A spec without new secrets needs no key.
-pub fn encrypt_secrets(control: &Control, spec: Spec) -> Result<Spec> {
+pub fn encrypt_secrets(cluster: &Cluster, spec: Spec) -> Result<Spec> {
     let refused = Cell::new(None);
     let spec = spec.sealed(&|value| {
-        current_key(control).map(|key| key.seal(value)).map_err(|error| refused.set(Some(error))).unwrap_or_default()
+        current_key(cluster).map(|key| key.seal(value)).map_err(|error| refused.set(Some(error))).unwrap_or_default()
     });
     refused.into_inner().map_or(Ok(spec), Err)
 }
@@ -94,6 +98,7 @@ impl Reencryptor<'_> {
             Some(store_key::ISSUED) => {
                 self.parts::<Issued>(key, value, |one| one.tls.iter_mut().flat_map(|tls| &mut tls.key.sealed).collect())
             }
+            Some(store_key::OPERATIONS) => self.parts::<StoredOperation>(key, value, |one| one.secret.iter_mut().collect()),
             Some(_) => self.parts::<Arc<str>>(key, value, |whole| vec![whole]),
             None => Ok(Reencrypted::default()),
         }
@@ -121,10 +126,10 @@ impl Reencryptor<'_> {
 
 /// Returns every stored entry that has encrypted parts, with the result of re-encrypting it with the ring's current key. Writes
 /// nothing.
-pub async fn scan_encrypted(control: &Control, ring: &Keyring) -> Result<Vec<(Entry, Reencrypted)>> {
+pub async fn scan_encrypted(cluster: &Cluster, ring: &Keyring) -> Result<Vec<(Entry, Reencrypted)>> {
     let (mut entries, to) = (Vec::new(), ring.keys.last().cloned().unwrap_or_default());
     for prefix in PREFIXES {
-        entries.extend(control.store.read(prefix).await.map_err(store_error)?.1);
+        entries.extend(cluster.read(prefix).await?);
     }
     let survey = move |keys: &Keys| {
         let mover = Reencryptor { keys, to: &to };
@@ -133,17 +138,17 @@ pub async fn scan_encrypted(control: &Control, ring: &Keyring) -> Result<Vec<(En
             .map(|entry| mover.entry(&entry.key, &entry.value).map(|moved| (entry, moved)))
             .collect::<Result<Vec<_>>>()
     };
-    Ok(with_keys(control, survey).await?.into_iter().filter(|(_, moved)| moved.is_sealed).collect())
+    Ok(with_keys(cluster, survey).await?.into_iter().filter(|(_, moved)| moved.is_sealed).collect())
 }
 
 /// Re-encrypts a commit's writes with the current key, and adds a guard that fails the commit if that key is no longer current.
-pub async fn fence(control: &Control, cached: &CachedState, commit: &mut Commit) -> Result<()> {
+pub(crate) async fn fence(cluster: &Cluster, cached: &CachedState, commit: &mut Commit) -> Result<()> {
     let Some(to) = cached.state.keyring.keys.last() else { return Ok(()) };
-    let (mover, mut is_sealed) = (Reencryptor { keys: &control.secrets, to }, false);
+    let (mover, mut is_sealed) = (Reencryptor { keys: cluster.keys(), to }, false);
     for write in &mut commit.writes {
         let Write::Put { key, value } = write else { continue };
         let moved = mover.entry(key, value)?;
-        check_already_stored(control, key, &moved.unreadable).await?;
+        check_already_stored(cluster, key, &moved.unreadable).await?;
         is_sealed |= moved.is_sealed;
         if let Some(fresh) = moved.value {
             *value = fresh;
@@ -155,11 +160,11 @@ pub async fn fence(control: &Control, cached: &CachedState, commit: &mut Commit)
 
 /// Checks that the stored entry `key` already contains each of these undecryptable values. A record may keep such values, so that
 /// they can be replaced one by one, but must not gain new ones.
-async fn check_already_stored(control: &Control, key: &str, unreadable: &[Arc<str>]) -> Result<()> {
+async fn check_already_stored(cluster: &Cluster, key: &str, unreadable: &[Arc<str>]) -> Result<()> {
     if unreadable.is_empty() {
         return Ok(());
     }
-    let stored = control.store.get(key).await.map_err(store_error)?.map(|entry| entry.value).unwrap_or_default();
+    let stored = cluster.get(key).await?.map(|entry| entry.value).unwrap_or_default();
     if unreadable.iter().all(|part| String::from_utf8_lossy(&stored).contains(&**part)) {
         return Ok(());
     }

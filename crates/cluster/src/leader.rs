@@ -1,7 +1,7 @@
 //! Leadership. Every commit of the leader is guarded by the leader key, so the store itself rejects the commits of a deposed
 //! leader.
 
-use crate::{ControlError, state_cache::decode};
+use crate::{OpenError, codec::decode};
 use api::{Name, cluster::store_key};
 use serde::{Deserialize, Serialize};
 use std::sync::{
@@ -12,7 +12,7 @@ use store::{Commit, Guard, Revision, Store, StoreError, Write};
 
 /// The current leader and its epoch, as stored under the leader key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub struct Record {
     server: Name,
     epoch: u64,
 }
@@ -31,7 +31,7 @@ const GENERATIONS_PER_EPOCH: u64 = 1 << 40;
 
 /// Makes this server the leader. An unreadable leader record is an error, because assignment generations would restart from zero
 /// and every agent would reject them.
-pub async fn claim(store: &dyn Store, server: &Name) -> Result<Leader, ControlError> {
+pub(crate) async fn claim(store: &dyn Store, server: &Name) -> Result<Leader, OpenError> {
     loop {
         let current = store.get(store_key::LEADER).await?;
         let revision = current.as_ref().map_or(0, |entry| entry.revision);
@@ -60,12 +60,12 @@ const SKIPPED_EPOCHS: u64 = 10_000;
 /// would otherwise reject the new leader's assignments as outdated.
 pub fn skip_epochs(stored: &[u8], age: api::Span) -> api::Result<bytes::Bytes> {
     let record: Record = decode(store_key::LEADER, stored).map_err(|error| api::Error::failed(error.to_string()))?;
-    crate::store_codec::encode(&Record { epoch: record.epoch + SKIPPED_EPOCHS + age.duration().as_secs() / 3600, ..record })
+    crate::codec::encode(&Record { epoch: record.epoch + SKIPPED_EPOCHS + age.duration().as_secs() / 3600, ..record })
 }
 
 impl Leader {
     /// Returns the guard that lets a commit succeed only while this manager is the leader.
-    pub fn guard(&self) -> Guard {
+    pub(crate) fn guard(&self) -> Guard {
         Guard::Unchanged { key: store_key::LEADER.to_owned(), revision: self.revision }
     }
 

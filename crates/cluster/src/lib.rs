@@ -1,1 +1,212 @@
-//! Placeholder.
+//! The manager's handle on the cluster: the cached state, the transaction that changes it, the change feed and the event log.
+//!
+//! *Invariant:* only this crate holds the store of a running manager. Cluster objects are written by [`Cluster::transact`] and
+//! [`Cluster::commit_plans`] alone, and every commit is guarded by the leader key.
+
+pub mod bootstrap;
+mod cache;
+pub mod clock;
+pub mod codec;
+mod events;
+pub mod feed;
+pub mod keyring;
+pub mod leader;
+mod migrate;
+pub mod operation_record;
+mod plans;
+pub mod recover;
+pub mod sample;
+pub mod token_record;
+mod transaction;
+mod waits;
+
+pub use cache::{CachedState, StateCache};
+pub use codec::DecodeError;
+pub use events::Events;
+pub use plans::PlansCommitted;
+pub use transaction::{Stored, Transaction};
+
+use admit::Actor;
+use api::{
+    ClusterState, Error, Name, Result,
+    cluster::{event::EventReason, store_key},
+    object::ObjectRef,
+};
+use base::supervise::{Scope, Signal};
+use codec::store_error;
+use feed::Feed;
+use leader::Leader;
+use std::{path::PathBuf, sync::Arc};
+use store::{Commit, Entry, Revision, Store, StoreError, Write};
+use tokio::sync::{Mutex, watch};
+use wire::encryption::Keys;
+
+/// What a manager needs, beside the store, to open its cluster.
+pub struct Config {
+    /// The server that the manager runs on.
+    pub server: Name,
+    /// The keys that encrypt and decrypt secrets.
+    pub keys: Keys,
+    /// The path of the event log.
+    pub events: PathBuf,
+}
+
+/// An error that keeps a manager from opening or following its store.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The store failed.
+    #[error("the cluster's store failed")]
+    Store(#[from] StoreError),
+    /// A stored value cannot be decoded.
+    #[error("the cluster's store cannot be read")]
+    Decode(#[from] DecodeError),
+    /// The store was written by a newer version of Roost, in a format that this version cannot read.
+    #[error("the cluster's store has format {0}, and this version knows up to {known}: use the version that wrote it", known = api::FORMAT_VERSION)]
+    Newer(u32),
+    /// The store could not be brought to this version's format.
+    #[error("the cluster's store cannot be migrated")]
+    Migrate(#[source] Error),
+}
+
+/// The leader's handle on the cluster. Cheap to clone.
+#[derive(Clone)]
+pub struct Cluster(Arc<Shared>);
+
+struct Shared {
+    store: Arc<dyn Store>,
+    leader: Leader,
+    server: Name,
+    keys: Keys,
+    cache: StateCache,
+    events: Arc<Events>,
+    feed: Feed,
+    changed: Signal,
+    /// Queues this manager's transactions, so that they do not waste attempts on each other. Correctness rests on the guards.
+    queue: Mutex<()>,
+    /// Held by the planner while it commits, and by a transaction that has lost to the planner several times.
+    planner_gate: Mutex<()>,
+    scope: Scope,
+}
+
+impl Cluster {
+    /// Becomes the leader, loads the store and migrates it to this version's format. `scope` is stopped if another manager takes
+    /// over.
+    pub async fn open(config: Config, store: Arc<dyn Store>, scope: &Scope) -> Result<Self, OpenError> {
+        let format = migrate::stored_format(&*store).await?;
+        let cluster = Self(Arc::new(Shared {
+            leader: leader::claim(&*store, &config.server).await?,
+            store,
+            server: config.server,
+            keys: config.keys,
+            cache: StateCache::default(),
+            events: Arc::new(Events::open(&config.events)),
+            feed: Feed::default(),
+            changed: Signal::new(),
+            queue: Mutex::default(),
+            planner_gate: Mutex::default(),
+            scope: scope.clone(),
+        }));
+        cache::sync::start(&cluster).await?;
+        migrate::run(&cluster, format).await.map_err(OpenError::Migrate)?;
+        Ok(cluster)
+    }
+
+    /// Returns the current cluster state, which later changes do not affect.
+    pub fn state(&self) -> ClusterState {
+        self.cached().state
+    }
+
+    /// Returns the current cluster state with the records that only the manager needs.
+    pub fn cached(&self) -> CachedState {
+        self.0.cache.current()
+    }
+
+    /// Returns a receiver that is notified whenever the cached state changes.
+    pub fn subscribe(&self) -> watch::Receiver<CachedState> {
+        self.0.cache.subscribe()
+    }
+
+    /// Returns the cache, to update soft state.
+    pub fn cache(&self) -> &StateCache {
+        &self.0.cache
+    }
+
+    /// Returns the signal that wakes the planner and the other reconcilers. Every commit fires it.
+    pub fn changed(&self) -> &Signal {
+        &self.0.changed
+    }
+
+    /// Returns the name of the server that this manager runs on.
+    pub fn server(&self) -> &Name {
+        &self.0.server
+    }
+
+    /// Returns the keys that encrypt and decrypt secrets.
+    pub fn keys(&self) -> &Keys {
+        &self.0.keys
+    }
+
+    pub fn leader(&self) -> &Leader {
+        &self.0.leader
+    }
+
+    pub fn events(&self) -> &Arc<Events> {
+        &self.0.events
+    }
+
+    pub fn feed(&self) -> &Feed {
+        &self.0.feed
+    }
+
+    /// Records an event that belongs to no transaction, such as an observation. See also [`Transaction::event`].
+    pub fn record(&self, actor: &Actor, object: ObjectRef, reason: EventReason, message: impl Into<String>) {
+        let uid = object.uid.or_else(|| self.state().metadata_of(&object).map(|metadata| metadata.uid));
+        self.0.events.record(actor, ObjectRef { uid, ..object }, reason, message.into());
+    }
+
+    /// Reads one entry from the store itself, for keys and bytes that the cache does not hold.
+    pub async fn get(&self, key: &str) -> Result<Option<Entry>> {
+        self.0.store.get(key).await.map_err(store_error)
+    }
+
+    /// Reads the entries under a prefix from the store itself.
+    pub async fn read(&self, prefix: &str) -> Result<Vec<Entry>> {
+        Ok(self.0.store.read(prefix).await.map_err(store_error)?.1)
+    }
+
+    /// Commits bookkeeping that is not a cluster object and changes too often for a transaction: entries of service discovery,
+    /// webhook cursors and lease renewals. It fails with a conflict unless each key in `unchanged` is still as in the state given
+    /// with it.
+    pub async fn write_bookkeeping(&self, writes: Vec<Write>, unchanged: Option<(&CachedState, Vec<String>)>) -> Result<()> {
+        let mut keys = writes.iter().map(|(Write::Put { key, .. } | Write::Delete { key })| key);
+        if let Some(key) = keys.find(|key| !cache::sync::is_uncached(key)) {
+            return Err(Error::failed(format!("key {key} can only be written by a transaction")));
+        }
+        let guards = unchanged.iter().flat_map(|(cached, keys)| keys.iter().map(|key| cached.guard_unchanged(key))).collect();
+        match self.commit(Commit { guards, writes }).await {
+            Ok(_) => Ok(()),
+            Err(error) if is_deposed(&error) => Err(deposed()),
+            Err(error) => Err(store_error(error)),
+        }
+    }
+
+    /// Commits under the leader's guard. Stops the manager if another one has taken over.
+    async fn commit(&self, mut commit: Commit) -> Result<Revision, StoreError> {
+        // The store reports the first guard that fails, so this one comes first.
+        commit.guards.insert(0, self.0.leader.guard());
+        let committed = self.0.store.commit(commit).await;
+        if committed.as_ref().is_err_and(is_deposed) {
+            tracing::error!("another manager leads now");
+            self.0.scope.stop();
+        }
+        committed
+    }
+}
+
+fn is_deposed(error: &StoreError) -> bool {
+    matches!(error, StoreError::Refused { key, .. } if key == store_key::LEADER)
+}
+
+fn deposed() -> Error {
+    Error::unreachable("this manager is no longer the leader, and has changed nothing").hint("repeat the command")
+}

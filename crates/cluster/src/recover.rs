@@ -1,9 +1,9 @@
 //! Prepares the store from a cluster backup for use by a new manager.
 
 use crate::{
+    cache::CachedState,
+    codec::{encode, store_error},
     leader,
-    state_cache::CachedState,
-    store_codec::{encode, store_error},
 };
 use api::{
     ClusterState, Error, Kind, Result, Span,
@@ -22,14 +22,15 @@ use store::{Commit, Store};
 use wire::{encryption::SealKey, identity::Authority};
 
 /// The store key prefixes that are not restored. They refer to things that no backup contains (the event log, pushed image
-/// indexes and container transfers), or to join tokens, which may have been used since the backup.
-const DROPPED_PREFIXES: [&str; 4] = [store_key::WEBHOOKS, store_key::REGISTRY_MANIFESTS, store_key::TRANSFERS, store_key::TOKENS];
+/// indexes, container transfers and the work of operations), or to join tokens, which may have been used since the backup.
+const DROPPED_PREFIXES: [&str; 5] =
+    [store_key::WEBHOOKS, store_key::REGISTRY_MANIFESTS, store_key::TRANSFERS, store_key::OPERATIONS, store_key::TOKENS];
 /// How many instance ids a recovered cluster skips, because surviving servers may have instances that were created after the
 /// backup.
 const SKIPPED_IDS: u64 = 1 << 20;
 
 /// Decodes the records and the encryption keys of a saved store.
-pub(super) fn decode(state: &ManagerState) -> Result<(ClusterState, Vec<SealKey>)> {
+pub fn decode(state: &ManagerState) -> Result<(ClusterState, Vec<SealKey>)> {
     let mut cached = CachedState::default();
     let read = state.store.iter().try_for_each(|(key, value)| cached.apply_change(key, Some((value.as_bytes(), 0))));
     read.map_err(|error| Error::from_chain(Kind::Failed, "the saved state cannot be read", &error))?;

@@ -1,15 +1,19 @@
-//! Test fixtures: a small cluster with one object of each kind, and a control plane that has loaded it.
+//! A test fixture for this crate and those above it: a small cluster with objects of the main kinds, in a store in memory.
 
-use crate::{Control, agents::Agents, cache_sync, leader, state_cache::CachedState};
+#![allow(clippy::unwrap_used, reason = "a test fixture")]
+
+use crate::{Cluster, Config, cache::CachedState};
+use admit::Actor;
 use api::{
     Name,
-    cluster::{event::ObjectKind, store_key},
+    cluster::{event::EventReason, store_key},
+    object::{ObjectKind, ObjectRef},
 };
-use base::supervise::{Scope, Signal};
+use base::supervise::Scope;
 use serde_json::{Value, json};
-use std::{sync::Arc, time::Duration};
-use store::{Commit, Write, memory::Memory};
-use wire::identity::{Authority, Subject};
+use std::sync::Arc;
+use store::{Commit, Store, Write, memory::Memory};
+use wire::encryption::SealKey;
 
 fn name(text: &str) -> Name {
     Name::parse("test", text).unwrap()
@@ -133,43 +137,26 @@ pub fn report() -> Value {
     })
 }
 
-/// Returns a control plane that has loaded the sample cluster and its reports.
-pub async fn control() -> Control {
-    let authority = Authority::create("home").unwrap();
-    let identity = authority.issue(&Subject::Server(name("s1")), Duration::from_secs(60), &[]).unwrap();
-    let memory = Arc::new(Memory::default());
-    let control = Control {
-        leader: leader::claim(&*memory, &name("s1")).await.unwrap(),
-        store: memory,
-        cache: Arc::default(),
-        secrets: wire::encryption::SealKey::random().into(),
-        events: Arc::new(crate::events::Events::open(std::path::Path::new("none"))),
-        agents: Arc::new(Agents::new(identity)),
-        heartbeats: Arc::default(),
-        prune_lock: Arc::default(),
-        token_usage: Arc::default(),
-        admission_lock: Arc::default(),
-        sent_revisions: Arc::default(),
-        installs: Arc::default(),
-        transfers: Arc::default(),
-        volumes: Arc::default(),
-        authority: Arc::new(authority),
-        server: name("s1"),
-        port: 7443,
-        wake_planner: Signal::new(),
-        meters: Arc::new(crate::metrics::Meters::new("none".into())),
-        backups: Arc::default(),
-        webhooks: Arc::default(),
-        discovery: crate::discovery::Discovery::default(),
-        scope: Scope::new(),
-    };
+/// Returns a store with the sample cluster, in format 1.
+pub async fn store() -> Arc<dyn Store> {
     let put = |(key, value): (String, Value)| Write::Put { key, value: value.to_string().into() };
-    let writes = store_entries().into_iter().map(put).collect();
-    control.store.commit(Commit { guards: Vec::new(), writes }).await.unwrap();
-    cache_sync::start(&control).await.unwrap();
-    control.cache.update(add_reports);
-    control.events.record(ObjectKind::Server, "s1", "joined");
-    control
+    let store = Arc::new(Memory::default());
+    store.commit(Commit { guards: Vec::new(), writes: store_entries().into_iter().map(put).collect() }).await.unwrap();
+    store
+}
+
+/// Opens a store as the new leader s1, with the reports of both sample servers. Events stay in memory.
+pub async fn open(store: Arc<dyn Store>, scope: &Scope) -> Cluster {
+    let config = Config { server: name("s1"), keys: SealKey::random().into(), events: "none".into() };
+    let cluster = Cluster::open(config, store, scope).await.unwrap();
+    cluster.cache().update(add_reports);
+    cluster.record(&Actor::ROOT, ObjectRef::new(ObjectKind::Server, "s1"), EventReason::Joined, "joined");
+    cluster
+}
+
+/// Returns the sample cluster.
+pub async fn cluster() -> Cluster {
+    open(store().await, &Scope::new()).await
 }
 
 /// Adds the servers' reports and liveness, which are not in the store.

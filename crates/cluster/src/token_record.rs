@@ -4,9 +4,6 @@ use api::{Timestamp, cluster::access::ApiGrant, image::registry::Access};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The number of leading characters of a token's hash that form its public id.
-const ID_LENGTH: usize = 12;
-
 /// The stored record of a token with which servers join the cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JoinRecord {
@@ -43,5 +40,5 @@ pub fn hash(secret: &str) -> String {
 
 /// Returns the public id of a token, which is a prefix of its hash.
 pub fn id(hash: &str) -> String {
-    hash.chars().take(ID_LENGTH).collect()
+    hash.chars().take(api::object::TOKEN_ID_LENGTH).collect()
 }

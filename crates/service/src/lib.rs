@@ -1,1 +1,27 @@
-//! Placeholder.
+//! The service layer: everything that the manager does on request, with one module per subject.
+//!
+//! A subject is a struct that holds the handles it needs. Its methods take the caller's [`admit::Actor`] and plain values, change
+//! the cluster through a transaction, and run long work as an operation. [`Services`] assembles the subjects.
+//!
+//! *Invariant:* nothing here knows how a request arrived. The HTTP API and the reconcilers are callers like any other.
+
+pub mod agents;
+pub mod apps;
+pub mod backups;
+pub mod commits;
+pub mod containers;
+pub mod databases;
+pub mod discovery;
+pub mod images;
+pub mod jobs;
+pub mod managed_services;
+pub mod metrics;
+pub mod records;
+pub mod resources;
+pub mod secret_keys;
+pub mod servers;
+pub mod tokens;
+pub mod transfers;
+pub mod view;
+pub mod volumes;
+pub mod webhooks;

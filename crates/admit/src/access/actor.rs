@@ -1,34 +1,86 @@
 //! Checks one caller's permissions against the objects that a request names. Does no I/O.
 
 use super::table::{Permit, Verb};
-use crate::admit::image;
+use crate::image;
 use api::{
-    ClusterState, Error, Result,
+    ClusterState, Error, Name, Result,
     cluster::access::{ApiGrant, Role},
     spec::{JobSpec, OnChange, PodTemplate, Probe},
     view::{ServiceView, UpgradeRequest},
 };
-use std::sync::Arc;
+use serde::{Deserialize, Serialize};
+use std::{borrow::Cow, fmt, sync::Arc};
 
 /// The placeholder for a value that the caller may not read.
 const HIDDEN: &str = "(hidden)";
 
-/// The caller's permissions. Every authorised request has an `Actor` in its extensions.
-#[derive(Clone, Debug)]
+/// The identity of an actor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Caller {
+    /// Root on the manager's own machine.
+    Root,
+    /// A server of the cluster: its agent, or root on that server.
+    Server(Name),
+    /// A user with a certificate.
+    User(Name),
+    /// A client with the API token of this id.
+    Token(String),
+    /// A component of the manager, such as the planner.
+    System(Cow<'static, str>),
+}
+
+/// The identity and the permissions on whose behalf the manager acts. Every authorised request and every transaction has one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Actor {
+    pub caller: Caller,
     pub role: Role,
     repositories: Vec<String>,
 }
 
-impl From<&ApiGrant> for Actor {
-    fn from(grant: &ApiGrant) -> Self {
-        Self { role: grant.role.clone(), repositories: grant.repositories.clone() }
+/// Formats the identity as events and operations show it, such as `root` or `server:s2`.
+impl fmt::Display for Actor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.caller {
+            Caller::Root => f.write_str("root"),
+            Caller::Server(name) => write!(f, "server:{name}"),
+            Caller::User(name) => write!(f, "user:{name}"),
+            Caller::Token(id) => write!(f, "token:{id}"),
+            Caller::System(component) => write!(f, "system:{component}"),
+        }
     }
 }
 
 impl Actor {
-    /// The permissions of root on a server.
-    pub const ADMIN: Self = Self { role: Role::Admin, repositories: Vec::new() };
+    /// Root on the manager's own machine.
+    pub const ROOT: Self = Self::admin(Caller::Root);
+
+    /// Returns an administrator with this identity.
+    pub const fn admin(caller: Caller) -> Self {
+        Self { caller, role: Role::Admin, repositories: Vec::new() }
+    }
+
+    /// Returns the actor for a component of the manager, whose name is one lower-case word such as `planner`.
+    pub const fn system(component: &'static str) -> Self {
+        Self::admin(Caller::System(Cow::Borrowed(component)))
+    }
+
+    /// Returns the actor for a client with the API token of this id.
+    pub fn token(id: String, grant: &ApiGrant) -> Self {
+        Self { caller: Caller::Token(id), role: grant.role.clone(), repositories: grant.repositories.clone() }
+    }
+
+    /// Returns the server that the caller's command runs on. For a remote client this is the manager's server, as with a remote
+    /// Docker daemon.
+    pub fn server(&self, state: &ClusterState) -> Option<Name> {
+        match &self.caller {
+            Caller::Server(name) => Some(name.clone()),
+            Caller::Root | Caller::Token(_) => {
+                state.servers.values().find(|server| server.manager).map(|server| server.name.clone())
+            }
+            Caller::User(_) | Caller::System(_) => None,
+        }
+    }
 
     fn decide(&self, verb: Verb, is_own: bool) -> Result<()> {
         match verb.permit(&self.role) {

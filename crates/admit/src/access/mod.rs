@@ -3,8 +3,8 @@
 mod actor;
 mod table;
 
-pub use actor::Actor;
-pub use table::{Verb, route};
+pub use actor::{Actor, Caller};
+pub use table::{Permit, Verb, route};
 
 use api::{ClusterState, Error, Result, cluster::server::ServerSpec, path};
 use std::sync::Arc;
@@ -41,32 +41,5 @@ pub fn calling_server<'a>(state: &'a ClusterState, peer: &Principal) -> Result<&
         Some(spec) if spec.key_fingerprint == *fingerprint => Ok(spec),
         Some(_) => Err(Error::not_allowed(format!("another server joined as {name} since"))),
         None => Err(Error::not_allowed(format!("server {name} is not in this cluster any more"))),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::http::sample;
-
-    #[tokio::test]
-    async fn only_cluster_members_are_authorised() {
-        let state = sample::control().await.cache.current().state;
-        let spec = state.servers.values().next().unwrap();
-        let server = |name: &str, fingerprint: &str| Principal::Server {
-            name: name.parse().unwrap(),
-            fingerprint: fingerprint.to_owned(),
-        };
-        let own = server(spec.name.as_str(), &spec.key_fingerprint);
-        let removed = server("gone", &spec.key_fingerprint);
-        let replaced = server(spec.name.as_str(), "0a");
-        for (who, may) in
-            [(&Principal::Root, true), (&own, true), (&removed, false), (&replaced, false), (&Principal::Anonymous, false)]
-        {
-            for path in [path::CONTAINERS, path::AGENT_KEY, path::METRICS] {
-                assert_eq!(authorise_without_token(&state, who, path).is_ok(), may, "{who} {path}");
-            }
-            assert!(authorise_without_token(&state, who, path::JOIN).is_ok(), "{who} joins, if it has a token");
-        }
     }
 }

@@ -34,7 +34,7 @@ pub fn views_named(state: &ClusterState, name: &str) -> Vec<VolumeView> {
             |servers: BTreeSet<&Name>| is_meant || servers.is_empty() || server.is_some_and(|own| servers.contains(own));
         let users = mounting(state, name).filter(|(owner, _)| is_there(servers_of(state, *owner)));
         let used_by = BTreeSet::from_iter(users.map(|(owner, _)| owner.name().clone())).into_iter().collect();
-        VolumeView { name: name.to_owned(), server: server.cloned(), used_by, record: record.cloned() }
+        VolumeView { name: name.to_owned(), server: server.cloned(), used_by, record: record.cloned(), metadata: None }
     };
     let is_recorded = |server| record.is_some_and(|record| record.holder.is_none() || record.servers().contains(server));
     let reported = state.reports.values().filter(|report| report.usage.volumes.contains(name)).map(|report| &report.server);

@@ -1,6 +1,6 @@
 //! Admission of moves of volumes. The containers and instances that mount a volume move with it.
 
-use crate::admit::{container, place, references, transfer};
+use crate::{container, place, references, transfer};
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
     cluster::transfer::{InstanceFiles, TransferRequest},

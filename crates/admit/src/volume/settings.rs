@@ -1,6 +1,6 @@
 //! Admission of a volume's settings: size, copies and snapshot schedule.
 
-use crate::admit::{container, mounts, references};
+use crate::{container, mounts, references};
 use api::{
     Bytes, ClusterState, Error, Name, Result, Span,
     volume::{Departure, Driver, Replication, Schedule, Volume, request::VolumeSettings},

@@ -1,6 +1,8 @@
 //! Events, as shown by `roost events`. They are informational, and no decision depends on them.
 
-use crate::{primitives::quantity::Timestamp, resource::Kind};
+pub use crate::object::ObjectKind;
+
+use crate::{object::ObjectRef, primitives::quantity::Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,48 +19,126 @@ pub struct Event {
     pub name: String,
     /// A description of what happened, such as `lost: no sign for 1.8 s`.
     pub message: String,
+    /// What happened, as a value for programs. The wording of `message` may change between releases.
+    #[serde(default)]
+    pub reason: EventReason,
+    /// The object that the event is about. It is absent in events from before format 2.
+    #[serde(default)]
+    pub object: Option<ObjectRef>,
+    /// The caller or component that caused the event, such as `root`, `token:3fa9c1d207be` or `system:planner`. It is absent in
+    /// events from before format 2.
+    #[serde(default)]
+    pub actor: Option<String>,
 }
 
-/// The kind of object that an event is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+/// The machine-readable reason for an event. Later releases may add reasons.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[schemars(rename = "Noun")]
-pub enum ObjectKind {
-    /// The cluster.
-    Cluster,
-    /// A server.
-    Server,
-    /// A job.
-    Job,
-    /// A container or instance.
-    Container,
-    /// An image.
-    Image,
-    /// A volume.
-    Volume,
-    /// One of the resource kinds in [`crate::resource`].
-    #[serde(untagged)]
-    Other(Kind),
-}
-
-impl ObjectKind {
-    /// Returns every object kind.
-    pub fn all() -> impl Iterator<Item = Self> {
-        [Self::Cluster, Self::Server, Self::Job, Self::Container, Self::Image, Self::Volume]
-            .into_iter()
-            .chain(Kind::ALL.iter().copied().map(Self::Other))
-    }
-
-    /// Returns the name that users see and type.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Cluster => "cluster",
-            Self::Server => "server",
-            Self::Job => "job",
-            Self::Container => "container",
-            Self::Image => "image",
-            Self::Volume => "volume",
-            Self::Other(kind) => kind.as_str(),
-        }
-    }
+pub enum EventReason {
+    /// The object was created.
+    Created,
+    /// The object was changed.
+    Changed,
+    /// The object was deleted.
+    Deleted,
+    /// The object went back to an earlier version.
+    RolledBack,
+    /// The object was restored from a backup or a snapshot.
+    Restored,
+    /// A server joined the cluster.
+    Joined,
+    /// A server's agent responds.
+    Alive,
+    /// A server's machine responds, but its agent does not.
+    AgentAway,
+    /// A server does not respond.
+    Lost,
+    /// A server has a new address.
+    AddressChanged,
+    /// A server claims the address of another server.
+    AddressConflict,
+    /// The planner chose a server for an instance.
+    Placed,
+    /// No server can run an instance.
+    Unplaceable,
+    /// The planner replaces an instance.
+    Replaced,
+    /// The planner removes an instance or a job.
+    Removed,
+    /// A job's rolling upgrade started.
+    RolloutStarted,
+    /// A job's rolling upgrade finished.
+    RolloutFinished,
+    /// A job's rolling upgrade failed.
+    RolloutFailed,
+    /// A container started.
+    Started,
+    /// A container's program exited.
+    Exited,
+    /// A container's program exited and will be restarted.
+    Restarting,
+    /// A container could not be started.
+    Failed,
+    /// A container was frozen.
+    Frozen,
+    /// The kernel killed a process of a container for lack of memory.
+    OutOfMemory,
+    /// A container's health check passes again.
+    Healthy,
+    /// A container's health check fails.
+    Unhealthy,
+    /// A container's readiness check passes again.
+    Ready,
+    /// A container's readiness check fails.
+    Unready,
+    /// A container or volume was moved to another server.
+    Moved,
+    /// A container or image was copied to another server.
+    Copied,
+    /// A move or copy failed and was undone.
+    MoveFailed,
+    /// Temporary data could not be removed.
+    CleanupFailed,
+    /// Another server took over a volume or a pool.
+    FailedOver,
+    /// A volume cannot fail over.
+    FailoverBlocked,
+    /// A volume could not be copied to its replica.
+    ReplicationFailed,
+    /// A scheduled snapshot was not taken or deleted.
+    SnapshotFailed,
+    /// A backup, a test restore or a prune succeeded.
+    BackupSucceeded,
+    /// A backup, a test restore, a prune or a restore failed.
+    BackupFailed,
+    /// An image tag that a job follows has a new image.
+    TagMoved,
+    /// An image tag could not be followed.
+    FollowFailed,
+    /// A certificate was issued or renewed.
+    CertificateIssued,
+    /// A certificate could not be issued.
+    CertificateFailed,
+    /// A certificate authority suggested a time for a renewal.
+    RenewalSuggested,
+    /// An encryption key or a WireGuard key was replaced.
+    KeyRotated,
+    /// The manager lacks the key that encrypts secrets.
+    KeyMissing,
+    /// The key that encrypts secrets was recovered.
+    KeyRecovered,
+    /// The recovery passphrase was set or changed.
+    PassphraseChanged,
+    /// An API token was created.
+    TokenCreated,
+    /// Roost applied settings to a database.
+    Configured,
+    /// Roost could not apply settings to a database.
+    ConfigurationFailed,
+    /// A user requested a test delivery to a webhook.
+    Test,
+    /// The event is from another release, and has no reason that this one knows.
+    #[default]
+    #[serde(other)]
+    Unknown,
 }

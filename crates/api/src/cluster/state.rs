@@ -10,6 +10,7 @@ use crate::{
         transfer::Transfer,
     },
     image::ImageRecord,
+    object::ObjectMeta,
     plan::{ContainerPlan, DeletedJob, JobPlan, Owner, Placement},
     primitives::name::{InstanceId, Name},
     report::{InstanceReport, Report},
@@ -65,6 +66,8 @@ pub struct ClusterState {
     pub issued: OrdMap<String, Arc<Issued>>,
     /// The ids of the keys that encrypt secrets.
     pub keyring: Arc<Keyring>,
+    /// The stored metadata of objects, by `kind/name`. Read it through [`Self::metadata_of`], which also covers derived objects.
+    pub metadata: OrdMap<String, Arc<ObjectMeta>>,
     /// Soft state: for each service that a load balancer or site uses as a backend, the addresses of its healthy instances in
     /// service discovery.
     pub registered: OrdMap<Name, Vec<SocketAddrV4>>,

@@ -64,6 +64,13 @@ pub const REGISTRY_TOKENS: &str = "registry/token/";
 pub const REGISTRY_SETTINGS: &str = "registry/settings";
 /// `discovery::Change` by the entry that it changes: the registrations, keys and sessions of service discovery.
 pub const DISCOVERY: &str = "discovery/";
+/// [`crate::object::ObjectMeta`] by kind and name: `meta/job/web`.
+pub const METADATA: &str = "meta/";
+/// Operations by id: those in progress, and the last ones that have ended.
+pub const OPERATIONS: &str = "operation/";
+/// The key of the actor that last changed an object (a string). Every transaction writes this key and is conditional on it, so no
+/// two transactions commit from the same state.
+pub const LAST_CHANGE: &str = "last-change";
 /// The key of the cluster's certificate authority. Its certificate and private key are sealed in the manager's state directory.
 pub const AUTHORITY: &str = "authority";
 

@@ -105,6 +105,8 @@ pub enum Reason {
     NotDirectory,
     /// A pull failed for a temporary reason, such as a registry that is overloaded or restarting. Retry later.
     Temporary,
+    /// The revision that a watch resumes from is no longer in the change feed.
+    RevisionTooOld,
     /// A reason added by a later version.
     #[serde(other)]
     Unknown,

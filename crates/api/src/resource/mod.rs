@@ -285,6 +285,9 @@ pub struct RecordView {
     /// The health of a share or pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<crate::volume::shared_health::StorageHealth>,
+    /// The object's UID, labels, annotations and owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<crate::object::ObjectMeta>,
 }
 
 /// A summary of one container that Roost runs for a resource, such as a load balancer.

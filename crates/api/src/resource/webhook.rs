@@ -52,7 +52,7 @@ impl Webhook {
 
 impl Resource for Webhook {
     fn validate(&self) -> Vec<String> {
-        let kinds: Vec<_> = event::ObjectKind::all().map(event::ObjectKind::as_str).collect();
+        let kinds: Vec<_> = event::ObjectKind::with_events().map(event::ObjectKind::as_str).collect();
         let unknown =
             self.events.iter().zip(self.filters()).filter(|(_, (kind, name))| !kinds.contains(kind) || *name == Some(""));
         let mut all: Vec<_> = unknown

@@ -19,6 +19,7 @@ pub use whoami::Whoami;
 use crate::{
     cluster::server::{Liveness, ServerFacts, ServerSpec},
     image::{ImageConfig, registry::Access},
+    object::ObjectMeta,
     plan::{Lease, Rollout, Wanted},
     primitives::{
         name::{InstanceId, Name},
@@ -98,6 +99,9 @@ pub struct Token {
     /// The role and last use of an API token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api: Option<crate::cluster::access::ApiToken>,
+    /// The object's UID, labels, annotations and owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<ObjectMeta>,
 }
 
 /// A server in a list.
@@ -118,6 +122,9 @@ pub struct ServerView {
     pub usage: crate::report::ServerUsage,
     /// The problems that the server's agent reports.
     pub problems: Vec<String>,
+    /// The object's UID, labels, annotations and owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<ObjectMeta>,
 }
 
 /// A container or instance in a list.
@@ -189,6 +196,9 @@ pub struct ContainerView {
     /// The container's IPv6 addresses with their prefix lengths, by network.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub ipv6: std::collections::BTreeMap<Name, ipnet::Ipv6Net>,
+    /// The object's UID, labels, annotations and owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<ObjectMeta>,
 }
 
 /// The details of a container or instance: its state, template and image configuration.
@@ -235,6 +245,9 @@ pub struct JobView {
     pub instances: Vec<ContainerView>,
     /// Whether the job has been deleted and its last instances are being removed.
     pub deleting: bool,
+    /// The object's UID, labels, annotations and owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<ObjectMeta>,
 }
 
 /// A request to create a container.
@@ -296,7 +309,7 @@ impl LimitsRequest {
 }
 
 /// The response to a change: what was written, and the store revision from which a client can watch.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Changed")]
 pub struct ChangeSummary {
     /// The store revision that the change was committed at. It is 0 for a dry run or when nothing changed.
@@ -305,6 +318,9 @@ pub struct ChangeSummary {
     pub unchanged: bool,
     /// One line for each action that was taken, or would be in a dry run.
     pub summary: Vec<String>,
+    /// The id of the operation that carries the change out, if it started one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
 }
 
 /// A named volume on a server. Several servers may each have one of the same name.
@@ -319,6 +335,9 @@ pub struct VolumeView {
     /// The volume's stored settings and state. They are absent for a volume that was created implicitly by its first mount.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<crate::volume::Volume>,
+    /// The object's UID, labels, annotations and owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<ObjectMeta>,
 }
 
 impl VolumeView {

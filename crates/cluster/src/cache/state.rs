@@ -1,30 +1,20 @@
-//! The manager's in-memory cache of the store, which holds the cluster state and the revision of each key. Only this module
-//! modifies them.
+//! The decoded contents of the store at one revision, with the revision of each key.
 
-use crate::tokens::record::{BearerRecord, RegistryToken};
+use crate::{
+    codec::{DecodeError, decode},
+    operation_record::StoredOperation,
+    token_record::{BearerRecord, RegistryToken},
+};
 use api::{
     ClusterState, Name,
     assignment::NameTable,
-    cluster::{
-        server::{Liveness, ServerSpec},
-        store_key,
-    },
+    cluster::{server::ServerSpec, store_key},
     image::registry::{ManifestRecord, RegistrySettings},
-    report::{HeldPort, Report},
     resource::{Kind, Records, frontend::https::Issued},
 };
 use imbl::OrdMap;
 use serde::de::DeserializeOwned;
 use std::sync::{Arc, OnceLock};
-use tokio::sync::watch;
-
-/// The error for a stored value that cannot be deserialised.
-#[derive(Debug, thiserror::Error)]
-#[error("the value of key {key} is not in the format that this version writes")]
-pub struct DecodeError {
-    key: String,
-    source: serde_json::Error,
-}
 
 /// The cached contents of the store: the cluster state, the records that only the manager needs, and the key revisions that guard
 /// commits. Cheap to clone.
@@ -54,6 +44,8 @@ pub struct CachedState {
     pub backups: OrdMap<String, Arc<api::backup::Status>>,
     /// The snapshot schedules, by container name.
     pub schedules: OrdMap<Name, Arc<api::volume::request::ContainerSchedule>>,
+    /// The operations in progress and the last ones that have ended, by id.
+    pub operations: OrdMap<String, Arc<StoredOperation>>,
     names: Arc<OnceLock<Arc<NameTable>>>,
     expanded: ExpansionInputs,
 }
@@ -91,7 +83,8 @@ impl CachedState {
         Arc::clone(self.names.get_or_init(|| Arc::new(plan::name_table(&self.state))))
     }
 
-    fn mark_changed(&mut self) {
+    /// Refreshes everything that is derived from the stored objects and the reports.
+    pub(crate) fn mark_changed(&mut self) {
         let now = ExpansionInputs::from_state(&self.state);
         if !now.is_same(&self.expanded) {
             plan::expand(&mut self.state);
@@ -102,13 +95,8 @@ impl CachedState {
     }
 
     /// Returns a commit guard that fails if the key has changed since this state.
-    pub fn guard_unchanged(&self, key: &str) -> store::Guard {
+    pub(crate) fn guard_unchanged(&self, key: &str) -> store::Guard {
         store::Guard::Unchanged { key: key.to_owned(), revision: self.revisions.get(key).copied().unwrap_or(0) }
-    }
-
-    /// Whether a write has no effect, because it deletes a key that does not exist.
-    pub fn is_noop(&self, write: &store::Write) -> bool {
-        matches!(write, store::Write::Delete { key } if !self.revisions.contains_key(key))
     }
 
     /// Applies one change from the store. `value` is the key's new value and revision, or `None` if the key was deleted.
@@ -117,7 +105,12 @@ impl CachedState {
             Some((_, revision)) => self.revisions.insert(key.to_owned(), revision),
             None => self.revisions.remove(key),
         };
-        self.apply_value(key, value.map(|(bytes, _)| bytes))
+        self.apply_value(key, value.map(|(bytes, _)| bytes))?;
+        let metadata = key.strip_prefix(store_key::METADATA).and_then(|path| self.state.metadata.get_mut(path));
+        if let Some((metadata, (_, revision))) = metadata.zip(value) {
+            Arc::make_mut(metadata).revision = revision;
+        }
+        Ok(())
     }
 
     fn apply_value(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), DecodeError> {
@@ -134,6 +127,10 @@ impl CachedState {
             return set_by_name(&mut s.containers, key, name, value);
         } else if let Some(name) = key.strip_prefix(store_key::SERVERS) {
             return set_by_name(&mut s.servers, key, name, value);
+        } else if let Some(path) = key.strip_prefix(store_key::METADATA) {
+            set_by_string(&mut s.metadata, key, path, value)?;
+        } else if let Some(id) = key.strip_prefix(store_key::OPERATIONS) {
+            set_by_string(&mut self.operations, key, id, value)?;
         } else if let Some(name) = key.strip_prefix(store_key::IMAGES) {
             set_by_string(&mut s.images, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(store_key::APPS) {
@@ -150,7 +147,16 @@ impl CachedState {
             set_record(&mut s.records, key, place, value)?;
         } else if let Some(host) = key.strip_prefix(store_key::ISSUED) {
             set_by_string(&mut s.issued, key, host, value)?;
-        } else if key.starts_with(store_key::TOKENS) {
+        } else {
+            self.apply_manager_value(key, value)?;
+        }
+        Ok(())
+    }
+
+    /// Applies a change to a single setting, or to a record that the planner does not read.
+    fn apply_manager_value(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), DecodeError> {
+        let s = &mut self.state;
+        if key.starts_with(store_key::TOKENS) {
             match value {
                 Some(bytes) => self.tokens.insert(key.to_owned(), bytes.into()),
                 None => self.tokens.remove(key),
@@ -214,111 +220,4 @@ fn set_by_string<T: DeserializeOwned>(
         None => map.remove(name),
     };
     Ok(())
-}
-
-/// Deserialises a stored value. `key` is used only in the error.
-pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, DecodeError> {
-    serde_json::from_slice(bytes).map_err(|source| DecodeError { key: key.to_owned(), source })
-}
-
-/// Whether a new report differs from the known one at most in the server's resource usage. Such a report is cached without waking
-/// any subscriber.
-fn differs_only_in_usage(known: &Report, fresh: &Report) -> bool {
-    let Report { server: _, generation, applied, instances, images, usage, problems, ports, keys, shared } = fresh;
-    (known.generation, known.applied) == (*generation, *applied)
-        && known.usage.volumes == usage.volumes
-        && known.instances == *instances
-        && known.images == *images
-        && known.problems == *problems
-        && known.ports == *ports
-        && known.keys == *keys
-        && known.shared == *shared
-}
-
-/// The shared, watchable holder of the current [`CachedState`]. All changes to the cached state go through it.
-pub struct StateCache(watch::Sender<CachedState>);
-
-impl Default for StateCache {
-    fn default() -> Self {
-        Self(watch::Sender::new(CachedState::default()))
-    }
-}
-
-impl StateCache {
-    /// Returns a copy of the current state, which later changes do not affect.
-    pub fn current(&self) -> CachedState {
-        self.0.borrow().clone()
-    }
-
-    /// Returns a receiver that is notified whenever the state changes.
-    pub fn subscribe(&self) -> watch::Receiver<CachedState> {
-        self.0.subscribe()
-    }
-
-    /// Modifies the cached state, refreshes the data derived from it, and returns the closure's result. This always wakes every
-    /// subscriber, including the stream of every agent.
-    pub fn update<T>(&self, change: impl FnOnce(&mut CachedState) -> T) -> T {
-        let mut out = None;
-        self.0.send_modify(|cached| {
-            out = Some(change(cached));
-            cached.mark_changed();
-        });
-        match out {
-            Some(out) => out,
-            None => unreachable!("send_modify always calls its closure"),
-        }
-    }
-
-    /// Caches a server's report. Returns `None`, and wakes no subscriber, if nothing but resource usage has changed. Otherwise
-    /// returns `Some` of the server's previous report, if it had one.
-    pub fn set_report(&self, report: Report) -> Option<Option<Arc<Report>>> {
-        let mut previous = None;
-        self.0.send_if_modified(|cached| {
-            if let Some(known) =
-                cached.state.reports.get_mut(&report.server).filter(|known| differs_only_in_usage(known, &report))
-            {
-                if known.usage != report.usage {
-                    Arc::make_mut(known).usage = report.usage;
-                }
-                return false;
-            }
-            previous = Some(cached.state.record_report(Arc::new(report)));
-            cached.mark_changed();
-            true
-        });
-        previous
-    }
-
-    /// Updates a server's cached report with the host ports in use, which were fetched from its agent after that report.
-    pub fn set_ports(&self, server: &Name, ports: Vec<HeldPort>) {
-        self.0.send_if_modified(|cached| {
-            let Some(report) = cached.state.reports.get_mut(server).filter(|report| report.ports != ports) else {
-                return false;
-            };
-            Arc::make_mut(report).ports = ports;
-            cached.mark_changed();
-            true
-        });
-    }
-
-    /// Sets a server's liveness, and returns whether it changed.
-    pub fn set_liveness(&self, server: &Name, liveness: Liveness) -> bool {
-        self.0.send_if_modified(|cached| {
-            let changed = cached.state.liveness.get(server) != Some(&liveness);
-            if changed {
-                cached.state.liveness.insert(server.clone(), liveness);
-                if liveness == Liveness::Lost {
-                    cached.state.strays.insert(server.clone());
-                }
-                cached.mark_changed();
-            }
-            changed
-        })
-    }
-
-    /// Waits until the cache has applied the store's changes up to `revision`.
-    pub async fn wait_for_revision(&self, revision: u64) {
-        let mut listen = self.subscribe();
-        let _ = listen.wait_for(|cached| cached.state.revision >= revision).await;
-    }
 }

@@ -1,35 +1,40 @@
 //! Keeps the state cache in sync with the store.
 
-use crate::{Control, ControlError, clock, state_cache::CachedState};
+use super::CachedState;
+use crate::{Cluster, OpenError, clock, feed};
 use store::{Event, Watch};
 
 /// Loads the whole store into the state cache, then starts a task that applies later changes.
-pub async fn start(control: &Control) -> Result<(), ControlError> {
-    let mut watch = control.store.watch("", 0).await?;
-    apply_next_event(control, &mut watch).await?;
-    clock::advance_past_stored(&control.cache.current().state);
-    let control_task = control.clone();
-    control.scope.component("mirror of the store", async move {
+pub async fn start(cluster: &Cluster) -> Result<(), OpenError> {
+    let mut watch = cluster.0.store.watch("", 0).await?;
+    apply_next_event(cluster, &mut watch).await?;
+    clock::advance_past_stored(&cluster.state());
+    let own = cluster.clone();
+    cluster.0.scope.component("mirror of the store", async move {
         loop {
-            apply_next_event(&control_task, &mut watch).await.map_err(|error| error.to_string())?;
+            apply_next_event(&own, &mut watch).await.map_err(|error| error.to_string())?;
         }
     });
     Ok(())
 }
 
-async fn apply_next_event(control: &Control, watch: &mut Watch) -> Result<(), ControlError> {
+async fn apply_next_event(cluster: &Cluster, watch: &mut Watch) -> Result<(), OpenError> {
     let event = watch.next().await?;
     if touches_only_uncached(&event) {
         return Ok(());
     }
-    control.cache.update(|cached| apply_event(cached, event))?;
-    control.wake_planner.wake();
+    // The feed is updated before the new state is visible, so that a watch can start from the revision of any list.
+    cluster.cache().update(|cached| {
+        let (before, touched) = (cached.state.clone(), feed::Touched::by(&event));
+        apply_event(cached, event).map(|()| cluster.feed().record(touched, &before, cached))
+    })?;
+    cluster.changed().wake();
     Ok(())
 }
 
 /// Whether a key is left out of the state cache. Service discovery, webhook deliveries and lease renewals may write thousands of
 /// times a second, and must not wake the reconcilers.
-fn is_uncached(key: &str) -> bool {
+pub fn is_uncached(key: &str) -> bool {
     key.starts_with(api::cluster::store_key::DISCOVERY)
         || key.starts_with(api::cluster::store_key::WEBHOOKS)
         || key.starts_with(api::cluster::store_key::RENEWALS)
@@ -42,7 +47,7 @@ fn touches_only_uncached(event: &Event) -> bool {
 }
 
 /// Applies one store event to the cached state. A full reload preserves the soft state, which the store does not hold.
-fn apply_event(cached: &mut CachedState, event: Event) -> Result<(), ControlError> {
+fn apply_event(cached: &mut CachedState, event: Event) -> Result<(), OpenError> {
     match event {
         Event::StartOver { revision, entries } => {
             let mut fresh = CachedState::default();

@@ -3,8 +3,10 @@
 
 mod file;
 
+use admit::Actor;
 use api::{
-    cluster::event::{Event, ObjectKind},
+    cluster::event::{Event, EventReason},
+    object::ObjectRef,
     primitives::quantity::Timestamp,
 };
 use base::{supervise::Scope, sync::IgnorePoison as _};
@@ -100,13 +102,13 @@ impl Events {
         }
     }
 
-    /// Records an event about the named object.
-    pub fn record(&self, noun: ObjectKind, name: impl Into<String>, message: impl Into<String>) {
-        let (name, message) = (name.into(), message.into());
-        tracing::info!(?noun, name, message, "event");
+    /// Appends an event. [`crate::Cluster::record`] also looks up the object's UID.
+    pub(crate) fn record(&self, actor: &Actor, object: ObjectRef, reason: EventReason, message: String) {
+        let (noun, name, at) = (object.kind, object.name.clone(), Timestamp(base::env::now_millis()));
+        tracing::info!(?noun, name, message, %actor, "event");
         let mut latest = self.latest();
-        let sequence = latest.last() + 1;
-        latest.events.push_back(Event { sequence, at: Timestamp(base::env::now_millis()), noun, name, message });
+        let (sequence, actor) = (latest.last() + 1, Some(actor.to_string()));
+        latest.events.push_back(Event { sequence, at, noun, name, message, reason, object: Some(object), actor });
         latest.trim();
         self.last.send_replace(sequence);
     }
@@ -142,6 +144,11 @@ impl Events {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use api::object::ObjectKind;
+
+    fn record(events: &Events, object: ObjectRef, message: impl Into<String>) {
+        events.record(&Actor::ROOT, object, EventReason::Changed, message.into());
+    }
 
     fn numbers(events: &[Event]) -> Vec<u64> {
         events.iter().map(|event| event.sequence).collect()
@@ -163,8 +170,8 @@ mod tests {
             let (events, scope) = (Arc::new(Events::open(&path)), Scope::new());
             assert_eq!(numbers(&events.after(0).await), (1..=round * 2).collect::<Vec<_>>());
             scope.component("file", Arc::clone(&events).run_writer());
-            events.record(ObjectKind::Job, "web", format!("round {round}"));
-            events.record(ObjectKind::Server, "s1", "a line\nand another");
+            record(&events, ObjectRef::new(ObjectKind::Job, "web"), format!("round {round}"));
+            record(&events, ObjectRef::new(ObjectKind::Server, "s1"), "a line\nand another");
             wait_until_written(&events).await;
             assert_eq!(file::read(&path, MAX_EVENTS), events.after(0).await);
             scope.stop();
@@ -176,7 +183,7 @@ mod tests {
         let top = tempfile::tempdir().unwrap();
         let (events, scope) = (Arc::new(Events::open(&top.path().join("events"))), Scope::new());
         let many = CACHED_EVENTS as u64 * 3;
-        (0..many).for_each(|_| events.record(ObjectKind::Job, "web", "scaled"));
+        (0..many).for_each(|_| record(&events, ObjectRef::new(ObjectKind::Job, "web"), "scaled"));
         assert_eq!(events.latest().events.len() as u64, many);
         scope.component("file", Arc::clone(&events).run_writer());
         wait_until_written(&events).await;

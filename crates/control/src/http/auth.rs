@@ -111,3 +111,31 @@ pub fn certificate(control: &Control, identity: Identity) -> Result<Certificate>
         asked.into_iter().take(HOSTS_MAX).cloned().chain(address).chain(own).collect()
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use admit::access::authorise_without_token;
+    use cluster::sample;
+
+    #[tokio::test]
+    async fn only_cluster_members_are_authorised() {
+        let state = sample::cluster().await.state();
+        let spec = state.servers.values().next().unwrap();
+        let server = |name: &str, fingerprint: &str| Principal::Server {
+            name: name.parse().unwrap(),
+            fingerprint: fingerprint.to_owned(),
+        };
+        let own = server(spec.name.as_str(), &spec.key_fingerprint);
+        let removed = server("gone", &spec.key_fingerprint);
+        let replaced = server(spec.name.as_str(), "0a");
+        for (who, may) in
+            [(&Principal::Root, true), (&own, true), (&removed, false), (&replaced, false), (&Principal::Anonymous, false)]
+        {
+            for path in [path::CONTAINERS, path::AGENT_KEY, path::METRICS] {
+                assert_eq!(authorise_without_token(&state, who, path).is_ok(), may, "{who} {path}");
+            }
+            assert!(authorise_without_token(&state, who, path::JOIN).is_ok(), "{who} joins, if it has a token");
+        }
+    }
+}

@@ -1,9 +1,17 @@
-//! HTTP clients for the agents' APIs, one per server, created on first use.
+//! The manager's connections to the agents: one client per server, created on first use.
 
 mod callbacks;
+mod host_ports;
+mod propagation;
+pub mod sync_relay;
 
-use api::{Error, Name, Result, cluster::server::ServerSpec, path};
+pub use callbacks::Callbacks;
+pub use propagation::SentRevision;
+
+use api::{ClusterState, Error, Name, Result, cluster::server::ServerSpec, path};
 use base::sync::IgnorePoison as _;
+use cluster::Cluster;
+use propagation::SentRevisions;
 use std::{
     collections::HashMap,
     net::SocketAddr,
@@ -11,12 +19,15 @@ use std::{
 };
 use wire::{client::Client, identity::Identity};
 
-/// A cache of one API client per agent.
+/// The handle through which the manager calls agents. Cheap to clone.
+#[derive(Clone)]
 pub struct Agents {
-    identity: Identity,
-    clients: Mutex<HashMap<Name, (Route, Client)>>,
+    cluster: Cluster,
+    identity: Arc<Identity>,
+    clients: Arc<Mutex<HashMap<Name, (Route, Client)>>>,
     /// The callback connections for servers that accept no inbound connection.
-    pub calls: Arc<callbacks::Callbacks>,
+    pub calls: Arc<Callbacks>,
+    sent: Arc<SentRevisions>,
 }
 
 /// How an agent is reached.
@@ -27,9 +38,23 @@ struct Route {
 }
 
 impl Agents {
-    /// Creates an empty cache whose clients authenticate with the manager's identity.
-    pub fn new(identity: Identity) -> Self {
-        Self { identity, clients: Mutex::default(), calls: Arc::default() }
+    /// Creates a handle whose clients authenticate with the manager's identity.
+    pub fn new(cluster: &Cluster, identity: Identity) -> Self {
+        let (cluster, identity) = (cluster.clone(), Arc::new(identity));
+        Self { cluster, identity, clients: Arc::default(), calls: Arc::default(), sent: Arc::default() }
+    }
+
+    /// Returns the client for the agent of the server with this name.
+    pub fn of(&self, state: &ClusterState, server: &Name) -> Result<Client> {
+        let spec = state.servers.get(server).ok_or_else(|| admit::container::no_server(state, server))?;
+        self.client(spec).map_err(|error| with_server_name(server, error))
+    }
+
+    /// Chooses the server for work that any server could do: the requested one, else the manager's own.
+    pub fn choose_server<'a>(&self, state: &'a ClusterState, requested: Option<&Name>) -> Result<&'a ServerSpec> {
+        let name = requested.unwrap_or(self.cluster.server());
+        admit::container::check_server_alive(state, name)?;
+        state.servers.get(name).map(AsRef::as_ref).ok_or_else(|| admit::container::no_server(state, name))
     }
 
     /// Returns the client for a server's agent.

@@ -1,8 +1,9 @@
 //! Waits for a change to propagate: every live server must have applied DNS names and routes computed from a cluster state that
 //! includes the change.
 
-use crate::{Control, state_cache::CachedState};
+use super::Agents;
 use api::{ClusterState, Name, cluster::server::Liveness};
+use cluster::CachedState;
 use imbl::OrdMap;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::sync::watch;
@@ -23,41 +24,41 @@ pub struct SentRevision {
 #[derive(Default)]
 pub struct SentRevisions(watch::Sender<OrdMap<Name, SentRevision>>);
 
-impl SentRevisions {
+impl Agents {
     /// Records which assignment a server's session has computed from which cached state.
-    pub fn record(&self, server: &Name, sent: SentRevision) {
-        self.0.send_modify(|cuts| {
-            cuts.insert(server.clone(), sent);
+    pub fn record_sent(&self, server: &Name, sent: SentRevision) {
+        self.sent.0.send_modify(|all| {
+            all.insert(server.clone(), sent);
         });
     }
-}
 
-/// Waits until every live server has applied an assignment that reflects the current state. Returns the servers that did not
-/// within [`PROPAGATION_TIMEOUT`].
-pub async fn wait_until_applied(control: &Control) -> Vec<Name> {
-    let (mut worlds, mut sent) = (control.cache.subscribe(), control.sent_revisions.0.subscribe());
-    let mut waiting = PendingServers::new(&worlds.borrow_and_update());
-    let all = async {
-        loop {
-            waiting.update(&sent.borrow_and_update(), &worlds.borrow_and_update().state);
-            if waiting.servers.is_empty() {
-                return;
+    /// Waits until every live server has applied an assignment that reflects the current state. Returns the servers that did not
+    /// within [`PROPAGATION_TIMEOUT`].
+    pub async fn wait_until_applied(&self) -> Vec<Name> {
+        let (mut updates, mut sent) = (self.cluster.subscribe(), self.sent.0.subscribe());
+        let mut waiting = PendingServers::new(&updates.borrow_and_update());
+        let all = async {
+            loop {
+                waiting.update(&sent.borrow_and_update(), &updates.borrow_and_update().state);
+                if waiting.servers.is_empty() {
+                    return;
+                }
+                let changed = tokio::select! {
+                    changed = updates.changed() => changed,
+                    changed = sent.changed() => changed,
+                };
+                if changed.is_err() {
+                    return;
+                }
             }
-            let changed = tokio::select! {
-                changed = worlds.changed() => changed,
-                changed = sent.changed() => changed,
-            };
-            if changed.is_err() {
-                return;
-            }
+        };
+        let _ = tokio::time::timeout(PROPAGATION_TIMEOUT, all).await;
+        let behind: Vec<Name> = waiting.servers.into_keys().collect();
+        if !behind.is_empty() {
+            tracing::warn!(?behind, "servers have not followed a change in time");
         }
-    };
-    let _ = tokio::time::timeout(PROPAGATION_TIMEOUT, all).await;
-    let behind: Vec<Name> = waiting.servers.into_keys().collect();
-    if !behind.is_empty() {
-        tracing::warn!(?behind, "servers have not followed a change in time");
+        behind
     }
-    behind
 }
 
 /// The servers that have not applied a change yet.
@@ -78,7 +79,7 @@ impl PendingServers {
     fn update(&mut self, sent: &OrdMap<Name, SentRevision>, state: &ClusterState) {
         let since = self.since;
         self.servers.retain(|name, needed| {
-            let late_enough = sent.get(name).filter(|cut| cut.sequence >= since).map(|cut| cut.generation);
+            let late_enough = sent.get(name).filter(|sent| sent.sequence >= since).map(|sent| sent.generation);
             *needed = needed.or(late_enough);
             let has = state.reports.get(name).map_or(0, |report| report.applied);
             state.liveness(name) == Liveness::Alive && needed.is_none_or(|needed| has < needed)
@@ -101,6 +102,7 @@ mod tests {
         state.liveness.insert(name("s1"), Liveness::Alive);
         let (instances, images, problems) = (BTreeMap::new(), Vec::new(), Vec::new());
         let report = Report {
+            sections: Default::default(),
             shared: Default::default(),
             server: name("s1"),
             generation: applied,

@@ -16,9 +16,6 @@ use axum::http::Method;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// The number of hex digits of a digest that go into an image's name. Image lists show the same number.
-const DIGITS: usize = 12;
-
 /// The channel for progress updates. Sending is harmless if the receiver is gone.
 pub type Progress = mpsc::Sender<ImageProgress>;
 
@@ -77,17 +74,6 @@ pub fn commit_order(subject: &Subject, snapshot: Option<&str>, pause: bool) -> C
     CommitOrder { container: None, pause, change: ConfigChange { execution: None, labels, history: vec![line] } }
 }
 
-/// Returns the name of an image that is committed for a clone or a job. Identical content gives the same name.
-pub fn commit_image_name(subject: &str, digest: &str) -> String {
-    let hex: String = digest.trim_start_matches("sha256:").chars().take(DIGITS).collect();
-    format!("{COMMIT_IMAGE_PREFIX}{}:{hex}", subject.replace('/', "-"))
-}
-
-/// Returns the name of a snapshot's image.
-pub fn snapshot_name(container: &Name, snapshot: &str) -> String {
-    format!("{SNAPSHOT_IMAGE_PREFIX}{container}:{snapshot}")
-}
-
 /// Commits a container to an image with a generated name.
 pub async fn commit_with_generated_name(
     control: &Control,
@@ -97,20 +83,4 @@ pub async fn commit_with_generated_name(
 ) -> Result<ImageRecord> {
     let record = commit(control, subject, &commit_order(subject, None, pause), progress).await?;
     Ok(ImageRecord { name: commit_image_name(&subject.name, &record.digest), ..record })
-}
-
-/// Returns a copy of the template in which the first container uses `image`.
-pub fn with_image(template: &PodTemplate, image: &ImageRecord) -> Arc<PodTemplate> {
-    let mut fresh = template.clone();
-    if let Some(first) = fresh.containers.first_mut() {
-        first.image = ImageRef { name: image.name.clone(), digest: Some(image.digest.clone()) };
-    }
-    Arc::new(fresh)
-}
-
-/// Returns the container that a template's image was committed from, if the image has a generated commit name.
-pub fn base_of(state: &ClusterState, template: &PodTemplate) -> Option<Target> {
-    let image = &template.containers.first()?.image;
-    let record = state.images.get(&image.name).filter(|record| record.name.starts_with(COMMIT_IMAGE_PREFIX))?;
-    record.source_container()?.parse().ok()
 }

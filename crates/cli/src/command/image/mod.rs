@@ -212,7 +212,7 @@ pub async fn fetch_missing(client: &Client, image: &str, server: Option<&Name>, 
 /// is not fetched, because that would already be a change.
 pub fn dry_run_with_missing_image(image: &str, then: String) -> ChangeSummary {
     let first = if is_base_system(image) { format!("build image {image} from packages") } else { format!("pull image {image}") };
-    ChangeSummary { revision: 0, unchanged: false, summary: vec![first, then] }
+    ChangeSummary { summary: vec![first, then], ..ChangeSummary::default() }
 }
 
 /// Whether an image name refers to a distribution base image that can be built from packages, such as `debian/bookworm`.

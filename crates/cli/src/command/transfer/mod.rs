@@ -266,7 +266,7 @@ async fn transfer(client: &Client, source: &Target, to: TransferRequest, CopyFla
     }
     let TransferAccepted { id, summary } = answer?;
     if request.dry_run {
-        return print_dry_run(&ChangeSummary { revision: 0, unchanged: id.is_none(), summary });
+        return print_dry_run(&ChangeSummary { unchanged: id.is_none(), summary, ..ChangeSummary::default() });
     }
     let awaited = id.filter(|_| !detach);
     summary.iter().skip(usize::from(awaited.is_some())).for_each(|line| message::note(line));

@@ -1,0 +1,87 @@
+//! The kinds of objects in a cluster.
+
+use crate::{Error, resource::Kind};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::{fmt, str::FromStr};
+
+/// The kind of an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "Noun")]
+pub enum ObjectKind {
+    /// The cluster.
+    Cluster,
+    /// A server.
+    Server,
+    /// A job.
+    Job,
+    /// A container or instance.
+    Container,
+    /// An image.
+    Image,
+    /// A volume.
+    Volume,
+    /// An installed app.
+    App,
+    /// A token for the API, for the registry or for joining.
+    Token,
+    /// An operation.
+    Operation,
+    /// One of the resource kinds in [`crate::resource`].
+    #[serde(untagged)]
+    Other(Kind),
+}
+
+impl ObjectKind {
+    /// Returns the kinds that events can be about.
+    pub fn with_events() -> impl Iterator<Item = Self> {
+        [Self::Cluster, Self::Server, Self::Job, Self::Container, Self::Image, Self::Volume]
+            .into_iter()
+            .chain(Kind::ALL.iter().copied().map(Self::Other))
+    }
+
+    /// Returns every kind.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::with_events().chain([Self::App, Self::Token, Self::Operation])
+    }
+
+    /// Returns the name that users see and type.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Server => "server",
+            Self::Job => "job",
+            Self::Container => "container",
+            Self::Image => "image",
+            Self::Volume => "volume",
+            Self::App => "app",
+            Self::Token => "token",
+            Self::Operation => "operation",
+            Self::Other(kind) => kind.as_str(),
+        }
+    }
+}
+
+impl From<Kind> for ObjectKind {
+    fn from(kind: Kind) -> Self {
+        Self::Other(kind)
+    }
+}
+
+impl fmt::Display for ObjectKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl FromStr for ObjectKind {
+    type Err = Error;
+
+    fn from_str(word: &str) -> Result<Self, Error> {
+        Self::all().find(|kind| kind.as_str() == word).ok_or_else(|| {
+            let known: Vec<_> = Self::all().map(Self::as_str).collect();
+            Error::usage(format!("{word:?} is not a kind of object")).detail(format!("the kinds are {}", known.join(", ")))
+        })
+    }
+}

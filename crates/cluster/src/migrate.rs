@@ -1,0 +1,107 @@
+//! Brings a store to this version's format when a manager starts.
+//!
+//! Format 2 adds the metadata of objects. The step runs at every start, so it also completes an interrupted migration, a new
+//! cluster and one that was recovered from a backup. It changes no existing value.
+
+use crate::{CachedState, Cluster, OpenError, Transaction, codec::decode};
+use admit::Actor;
+use api::{
+    FORMAT_VERSION, Result,
+    cluster::store_key,
+    object::{ObjectKind, ObjectRef},
+    resource::Kind,
+};
+use std::collections::BTreeSet;
+use store::Store;
+
+const ACTOR: Actor = Actor::system("migration");
+/// The number of objects whose metadata is written in one commit, well below the store's limit.
+const BATCH: usize = store::MAX_WRITES / 4;
+
+/// Returns the format of a store, and rejects one that is newer than this version supports, before anything is written to it.
+pub async fn stored_format(store: &dyn Store) -> Result<u32, OpenError> {
+    let entry = store.get(store_key::FORMAT).await?;
+    let format = entry.map(|entry| decode(store_key::FORMAT, &entry.value)).transpose()?.unwrap_or(1);
+    if format > FORMAT_VERSION { Err(OpenError::Newer(format)) } else { Ok(format) }
+}
+
+/// Migrates a store that has this format.
+pub async fn run(cluster: &Cluster, format: u32) -> Result<()> {
+    // The version is raised first. An older manager would leave metadata behind when it deletes an object.
+    if format < FORMAT_VERSION {
+        cluster.transact_now(&ACTOR, false, |txn| txn.put_at(store_key::FORMAT, &FORMAT_VERSION)).await?;
+    }
+    for batch in mismatches(&cluster.cached()).chunks(BATCH) {
+        cluster
+            .transact_now(&ACTOR, false, |txn| batch.iter().try_for_each(|(object, exists)| repair(txn, object, *exists)))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the objects without metadata and the metadata without objects, each with whether the object exists. Apps come first,
+/// because they own other objects.
+fn mismatches(cached: &CachedState) -> Vec<(ObjectRef, bool)> {
+    let stored: BTreeSet<_> = cached.revisions.keys().filter_map(|key| ObjectRef::of_store_key(key)).collect();
+    let described: BTreeSet<_> = cached.state.metadata.keys().filter_map(|path| ObjectRef::of_path(path)).collect();
+    let mut all: Vec<_> =
+        stored.symmetric_difference(&described).map(|object| (object.clone(), stored.contains(object))).collect();
+    all.sort_by_key(|(object, _)| object.kind != ObjectKind::App);
+    all
+}
+
+fn repair(txn: &mut Transaction, object: &ObjectRef, exists: bool) -> Result<()> {
+    txn.update_metadata(object, exists)?;
+    if !exists || !matches!(object.kind, ObjectKind::Container | ObjectKind::Other(Kind::Db)) {
+        return Ok(());
+    }
+    match txn.app_with_part(&object.name) {
+        Some(app) => txn.set_owner(object, &ObjectRef::new(ObjectKind::App, app)),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use base::supervise::Scope;
+    use store::Commit;
+
+    #[tokio::test]
+    async fn every_object_of_format_1_gets_metadata_and_keeps_its_value() {
+        let store = sample::store().await;
+        let mut part =
+            serde_json::from_slice::<serde_json::Value>(&store.get("container/c2").await.unwrap().unwrap().value).unwrap();
+        part["name"] = "blog-db".into();
+        store.commit(Commit::new().put("container/blog-db", part.to_string())).await.unwrap();
+        let (_, before) = store.read("").await.unwrap();
+        let state = sample::open(store.clone(), &Scope::new()).await.state();
+        let (_, after) = store.read("").await.unwrap();
+        assert!(before.iter().all(|entry| after.contains(entry)));
+        assert_eq!(stored_format(&*store).await.unwrap(), FORMAT_VERSION);
+        let objects: Vec<_> = before.iter().filter_map(|entry| ObjectRef::of_store_key(&entry.key)).collect();
+        let uids: BTreeSet<_> = objects.iter().map(|object| state.metadata_of(object).unwrap().uid).collect();
+        assert_eq!((objects.len(), uids.len()), (10, 10));
+        let job = state.metadata_of(&ObjectRef::new(ObjectKind::Job, "web")).unwrap();
+        assert_eq!((job.project.as_str(), job.created.0, job.labels["team"].as_str(), job.owner), ("default", 6, "a", None));
+        let app = state.metadata_of(&ObjectRef::new(ObjectKind::App, "blog")).unwrap().reference();
+        assert_eq!(state.metadata_of(&ObjectRef::new(ObjectKind::Container, "blog-db")).unwrap().owner, Some(app));
+    }
+
+    #[tokio::test]
+    async fn a_later_start_keeps_the_uids_and_removes_metadata_without_an_object() {
+        let store = sample::store().await;
+        let mut first = sample::open(store.clone(), &Scope::new()).await.state().metadata;
+        store.commit(Commit::new().delete("container/c2")).await.unwrap();
+        assert!(first.remove("container/c2").is_some());
+        assert_eq!(sample::open(store, &Scope::new()).await.state().metadata, first);
+    }
+
+    #[tokio::test]
+    async fn a_newer_format_is_refused() {
+        let store = sample::store().await;
+        store.commit(Commit::new().put(store_key::FORMAT, (FORMAT_VERSION + 1).to_string())).await.unwrap();
+        assert!(matches!(stored_format(&*store).await, Err(OpenError::Newer(_))));
+    }
+}

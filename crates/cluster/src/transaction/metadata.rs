@@ -1,0 +1,93 @@
+//! Keeps the metadata of the objects in a transaction in step with them.
+
+use super::Transaction;
+use crate::{CachedState, codec::encode};
+use api::{
+    Error, Name, Result,
+    cluster::app::AppRecord,
+    object::{ObjectKind, ObjectMeta, ObjectRef, Uid},
+};
+use std::sync::Arc;
+
+impl Transaction {
+    /// Changes the labels, annotations or owner of a stored or staged object. The other fields of the metadata cannot be changed.
+    pub fn edit_metadata(&mut self, object: &ObjectRef, edit: impl FnOnce(&mut ObjectMeta)) -> Result<()> {
+        let Some(before) = self.stored_metadata(object) else {
+            let owner = self.view().state.find_metadata(object)?.owner.map_or("its owner".to_owned(), |owner| owner.to_string());
+            return Err(Error::conflict(format!("{object} has its metadata from {owner}, and it cannot be changed")));
+        };
+        let mut edited = before.clone();
+        edit(&mut edited);
+        let after = ObjectMeta { labels: edited.labels, annotations: edited.annotations, owner: edited.owner, ..before.clone() };
+        if after == before { Ok(()) } else { self.stage_metadata(object, after) }
+    }
+
+    /// Makes one stored or staged object the owner of another.
+    pub fn set_owner(&mut self, object: &ObjectRef, owner: &ObjectRef) -> Result<()> {
+        let owner = self.view().state.find_metadata(owner)?.reference();
+        self.edit_metadata(object, |metadata| metadata.owner = Some(owner))
+    }
+
+    /// Stages the metadata of an object that has just been staged, or its deletion if the object no longer `exists`.
+    pub(crate) fn update_metadata(&mut self, object: &ObjectRef, exists: bool) -> Result<()> {
+        if !exists {
+            return self.stage(&object.metadata_key(), None);
+        }
+        let own = own_generation(&self.staged, object);
+        let Some(current) = self.stored_metadata(object) else {
+            let created = self.staged.state.spec_created(object).unwrap_or(self.now);
+            let fresh = ObjectMeta::new(object, Uid::random(base::env::random_bytes()), created);
+            return self.stage_metadata(object, ObjectMeta { generation: own.unwrap_or(1), ..fresh });
+        };
+        // An object that is staged several times in one transaction gains one generation.
+        let before = self.base.state.metadata.get(&object.path()).filter(|before| before.uid == current.uid);
+        match before.map(|before| before.generation) {
+            Some(_) if is_same(&self.base, &self.staged, object) => Ok(()),
+            before => {
+                let generation = own.unwrap_or(before.unwrap_or(0) + 1);
+                self.stage_metadata(object, ObjectMeta { generation, ..current })
+            }
+        }
+    }
+
+    /// Returns the installed app that has a container or database of this name.
+    pub(crate) fn app_with_part(&self, name: &str) -> Option<Name> {
+        let has_part = |app: &&Arc<AppRecord>| app.parts.iter().any(|part| part.container.as_str() == name);
+        self.staged.state.apps.values().find(has_part).map(|app| app.name.clone())
+    }
+
+    fn stored_metadata(&self, object: &ObjectRef) -> Option<ObjectMeta> {
+        self.staged.state.metadata.get(&object.path()).map(|metadata| ObjectMeta::clone(metadata))
+    }
+
+    fn stage_metadata(&mut self, object: &ObjectRef, metadata: ObjectMeta) -> Result<()> {
+        // The cache fills in the revision, which is not known before the commit.
+        self.stage(&object.metadata_key(), Some(encode(&ObjectMeta { revision: 0, ..metadata })?))
+    }
+}
+
+/// Returns the generation of a resource. Its record counts its own versions, and the metadata shows the same number.
+fn own_generation(cached: &CachedState, object: &ObjectRef) -> Option<u64> {
+    let ObjectKind::Other(kind) = object.kind else { return None };
+    cached.state.records.get(kind, &object.parsed_name()?).map(|record| record.generation)
+}
+
+/// Whether an object is the same in both states.
+fn is_same(before: &CachedState, after: &CachedState, object: &ObjectRef) -> bool {
+    let (old, new, name) = (&before.state, &after.state, object.name.as_str());
+    match object.kind {
+        ObjectKind::Cluster => old.cluster == new.cluster,
+        ObjectKind::Server => old.servers.get(name) == new.servers.get(name),
+        ObjectKind::Job => old.jobs.get(name) == new.jobs.get(name),
+        ObjectKind::Container => old.containers.get(name) == new.containers.get(name),
+        ObjectKind::Image => old.images.get(name) == new.images.get(name),
+        ObjectKind::Volume => old.volumes.get(name) == new.volumes.get(name),
+        ObjectKind::App => old.apps.get(name) == new.apps.get(name),
+        ObjectKind::Operation => before.operations.get(name) == after.operations.get(name),
+        // What a token grants never changes. Only its uses are counted.
+        ObjectKind::Token => true,
+        ObjectKind::Other(kind) => {
+            object.parsed_name().is_none_or(|name| old.records.get(kind, &name) == new.records.get(kind, &name))
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! Query parameters that many routes share.
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+/// The query parameter for a dry run, on routes whose request body has no such field.
+#[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
+#[schemars(rename = "Trying")]
+pub struct DryRun {
+    /// Report what would be done, without changing anything.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// The query parameters of a removal that is rejected while the object is in use.
+#[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
+#[schemars(rename = "Removal")]
+pub struct RemoveQuery {
+    /// Remove the object even if it is in use, such as a running container or a server that has containers.
+    #[serde(default)]
+    pub force: bool,
+    /// Report what would be done, without changing anything.
+    #[serde(default)]
+    pub dry_run: bool,
+}
