@@ -5,9 +5,13 @@
 
 mod kind;
 mod lookup;
+mod request;
+mod selector;
 mod uid;
 
 pub use kind::ObjectKind;
+pub use request::{APPLY_PATH, ApplyObject, ApplyRequest, CHANGES_PATH, MetadataPatch, ObjectList, PATH};
+pub use selector::Selector;
 pub use uid::Uid;
 
 use crate::{Name, Timestamp, cluster::store_key};

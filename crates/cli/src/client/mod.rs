@@ -1,6 +1,7 @@
-//! The client's connections and credentials: cluster selection, saved contexts and registry logins.
+//! The client's connections and credentials, and the requests that several commands share.
 
 pub mod change;
 pub mod connect;
 pub mod contexts;
+pub mod operation;
 pub mod registry_credentials;
