@@ -16,6 +16,7 @@ pub mod published_ports;
 pub mod references;
 pub mod resource;
 pub mod secret_values;
+pub mod server;
 pub mod snapshot;
 pub mod target;
 #[cfg(test)]

@@ -22,6 +22,7 @@ enum Step {
     Last,
 }
 
+static ROOT: Actor = Actor::ROOT;
 const STEPS: [Step; 3] = [Step::First, Step::Second, Step::Last];
 const STEP_TIME: Duration = Duration::from_secs(1);
 
@@ -87,7 +88,7 @@ impl Manager {
     }
 
     async fn start(&self, fails_at: Option<Step>, undo_fails_at: Option<Step>) -> String {
-        let started = self.cluster.transact(&Actor::ROOT, false, |txn| {
+        let started = self.cluster.transact(&ROOT, false, |txn| {
             let data = Data { fails_at, undo_fails_at, log: Vec::new() };
             let (target, description) = (ObjectRef::cluster(), "record".to_owned());
             crate::start(txn, Start::<Recorder> { target, description, steps: STEPS.into(), data, secret: None }).map(drop)
@@ -136,7 +137,7 @@ async fn an_irreversible_step_is_neither_cancelled_nor_undone() {
     let manager = Manager::new().await;
     let id = manager.start(Some(Step::Last), None).await;
     tokio::time::sleep(STEP_TIME * 5 / 2).await;
-    assert_eq!(manager.runner.cancel(&Actor::ROOT, &id, false).await.unwrap_err().kind, Kind::Conflict);
+    assert_eq!(manager.runner.cancel(&ROOT, &id, false).await.unwrap_err().kind, Kind::Conflict);
     let view = manager.operations.wait(&id).await.unwrap();
     assert_eq!((view.state, log(&view).as_str()), (OperationState::Failed, "run First, run Second, run Last"));
 }
@@ -146,10 +147,10 @@ async fn cancellation_interrupts_the_step_and_undoes_it() {
     let manager = Manager::new().await;
     let id = manager.start(None, None).await;
     tokio::time::sleep(STEP_TIME * 3 / 2).await;
-    assert!(!manager.runner.cancel(&Actor::ROOT, &id, true).await.unwrap().unchanged);
+    assert!(!manager.runner.cancel(&ROOT, &id, true).await.unwrap().unchanged);
     assert_eq!(manager.operations.get(&id).unwrap().state, OperationState::Running, "a dry run cancels nothing");
-    manager.runner.cancel(&Actor::ROOT, &id, false).await.unwrap();
-    assert!(manager.runner.cancel(&Actor::ROOT, &id, false).await.unwrap().unchanged);
+    manager.runner.cancel(&ROOT, &id, false).await.unwrap();
+    assert!(manager.runner.cancel(&ROOT, &id, false).await.unwrap().unchanged);
     let view = manager.operations.wait(&id).await.unwrap();
     assert_eq!((view.state, log(&view).as_str()), (OperationState::Cancelled, "run First, run Second, undo Second, undo First"));
 }

@@ -1,10 +1,11 @@
 //! Sends this manager's address to silent servers, which may still be trying to reach it at an old address.
 
-use crate::{Control, http::advertised_address};
 use api::{cluster::server::Liveness, path};
+use base::supervise::Scope;
+use cluster::Cluster;
 use futures_util::future::join_all;
-use http::Method;
 use serde::de::IgnoredAny;
+use service::{agents::Agents, servers::Servers};
 use std::time::Duration;
 
 /// The interval between announcements. Servers keep running on their last assignment for much longer than this.
@@ -13,25 +14,25 @@ const PERIOD: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Starts the task that announces the manager's address until shutdown.
-pub fn start(control: &Control) {
-    let calling = control.clone();
-    control.scope.component("call", async move {
+pub fn start(scope: &Scope, cluster: &Cluster, agents: &Agents, servers: &Servers) {
+    let (cluster, agents, servers) = (cluster.clone(), agents.clone(), servers.clone());
+    scope.component("call", async move {
         loop {
             tokio::time::sleep_until(base::env::next_tick(PERIOD)).await;
-            announce_to_silent_servers(&calling).await;
+            announce_to_silent_servers(&cluster, &agents, &servers).await;
         }
     });
 }
 
-async fn announce_to_silent_servers(control: &Control) {
-    let Ok(here) = advertised_address(control) else { return };
-    let state = control.cache.current().state;
+async fn announce_to_silent_servers(cluster: &Cluster, agents: &Agents, servers: &Servers) {
+    let Ok(here) = servers.advertised_address() else { return };
+    let state = cluster.state();
     let silent = state.servers.values().filter(|server| {
-        server.name != control.server && matches!(state.liveness(&server.name), Liveness::AgentAway | Liveness::Lost)
+        server.name != *cluster.server() && matches!(state.liveness(&server.name), Liveness::AgentAway | Liveness::Lost)
     });
     let calls = silent.filter(|server| server.accepts_inbound()).map(|server| async {
-        let client = control.agents.client(server)?.with_timeout(REQUEST_TIMEOUT);
-        client.send::<_, IgnoredAny>(Method::POST, path::MANAGER, &here).await
+        let client = agents.client(server)?.with_timeout(REQUEST_TIMEOUT);
+        client.post::<_, IgnoredAny>(path::MANAGER, &here).await
     });
     for error in join_all(calls).await.into_iter().filter_map(Result::err) {
         tracing::debug!(%error, "cannot announce the manager's address to a silent server");

@@ -1,13 +1,13 @@
 //! Closes the connections of revoked and expired API tokens, and periodically stores the last use of each token.
 
-use crate::{
-    Control,
-    http::write::{Decision, change},
-    state_cache::CachedState,
-    tokens::record::BearerRecord,
-};
+use admit::Actor;
 use api::{Span, Timestamp, cluster::store_key};
-use base::reconcile::{Outcome, run};
+use base::{
+    reconcile::{Outcome, run},
+    supervise::Scope,
+};
+use cluster::{CachedState, Cluster, token_record::BearerRecord};
+use service::tokens::{Tokens, usage::TokenUsage};
 use std::time::Duration;
 
 /// The longest time between two passes. Changes, first uses and expiries trigger one earlier.
@@ -16,37 +16,42 @@ const PERIOD: Duration = Duration::from_secs(600);
 const PRECISION: Span = Span::seconds(3600);
 
 /// Starts separate reconcilers for closing connections and for storing last uses, so that a slow disk delays no revocation.
-pub fn start(control: &Control) {
-    let own = control.clone();
-    control.scope.component("token expiry", async move {
-        run(&own.wake_planner, PERIOD, || std::future::ready(close_invalid(&own))).await
+pub fn start(scope: &Scope, cluster: &Cluster, tokens: &Tokens) {
+    let (own, usage) = (cluster.clone(), tokens.usage.clone());
+    scope.component("token expiry", async move {
+        run(own.changed(), PERIOD, || std::future::ready(close_invalid(&own, &usage))).await
     });
-    let own = control.clone();
-    control.scope.component("token usage", async move { run(&own.wake_planner, PERIOD, || store_last_uses(&own)).await });
+    let (own, usage) = (cluster.clone(), tokens.usage.clone());
+    scope.component("token usage", async move { run(own.changed(), PERIOD, || store_last_uses(&own, &usage)).await });
 }
 
-fn close_invalid(control: &Control) -> Outcome {
+fn close_invalid(cluster: &Cluster, usage: &TokenUsage) -> Outcome {
     let now = Timestamp(base::env::now_millis());
-    let next = control.token_usage.close_invalid_connections(|| control.cache.current(), now);
+    let next = usage.close_invalid_connections(|| cluster.cached(), now);
     next.map_or(Outcome::Done, |next| Outcome::RequeueAfter(next.since(now).duration()))
 }
 
-async fn store_last_uses(control: &Control) -> Outcome {
-    if let Err(error) = change(control, false, |cached| decide(control, cached)).await {
+async fn store_last_uses(cluster: &Cluster, usage: &TokenUsage) -> Outcome {
+    if outdated(&cluster.cached(), usage).is_empty() {
+        return Outcome::Done;
+    }
+    let actor = Actor::system("tokens");
+    let stored = cluster.transact(&actor, false, |txn| {
+        outdated(&txn.cached(), usage).into_iter().try_for_each(|(key, record)| txn.put_at(key, &record))
+    });
+    if let Err(error) = stored.await {
         tracing::warn!(%error, "the last use of tokens is not stored");
         return Outcome::Failed;
     }
     Outcome::Done
 }
 
-fn decide(control: &Control, cached: &CachedState) -> api::Result<Decision> {
-    let mut decision = Decision { guards: vec![control.leader.guard()], ..Decision::default() };
-    for (hash, record) in &cached.api_tokens {
-        let last_used = control.token_usage.last_used(hash);
-        if last_used > record.last_used.map(|stored| stored.after(PRECISION)) {
-            let fresh = BearerRecord { last_used, ..record.as_ref().clone() };
-            decision = decision.put(cached, format!("{}{hash}", store_key::API_TOKENS), &fresh)?;
-        }
-    }
-    Ok(Decision { unchanged: decision.writes.is_empty(), ..decision })
+/// Returns the store key and the new record of each token whose stored time of last use lags by more than [`PRECISION`].
+fn outdated(cached: &CachedState, usage: &TokenUsage) -> Vec<(String, BearerRecord)> {
+    let fresh = cached.api_tokens.iter().filter_map(|(hash, record)| {
+        let last_used = usage.last_used(hash);
+        let lags = last_used > record.last_used.map(|stored| stored.after(PRECISION));
+        lags.then(|| (format!("{}{hash}", store_key::API_TOKENS), BearerRecord { last_used, ..BearerRecord::clone(record) }))
+    });
+    fresh.collect()
 }

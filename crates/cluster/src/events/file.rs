@@ -75,7 +75,8 @@ mod tests {
     use api::{Timestamp, cluster::event::ObjectKind};
 
     fn event(sequence: u64) -> Event {
-        Event { sequence, at: Timestamp(sequence), noun: ObjectKind::Job, name: "web".to_owned(), message: "scaled".to_owned() }
+        let (noun, name, message) = (ObjectKind::Job, "web".to_owned(), "scaled".to_owned());
+        Event { sequence, at: Timestamp(sequence), noun, name, message, reason: Default::default(), object: None, actor: None }
     }
 
     #[test]

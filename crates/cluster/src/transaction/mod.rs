@@ -184,6 +184,11 @@ impl Transaction {
         self.summary.extend(lines);
     }
 
+    /// Returns the lines of the summary that have been added so far.
+    pub fn summary(&self) -> &[String] {
+        &self.summary
+    }
+
     /// Stages an event, which is recorded with the transaction's actor if the transaction is committed.
     pub fn event(&mut self, object: ObjectRef, reason: EventReason, message: impl Into<String>) {
         self.events.push((object, reason, message.into()));

@@ -14,6 +14,8 @@ use serde_json::json;
 use std::sync::Arc;
 use store::{Commit, Store, Write};
 
+static ROOT: Actor = Actor::ROOT;
+
 /// Returns a job with one instance that needs this much memory, in megabytes. Each sample server has a gigabyte.
 fn job(name: &str, memory: u64) -> JobSpec {
     let container = json!({"name": "main", "image": {"name": "web", "digest": "sha256:00"}, "limits": {"memory": memory << 20}});
@@ -59,9 +61,9 @@ async fn staged_objects_are_committed_together_with_their_events() {
 async fn a_dry_run_and_a_failed_transaction_have_no_effect() {
     let (cluster, store) = open().await;
     let before = (store.read("").await.unwrap(), cluster.events().last());
-    let dry = cluster.transact(&Actor::ROOT, true, |txn| stage_two(txn, 16)).await.unwrap();
+    let dry = cluster.transact(&ROOT, true, |txn| stage_two(txn, 16)).await.unwrap();
     assert_eq!((dry.revision, dry.unchanged, dry.summary.len()), (0, false, 2));
-    let failed = cluster.transact(&Actor::ROOT, false, |txn| stage_two(txn, 16).and(Err(Error::usage("the third is invalid"))));
+    let failed = cluster.transact(&ROOT, false, |txn| stage_two(txn, 16).and(Err(Error::usage("the third is invalid"))));
     assert_eq!(failed.await.unwrap_err().message, "the third is invalid");
     assert_eq!((store.read("").await.unwrap(), cluster.events().last()), before);
     assert!(metadata(&cluster, "one").is_none());
@@ -70,14 +72,14 @@ async fn a_dry_run_and_a_failed_transaction_have_no_effect() {
 #[tokio::test]
 async fn staged_objects_compete_in_the_trial_placement() {
     let (cluster, _) = open().await;
-    let alone = cluster.transact(&Actor::ROOT, true, |txn| {
+    let alone = cluster.transact(&ROOT, true, |txn| {
         let job = job("one", 500);
         txn.require_placement(&job.name);
         txn.put(&job)
     });
     alone.await.unwrap();
     for dry_run in [true, false] {
-        assert_eq!(cluster.transact(&Actor::ROOT, dry_run, |txn| stage_two(txn, 530)).await.unwrap_err().kind, Kind::NotPlaced);
+        assert_eq!(cluster.transact(&ROOT, dry_run, |txn| stage_two(txn, 530)).await.unwrap_err().kind, Kind::NotPlaced);
     }
     assert!(metadata(&cluster, "one").is_none());
 }
@@ -87,12 +89,12 @@ async fn the_generation_counts_changes_and_the_uid_lasts_until_deletion() {
     let (cluster, _) = open().await;
     let put = async |memories: &[u64]| {
         let stage = |txn: &mut Transaction| memories.iter().try_for_each(|memory| txn.put(&job("one", *memory)));
-        cluster.transact(&Actor::ROOT, false, stage).await.unwrap();
+        cluster.transact(&ROOT, false, stage).await.unwrap();
         metadata(&cluster, "one").map(|metadata| (metadata.uid, metadata.generation)).unwrap()
     };
     let (uid, first) = put(&[8, 16]).await;
     assert_eq!((first, put(&[16]).await, put(&[32, 64]).await), (1, (uid, 1), (uid, 2)));
-    cluster.transact(&Actor::ROOT, false, |txn| txn.remove(&job("one", 64))).await.unwrap();
+    cluster.transact(&ROOT, false, |txn| txn.remove(&job("one", 64))).await.unwrap();
     assert!(metadata(&cluster, "one").is_none());
     let (new_uid, generation) = put(&[64]).await;
     assert!(new_uid != uid && generation == 1);
@@ -101,7 +103,7 @@ async fn the_generation_counts_changes_and_the_uid_lasts_until_deletion() {
 #[tokio::test]
 async fn deleting_a_missing_key_commits_nothing() {
     let (cluster, _) = open().await;
-    let changed = cluster.transact(&Actor::ROOT, false, |txn| txn.remove(&job("none", 1))).await.unwrap();
+    let changed = cluster.transact(&ROOT, false, |txn| txn.remove(&job("none", 1))).await.unwrap();
     assert_eq!((changed.revision, changed.unchanged), (0, true));
 }
 
@@ -113,7 +115,7 @@ async fn a_transaction_starts_again_if_something_that_it_read_has_changed() {
     for intruder in [rival, Commit::new().put(store_key::NEXT_INSTANCE, "301")] {
         let (cluster, store) = open().await;
         let (before, mut intruder) = (cluster.state().revision, Some(intruder));
-        let outcome = cluster.transact(&Actor::ROOT, false, |txn| {
+        let outcome = cluster.transact(&ROOT, false, |txn| {
             if let Some(commit) = intruder.take() {
                 store.commit(commit).now_or_never().unwrap().unwrap();
             }
@@ -128,7 +130,7 @@ async fn a_transaction_starts_again_if_something_that_it_read_has_changed() {
 async fn a_required_revision_is_not_retried() {
     let (cluster, _) = open().await;
     let mut attempts = 0;
-    let outcome = cluster.transact(&Actor::ROOT, false, |txn| {
+    let outcome = cluster.transact(&ROOT, false, |txn| {
         attempts += 1;
         txn.require_revision("renewal/s1", 7);
         txn.put(&job("one", 1))
@@ -146,7 +148,7 @@ async fn a_deposed_leader_can_write_nothing() {
     let new = sample::open(store.clone(), &Scope::new()).await;
     let before = store.read("").await.unwrap();
     let errors = [
-        old.transact(&Actor::ROOT, false, |txn| txn.put(&job("one", 1))).await.unwrap_err(),
+        old.transact(&ROOT, false, |txn| txn.put(&job("one", 1))).await.unwrap_err(),
         old.commit_plans(&cached, &proposal).await.unwrap_err(),
         old.write_bookkeeping(vec![Write::Put { key: "webhook/a".to_owned(), value: "1".into() }], None).await.unwrap_err(),
         keyring::ensure_initialised(&old).await.unwrap_err(),
@@ -154,7 +156,7 @@ async fn a_deposed_leader_can_write_nothing() {
     assert!(errors.iter().all(|error| error.message.contains("no longer the leader")), "{errors:?}");
     assert_eq!(store.read("").await.unwrap(), before);
     assert_eq!(scope.join().await, Ok(()), "the deposed manager stops");
-    new.transact(&Actor::ROOT, false, |txn| txn.put(&job("one", 1))).await.unwrap();
+    new.transact(&ROOT, false, |txn| txn.put(&job("one", 1))).await.unwrap();
 }
 
 #[tokio::test]

@@ -1,21 +1,19 @@
 //! The middleware in front of every route: authenticates the caller and rejects requests that the caller may not make.
 
-use super::JsonResult;
-use crate::{
-    Control,
-    access::{self, Actor, Verb},
-    tokens::{bearer, record::id, usage::Bearer},
-};
-use api::{Error, Result, path, view::Whoami};
+use super::ApiState;
+use admit::access::{self, Actor, Caller, Verb};
+use api::{Error, Result, path};
 use axum::{
-    Extension, Json,
+    Json,
     extract::{Request, State},
     http::{HeaderValue, StatusCode, header},
     middleware::Next,
     response::{IntoResponse, Response},
 };
+use cluster::{Cluster, token_record::id};
+use service::tokens::usage::Bearer;
 use wire::{
-    identity::{Identity, Principal},
+    identity::{Authority, Identity, Principal},
     server::{ApiError, Breaker, Certificate},
 };
 
@@ -31,8 +29,8 @@ enum Refusal {
 }
 
 /// The middleware that authenticates and authorises every request.
-pub async fn authorise(State(control): State<Control>, mut request: Request, next: Next) -> Response {
-    match admit(&control, &mut request) {
+pub async fn authorise(State(api): State<ApiState>, mut request: Request, next: Next) -> Response {
+    match identify(&api, &mut request) {
         Ok(()) => next.run(request).await,
         Err(Refusal::Denied(error)) => ApiError(error).into_response(),
         Err(Refusal::Unknown(error)) => {
@@ -43,19 +41,23 @@ pub async fn authorise(State(control): State<Control>, mut request: Request, nex
 
 /// Authorises a request. If it has a token, only the token counts, even on root's socket. The token is removed from the request,
 /// which may be forwarded to an agent.
-fn admit(control: &Control, request: &mut Request) -> Result<(), Refusal> {
+fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
     let header = request.headers_mut().remove(header::AUTHORIZATION).filter(|_| request.uri().path() != path::JOIN);
-    let cached = control.cache.current();
     if let Some(header) = header {
-        let bearer = secret(&header).and_then(|secret| control.token_usage.authenticate(&cached, secret, &control.wake_planner));
+        let bearer = secret(&header).and_then(|secret| api.tokens.authenticate(secret));
         return admit_bearer(bearer.map_err(Refusal::Unknown)?, request).map_err(Refusal::Denied);
     }
     let who = request.extensions().get::<Principal>().unwrap_or(&Principal::Anonymous);
     let refusal = if *who == Principal::Anonymous { Refusal::Unknown } else { Refusal::Denied };
-    access::authorise_without_token(&cached.state, who, request.uri().path()).map_err(refusal)?;
-    if !access::is_join_path(request.uri().path()) {
-        request.extensions_mut().insert(Actor::ADMIN);
-    }
+    access::authorise_without_token(&api.cluster.state(), who, request.uri().path()).map_err(refusal)?;
+    let caller = match who {
+        _ if access::is_join_path(request.uri().path()) => return Ok(()),
+        Principal::Root => Caller::Root,
+        Principal::Server { name, .. } => Caller::Server(name.clone()),
+        Principal::User(name) => Caller::User(name.clone()),
+        Principal::Token(_) | Principal::Anonymous => return Ok(()),
+    };
+    request.extensions_mut().insert(Actor::admin(caller));
     Ok(())
 }
 
@@ -68,7 +70,7 @@ fn secret(header: &HeaderValue) -> Result<&str> {
 }
 
 fn admit_bearer(bearer: Bearer, request: &mut Request) -> Result<()> {
-    let actor = Actor::from(&bearer.record.grant);
+    let actor = bearer.actor();
     let (verb, job) = access::route(request.method().as_str(), request.uri().path());
     actor.may_call(verb, job)?;
     // A token that revokes itself must still receive the response.
@@ -83,26 +85,11 @@ fn admit_bearer(bearer: Bearer, request: &mut Request) -> Result<()> {
     Ok(())
 }
 
-/// `GET /v1/whoami`
-pub async fn whoami(
-    State(control): State<Control>,
-    Extension(actor): Extension<Actor>,
-    caller: Option<Extension<Bearer>>,
-) -> JsonResult<Whoami> {
-    let cluster = control.cache.current().state.cluster.ok_or_else(|| Error::failed("there is no cluster in this store"))?;
-    Ok(Json(Whoami {
-        cluster: cluster.name.clone(),
-        role: actor.role,
-        token: caller.map(|caller| bearer::view(&caller.hash, &caller.record, control.token_usage.last_used(&caller.hash))),
-        authority: control.authority.certificate_pem().to_owned(),
-    }))
-}
-
 /// Returns the manager's certificate, which covers its name, its current address, loopback, and the addresses that tokens were
 /// created for.
-pub fn certificate(control: &Control, identity: Identity) -> Result<Certificate> {
-    let (cached, name) = (control.cache.subscribe(), control.server.clone());
-    Certificate::for_hosts(identity, control.authority.as_ref().clone(), move || {
+pub fn certificate(cluster: &Cluster, authority: &Authority, identity: Identity) -> Result<Certificate> {
+    let (cached, name) = (cluster.subscribe(), cluster.server().clone());
+    Certificate::for_hosts(identity, authority.clone(), move || {
         let cached = cached.borrow();
         let asked = cached.api_tokens.values().flat_map(|record| &record.grant.addresses).map(|address| &address.host);
         let asked: std::collections::BTreeSet<&String> = asked.collect();

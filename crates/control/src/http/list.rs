@@ -1,7 +1,6 @@
 //! List responses: pagination, filtering, sorting, counting, and watching for changed rows.
 
 use super::watch::watch;
-use crate::{Control, state_cache::CachedState};
 use api::{
     Error, Name, Result,
     view::{ContainerView, InstanceState, JobView},
@@ -10,6 +9,7 @@ use axum::{
     Json,
     response::{IntoResponse, Response},
 };
+use cluster::{CachedState, Cluster};
 use futures_util::stream;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -165,7 +165,7 @@ impl ListQuery {
 /// Responds to a list query, once or as a stream. `all` returns every item with its name, in order, and `row` builds the row for
 /// one item.
 pub fn list_response<K, T: Row>(
-    control: &Control,
+    cluster: &Cluster,
     query: ListQuery,
     all: impl Fn(&CachedState) -> Vec<(String, K)> + Send + 'static,
     row: impl Fn(&CachedState, &K) -> Option<T> + Send + 'static,
@@ -177,11 +177,11 @@ pub fn list_response<K, T: Row>(
     let look = move |cached: &CachedState| query.page(all(cached), |key| row(cached, key));
     match (watched, changes) {
         (false, _) => {
-            let (rows, total) = look(&control.cache.current());
+            let (rows, total) = look(&cluster.cached());
             ([(TOTAL_HEADER, total.to_string())], Json(rows)).into_response()
         }
-        (true, false) => watch(control, move |cached| Some(look(cached).0)),
-        (true, true) => stream_changes(control, move |cached| look(cached).0),
+        (true, false) => watch(cluster, move |cached| Some(look(cached).0)),
+        (true, true) => stream_changes(cluster, move |cached| look(cached).0),
     }
 }
 
@@ -192,21 +192,21 @@ struct Changes {
     gone: Vec<String>,
 }
 
-fn stream_changes<T: Row>(control: &Control, list_rows: impl Fn(&CachedState) -> Vec<T> + Send + 'static) -> Response {
-    let state = (control.cache.subscribe(), None::<BTreeMap<String, T>>, list_rows);
-    wire::server::ndjson(stream::unfold(state, |(mut worlds, mut last, look)| async move {
+fn stream_changes<T: Row>(cluster: &Cluster, list_rows: impl Fn(&CachedState) -> Vec<T> + Send + 'static) -> Response {
+    let state = (cluster.subscribe(), None::<BTreeMap<String, T>>, list_rows);
+    wire::server::ndjson(stream::unfold(state, |(mut updates, mut last, look)| async move {
         if last.is_some() {
             tokio::time::sleep(MIN_UPDATE_INTERVAL).await;
         }
         loop {
-            let cached = worlds.borrow_and_update().clone();
+            let cached = updates.borrow_and_update().clone();
             let fresh: BTreeMap<String, T> = look(&cached).into_iter().map(|row| (row.key(), row)).collect();
             let line = difference(last.as_ref().unwrap_or(&BTreeMap::new()), &fresh);
             let first = last.replace(fresh).is_none();
             if first || line != Changes::default() {
-                return Some((line, (worlds, last, look)));
+                return Some((line, (updates, last, look)));
             }
-            worlds.changed().await.ok()?;
+            updates.changed().await.ok()?;
         }
     }))
 }

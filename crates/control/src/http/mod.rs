@@ -1,50 +1,52 @@
-//! The HTTP API, with one file per kind of object. Handlers identify the caller, run admission, commit and respond; they make no
-//! planning decisions.
+//! The HTTP API, with one file per subject. A handler decodes the request, calls the service layer and encodes the result. It holds
+//! no rules.
 
 mod agent;
-pub mod apps;
+mod apply;
+mod apps;
 mod auth;
 mod backups;
 mod binary_download;
 mod callbacks;
-pub mod commits;
+mod commits;
 mod containers;
+mod databases;
 mod deprecated;
+mod diagnostics;
 mod discovery;
 mod events;
-pub mod image_updates;
+mod image_updates;
 mod images;
 mod jobs;
 mod keyring;
+mod launch;
 mod list;
 mod managed_services;
 mod metrics;
 mod network_attach;
-mod network_check;
+mod objects;
 mod openapi;
+mod operations;
+mod prune;
 mod published_ports;
+mod query;
 pub mod registry;
-pub mod resources;
+mod resources;
 mod servers;
 mod services;
 mod shared_storage;
-mod stats;
+mod state;
 mod streams;
-pub mod transfers;
+mod tokens;
+mod transfers;
 mod versions;
 mod volumes;
 mod watch;
 mod webhooks;
-mod wireguard_keys;
-pub mod write;
 
 pub use auth::certificate;
-pub use images::remove_unused_content;
+pub use state::ApiState;
 
-#[cfg(test)]
-pub use openapi::tests::sample;
-
-use crate::Control;
 use api::{
     Error, path,
     view::{PropagationStatus, Version},
@@ -60,29 +62,29 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use std::{net::SocketAddr, path::PathBuf, sync::Arc};
-use tokio::net::TcpListener;
-use wire::server::{ApiError, Certificate};
+use service::{agents::Agents, metrics::Meters, servers::Servers};
+use state::Acting;
+use std::{path::PathBuf, sync::Arc};
+use wire::server::{ApiError, Certificate, Listener};
 
 type JsonResult<T> = Result<Json<T>, ApiError>;
 
 /// Serves the API on the Unix socket and the mTLS port until the scope ends.
-pub fn serve(control: &Control, listener: TcpListener, certificate: Certificate, socket: PathBuf) {
-    let router = deprecated::with_old_paths(router(control.clone()));
-    let (tls_router, tls_scope) = (router.clone(), control.scope.clone());
-    control.scope.component("API over mTLS", async move {
+pub fn serve(api: &ApiState, listener: Listener, certificate: Certificate, socket: PathBuf) {
+    let router = deprecated::with_old_paths(router(api.clone()));
+    let (tls_router, tls_scope) = (router.clone(), api.scope.clone());
+    api.scope.component("API over mTLS", async move {
         wire::server::serve_tls_with(tls_router, listener, certificate, tls_scope).await.map_err(|error| error.to_string())
     });
-    let unix_scope = control.scope.clone();
-    control.scope.component("API on the socket", async move {
+    let unix_scope = api.scope.clone();
+    api.scope.component("API on the socket", async move {
         wire::server::serve_unix(router, &socket, unix_scope).await.map_err(|error| error.to_string())
     });
 }
 
-fn router(control: Control) -> Router {
+fn router(api: ApiState) -> Router {
     Router::new()
         .route(path::VERSION, get(version))
-        .route(path::WHOAMI, get(auth::whoami))
         .route("/v1/openapi.json", get(openapi::document))
         .route(path::APPLIED, get(wait_for_propagation))
         .merge(servers::routes())
@@ -90,8 +92,13 @@ fn router(control: Control) -> Router {
         .merge(containers::routes())
         .merge(published_ports::routes())
         .merge(network_attach::routes())
-        .merge(network_check::routes())
-        .merge(wireguard_keys::routes())
+        .merge(tokens::routes())
+        .merge(objects::routes())
+        .merge(operations::routes())
+        .merge(apply::routes())
+        .merge(launch::routes())
+        .merge(prune::routes())
+        .merge(databases::routes())
         .merge(keyring::routes())
         .merge(versions::routes())
         .merge(backups::routes())
@@ -111,40 +118,33 @@ fn router(control: Control) -> Router {
         .merge(volumes::routes())
         .merge(services::routes())
         .merge(streams::routes())
-        .merge(stats::routes())
+        .merge(diagnostics::routes())
         .merge(discovery::routes())
         .merge(agent::routes())
         .merge(callbacks::routes())
         .fallback(unknown_route)
         .layer(middleware::from_fn(rejections_to_json))
-        .layer(middleware::from_fn_with_state(control.clone(), auth::authorise))
-        .layer(middleware::from_fn_with_state(Arc::clone(&control.meters), measure))
-        .with_state(control)
+        .layer(middleware::from_fn_with_state(api.clone(), auth::authorise))
+        .layer(middleware::from_fn_with_state(Arc::clone(&api.meters), measure))
+        .with_state(api)
 }
 
 /// Middleware that counts and times each request. The label is the API operation's id, not the path, so that no caller can add
 /// metric series.
-async fn measure(State(meters): State<Arc<crate::metrics::Meters>>, request: Request, next: Next) -> Response {
+async fn measure(State(meters): State<Arc<Meters>>, request: Request, next: Next) -> Response {
     let operation = openapi::operation_id(request.method().as_str(), request.uri().path()).unwrap_or("unknown");
     let begun = base::env::instant();
     let response = next.run(request).await;
-    meters.record_request(operation, response.status(), begun.elapsed());
+    meters.record_request(operation, response.status().as_u16(), base::env::instant().saturating_duration_since(begun));
     response
 }
 
-async fn version(State(control): State<Control>) -> JsonResult<Version> {
-    let cached = control.cache.current();
-    let cluster = cached.state.cluster.as_ref().ok_or_else(|| ApiError(Error::failed("there is no cluster in this store")))?;
-    Ok(Json(Version {
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        format: api::FORMAT_VERSION,
-        cluster: cluster.name.clone(),
-        domain: cluster.domain.clone(),
-    }))
+async fn version(State(servers): State<Servers>) -> JsonResult<Version> {
+    Ok(Json(servers.version()?))
 }
 
-async fn wait_for_propagation(State(control): State<Control>) -> Json<PropagationStatus> {
-    Json(PropagationStatus { behind: crate::propagation::wait_until_applied(&control).await })
+async fn wait_for_propagation(State(agents): State<Agents>) -> Json<PropagationStatus> {
+    Json(PropagationStatus { behind: agents.wait_until_applied().await })
 }
 
 /// Converts the result of a call to an external service into a response. A failure becomes a 502, so that clients do not mistake
@@ -179,12 +179,4 @@ async fn rejections_to_json(request: Request, next: Next) -> Response {
     };
     let allow = parts.headers.get(ALLOW).map(|methods| [(ALLOW, methods.clone())]);
     (parts.status, allow, Json(error)).into_response()
-}
-
-/// Returns the address at which agents and joining servers reach this manager.
-pub fn advertised_address(control: &Control) -> api::Result<SocketAddr> {
-    let cached = control.cache.current();
-    let me = cached.state.servers.get(&control.server);
-    me.map(|server| SocketAddr::new(server.address, control.port))
-        .ok_or_else(|| Error::failed("this manager is not a server of its own cluster"))
 }

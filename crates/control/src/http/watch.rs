@@ -1,7 +1,7 @@
 //! Watch responses, which send a value again whenever it changes.
 
-use crate::{Control, state_cache::CachedState};
 use axum::response::Response;
+use cluster::{CachedState, Cluster};
 use futures_util::stream;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -24,23 +24,23 @@ pub struct WatchQuery {
 }
 
 /// Streams the results of `render` as NDJSON, skipping unchanged ones. The stream ends when `render` returns `None`.
-pub fn watch<T>(control: &Control, render: impl Fn(&CachedState) -> Option<T> + Send + 'static) -> Response
+pub fn watch<T>(cluster: &Cluster, render: impl Fn(&CachedState) -> Option<T> + Send + 'static) -> Response
 where
     T: Serialize + PartialEq + Clone + Send + Sync + 'static,
 {
-    let worlds = control.cache.subscribe();
-    let (state, began) = ((worlds, None::<T>, render), base::env::timer());
-    wire::server::ndjson(stream::unfold(state, move |(mut worlds, last, render)| async move {
+    let updates = cluster.subscribe();
+    let (state, began) = ((updates, None::<T>, render), base::env::timer());
+    wire::server::ndjson(stream::unfold(state, move |(mut updates, last, render)| async move {
         if last.is_some() {
             tokio::time::sleep(min_interval(began.elapsed())).await;
         }
         loop {
-            let cached = worlds.borrow_and_update().clone();
+            let cached = updates.borrow_and_update().clone();
             let fresh = render(&cached)?;
             if last.as_ref() != Some(&fresh) {
-                return Some((fresh.clone(), (worlds, Some(fresh), render)));
+                return Some((fresh.clone(), (updates, Some(fresh), render)));
             }
-            worlds.changed().await.ok()?;
+            updates.changed().await.ok()?;
         }
     }))
 }

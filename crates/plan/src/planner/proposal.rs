@@ -2,7 +2,7 @@
 
 use api::{
     ClusterState, Name, Span,
-    cluster::event::ObjectKind,
+    cluster::event::{EventReason, ObjectKind},
     plan::{ContainerPlan, JobPlan},
 };
 use std::sync::Arc;
@@ -31,6 +31,8 @@ pub struct Note {
     pub kind: ObjectKind,
     /// The name of the object that the message is about.
     pub name: String,
+    /// What happened.
+    pub reason: EventReason,
     /// The text of the event, such as `web/2 → s1, web/5 → s3: s2 lost`.
     pub message: String,
 }

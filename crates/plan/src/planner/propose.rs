@@ -16,7 +16,7 @@ use crate::{
 };
 use api::{
     ClusterState, Name, Timestamp,
-    cluster::event::ObjectKind,
+    cluster::event::{EventReason, ObjectKind},
     plan::{JobPlan, Placement, Wanted},
     spec::PodTemplate,
 };
@@ -136,9 +136,14 @@ struct ProposalBuilder<'l, 'a> {
 }
 
 impl ProposalBuilder<'_, '_> {
-    fn note(&mut self, kind: ObjectKind, name: &Name, messages: Vec<String>) {
+    fn note(&mut self, kind: ObjectKind, name: &Name, messages: Vec<(EventReason, String)>) {
         let name = name.to_string();
-        self.proposal.notes.extend(messages.into_iter().map(|message| Note { kind, name: name.clone(), message }));
+        self.proposal.notes.extend(messages.into_iter().map(|(reason, message)| Note {
+            kind,
+            name: name.clone(),
+            reason,
+            message,
+        }));
     }
 
     fn wake_at(&mut self, at: Option<Timestamp>) {
@@ -162,7 +167,7 @@ impl ProposalBuilder<'_, '_> {
             plan.placements.iter().map(|placement| placement.placed.after(crate::planner::cluster_view::REPORT_GRACE)).min();
         self.wake_at(unheard.filter(|at| *at > self.view.now));
         if plan.placements.is_empty() {
-            self.note(ObjectKind::Job, name, vec!["removed: its last instance is gone".to_owned()]);
+            self.note(ObjectKind::Job, name, vec![(EventReason::Removed, "removed: its last instance is gone".to_owned())]);
             self.proposal.jobs.push((name.clone(), None));
         } else if self.view.state.job_plans.get(name).is_none_or(|old| **old != plan) {
             self.proposal.jobs.push((name.clone(), Some(plan)));

@@ -12,6 +12,7 @@ use crate::{
 };
 use api::{
     Name, Timestamp,
+    cluster::event::EventReason,
     plan::{ContainerPlan, Placement, Wanted},
     report::Phase,
     spec::{ContainerSpec, PlacementRules},
@@ -25,7 +26,7 @@ pub(crate) struct Draft<'a> {
     pub plan: ContainerPlan,
     /// Whether the container should be deleted, because it has `remove_on_exit` and its process has exited.
     pub remove: bool,
-    pub notes: Vec<String>,
+    pub notes: Vec<(EventReason, String)>,
     pub wake: Option<Timestamp>,
     /// Whether placement is blocked until a start-order dependency is met.
     awaits_dependency: bool,
@@ -72,7 +73,8 @@ impl<'a> Draft<'a> {
             placement.wanted = Wanted::Stop;
         }
         if observed == ObservedState::NoServer {
-            self.notes.push(format!("its server {} was removed from the cluster, and its files with it", placement.server));
+            let note = format!("its server {} was removed from the cluster, and its files with it", placement.server);
+            self.notes.push((EventReason::Replaced, note));
         }
         if placement.wanted == Wanted::Stop && observed == ObservedState::Absent && view.may_be_in_transit(&placement) {
             self.wake = Some(placement.placed.after(crate::planner::cluster_view::REPORT_GRACE));
@@ -110,7 +112,7 @@ impl<'a> Draft<'a> {
         };
         let placed = view.now.max(spec.created);
         let server_name = view.servers[server].spec.name.clone();
-        self.notes.push(format!("{} → {server_name}", self.name));
+        self.notes.push((EventReason::Placed, format!("{} → {server_name}", self.name)));
         let placement = Placement {
             id,
             slot: 1,

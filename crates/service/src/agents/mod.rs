@@ -84,6 +84,12 @@ impl Agents {
     }
 }
 
+/// Returns the address at which agents and joining servers reach this manager, whose API listens on `port`.
+pub fn manager_address(cluster: &Cluster, port: u16) -> Result<SocketAddr> {
+    let address = cluster.state().servers.get(cluster.server()).map(|server| SocketAddr::new(server.address, port));
+    address.ok_or_else(|| Error::failed("this manager is not a server of its own cluster"))
+}
+
 /// Adds the server's name to the error if its agent was unreachable.
 pub fn with_server_name(server: &Name, error: Error) -> Error {
     if error.kind == api::Kind::Unreachable {

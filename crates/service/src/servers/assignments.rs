@@ -1,8 +1,9 @@
 //! Agent sessions: each connected agent receives its assignment (the complete, numbered desired state of its server) whenever
 //! that changes.
 
-use crate::{Control, propagation::SentRevision, state_cache::CachedState};
+use crate::agents::{Agents, SentRevision};
 use api::{Name, assignment::Assignment};
+use cluster::{CachedState, Cluster};
 use futures_util::{Stream, stream};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
@@ -18,7 +19,8 @@ const RESEND_UNACKNOWLEDGED: Duration = Duration::from_secs(3);
 const RESEND_ACKNOWLEDGED: Duration = Duration::from_secs(120);
 
 struct Session {
-    control: Control,
+    cluster: Cluster,
+    agents: Agents,
     server: Name,
     updates: watch::Receiver<CachedState>,
     last: Option<Assignment>,
@@ -27,9 +29,9 @@ struct Session {
 }
 
 /// Streams a server's assignments (its desired state) until the server is removed from the cluster.
-pub fn assignments(control: Control, server: Name) -> impl Stream<Item = Arc<Assignment>> + Send {
-    let updates = control.cache.subscribe();
-    let session = Session { control, server, updates, last: None, due: base::env::timer() };
+pub fn stream(cluster: Cluster, agents: Agents, server: Name) -> impl Stream<Item = Arc<Assignment>> + Send {
+    let updates = cluster.subscribe();
+    let session = Session { cluster, agents, server, updates, last: None, due: base::env::timer() };
     stream::unfold(session, |mut session| async move {
         let next = session.next().await?;
         Some((Arc::new(next), session))
@@ -47,13 +49,12 @@ impl Session {
             let mut fresh = plan::assignment(&cached.state, &self.server, &cached.names())?;
             match &self.last {
                 Some(last) => {
-                    fresh.generation = last.generation;
+                    fresh.copy_generations(last);
                     if fresh != *last {
                         return Some(self.assign_generation(fresh, &cached));
                     }
-                    self.control
-                        .sent_revisions
-                        .record(&self.server, SentRevision { sequence: cached.sequence, generation: last.generation });
+                    self.agents
+                        .record_sent(&self.server, SentRevision { sequence: cached.sequence, generation: last.generation });
                     if base::env::timer() >= self.due {
                         return Some(self.repeat(fresh, &cached));
                     }
@@ -87,10 +88,8 @@ impl Session {
     }
 
     fn assign_generation(&mut self, mut fresh: Assignment, cached: &CachedState) -> Assignment {
-        fresh.generation = self.control.leader.generation();
-        self.control
-            .sent_revisions
-            .record(&self.server, SentRevision { sequence: cached.sequence, generation: fresh.generation });
+        fresh.number(self.cluster.leader().generation(), self.last.as_ref());
+        self.agents.record_sent(&self.server, SentRevision { sequence: cached.sequence, generation: fresh.generation });
         (self.last, self.due) = (Some(fresh.clone()), base::env::timer() + RESEND_UNACKNOWLEDGED);
         fresh
     }
@@ -99,45 +98,45 @@ impl Session {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::sample;
+    use crate::Services;
     use futures_util::StreamExt as _;
 
     #[tokio::test(start_paused = true)]
     async fn a_late_agent_gets_no_assignment_before_its_first_report() {
-        let control = sample::control().await;
-        let (server, before) = (Name::parse("server", "s1").unwrap(), control.cache.current().state);
-        control.cache.update(|cached| cached.state.reports.clear());
+        let Services { cluster, agents, .. } = Services::sample().await;
+        let (server, before) = (Name::parse("server", "s1").unwrap(), cluster.state());
+        cluster.cache().update(|cached| cached.state.reports.clear());
         for name in before.servers.keys() {
-            control.cache.set_liveness(name, api::cluster::server::Liveness::AgentAway);
+            cluster.cache().set_liveness(name, api::cluster::server::Liveness::AgentAway);
         }
-        let mut assignment = Box::pin(assignments(control.clone(), server));
+        let mut assignment = Box::pin(stream(cluster.clone(), agents, server));
         assert!(tokio::time::timeout(Duration::from_secs(1), assignment.next()).await.is_err());
-        control.cache.update(|cached| cached.state.reports = before.reports.clone());
+        cluster.cache().update(|cached| cached.state.reports = before.reports.clone());
         assert!(tokio::time::timeout(Duration::from_secs(1), assignment.next()).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_unacknowledged_assignment_is_resent_despite_unrelated_changes() {
-        let control = sample::control().await;
+        let Services { cluster, agents, scope, .. } = Services::sample().await;
         let server = Name::parse("server", "s1").unwrap();
-        let mut assignment = Box::pin(assignments(control.clone(), server.clone()));
+        let mut assignment = Box::pin(stream(cluster.clone(), agents, server.clone()));
         let first = assignment.next().await.unwrap();
-        let busy = control.clone();
-        control.scope.job(async move {
+        let busy = cluster.clone();
+        scope.job(async move {
             loop {
                 // An unrelated change, which does not affect this server's assignment.
-                busy.cache.update(|cached| cached.state.revision += 1);
+                busy.cache().update(|cached| cached.state.revision += 1);
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         });
         let second = assignment.next().await.unwrap();
         assert!(second.generation > first.generation);
-        control.cache.update(|cached| {
+        cluster.cache().update(|cached| {
             let mut report = cached.state.reports.get(&server).unwrap().as_ref().clone();
             report.generation = second.generation;
             cached.state.reports.insert(server.clone(), Arc::new(report));
         });
         assert_eq!(assignment.next().await.unwrap().generation, second.generation, "taken, and repeated as it is");
-        control.scope.stop();
+        scope.stop();
     }
 }

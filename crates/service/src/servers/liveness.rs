@@ -1,17 +1,28 @@
 //! Derives the liveness of servers from their heartbeats. The rule itself is [`plan::planner::liveness::decide`].
 
-use crate::{Control, ControlError};
+use crate::agents::Agents;
+use admit::Actor;
 use api::{
     Name, Timestamp,
     cluster::{
-        event::ObjectKind,
+        event::EventReason,
         server::{Liveness, ServerSpec},
     },
+    object::{ObjectKind, ObjectRef},
     path,
     primitives::quantity::Span,
 };
-use base::{supervise::Signal, sync::IgnorePoison as _};
-use std::{collections::HashMap, io::ErrorKind, net::SocketAddr, sync::Mutex, time::Duration};
+use base::{
+    supervise::{Scope, Signal},
+    sync::IgnorePoison as _,
+};
+use cluster::Cluster;
+use std::{
+    collections::HashMap,
+    net::SocketAddr,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use wire::heartbeat::{Key, Listener};
 
 /// How often the liveness of a silent or new server is evaluated: a small fraction of the silence after which a server is lost.
@@ -22,11 +33,11 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// How long a probe waits for any response from the machine.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// The latest heartbeats, reports and probe results of each server.
-#[derive(Default)]
+/// The latest heartbeats, reports and probe results of each server. Cheap to clone.
+#[derive(Clone, Default)]
 pub struct Heartbeats {
-    contacts: Mutex<HashMap<Name, LastContact>>,
-    keys: Mutex<HashMap<Name, Key>>,
+    contacts: Arc<Mutex<HashMap<Name, LastContact>>>,
+    keys: Arc<Mutex<HashMap<Name, Key>>>,
     /// Signalled when an agent's session has a new heartbeat key.
     key_changed: Signal,
     /// Signalled when a server is heard from after a silence.
@@ -91,119 +102,119 @@ fn now() -> Timestamp {
     Timestamp(base::env::steady_millis())
 }
 
-/// Starts the tasks that receive heartbeats and update the liveness of servers.
-pub fn start(control: &Control, listener: Listener) {
-    let listening = control.clone();
-    control.scope.component("heartbeats", async move {
-        let mut keyed = listening.heartbeats.key_changed.listen();
-        loop {
-            keyed.mark_unchanged();
-            for (server, key) in listening.heartbeats.take_keys() {
-                listener.set_key(&server, key);
-            }
-            tokio::select! {
-                _ = keyed.changed() => {}
-                heard = listener.next() => listening.heartbeats.record_contact(&heard.map_err(|error| error.to_string())?),
-            }
-        }
-    });
-    let deciding = control.clone();
-    control.scope.component("liveness", async move {
-        let started = now();
-        let mut back = deciding.heartbeats.server_returned.listen();
-        loop {
-            back.mark_unchanged();
-            update_liveness(&deciding, started);
-            let _ = tokio::time::timeout(next_check_delay(&deciding), back.changed()).await;
-        }
-    });
+/// Decides whether each server is alive.
+#[derive(Clone)]
+pub struct Monitor {
+    pub(crate) cluster: Cluster,
+    pub(crate) agents: Agents,
+    pub(crate) heartbeats: Heartbeats,
+    pub(crate) scope: Scope,
 }
 
-/// Returns the time until a server may have been silent long enough to need a probe. A lost server that makes contact again wakes
-/// the liveness task earlier.
-fn next_check_delay(control: &Control) -> Duration {
-    let (state, now) = (control.cache.current().state, now());
-    let due = state.servers.keys().map(|name| match state.liveness(name) {
-        Liveness::Alive => {
-            let beat = control.heartbeats.with_contact(name, |signs| signs.beat).unwrap_or(now);
-            beat.after(plan::planner::liveness::PROBE_AFTER).since(now).duration()
-        }
-        Liveness::Lost => IDLE_PERIOD,
-        Liveness::AgentAway | Liveness::Unknown => PERIOD,
-    });
-    due.min().unwrap_or(IDLE_PERIOD).clamp(PERIOD, IDLE_PERIOD)
-}
-
-fn update_liveness(control: &Control, started: Timestamp) {
-    let cached = control.cache.current();
-    for (name, server) in &cached.state.servers {
-        let now = now();
-        let signs = control.heartbeats.with_contact(name, |signs| *signs);
-        let current = cached.state.liveness(name);
-        let input = plan::planner::liveness::Signals {
-            now,
-            started,
-            last_beat: signs.beat,
-            last_probe: signs.probe,
-            // The manager's own machine is up, even when it is too busy to answer a probe in time.
-            last_answer: if *name == control.server { Some(now) } else { signs.answer },
-            current,
-        };
-        if !signs.probing && plan::planner::liveness::is_probe_due(input) {
-            probe(control, server);
-        }
-        let decided = plan::planner::liveness::decide(input);
-        if decided != current && control.cache.set_liveness(name, decided) {
-            record_event(control, name, decided, signs.beat.map(|beat| now.since(beat)));
-            control.wake_planner.wake();
-        }
-    }
-}
-
-fn record_event(control: &Control, server: &Name, liveness: Liveness, silence: Option<Span>) {
-    let silence = silence.map_or_else(|| "since this manager started".to_owned(), |span| format!("for {span}"));
-    let message = match liveness {
-        Liveness::Alive => "is there".to_owned(),
-        Liveness::AgentAway => format!("its agent is silent {silence}, its machine answers: containers are left alone"),
-        Liveness::Lost => format!("lost: no sign {silence}"),
-        Liveness::Unknown => return,
-    };
-    control.events.record(ObjectKind::Server, server.as_str(), message);
-}
-
-/// Probes a machine by connecting to the agent's port. A refused connection counts as a response: the kernel is up, but the agent
-/// is not.
-fn probe(control: &Control, server: &ServerSpec) {
-    let (control_task, name) = (control.clone(), server.name.clone());
-    let address = server.probe_address().map(|ip| SocketAddr::new(ip, path::AGENT_PORT));
-    control.heartbeats.with_contact(&name, |signs| {
-        signs.probing = true;
-        signs.probe = Some(now());
-    });
-    control.scope.job(async move {
-        let asked = async {
-            let Some(address) = address else { return control_task.agents.calls.is_machine_up(&name).await };
-            let failure = tokio::net::TcpStream::connect(address).await.err();
-            failure.is_none_or(|error| matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset))
-        };
-        let answered = tokio::time::timeout(PROBE_TIMEOUT, asked).await.unwrap_or(false);
-        control_task.heartbeats.with_contact(&name, |signs| {
-            signs.probing = false;
-            if answered {
-                signs.answer = Some(now());
+impl Monitor {
+    /// Starts the tasks that receive heartbeats and update the liveness of servers.
+    pub fn start(&self, listener: Listener) {
+        let listening = self.clone();
+        self.scope.component("heartbeats", async move {
+            let mut keyed = listening.heartbeats.key_changed.listen();
+            loop {
+                keyed.mark_unchanged();
+                for (server, key) in listening.heartbeats.take_keys() {
+                    listener.set_key(&server, key);
+                }
+                tokio::select! {
+                    _ = keyed.changed() => {}
+                    heard = listener.next() => listening.heartbeats.record_contact(&heard.map_err(|error| error.to_string())?),
+                }
             }
         });
-    });
-}
+        let deciding = self.clone();
+        self.scope.component("liveness", async move {
+            let started = now();
+            let mut back = deciding.heartbeats.server_returned.listen();
+            loop {
+                back.mark_unchanged();
+                deciding.update_liveness(started);
+                let _ = tokio::time::timeout(deciding.next_check_delay(), back.changed()).await;
+            }
+        });
+    }
 
-/// Waits up to six seconds until the liveness of every server is known, so that a request just after the manager's start does not
-/// see servers in an unknown state.
-pub async fn wait_until_known(control: &Control) -> Result<(), ControlError> {
-    let mut listen = control.cache.subscribe();
-    let known = listen.wait_for(|cached| {
-        let state = &cached.state;
-        state.servers.keys().all(|name| state.liveness(name) != Liveness::Unknown)
-    });
-    let _ = tokio::time::timeout(Duration::from_secs(6), known).await;
-    Ok(())
+    /// Returns the time until a server may have been silent long enough to need a probe. A lost server that makes contact again wakes
+    /// the liveness task earlier.
+    fn next_check_delay(&self) -> Duration {
+        let (state, now) = (self.cluster.state(), now());
+        let due = state.servers.keys().map(|name| match state.liveness(name) {
+            Liveness::Alive => {
+                let beat = self.heartbeats.with_contact(name, |signs| signs.beat).unwrap_or(now);
+                beat.after(plan::planner::liveness::PROBE_AFTER).since(now).duration()
+            }
+            Liveness::Lost => IDLE_PERIOD,
+            Liveness::AgentAway | Liveness::Unknown => PERIOD,
+        });
+        due.min().unwrap_or(IDLE_PERIOD).clamp(PERIOD, IDLE_PERIOD)
+    }
+
+    fn update_liveness(&self, started: Timestamp) {
+        let cached = self.cluster.cached();
+        for (name, server) in &cached.state.servers {
+            let now = now();
+            let signs = self.heartbeats.with_contact(name, |signs| *signs);
+            let current = cached.state.liveness(name);
+            let input = plan::planner::liveness::Signals {
+                now,
+                started,
+                last_beat: signs.beat,
+                last_probe: signs.probe,
+                // The manager's own machine is up, even when it is too busy to answer a probe in time.
+                last_answer: if name == self.cluster.server() { Some(now) } else { signs.answer },
+                current,
+            };
+            if !signs.probing && plan::planner::liveness::is_probe_due(input) {
+                self.probe(server);
+            }
+            let decided = plan::planner::liveness::decide(input);
+            if decided != current && self.cluster.cache().set_liveness(name, decided) {
+                self.record_event(name, decided, signs.beat.map(|beat| now.since(beat)));
+                self.cluster.changed().wake();
+            }
+        }
+    }
+
+    fn record_event(&self, server: &Name, liveness: Liveness, silence: Option<Span>) {
+        let silence = silence.map_or_else(|| "since this manager started".to_owned(), |span| format!("for {span}"));
+        let (reason, message) = match liveness {
+            Liveness::Alive => (EventReason::Alive, "is there".to_owned()),
+            Liveness::AgentAway => {
+                (EventReason::AgentAway, format!("its agent is silent {silence}, its machine answers: containers are left alone"))
+            }
+            Liveness::Lost => (EventReason::Lost, format!("lost: no sign {silence}")),
+            Liveness::Unknown => return,
+        };
+        self.cluster.record(&Actor::system("liveness"), ObjectRef::new(ObjectKind::Server, server), reason, message);
+    }
+
+    /// Probes a machine by connecting to the agent's port. A refused connection counts as a response: the kernel is up, but the agent
+    /// is not.
+    fn probe(&self, server: &ServerSpec) {
+        let (own, name) = (self.clone(), server.name.clone());
+        let address = server.probe_address().map(|ip| SocketAddr::new(ip, path::AGENT_PORT));
+        self.heartbeats.with_contact(&name, |signs| {
+            signs.probing = true;
+            signs.probe = Some(now());
+        });
+        self.scope.job(async move {
+            let asked = async {
+                let Some(address) = address else { return own.agents.calls.is_machine_up(&name).await };
+                wire::transport::probe(address).await
+            };
+            let answered = tokio::time::timeout(PROBE_TIMEOUT, asked).await.unwrap_or(false);
+            own.heartbeats.with_contact(&name, |signs| {
+                signs.probing = false;
+                if answered {
+                    signs.answer = Some(now());
+                }
+            });
+        });
+    }
 }

@@ -1,7 +1,6 @@
 //! API tokens: bearer tokens with a role and an expiry. The secret is shown once, and only its hash is stored.
 
-use super::record::{BearerRecord, hash, id};
-use crate::store_codec::encode;
+use super::NewToken;
 use api::{
     Error, Result, Span, Timestamp,
     cluster::{
@@ -11,8 +10,11 @@ use api::{
     image::registry::is_repository,
     view::Token,
 };
+use cluster::{
+    codec::encode,
+    token_record::{BearerRecord, hash, id},
+};
 use std::net::SocketAddr;
-use store::Write;
 
 /// The default lifetime of an API token.
 const DEFAULT_LIFETIME: Span = Span::seconds(90 * 86_400);
@@ -23,8 +25,8 @@ const LIST_MAX: usize = 8;
 /// The maximum length of a token's description, in characters. Descriptions are shown in a table.
 const DESCRIPTION_MAX: usize = 100;
 
-/// Generates an API token, and returns it with the store write that makes it valid.
-pub fn grant(request: &ApiGrant, valid: Option<Span>, manager: SocketAddr, authority: String) -> Result<(Token, Write)> {
+/// Generates an API token.
+pub(super) fn grant(request: &ApiGrant, valid: Option<Span>, manager: SocketAddr, authority: String) -> Result<NewToken> {
     let valid = valid.unwrap_or(DEFAULT_LIFETIME);
     if valid.0 == 0 || valid > MAX_LIFETIME {
         return Err(Error::usage(format!("a token cannot last {valid}: use more than 0 and at most {MAX_LIFETIME}")));
@@ -38,7 +40,7 @@ pub fn grant(request: &ApiGrant, valid: Option<Span>, manager: SocketAddr, autho
     let hash = hash(&secret);
     let api = Some(ApiToken { grant: record.grant.clone(), last_used: None, link: Some(link) });
     let token = Token { token: Some(secret), api, ..view(&hash, &record, None) };
-    Ok((token, Write::Put { key: format!("{}{hash}", store_key::API_TOKENS), value: encode(&record)? }))
+    Ok(NewToken { view: token, key: format!("{}{hash}", store_key::API_TOKENS), record: encode(&record)? })
 }
 
 /// Validates a grant, and fills in the default repositories of a deploy token.
@@ -67,5 +69,5 @@ fn admit(mut grant: ApiGrant) -> Result<ApiGrant> {
 /// Returns the API view of a stored token, without its secret. `used` is the time of its last use, if that is not stored yet.
 pub fn view(hash: &str, record: &BearerRecord, used: Option<Timestamp>) -> Token {
     let api = ApiToken { grant: record.grant.clone(), last_used: used.or(record.last_used), link: None };
-    Token { id: id(hash), token: None, expires: record.expires, uses_left: 0, registry: None, api: Some(api) }
+    Token { id: id(hash), token: None, expires: record.expires, uses_left: 0, registry: None, api: Some(api), metadata: None }
 }

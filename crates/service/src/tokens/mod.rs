@@ -1,24 +1,28 @@
-//! Creates, lists and finds tokens of all kinds, and implements join tokens. A join token is a secret that is shown once and
-//! stored as a hash, with an expiry and a number of uses.
+//! Tokens of all kinds: for joining, for the API and for the registry. A token's secret is shown once, and only its hash is stored.
 
 pub mod bearer;
-pub mod record;
+pub mod join;
 pub mod registry;
 pub mod usage;
 
-use crate::{state_cache::CachedState, store_codec::encode};
-use api::{Error, Result, Timestamp, cluster::store_key, image::registry::Access, primitives::quantity::Span, view::Token};
-use record::{JoinRecord, hash, id};
+use admit::{Actor, access::Caller};
+use api::{
+    Error, Result, Span,
+    cluster::{event::EventReason, store_key},
+    image::registry::Access,
+    object::{ObjectKind, ObjectRef},
+    view::{ChangeSummary, Token, Whoami},
+};
+use bytes::Bytes;
+use cluster::{CachedState, Cluster};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{net::SocketAddr, sync::Arc};
-use store::Write;
-use wire::join_token::JoinToken;
+use std::sync::Arc;
+use usage::{Bearer, TokenUsage};
+use wire::identity::Authority;
 
-/// The default lifetime of a join token.
-const DEFAULT_LIFETIME: Span = Span::seconds(24 * 3600);
-/// The maximum number of uses of one join token.
-const USES_MAX: u32 = 10_000;
+/// The minimum length of an id prefix that identifies a token.
+const ID_MIN: usize = 4;
 
 /// A request for a new token: its kind, permissions and lifetime.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -38,49 +42,102 @@ pub struct Grant {
     pub api: Option<api::cluster::access::ApiGrant>,
 }
 
-fn view(hash: &str, record: &JoinRecord, token: Option<String>) -> Token {
-    Token { id: id(hash), token, expires: record.expires, uses_left: record.uses_left, registry: None, api: None }
+/// A token that has been generated and is not stored yet.
+struct NewToken {
+    /// The token as its creator sees it, with the secret.
+    view: Token,
+    key: String,
+    record: Bytes,
 }
 
-/// Generates a token, and returns it with the store write that makes it valid.
-pub fn grant(grant: &Grant, address: SocketAddr, authority: String) -> Result<(Token, Write)> {
-    if let Some(asked) = &grant.api {
-        if grant.uses.is_some() || grant.registry.is_some() {
-            return Err(Error::usage("an API token takes neither uses nor registry: its role says what it may do"));
+/// Creates, lists, revokes and authenticates tokens.
+#[derive(Clone)]
+pub struct Tokens {
+    cluster: Cluster,
+    authority: Arc<Authority>,
+    /// The port of the manager's API, which tokens name.
+    port: u16,
+    /// The in-memory state of the API tokens in use.
+    pub usage: Arc<TokenUsage>,
+}
+
+impl Tokens {
+    pub fn new(cluster: &Cluster, authority: &Arc<Authority>, port: u16) -> Self {
+        Self { cluster: cluster.clone(), authority: Arc::clone(authority), port, usage: Arc::default() }
+    }
+
+    /// Authenticates an API token and records its use.
+    pub fn authenticate(&self, secret: &str) -> Result<Bearer> {
+        self.usage.authenticate(&self.cluster.cached(), secret, self.cluster.changed())
+    }
+
+    /// Describes the caller. `bearer` is the API token that it presented, if any.
+    pub fn whoami(&self, actor: &Actor, bearer: Option<&Bearer>) -> Result<Whoami> {
+        let cluster = self.cluster.state().cluster.ok_or_else(|| Error::failed("there is no cluster in this store"))?;
+        Ok(Whoami {
+            cluster: cluster.name.clone(),
+            role: actor.role.clone(),
+            token: bearer.map(|bearer| bearer::view(&bearer.hash, &bearer.record, self.usage.last_used(&bearer.hash))),
+            authority: self.authority.certificate_pem().to_owned(),
+        })
+    }
+
+    /// Lists every stored token.
+    pub fn list(&self) -> Vec<Token> {
+        let cached = self.cluster.cached();
+        let registry = cached.registry_tokens.iter().map(|(hash, record)| registry::view(hash, record, None));
+        let bearers = cached.api_tokens.iter().map(|(hash, record)| bearer::view(hash, record, self.usage.last_used(hash)));
+        join::views(&cached).chain(registry).chain(bearers).map(|token| with_metadata(&cached, token)).collect()
+    }
+
+    /// Creates a token. It is valid as soon as this returns.
+    pub async fn create(&self, actor: &Actor, grant: &Grant) -> Result<Token> {
+        let new = self.generate(grant)?;
+        let stored = self.cluster.transact(actor, false, |txn| {
+            if let Some(asked) = &grant.api {
+                let message = format!("{} made token {} with the role {}", describe(actor), new.view.id, asked.role);
+                txn.event(ObjectRef::new(ObjectKind::Cluster, "tokens"), EventReason::TokenCreated, message);
+            }
+            txn.put_encoded(&new.key, new.record.clone())
+        });
+        stored.await?;
+        Ok(with_metadata(&self.cluster.cached(), new.view))
+    }
+
+    /// Revokes the token whose id starts with `id`.
+    pub async fn revoke(&self, actor: &Actor, id: &str, dry_run: bool) -> Result<ChangeSummary> {
+        let revoked = self.cluster.transact(actor, dry_run, |txn| {
+            txn.note(format!("revoke token {id}"));
+            txn.delete(find(&txn.cached(), id)?)
+        });
+        revoked.await
+    }
+
+    fn generate(&self, grant: &Grant) -> Result<NewToken> {
+        let (address, authority) = (crate::agents::manager_address(&self.cluster, self.port)?, self.authority.fingerprint());
+        match (&grant.api, grant.registry) {
+            (Some(asked), None) if grant.uses.is_none() => bearer::grant(asked, grant.valid, address, authority),
+            (Some(_), _) => Err(Error::usage("an API token takes neither uses nor registry: its role says what it may do")),
+            (None, Some(access)) => registry::grant(access, grant.valid),
+            (None, None) => join::grant(grant, address, authority),
         }
-        return bearer::grant(asked, grant.valid, address, authority);
     }
-    if let Some(access) = grant.registry {
-        return registry::grant(access, grant.valid);
-    }
-    let uses_left = grant.uses.unwrap_or(1);
-    if uses_left == 0 || uses_left > USES_MAX {
-        return Err(Error::usage(format!("a token for {uses_left} servers cannot be made: use 1 to {USES_MAX}")));
-    }
-    let secret = hex::encode(base::env::random_bytes::<20>());
-    let expires = Timestamp(base::env::now_millis()).after(grant.valid.unwrap_or(DEFAULT_LIFETIME));
-    let record = JoinRecord { expires, uses_left };
-    let hash = hash(&secret);
-    let write = Write::Put { key: format!("{}{hash}", store_key::TOKENS), value: encode(&record)? };
-    Ok((view(&hash, &record, Some(JoinToken { address, authority, secret }.to_string())), write))
 }
 
-/// Lists every stored token.
-pub fn list(cached: &CachedState, uses: &usage::TokenUsage) -> Vec<Token> {
-    let token = |(key, value): (&String, &Arc<[u8]>)| {
-        let record = serde_json::from_slice(value).ok()?;
-        Some(view(key.strip_prefix(store_key::TOKENS)?, &record, None))
-    };
-    let registry = cached.registry_tokens.iter().map(|(hash, record)| registry::view(hash, record, None));
-    let bearers = cached.api_tokens.iter().map(|(hash, record)| bearer::view(hash, record, uses.last_used(hash)));
-    cached.tokens.iter().filter_map(token).chain(registry).chain(bearers).collect()
+/// Names an actor in a sentence, such as `server s2`.
+fn describe(actor: &Actor) -> String {
+    match &actor.caller {
+        Caller::System(component) => component.to_string(),
+        _ => actor.to_string().replacen(':', " ", 1),
+    }
 }
 
-/// The minimum length of an id prefix that identifies a token.
-const ID_MIN: usize = 4;
+fn with_metadata(cached: &CachedState, token: Token) -> Token {
+    Token { metadata: cached.state.metadata_of(&ObjectRef::new(ObjectKind::Token, &token.id)), ..token }
+}
 
 /// Returns the store key of the token whose id starts with `id`.
-pub fn find(cached: &CachedState, id: &str) -> Result<String> {
+fn find(cached: &CachedState, id: &str) -> Result<String> {
     let wanted = format!("{}{id}", store_key::TOKENS);
     let found = cached.tokens.keys().find(|key| id.len() >= ID_MIN && key.starts_with(&wanted)).cloned();
     let registry = || cached.registry_tokens.keys().find(|hash| id.len() >= ID_MIN && hash.starts_with(id));
@@ -90,17 +147,19 @@ pub fn find(cached: &CachedState, id: &str) -> Result<String> {
     found.ok_or_else(|| Error::not_found(format!("no token {id}")).hint("see: roost token list"))
 }
 
-/// Returns a join token's store key and the write that consumes one of its uses. Rejects an unknown, used or expired token.
-pub fn redeem_token(cached: &CachedState, secret: &str) -> Result<(String, Write)> {
-    let refused = |why: &str| Error::not_allowed(format!("the join token is {why}")).hint("make a new one: roost token create");
-    let key = format!("{}{}", store_key::TOKENS, hash(secret));
-    let stored = cached.tokens.get(&key).ok_or_else(|| refused("not known here, or was used already"))?;
-    let mut record: JoinRecord = serde_json::from_slice(stored).map_err(|_| refused("damaged"))?;
-    if Timestamp(base::env::now_millis()) > record.expires {
-        return Err(refused("expired"));
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Services;
+
+    /// A user or a script may use a token as soon as it is printed.
+    #[tokio::test]
+    async fn a_token_is_valid_as_soon_as_it_is_returned() {
+        let tokens = Services::sample().await.tokens;
+        for registry in [None, Some(Access::Pull)] {
+            let grant = Grant { valid: Some(Span::seconds(60)), registry, ..Grant::default() };
+            let token = tokens.create(&Actor::ROOT, &grant).await.unwrap();
+            assert!(tokens.list().iter().any(|known| known.id == token.id && known.metadata.is_some()), "{registry:?}");
+        }
     }
-    record.uses_left = record.uses_left.saturating_sub(1);
-    let used = key.clone();
-    let write = if record.uses_left == 0 { Write::Delete { key } } else { Write::Put { key, value: encode(&record)? } };
-    Ok((used, write))
 }

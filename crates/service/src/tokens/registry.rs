@@ -1,9 +1,12 @@
 //! Registry tokens. The secret is shown once, and its hash is stored with an access level and an expiry.
 
-use super::record::{RegistryToken, hash, id};
-use crate::{state_cache::CachedState, store_codec::encode};
+use super::NewToken;
 use api::{Result, Timestamp, cluster::store_key, image::registry::Access, primitives::quantity::Span, view::Token};
-use store::Write;
+use cluster::{
+    CachedState,
+    codec::encode,
+    token_record::{RegistryToken, hash, id},
+};
 
 /// The prefix that distinguishes registry tokens from join tokens.
 const PREFIX: &str = "roost-registry-";
@@ -11,18 +14,18 @@ const PREFIX: &str = "roost-registry-";
 /// day.
 const DEFAULT_LIFETIME: Span = Span::seconds(365 * 24 * 3600);
 
-/// Generates a registry token, and returns it with the store write that makes it valid.
-pub fn grant(access: Access, valid: Option<Span>) -> Result<(Token, Write)> {
+/// Generates a registry token.
+pub(super) fn grant(access: Access, valid: Option<Span>) -> Result<NewToken> {
     let text = format!("{PREFIX}{}", wire::join_token::secret());
     let record = RegistryToken { access, expires: Timestamp(base::env::now_millis()).after(valid.unwrap_or(DEFAULT_LIFETIME)) };
     let hash = hash(&text);
-    let write = Write::Put { key: format!("{}{hash}", store_key::REGISTRY_TOKENS), value: encode(&record)? };
-    Ok((view(&hash, &record, Some(text)), write))
+    let key = format!("{}{hash}", store_key::REGISTRY_TOKENS);
+    Ok(NewToken { view: view(&hash, &record, Some(text)), key, record: encode(&record)? })
 }
 
 /// Returns the API view of a registry token. `token` is the secret, which is available only at creation.
 pub fn view(hash: &str, record: &RegistryToken, token: Option<String>) -> Token {
-    Token { id: id(hash), token, expires: record.expires, uses_left: 0, registry: Some(record.access), api: None }
+    Token { id: id(hash), token, expires: record.expires, uses_left: 0, registry: Some(record.access), api: None, metadata: None }
 }
 
 /// Returns the access that a registry token grants, or `None` if the token is unknown or has expired.

@@ -1,10 +1,12 @@
 //! In-memory state of the API tokens in use: each token's last use, the blobs it has uploaded, and the signal that closes its
 //! connections.
 
-use super::record::{BearerRecord, hash};
-use crate::state_cache::CachedState;
 use api::{Error, Result, Timestamp};
 use base::{supervise::Signal, sync::IgnorePoison as _};
+use cluster::{
+    CachedState,
+    token_record::{BearerRecord, hash},
+};
 use std::{
     collections::{HashMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard},
@@ -32,6 +34,13 @@ pub struct Bearer {
     pub record: Arc<BearerRecord>,
     /// Cancelled when the token is revoked or expires.
     pub ended: CancellationToken,
+}
+
+impl Bearer {
+    /// Returns the identity and the permissions that the token gives.
+    pub fn actor(&self) -> admit::Actor {
+        admit::Actor::token(cluster::token_record::id(&self.hash), &self.record.grant)
+    }
 }
 
 impl TokenUsage {

@@ -1,9 +1,11 @@
 //! One function for each request method, so that callers need no HTTP types.
 
-use super::{Client, Lines, encode};
+use super::{Call, Client, Download, Lines, encode};
 use api::Result;
+use axum::body::Body;
 use http::Method;
 use serde::{Serialize, de::DeserializeOwned};
+use tokio::io::AsyncRead;
 
 impl Client {
     /// Like [`Self::send`], with `POST`.
@@ -29,5 +31,22 @@ impl Client {
     /// Like [`Self::lines`], with `POST` and a JSON body.
     pub async fn post_lines<B: Serialize + Sync, T: DeserializeOwned>(&self, path: &str, body: &B) -> Result<Lines<T>> {
         self.lines(Method::POST, path, Some(encode(body)?), &[]).await
+    }
+
+    /// Like [`Self::upload`], with `POST`.
+    pub async fn post_upload<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: impl AsyncRead + Send + Unpin + 'static,
+    ) -> Result<Lines<T>> {
+        self.upload(Method::POST, path, body).await
+    }
+
+    /// Sends an empty `POST` that starts an operation, and returns the id of that operation with the stream of bytes that follows.
+    pub async fn post_download(&self, path: &str) -> Result<(Option<String>, Download)> {
+        let call = Call::new(Method::POST, path);
+        let answer = self.stream(&call, self.request(&call, Body::empty())?).await?;
+        let id = answer.headers().get(api::operation::HEADER).and_then(|id| id.to_str().ok()).map(str::to_owned);
+        Ok((id, Download::new(answer.into_body())))
     }
 }

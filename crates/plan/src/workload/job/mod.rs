@@ -23,6 +23,7 @@ use crate::{
 };
 use api::{
     Name, Span, Timestamp,
+    cluster::event::EventReason,
     plan::{JobPlan, SlotFailures, Waiting, Wanted, retry_delay},
     spec::JobSpec,
 };
@@ -53,7 +54,7 @@ pub(crate) struct Draft<'a> {
     /// The number of replacements that an upgrade may start in this planning pass.
     batch: u32,
     /// Messages for the event log.
-    pub notes: Vec<String>,
+    pub notes: Vec<(EventReason, String)>,
     /// The time at which the job must be planned again even if no new report arrives.
     pub wake: Option<Timestamp>,
     /// The servers on which each failing slot ran recently.

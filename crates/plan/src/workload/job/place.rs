@@ -16,6 +16,7 @@ use crate::{
 };
 use api::{
     Timestamp,
+    cluster::event::EventReason,
     plan::{JobPlan, Placement, RolloutState, Waiting, Wanted},
     spec::{JobSpec, Strategy},
 };
@@ -321,7 +322,8 @@ impl Placer<'_, '_> {
         }
         draft.started += 1;
         self.started += 1;
-        draft.notes.push(format!("{}/{}: {}, so the old one stops first", draft.name, need.slot, conflict.reason()));
+        let note = format!("{}/{}: {}, so the old one stops first", draft.name, need.slot, conflict.reason());
+        draft.notes.push((EventReason::Replaced, note));
         if need.cause != Cause::Unhealthy {
             draft.mark_batch(self.view.now);
             if conflict == Conflict::Capacity {
@@ -357,7 +359,7 @@ impl Placer<'_, '_> {
             let moved = self.rescheduled.contains(&placement.slot) && self.view.observe(placement) == ObservedState::Lost;
             !gone && !moved
         });
-        draft.notes.extend(notes(draft, self.view, self.placed));
+        draft.notes.extend(notes(draft, self.view, self.placed).into_iter().map(|note| (EventReason::Placed, note)));
     }
 }
 

@@ -11,6 +11,7 @@ use crate::{
 };
 use api::{
     Span, Timestamp,
+    cluster::event::EventReason,
     cluster::server::Liveness,
     plan::{JobPlan, Placement, Rollout, RolloutState, Wanted},
     report::{InstanceReport, Phase},
@@ -56,8 +57,8 @@ impl Draft<'_> {
         self.plan.rollout = Some(begun);
         self.plan.failures.clear();
         self.notes.push(match state {
-            RolloutState::Running => format!("upgrade from revision {from} to {to} begun"),
-            _ => format!("revision {to} in force: no instance to replace"),
+            RolloutState::Running => (EventReason::RolloutStarted, format!("upgrade from revision {from} to {to} begun")),
+            _ => (EventReason::RolloutFinished, format!("revision {to} in force: no instance to replace")),
         });
     }
 
@@ -174,10 +175,11 @@ impl Draft<'_> {
     pub(super) fn fail_rollout(&mut self, message: String) {
         let Some(rollout) = &mut self.plan.rollout else { return };
         let sentence = message.lines().next().unwrap_or_default();
-        self.notes.push(match template_of(self.spec, rollout.from) {
+        let note = match template_of(self.spec, rollout.from) {
             Some(_) => format!("upgrade to revision {} failed, going back to {}: {sentence}", rollout.to, rollout.from),
             None => format!("upgrade to revision {} failed, and revision {} is forgotten: {sentence}", rollout.to, rollout.from),
-        });
+        };
+        self.notes.push((EventReason::RolloutFailed, note));
         rollout.state = RolloutState::RollingBack;
         rollout.message = Some(message);
         self.plan.failures.clear();
@@ -243,7 +245,8 @@ impl Draft<'_> {
             RolloutState::Done | RolloutState::RolledBack => return,
         };
         rollout.state = state;
-        self.notes.push(note);
+        let reason = if state == RolloutState::Done { EventReason::RolloutFinished } else { EventReason::RolledBack };
+        self.notes.push((reason, note));
     }
 }
 

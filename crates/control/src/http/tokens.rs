@@ -1,0 +1,47 @@
+//! The routes that create, list and revoke tokens, and that describe the caller.
+
+use super::{ApiState, JsonResult, query::DryRun};
+use admit::Actor;
+use api::{
+    path,
+    view::{ChangeSummary, Token, Whoami},
+};
+use axum::{
+    Extension, Json, Router,
+    extract::{Path, Query, State},
+    routing::{delete, get},
+};
+use service::tokens::{Grant, Tokens, usage::Bearer};
+use wire::server::Body;
+
+pub fn routes() -> Router<ApiState> {
+    Router::new()
+        .route(path::WHOAMI, get(whoami))
+        .route(path::TOKENS, get(list).post(create))
+        .route(&format!("{}/{{id}}", path::TOKENS), delete(revoke))
+}
+
+async fn whoami(
+    State(tokens): State<Tokens>,
+    Extension(actor): Extension<Actor>,
+    bearer: Option<Extension<Bearer>>,
+) -> JsonResult<Whoami> {
+    Ok(Json(tokens.whoami(&actor, bearer.as_deref())?))
+}
+
+async fn list(State(tokens): State<Tokens>) -> Json<Vec<Token>> {
+    Json(tokens.list())
+}
+
+async fn create(State(tokens): State<Tokens>, Extension(actor): Extension<Actor>, Body(grant): Body<Grant>) -> JsonResult<Token> {
+    Ok(Json(tokens.create(&actor, &grant).await?))
+}
+
+async fn revoke(
+    State(tokens): State<Tokens>,
+    Extension(actor): Extension<Actor>,
+    Path(id): Path<String>,
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(tokens.revoke(&actor, &id, query.dry_run).await?))
+}

@@ -1,0 +1,24 @@
+//! Explains the state of a container or job, for `roost why`.
+
+use crate::volumes::Volumes;
+use api::{Result, Target, view::Explanation};
+use cluster::{Cluster, clock};
+
+/// Combines the planner's explanation with what the manager knows about storage.
+#[derive(Clone)]
+pub struct Explainer {
+    cluster: Cluster,
+    volumes: Volumes,
+}
+
+impl Explainer {
+    pub fn new(cluster: &Cluster, volumes: &Volumes) -> Self {
+        Self { cluster: cluster.clone(), volumes: volumes.clone() }
+    }
+
+    pub fn why(&self, target: &Target) -> Result<Explanation> {
+        let state = self.cluster.state();
+        let explanation = plan::storage::shared::explain(&state, target, plan::why(&state, target, clock::now()))?;
+        Ok(self.volumes.add_problems(&state, target, explanation))
+    }
+}

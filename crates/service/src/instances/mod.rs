@@ -1,0 +1,152 @@
+//! Requests that only agents can answer. This module finds the agent for exec, attach, logs, files and signals, and collects
+//! resource usage and network checks from all agents.
+
+mod network_check;
+mod stats;
+
+use crate::agents::{Agents, with_server_name};
+use admit::{Actor, target::resolve};
+use api::{
+    ClusterState, Error, InstanceId, Name, Result, Span, Target,
+    cluster::server::{INBOUND_LABEL, Liveness},
+    path,
+    spec::{ContainerSpec, Power, Restart},
+    stream::LogQuery,
+};
+use cluster::Cluster;
+use wire::client::Client;
+
+/// The default signal, as in `docker kill`.
+pub const SIGKILL: i32 = 9;
+
+/// The place on an agent that serves a request about an instance.
+pub struct Destination {
+    /// The server whose agent has the instance.
+    pub server: Name,
+    /// The path in that agent's API, without a query.
+    pub path: String,
+}
+
+impl Destination {
+    fn new(server: &Name, id: InstanceId, action: &str) -> Self {
+        Self { server: server.clone(), path: format!("{}/{id}/{action}", path::INSTANCES) }
+    }
+}
+
+/// The running instances of containers and jobs.
+#[derive(Clone)]
+pub struct Instances {
+    cluster: Cluster,
+    agents: Agents,
+}
+
+impl Instances {
+    pub fn new(cluster: &Cluster, agents: &Agents) -> Self {
+        Self { cluster: cluster.clone(), agents: agents.clone() }
+    }
+
+    /// Returns where an action on an instance is served, such as `diff`.
+    pub fn locate(&self, target: &Target, action: &str) -> Result<Destination> {
+        let state = self.cluster.state();
+        let (_, placement) = resolve(&state, target)?;
+        Ok(Destination::new(check_reachable(&state, target, &placement.server)?, placement.id, action))
+    }
+
+    /// Like [`Self::locate`], for exec and attach. Rejects a container that is stopped or frozen.
+    pub fn locate_running(&self, target: &Target, action: &str) -> Result<Destination> {
+        match self.cluster.state().containers.get(&target.name).filter(|_| target.slot.is_none()).map(|spec| spec.power) {
+            Some(Power::Off) => {
+                Err(Error::conflict(format!("container {target} is stopped")).hint(format!("start it: roost start {target}")))
+            }
+            Some(Power::Frozen) => {
+                Err(Error::conflict(format!("container {target} is frozen"))
+                    .hint(format!("unfreeze it: roost unfreeze {target}")))
+            }
+            _ => self.locate(target, action),
+        }
+    }
+
+    /// Returns where an instance's logs are. While a job's slot (numbered replica) has no instance, these are the logs of its
+    /// previous instance.
+    pub async fn locate_logs(&self, target: &Target, query: &LogQuery) -> Result<Destination> {
+        let state = self.cluster.state();
+        if let Some(id) = query.instance {
+            return Ok(Destination::new(server_of(&state, target, id)?, id, "logs"));
+        }
+        let is_there = || resolve(&state, target).is_ok_and(|(_, placement)| state.report_of(placement).is_some());
+        if target.slot.is_none() || !query.previous && (query.follow || is_there()) {
+            return self.locate(target, "logs");
+        }
+        match self.find_previous_instance(&state, target).await {
+            Some((server, id)) => Ok(Destination { server, path: format!("{}/{id}/logs", path::PREVIOUS_LOGS) }),
+            None if query.previous => Err(Error::not_found(format!("no log is kept of an instance that was {target} before"))),
+            None => self.locate(target, "logs"),
+        }
+    }
+
+    /// Finds the most recent removed instance with this name whose log is still on a server.
+    async fn find_previous_instance(&self, state: &ClusterState, target: &Target) -> Option<(Name, InstanceId)> {
+        let name = Target { server: None, ..target.clone() }.to_string();
+        let alive = state.servers.keys().filter(|name| state.liveness(name) == Liveness::Alive);
+        let asked = alive.map(|server| {
+            let agent = self.agents.of(state, server);
+            let path = format!("{}?name={}", path::PREVIOUS_LOGS, path::segment(&name));
+            async move { Some((server.clone(), agent.ok()?.get::<Option<InstanceId>>(&path).await.ok()??)) }
+        });
+        futures_util::future::join_all(asked).await.into_iter().flatten().max_by_key(|(_, id)| *id)
+    }
+
+    /// Returns the client for the agent at a destination.
+    pub fn agent(&self, destination: &Destination) -> Result<Client> {
+        self.agents.of(&self.cluster.state(), &destination.server)
+    }
+
+    /// Explains the failure of a request to an agent. A server that sends heartbeats but accepts no connection is probably behind a
+    /// firewall.
+    pub fn explain_failure(&self, server: &Name, error: Error) -> Error {
+        let (state, error) = (self.cluster.state(), with_server_name(server, error));
+        let is_direct = state.servers.get(server).is_some_and(|spec| spec.accepts_inbound() && !spec.manager);
+        if error.kind != api::Kind::Unreachable || !is_direct || state.liveness(server) != Liveness::Alive {
+            return error;
+        }
+        error.hint(format!("if a firewall closes its port {}: roost server set {server} {INBOUND_LABEL}=false", path::AGENT_PORT))
+    }
+
+    /// Validates a signal, and marks a killed container as stopped in two cases: if it would otherwise restart (as Docker does), and
+    /// if it is frozen, because it would then exit only when unfrozen. Returns whether the spec changed.
+    ///
+    /// A job's instance is still replaced, and a managed service's container is still restarted.
+    pub async fn prepare_signal(&self, actor: &Actor, target: &Target, signal: i32) -> Result<bool> {
+        if !(1..=64).contains(&signal) {
+            return Err(Error::usage(format!("{signal} is not a signal: use 1 to 64")));
+        }
+        if signal != SIGKILL || target.slot.is_some() {
+            return Ok(false);
+        }
+        let is_revived = |spec: &ContainerSpec| spec.template.containers.iter().any(|container| container.restart != Restart::No);
+        let changed = self.cluster.transact(actor, false, |txn| {
+            let state = txn.state();
+            match state.containers.get(&target.name).filter(|_| !state.owners.contains_key(&target.name)) {
+                Some(spec) if spec.power == Power::Frozen || spec.power == Power::On && is_revived(spec) => {
+                    txn.put(&ContainerSpec { power: Power::Off, grace: Some(Span(0)), ..ContainerSpec::clone(spec) })
+                }
+                _ => Ok(()),
+            }
+        });
+        Ok(!changed.await?.unchanged)
+    }
+}
+
+/// Returns the server of the target's instance with this id.
+fn server_of<'a>(state: &'a ClusterState, target: &Target, id: InstanceId) -> Result<&'a Name> {
+    let found = state.placements().find(|(owner, placement)| placement.id == id && *owner.name() == target.name);
+    let (_, placement) = found.ok_or_else(|| Error::not_found(format!("{target} has no instance with the id {id}")))?;
+    check_reachable(state, target, &placement.server)
+}
+
+fn check_reachable<'a>(state: &ClusterState, target: &Target, server: &'a Name) -> Result<&'a Name> {
+    if state.liveness(server) == Liveness::Lost {
+        return Err(Error::unreachable(format!("server {server} does not answer, and {target} is on it")));
+    }
+    Ok(server)
+}

@@ -1,0 +1,62 @@
+//! Current and recent resource usage, fetched from the agents that run the instances.
+
+use super::Instances;
+use crate::view;
+use api::{
+    ClusterState, InstanceId, Name, Timestamp,
+    cluster::server::Liveness,
+    path,
+    plan::{Owner, Placement, Wanted},
+    report::InstanceUse,
+    view::StatsView,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The usage of each instance, by server.
+type UsageByServer = BTreeMap<Name, BTreeMap<InstanceId, InstanceUse>>;
+
+impl Instances {
+    /// Returns the usage of the named instances, or of all. With `since`, the rows include the samples since that time.
+    pub async fn stats(&self, names: Option<BTreeSet<&str>>, since: Option<Timestamp>) -> Vec<StatsView> {
+        let state = self.cluster.state();
+        let asked = |(owner, placement): &(Owner<'_>, &Placement)| {
+            names.as_ref().is_none_or(|names| names.contains(owner.instance_name(placement).as_str()))
+        };
+        let placements: Vec<_> = state.placements().filter(asked).collect();
+        let servers = placements.iter().map(|(_, placement)| &placement.server).collect();
+        let answers = self.fetch_usage(&state, servers, since).await;
+        rows(&state, &placements, answers, Timestamp(base::env::now_millis()))
+    }
+
+    async fn fetch_usage(&self, state: &ClusterState, servers: BTreeSet<&Name>, since: Option<Timestamp>) -> UsageByServer {
+        let path = since.map_or_else(|| path::STATS.to_owned(), |since| format!("{}?since={}", path::STATS, since.0));
+        let alive = servers.into_iter().filter(|name| state.liveness(name) == Liveness::Alive);
+        let asked = alive.map(|server| async {
+            let agent = self.agents.of(state, server).ok()?;
+            Some((server.clone(), agent.get(&path).await.ok()?))
+        });
+        futures_util::future::join_all(asked).await.into_iter().flatten().collect()
+    }
+}
+
+/// Builds one row per container or job slot (numbered replica). During an upgrade a slot has several instances with the same
+/// name, and the row shows the newest that is meant to run.
+fn rows(
+    state: &ClusterState,
+    placements: &[(Owner<'_>, &Placement)],
+    mut answers: UsageByServer,
+    at: Timestamp,
+) -> Vec<StatsView> {
+    let mut rows: BTreeMap<(Owner<'_>, u32), (bool, StatsView)> = BTreeMap::new();
+    for (owner, placement) in placements {
+        let Some(used) = answers.get_mut(&placement.server).and_then(|all| all.remove(&placement.id)) else { continue };
+        let (slot, runs) = ((*owner, placement.slot), placement.wanted == Wanted::Run);
+        if runs || rows.get(&slot).is_none_or(|(other, _)| !other) {
+            let memory_limit = view::template(state, *owner, placement).map(|template| template.memory()).filter(|m| m.0 > 0);
+            let (name, server) = (owner.instance_name(placement), placement.server.clone());
+            let InstanceUse { now: stats, samples } = used;
+            rows.insert(slot, (runs, StatsView { name, server, stats, memory_limit, at, samples }));
+        }
+    }
+    rows.into_values().map(|(_, row)| row).collect()
+}

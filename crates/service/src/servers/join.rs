@@ -1,0 +1,48 @@
+//! Adds a server that presents a join token to the cluster, and issues its certificate.
+
+use super::{CERTIFICATE_LIFETIME, Servers};
+use crate::tokens;
+use admit::{Actor, access::Caller};
+use api::{
+    Error, Result, Timestamp,
+    cluster::{event::EventReason, server::ServerSpec, store_key},
+    object::{ObjectKind, ObjectRef},
+    view::{JoinRequest, JoinResponse},
+};
+use std::net::IpAddr;
+use wire::identity::Subject;
+
+impl Servers {
+    /// Adds a server. `peer` is the address that its request came from.
+    pub async fn join(&self, request: &JoinRequest, peer: Option<IpAddr>) -> Result<JoinResponse> {
+        tokens::join::check(&self.cluster.cached(), &request.secret)?;
+        let address =
+            request.address.or(peer).ok_or_else(|| Error::usage("a server joins over the network, or says its address"))?;
+        let subject = Subject::Server(request.name.clone());
+        let certificate = self.authority.sign(&request.csr, &subject, CERTIFICATE_LIFETIME, &[address])?;
+        let key_fingerprint = wire::identity::fingerprint(&certificate)?;
+        let actor = Actor::admin(Caller::Server(request.name.clone()));
+        let joined = self.cluster.transact_with(&actor, false, |txn| {
+            tokens::join::stage_use(txn, &request.secret)?;
+            let server = ServerSpec {
+                name: request.name.clone(),
+                number: txn.cached().next_server,
+                address,
+                subnet: admit::server::join(&txn.state(), request, address)?,
+                manager: false,
+                draining: false,
+                labels: request.labels.clone(),
+                key_fingerprint: key_fingerprint.clone(),
+                facts: request.facts.clone(),
+                joined: Timestamp(base::env::now_millis()),
+                mesh: Default::default(),
+            };
+            txn.put(&server)?;
+            txn.put_at(store_key::NEXT_SERVER, &(server.number + 1))?;
+            let message = format!("joined from {address}, containers get {}", server.subnet);
+            txn.event(ObjectRef::new(ObjectKind::Server, &server.name), EventReason::Joined, message);
+            Ok(server)
+        });
+        Ok(JoinResponse { server: joined.await?.0, certificate, authority: self.authority.certificate_pem().to_owned() })
+    }
+}

@@ -1,0 +1,154 @@
+//! The cluster's servers: joining, changing and removing them, and the sessions of their agents.
+
+mod assignments;
+mod installer;
+mod join;
+mod liveness;
+mod report_events;
+mod sessions;
+mod wireguard_keys;
+
+pub use liveness::{Heartbeats, Monitor};
+pub use sessions::{AgentAddresses, Sessions};
+
+use crate::{agents, view};
+use admit::{Actor, container::no_server};
+use api::{
+    ClusterState, Error, Name, Result,
+    cluster::server::ServerSpec,
+    view::{ChangeSummary, ServerView, Version},
+};
+use cluster::{Cluster, Transaction};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+use wire::identity::Authority;
+
+/// How long a server's certificate is valid.
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// A change to a server's settings. Absent fields are unchanged.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "Settings")]
+pub struct ServerSettingsRequest {
+    /// The labels to set. A label with the value `null` is removed.
+    #[serde(default)]
+    pub labels: BTreeMap<String, Option<String>>,
+    /// A new subnet for the server's containers. Allowed only while the server has no containers.
+    #[serde(default)]
+    pub subnet: Option<ipnet::Ipv4Net>,
+    /// Whether a label that is to be removed must exist. The API takes it from the query.
+    #[serde(skip)]
+    pub strict: bool,
+}
+
+/// The servers of the cluster.
+#[derive(Clone)]
+pub struct Servers {
+    cluster: Cluster,
+    authority: Arc<Authority>,
+    /// The port of the manager's API.
+    port: u16,
+}
+
+impl Servers {
+    pub fn new(cluster: &Cluster, authority: &Arc<Authority>, port: u16) -> Self {
+        Self { cluster: cluster.clone(), authority: Arc::clone(authority), port }
+    }
+
+    /// Returns the address at which agents and joining servers reach this manager.
+    pub fn advertised_address(&self) -> Result<SocketAddr> {
+        agents::manager_address(&self.cluster, self.port)
+    }
+
+    /// Returns the manager's version and the name of its cluster.
+    pub fn version(&self) -> Result<Version> {
+        let cluster = self.cluster.state().cluster.ok_or_else(|| Error::failed("there is no cluster in this store"))?;
+        Ok(Version {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            format: api::FORMAT_VERSION,
+            cluster: cluster.name.clone(),
+            domain: cluster.domain.clone(),
+        })
+    }
+
+    pub fn show(&self, name: &Name) -> Result<ServerView> {
+        let state = self.cluster.state();
+        Ok(view::server(&state, &*find(&state, name)?))
+    }
+
+    /// Starts or ends the draining of a server.
+    pub async fn set_draining(&self, actor: &Actor, name: &Name, draining: bool, dry_run: bool) -> Result<ChangeSummary> {
+        let changed = self.cluster.transact(actor, dry_run, |txn| {
+            let spec = find(&txn.state(), name)?;
+            stage_change(
+                txn,
+                &spec,
+                &ServerSpec { draining, ..ServerSpec::clone(&spec) },
+                if draining { "drain" } else { "undrain" },
+            )
+        });
+        changed.await
+    }
+
+    /// Changes a server's labels or subnet.
+    pub async fn set(
+        &self,
+        actor: &Actor,
+        name: &Name,
+        settings: &ServerSettingsRequest,
+        dry_run: bool,
+    ) -> Result<ChangeSummary> {
+        let changed = self.cluster.transact(actor, dry_run, |txn| {
+            let state = txn.state();
+            let spec = find(&state, name)?;
+            let mut fresh = ServerSpec::clone(&spec);
+            for (label, value) in &settings.labels {
+                if settings.strict && value.is_none() && !spec.labels.contains_key(label) {
+                    let error = Error::not_found(format!("server {name} has no label {label}"));
+                    return Err(error.hint(format!("see: roost server show {name}")));
+                }
+                match value {
+                    Some(value) => fresh.labels.insert(label.clone(), value.clone()),
+                    None => fresh.labels.remove(label),
+                };
+            }
+            if let Some(subnet) = settings.subnet {
+                admit::server::change_subnet(&state, &spec, subnet)?;
+                fresh.subnet = subnet;
+            }
+            stage_change(txn, &spec, &fresh, "change")
+        });
+        changed.await
+    }
+
+    /// Removes a server from the cluster. `force` accepts the loss of its containers and its data.
+    pub async fn remove(&self, actor: &Actor, name: &Name, force: bool, dry_run: bool) -> Result<ChangeSummary> {
+        let removed = self.cluster.transact(actor, dry_run, |txn| {
+            let state = txn.state();
+            let spec = find(&state, name)?;
+            admit::server::remove(&state, &spec, force)?;
+            txn.note(format!("remove server {name}"));
+            txn.remove(&spec)
+        });
+        removed.await
+    }
+}
+
+/// Returns the view of every server.
+pub fn list(state: &ClusterState) -> Vec<ServerView> {
+    state.servers.values().map(|spec| view::server(state, spec)).collect()
+}
+
+fn find(state: &ClusterState, name: &Name) -> Result<Arc<ServerSpec>> {
+    state.servers.get(name).cloned().ok_or_else(|| no_server(state, name))
+}
+
+fn stage_change(txn: &mut Transaction, before: &ServerSpec, after: &ServerSpec, verb: &str) -> Result<()> {
+    if before == after {
+        txn.note(format!("server {} needs no change", after.name));
+        return Ok(());
+    }
+    txn.note(format!("{verb} server {}", after.name));
+    txn.put(after)
+}

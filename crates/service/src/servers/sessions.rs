@@ -1,0 +1,182 @@
+//! What the manager does for an agent: it stores the server's facts, streams assignments and takes reports.
+
+use super::{CERTIFICATE_LIFETIME, assignments, liveness::Heartbeats, report_events};
+use crate::agents::Agents;
+use admit::{
+    Actor,
+    access::{Caller, calling_server},
+};
+use api::{
+    ClusterState, Error, Kind, Name, Result,
+    assignment::Assignment,
+    cluster::{
+        event::EventReason,
+        server::{ServerFacts, ServerSpec},
+    },
+    network::mesh::Member,
+    object::{ObjectKind, ObjectRef},
+    report::Report,
+    view::ChangeSummary,
+};
+use cluster::Cluster;
+use futures_util::Stream;
+use std::{net::IpAddr, sync::Arc};
+use wire::{
+    heartbeat,
+    identity::{Authority, Principal, Subject},
+};
+
+/// The addresses that an agent reports for its server, and the one that its request came from.
+pub struct AgentAddresses {
+    /// The address at which other servers now reach the server.
+    pub advertised: Option<IpAddr>,
+    /// The source address of the connection as seen on the server.
+    pub source: Option<IpAddr>,
+    /// The source address of the connection as seen by the manager.
+    pub peer: Option<IpAddr>,
+}
+
+/// The manager's side of the agents' sessions. Each method takes the authenticated peer, which must be a server of the cluster.
+#[derive(Clone)]
+pub struct Sessions {
+    cluster: Cluster,
+    agents: Agents,
+    heartbeats: Heartbeats,
+    authority: Arc<Authority>,
+}
+
+impl Sessions {
+    pub fn new(cluster: &Cluster, agents: &Agents, heartbeats: &Heartbeats, authority: &Arc<Authority>) -> Self {
+        Self {
+            cluster: cluster.clone(),
+            agents: agents.clone(),
+            heartbeats: heartbeats.clone(),
+            authority: Arc::clone(authority),
+        }
+    }
+
+    /// Returns the spec of the calling server.
+    pub fn caller(&self, peer: &Principal) -> Result<Arc<ServerSpec>> {
+        calling_server(&self.cluster.state(), peer).cloned()
+    }
+
+    /// Returns the servers that currently have an image. An agent calls this just before it fetches the image.
+    pub fn holders(&self, peer: &Principal, digest: &str) -> Result<Vec<Name>> {
+        Ok(plan::holders_for(&self.cluster.state(), digest, &*self.caller(peer)?))
+    }
+
+    /// Returns the keys that decrypt secrets. Agents store them, so that a server can start its containers without the manager.
+    pub fn secret_keys(&self, peer: &Principal) -> Result<String> {
+        self.caller(peer)?;
+        Ok(self.cluster.keys().export(&self.cluster.state().keyring.keys))
+    }
+
+    /// Issues a new certificate for a server, but only for the key that it joined with.
+    pub fn renew_certificate(&self, peer: &Principal, request: &str) -> Result<String> {
+        let spec = self.caller(peer)?;
+        let certificate =
+            self.authority.sign(request, &Subject::Server(spec.name.clone()), CERTIFICATE_LIFETIME, &[spec.address])?;
+        if wire::identity::fingerprint(&certificate)? != spec.key_fingerprint {
+            return Err(Error::not_allowed(format!("server {} joined with another key", spec.name)));
+        }
+        self.cluster.record(&actor(&spec), object(&spec), EventReason::CertificateIssued, "has its certificate renewed");
+        Ok(certificate)
+    }
+
+    /// Stores a server's facts and addresses at the start of a session.
+    pub async fn hello(&self, peer: &Principal, addresses: &AgentAddresses, facts: &ServerFacts) -> Result<ChangeSummary> {
+        let (state, unchanged) = (self.cluster.state(), ChangeSummary { unchanged: true, ..ChangeSummary::default() });
+        let known = calling_server(&state, peer)?;
+        if let Some((address, other)) = contested_address(&state, known, addresses) {
+            let message = format!("has the address {address}, which is that of {other}");
+            self.cluster.record(&actor(known), object(known), EventReason::AddressConflict, message);
+        }
+        // An agent that has nothing new to store must not wait behind other changes, because its server would count as silent.
+        if updated(&state, known, addresses, facts) == **known {
+            return Ok(unchanged);
+        }
+        let actor = actor(known);
+        let stored = self.cluster.transact_now(&actor, false, |txn| {
+            let state = txn.state();
+            let spec = calling_server(&state, peer)?;
+            let fresh = updated(&state, spec, addresses, facts);
+            if fresh.address != spec.address {
+                txn.event(
+                    object(spec),
+                    EventReason::AddressChanged,
+                    format!("is at {} now, and was at {}", fresh.address, spec.address),
+                );
+            }
+            txn.put(&fresh)
+        });
+        match stored.await {
+            // The facts will be stored at the start of a later session. Until then the server's reports are accepted, and it
+            // receives assignments as usual.
+            Err(error) if error.kind == Kind::Failed => {
+                tracing::warn!(server = %known.name, %error, "cannot store a server's facts");
+                Ok(unchanged)
+            }
+            outcome => outcome.map(|((), summary)| summary),
+        }
+    }
+
+    /// Starts the stream of a server's assignments. `key` authenticates the heartbeats of this session.
+    pub fn assignments(
+        &self,
+        peer: &Principal,
+        key: Option<heartbeat::Key>,
+    ) -> Result<impl Stream<Item = Arc<Assignment>> + Send + use<>> {
+        let spec = self.caller(peer)?;
+        if let Some(key) = key {
+            self.heartbeats.set_key(&spec.name, key);
+        }
+        self.heartbeats.record_contact(&spec.name);
+        Ok(assignments::stream(self.cluster.clone(), self.agents.clone(), spec.name.clone()))
+    }
+
+    /// Takes a server's report.
+    pub fn report(&self, peer: &Principal, report: Report) -> Result<()> {
+        let spec = self.caller(peer)?;
+        if report.server != spec.name {
+            return Err(Error::not_allowed(format!("server {} may not report for {}", spec.name, report.server)));
+        }
+        self.heartbeats.record_report(&spec.name);
+        if let Some(former) = self.cluster.cache().set_report(report) {
+            report_events::record(&self.cluster, &spec.name, former.as_deref());
+            self.cluster.changed().wake();
+        }
+        Ok(())
+    }
+
+    /// Opens a connection to another server on behalf of the calling one, which cannot reach it directly.
+    pub async fn relay(&self, peer: &Principal, server: &Name) -> Result<wire::Upgraded> {
+        self.caller(peer)?;
+        let target = super::find(&self.cluster.state(), server)?;
+        self.agents.calls.dial(&target.name).await
+    }
+}
+
+fn actor(server: &ServerSpec) -> Actor {
+    Actor::admin(Caller::Server(server.name.clone()))
+}
+
+fn object(server: &ServerSpec) -> ObjectRef {
+    ObjectRef::new(ObjectKind::Server, &server.name)
+}
+
+/// Returns a server's spec with the facts and addresses that its agent has sent.
+fn updated(state: &ClusterState, spec: &ServerSpec, addresses: &AgentAddresses, facts: &ServerFacts) -> ServerSpec {
+    let address = addresses.advertised.filter(|_| contested_address(state, spec, addresses).is_none()).unwrap_or(spec.address);
+    let has_address = addresses.advertised.is_some();
+    let origin = addresses.source.zip(addresses.peer).map(|(sent, seen)| plan::Origin { sent, seen, has_address });
+    let mesh = Member { nat: origin.and_then(|origin| plan::detect_nat(state, spec, origin)), ..spec.mesh };
+    ServerSpec { facts: facts.clone(), address, mesh, ..spec.clone() }
+}
+
+/// Returns a server's new address and the other server that it is recorded for, if the address cannot be accepted. It is accepted
+/// if the request comes from that address. This proves that the other server has moved too, for example after a power cut in which
+/// all servers got new addresses.
+fn contested_address<'a>(state: &'a ClusterState, spec: &ServerSpec, addresses: &AgentAddresses) -> Option<(IpAddr, &'a Name)> {
+    let new = addresses.advertised.filter(|new| *new != spec.address && addresses.peer != Some(*new))?;
+    state.servers.values().find(|other| other.address == new).map(|other| (new, &other.name))
+}
