@@ -193,6 +193,9 @@ pub struct BackupView {
     pub activity: Option<String>,
     /// The results of recent operations.
     pub status: Status,
+    /// The backup's UID, labels, annotations and owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<crate::object::ObjectMeta>,
 }
 
 /// A request to restore a volume, container, job, database, config, secret or file in a running cluster.

@@ -2,14 +2,10 @@
 //! background, and their outcomes appear in the backup's status.
 
 use super::{
-    JsonResult,
+    Acting, ApiState, JsonResult,
     openapi::operation::{Operation, get, post},
+    query::DryRun,
     upstream_response,
-    write::{DryRun, state_with_liveness},
-};
-use crate::{
-    Control,
-    backup::{self, BackupContext, restore::Restore, schedule::Action},
 };
 use api::{
     Name,
@@ -22,6 +18,7 @@ use axum::{
     response::Response,
     routing,
 };
+use service::backups::Backups;
 use wire::server::{ApiError, Body};
 
 /// The OpenAPI operations of these routes.
@@ -44,71 +41,62 @@ pub const OPERATIONS: &[Operation] = &[
         .json_response::<ChangeSummary>(),
 ];
 
-pub fn routes() -> Router<Control> {
+pub fn routes() -> Router<ApiState> {
     Router::new()
-        .route(STATUS, routing::get(|State(control): State<Control>| async move { Json(backup::views(&control)) }))
+        .route(STATUS, routing::get(status))
         .route("/v1/backups/{name}/points", routing::get(points))
-        .route("/v1/backups/{name}/run", routing::post(|control, name, query| start(control, name, query, Action::Run)))
-        .route("/v1/backups/{name}/prove", routing::post(|control, name, query| start(control, name, query, Action::Prove)))
+        .route("/v1/backups/{name}/run", routing::post(run))
+        .route("/v1/backups/{name}/prove", routing::post(prove))
         .route("/v1/backups/{name}/cancel", routing::post(cancel))
         .route("/v1/backups/{name}/release", routing::post(release))
         .route("/v1/backups/{name}/restore", routing::post(restore))
 }
 
-async fn points(State(control): State<Control>, Path(name): Path<Name>) -> Result<Response, ApiError> {
-    upstream_response(BackupContext::find(&control, &state_with_liveness(&control).await, &name)?.points(None).await)
+async fn status(State(backups): State<Backups>) -> Json<Vec<BackupView>> {
+    Json(backups.views())
 }
 
-async fn start(
-    State(control): State<Control>,
-    Path(name): Path<Name>,
-    Query(query): Query<DryRun>,
-    work: Action,
-) -> JsonResult<ChangeSummary> {
-    let job = BackupContext::find(&control, &state_with_liveness(&control).await, &name)?;
-    let summary = match &work {
-        Action::Run => vec![format!("run backup {name}")],
-        Action::Prove => vec![format!("prove backup {name}")],
-        Action::Restore(restore) => {
-            let warnings = restore.warnings().iter().map(|warning| format!("warning: {warning}"));
-            [format!("restore {}", restore.summary())].into_iter().chain(warnings).collect()
-        }
-    };
-    if !query.dry_run {
-        job.start(work)?;
-    }
-    Ok(Json(ChangeSummary { revision: 0, unchanged: false, summary }))
+async fn points(State(backups): State<Backups>, Path(name): Path<Name>) -> Result<Response, ApiError> {
+    upstream_response(backups.points(&name).await)
 }
 
-async fn restore(
-    control: State<Control>,
-    name: Path<Name>,
-    query: Query<DryRun>,
-    Body(asked): Body<BackupRestore>,
-) -> JsonResult<ChangeSummary> {
-    let restore = Restore::prepare(&BackupContext::find(&control, &state_with_liveness(&control).await, &name)?, &asked).await?;
-    start(control, name, query, Action::Restore(Box::new(restore))).await
-}
-
-async fn release(
-    State(control): State<Control>,
+async fn run(
+    Acting { subject: backups, actor }: Acting<Backups>,
     Path(name): Path<Name>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
-    let job = BackupContext::find(&control, &state_with_liveness(&control).await, &name)?;
-    Ok(Json(backup::expire::release(&job, query.dry_run).await?))
+    Ok(Json(backups.run(&actor, &name, query.dry_run).await?))
+}
+
+async fn prove(
+    Acting { subject: backups, actor }: Acting<Backups>,
+    Path(name): Path<Name>,
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(backups.prove(&actor, &name, query.dry_run).await?))
 }
 
 async fn cancel(
-    State(control): State<Control>,
+    Acting { subject: backups, actor }: Acting<Backups>,
     Path(name): Path<Name>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
-    BackupContext::find(&control, &control.cache.current().state, &name)?;
-    let unchanged = control.backups.activity(name.as_str()).is_none();
-    if !query.dry_run {
-        control.backups.cancel(&name);
-    }
-    let summary = if unchanged { format!("backup {name} is idle") } else { format!("cancel the work of backup {name}") };
-    Ok(Json(ChangeSummary { revision: 0, unchanged, summary: vec![summary] }))
+    Ok(Json(backups.cancel(&actor, &name, query.dry_run).await?))
+}
+
+async fn release(
+    Acting { subject: backups, actor }: Acting<Backups>,
+    Path(name): Path<Name>,
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(backups.release(&actor, &name, query.dry_run).await?))
+}
+
+async fn restore(
+    Acting { subject: backups, actor }: Acting<Backups>,
+    Path(name): Path<Name>,
+    Query(query): Query<DryRun>,
+    Body(asked): Body<BackupRestore>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(backups.restore(&actor, &name, &asked, query.dry_run).await?))
 }

@@ -4,15 +4,15 @@
 //! its own records, so both are read the same way. The secrets in this smaller store are encrypted with a new key, so that the
 //! cluster's key stays out of the backup's repository.
 
-use super::recover;
-use crate::store_codec::encode;
 use api::{
     ClusterState, Error, Name, Result,
     backup::{Subject, contents::ManagerState},
     cluster::store_key,
+    object::{ObjectKind, ObjectRef},
     resource::{Kind, Secret, Spec},
     spec::PodTemplate,
 };
+use cluster::{codec::encode, recover};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::encryption::{Keys, SealKey};
@@ -31,6 +31,12 @@ impl Store {
             self.0.insert(key, String::from_utf8_lossy(&encode(&value)?).into_owned());
         }
         Ok(())
+    }
+
+    /// Adds an object's metadata, if it has labels or annotations that a restore would bring back.
+    fn put_metadata(&mut self, state: &ClusterState, object: &ObjectRef) -> Result<()> {
+        let stored = state.metadata.get(&object.path());
+        self.put(object.metadata_key(), stored.filter(|stored| !stored.labels.is_empty() || !stored.annotations.is_empty()))
     }
 
     fn put_job(&mut self, state: &ClusterState, name: &Name, template: &PodTemplate) -> Result<()> {
@@ -54,6 +60,9 @@ pub fn export(cluster: &ClusterState, subject: &Subject, keys: &Keys) -> Result<
     let (mut store, mut warnings, own_key) = (Store::default(), Vec::new(), SealKey::random());
     if let Subject::Job(name) = subject {
         store.put_job(cluster, name, template)?;
+        store.put_metadata(cluster, &ObjectRef::new(ObjectKind::Job, name))?;
+    } else {
+        store.put_metadata(cluster, &ObjectRef::new(ObjectKind::Container, subject.name()))?;
     }
     for (kind, name) in mounted_resources(template) {
         let resealed = cluster.records.get(kind, name).and_then(|record| {
@@ -67,6 +76,7 @@ pub fn export(cluster: &ClusterState, subject: &Subject, keys: &Keys) -> Result<
             warnings.push(format!("the {} {name} of {subject} is not saved, because the manager cannot read it", kind.as_str()));
         }
         store.put(store_key::for_resource(kind, name), resealed)?;
+        store.put_metadata(cluster, &ObjectRef::new(kind, name))?;
     }
     let state = ManagerState { store: store.0, keys: own_key.to_hex(), authority: String::new(), authority_key: String::new() };
     Ok(((!state.store.is_empty()).then_some(state), warnings))

@@ -2,12 +2,11 @@
 //! volume's data.
 
 use super::{BackupContext, Completion, session::Session};
-use crate::clock;
 use api::{
     Error, Result,
     backup::{ResticSnapshot, VolumeStats, session::Task},
-    view::ChangeSummary,
 };
+use cluster::{Transaction, clock};
 use plan::backup::{
     omitted,
     retention::{Expiry, Retention},
@@ -35,7 +34,7 @@ pub async fn run(job: &BackupContext) -> Result<Completion> {
 
 /// Lists the repository's restic snapshots. Those of earlier releases have no tags that name their volumes, so these tags are
 /// filled in from each snapshot's index.
-async fn list_with_volume_tags(session: &mut Session<'_>) -> Result<Vec<ResticSnapshot>> {
+async fn list_with_volume_tags(session: &mut Session) -> Result<Vec<ResticSnapshot>> {
     let (mut all, series) = (session.list().await?, session.job.series());
     for saved in &mut all {
         if saved.run().is_some_and(|(_, own)| own == series) && VolumeStats::from_snapshot(saved).is_none() {
@@ -47,29 +46,22 @@ async fn list_with_volume_tags(session: &mut Session<'_>) -> Result<Vec<ResticSn
 }
 
 /// Releases the restore points that are held because they are the last with a volume's data, so that they expire like any others.
-pub async fn release(job: &BackupContext, dry_run: bool) -> Result<ChangeSummary> {
+pub fn stage_release(txn: &mut Transaction, job: &BackupContext) -> Result<()> {
+    let cached = txn.cached();
     // A backup run in progress may put a hold on another restore point, which the user has not seen.
-    if let Some(activity) = job.control.backups.activity(job.name.as_str()) {
+    if let Some(activity) = job.backups.activity(&cached, job.name.as_str()) {
         return Err(Error::conflict(format!("backup {} is busy: {activity}", job.name)).hint("try again afterwards"));
     }
-    let held = job.status().held;
+    let held = job.status_in(&cached).held;
     let Some(newest) = held.iter().map(|hold| hold.time).max() else {
-        return Ok(ChangeSummary {
-            revision: 0,
-            unchanged: true,
-            summary: vec![format!("backup {} holds no restore point", job.name)],
-        });
+        txn.note(format!("backup {} holds no restore point", job.name));
+        return Ok(());
     };
-    let summary = held.iter().map(|hold| {
+    txn.notes(held.iter().map(|hold| {
         format!("release restore point {}, the last with that data of volume {} on {}", hold.point, hold.volume, hold.server)
-    });
-    let summary = summary.collect();
-    if !dry_run {
-        job.update_status(|status| {
-            status.released = status.released.max(Some(newest));
-            status.held.retain(|hold| hold.time > newest);
-        })
-        .await?;
-    }
-    Ok(ChangeSummary { revision: 0, unchanged: false, summary })
+    }));
+    job.stage_status(txn, |status| {
+        status.released = status.released.max(Some(newest));
+        status.held.clear();
+    })
 }

@@ -1,11 +1,6 @@
 //! Creates and removes the containers needed by restores and by backup proofs (test restores).
 
-use super::session::Session;
-use crate::{
-    Control,
-    http::write::{Decision, change},
-    state_cache::CachedState,
-};
+use super::{Backups, SCHEDULER, session::Session};
 use api::{
     ClusterState, Error, Name, Result,
     backup::{PROOF_LABEL, contents::Workload, session::Order},
@@ -13,27 +8,21 @@ use api::{
     plan::{Placement, Wanted},
     spec::ContainerSpec,
 };
+use cluster::Cluster;
 use std::time::Duration;
 
 /// The longest wait for a container to be placed or removed, and for an agent's report.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until `condition` is true or [`WAIT_TIMEOUT`] has passed, and returns the cluster state at that time.
-pub async fn wait_for_state(control: &Control, condition: impl Fn(&ClusterState) -> bool) -> ClusterState {
-    let _ = tokio::time::timeout(WAIT_TIMEOUT, control.cache.subscribe().wait_for(|cached| condition(&cached.state))).await;
-    control.cache.current().state
+pub async fn wait_for_state(cluster: &Cluster, condition: impl Fn(&ClusterState) -> bool) -> ClusterState {
+    let _ = tokio::time::timeout(WAIT_TIMEOUT, cluster.wait_for(|cached| condition(&cached.state).then_some(()))).await;
+    cluster.state()
 }
 
-pub async fn put(control: &Control, spec: &ContainerSpec) -> Result<()> {
-    change(control, false, |cached| Decision::default().put(cached, store_key::for_name(store_key::CONTAINERS, &spec.name), spec))
-        .await
-        .map(drop)
-}
-
-/// Creates a stopped container, and installs the fetched files of the original container in it.
-pub async fn create(session: &mut Session<'_>, spec: &ContainerSpec, original: &Workload) -> Result<Placement> {
-    let control = &session.job.control;
-    put(control, spec).await?;
+/// Waits until a new, stopped container is placed, and installs the fetched files of the original container in it.
+pub async fn install_files(session: &mut Session, spec: &ContainerSpec, original: &Workload) -> Result<Placement> {
+    let cluster = session.job.cluster().clone();
     let placed = |state: &ClusterState| {
         state
             .container_plans
@@ -42,7 +31,7 @@ pub async fn create(session: &mut Session<'_>, spec: &ContainerSpec, original: &
             .clone()
             .filter(|at| at.wanted == Wanted::Run && at.belongs_to(spec.created))
     };
-    let state = wait_for_state(control, |state| placed(state).is_some()).await;
+    let state = wait_for_state(&cluster, |state| placed(state).is_some()).await;
     let details = state.container_plans.get(&spec.name).map(|plan| plan.waiting.clone()).unwrap_or_default();
     let unplaced = Error::not_placed(format!("the copy of {} has no place on {}", original.name, session.server));
     let at = placed(&state).ok_or(Error { details, ..unplaced })?;
@@ -50,18 +39,17 @@ pub async fn create(session: &mut Session<'_>, spec: &ContainerSpec, original: &
     Ok(at)
 }
 
-/// Removes the throw-away containers of test restores (proofs) for the backups that match `is_selected`, and waits until they are
-/// gone.
-pub async fn remove_proofs(control: &Control, is_selected: impl Fn(&str) -> bool) -> Result<()> {
-    let containers = control.cache.current().state.containers;
-    let proofs =
-        containers.values().filter(|spec| spec.template.labels.get(PROOF_LABEL).is_some_and(|backup| is_selected(backup)));
-    for name in proofs.map(|spec| spec.name.clone()).collect::<Vec<Name>>() {
-        change(control, false, |cached: &CachedState| {
-            Ok(Decision::default().delete(cached, store_key::for_name(store_key::CONTAINERS, &name)))
-        })
-        .await?;
-        wait_for_state(control, |state| !state.container_plans.contains_key(&name)).await;
+impl Backups {
+    /// Removes the throw-away containers of test restores (proofs) for the backups that match `is_selected`, and waits until they
+    /// are gone.
+    pub(super) async fn remove_proofs(&self, is_selected: impl Fn(&str) -> bool) -> Result<()> {
+        let is_proof = |spec: &ContainerSpec| spec.template.labels.get(PROOF_LABEL).is_some_and(|backup| is_selected(backup));
+        let names: Vec<Name> =
+            self.cluster.state().containers.values().filter(|spec| is_proof(spec)).map(|spec| spec.name.clone()).collect();
+        for name in names {
+            self.cluster.transact(&SCHEDULER, false, |txn| txn.delete(store_key::for_name(store_key::CONTAINERS, &name))).await?;
+            wait_for_state(&self.cluster, |state| !state.container_plans.contains_key(&name)).await;
+        }
+        Ok(())
     }
-    Ok(())
 }

@@ -1,7 +1,6 @@
 //! Runs a backup, which creates a restore point.
 
-use super::{BackupContext, Completion, definitions, session::Session};
-use crate::{Control, clock, keyring, store_codec::store_error};
+use super::{BackupContext, Backups, Completion, definitions, session::Session};
 use api::{
     ClusterState, Error, Name, Result,
     backup::{
@@ -9,7 +8,10 @@ use api::{
         contents::{Contents, ManagerState},
         session::{Order, Task},
     },
+    cluster::store_key,
+    object::{ObjectKind, ObjectRef},
 };
+use cluster::{clock, keyring};
 use futures_util::future::join_all;
 use plan::backup::{
     contents::{self, Part},
@@ -24,14 +26,14 @@ const MAX_PARALLEL_SERVERS: usize = 4;
 /// `has_written` is set once a restore point, complete or not, is in the repository.
 pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completion> {
     let (subject, time) = (&job.spec.subject, clock::now());
-    let state = if *subject == Subject::Cluster { Some(export_store(&job.control).await?) } else { None };
+    let state = if *subject == Subject::Cluster { Some(export_store(&job.backups).await?) } else { None };
     let cluster = state_unless_moving(job)?;
     let servers = contents::servers(&cluster, subject)?;
     let mut parts: BTreeMap<_, _> =
         servers.iter().map(|server| (server.clone(), contents::part(&cluster, &job.spec, server))).collect();
     let (lead, images, mut tags) =
         (job.lead_server(&servers), contents::images(&cluster, subject, &parts), job.series().tags(time));
-    let (records, unreadable) = definitions::export(&cluster, subject, &job.control.secrets)?;
+    let (records, unreadable) = definitions::export(&cluster, subject, job.cluster().keys())?;
     let (state, warnings) = (state.or(records), [unreadable, omitted::warnings(&cluster, subject, &parts)].concat());
     let own = parts.remove(&lead).ok_or_else(|| Error::unreachable(format!("no server of {subject} answers")))?;
     let mut session = capture(job, &lead, &own).await?;
@@ -61,7 +63,7 @@ fn state_unless_moving(job: &BackupContext) -> Result<ClusterState> {
         Subject::Cluster if !state.transfers.is_empty() || state.volumes.values().any(|volume| volume.moving.is_some()) => {
             Err(Error::conflict("a container or volume is being moved: try again afterwards"))
         }
-        Subject::Container(name) => crate::admit::transfer::check_not_transferring(&state, name.as_str()).map(|()| state),
+        Subject::Container(name) => admit::transfer::check_not_transferring(&state, name.as_str()).map(|()| state),
         Subject::Job(name) if is_moving(&state, name) => {
             Err(Error::conflict(format!("a volume of job {name} is being moved: try again afterwards")))
         }
@@ -80,15 +82,15 @@ fn incomplete_error(id: &str, missing: Vec<Error>) -> Error {
     Error { details: lines.collect(), ..Error::failed(format!("restore point {id} is incomplete: {why}")) }
 }
 
-async fn export_store(control: &Control) -> Result<ManagerState> {
-    keyring::current_key(control)?;
+pub(super) async fn export_store(Backups { cluster, authority, .. }: &Backups) -> Result<ManagerState> {
+    keyring::current_key(cluster)?;
     // A key rotation may add or delete an encryption key while the store is read.
-    let keys = || control.secrets.export(&control.secrets.ids());
-    let (before, (_, entries)) = (keys(), control.store.read("").await.map_err(store_error)?);
+    let keys = || cluster.keys().export(&cluster.keys().ids());
+    let (before, mut entries) = (keys(), cluster.read("").await?);
+    entries.retain(|entry| !is_operation(&entry.key));
     let text = |entry: store::Entry| String::from_utf8(entry.value.into()).map(|value| (entry.key, value));
     let store =
         entries.into_iter().map(text).collect::<Result<_, _>>().map_err(|_| Error::failed("a stored value is not JSON"))?;
-    let authority = &control.authority;
     Ok(ManagerState {
         store,
         keys: before + &keys(),
@@ -97,7 +99,13 @@ async fn export_store(control: &Control) -> Result<ManagerState> {
     })
 }
 
-async fn capture<'a>(job: &'a BackupContext, server: &Name, part: &Part) -> Result<Session<'a>> {
+/// Whether a store key holds an operation or its metadata. A recovered cluster could not continue that work.
+fn is_operation(key: &str) -> bool {
+    let object = key.strip_prefix(store_key::METADATA).map_or_else(|| ObjectRef::of_store_key(key), ObjectRef::of_path);
+    object.is_some_and(|object| object.kind == ObjectKind::Operation)
+}
+
+async fn capture(job: &BackupContext, server: &Name, part: &Part) -> Result<Session> {
     let mut session = Session::open(job, server).await?;
     session.list().await?;
     for capture in &part.captures {
@@ -112,7 +120,7 @@ async fn capture<'a>(job: &'a BackupContext, server: &Name, part: &Part) -> Resu
     Ok(session)
 }
 
-async fn export_images(session: &mut Session<'_>, images: BTreeSet<String>) -> (BTreeSet<String>, Vec<Error>) {
+async fn export_images(session: &mut Session, images: BTreeSet<String>) -> (BTreeSet<String>, Vec<Error>) {
     let (mut exported, mut missing) = (BTreeSet::new(), Vec::new());
     for digest in images {
         session.set_activity("copying images");

@@ -1,7 +1,7 @@
 //! The manager's end of a backup session with one agent. Dropping the session interrupts the work on that agent.
 
 use super::BackupContext;
-use crate::{admit, agents::with_server_name, proxy};
+use crate::agents::with_server_name;
 use api::{
     Error, Name, Result, Span,
     backup::{
@@ -15,24 +15,24 @@ use wire::framing::json_channel::{self, Incoming, Outgoing};
 /// The longest wait for a repository to open. A hung mount is noticed here, before any container is touched.
 const OPEN_TIMEOUT: Span = Span::seconds(120);
 
-pub struct Session<'a> {
-    pub job: &'a BackupContext,
+pub struct Session {
+    pub job: BackupContext,
     pub server: Name,
     replies: Incoming,
     orders: Outgoing,
 }
 
-impl<'a> Session<'a> {
-    pub async fn open(job: &'a BackupContext, server: &Name) -> Result<Self> {
+impl Session {
+    pub async fn open(job: &BackupContext, server: &Name) -> Result<Self> {
         Self::open_with_access(job, server, &job.reload()?.access()?).await
     }
 
-    pub async fn open_with_access(job: &'a BackupContext, server: &Name, access: &Access) -> Result<Self> {
+    pub async fn open_with_access(job: &BackupContext, server: &Name, access: &Access) -> Result<Self> {
         let state = job.cluster_state();
         admit::container::check_server_alive(&state, server)?;
-        let stream = proxy::agent(&job.control, &state, server)?.upgrade(PATH, access).await;
+        let stream = job.backups.agents.of(&state, server)?.upgrade(PATH, access).await;
         let (replies, orders) = json_channel::split(stream.map_err(|error| with_server_name(server, error))?);
-        Ok(Self { job, server: server.clone(), replies, orders })
+        Ok(Self { job: job.clone(), server: server.clone(), replies, orders })
     }
 
     /// Sends a command to the agent and waits for its result. Errors name the server.

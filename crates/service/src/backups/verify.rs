@@ -1,8 +1,7 @@
 //! Tests (proves) the newest restore point: checks the repository, restores everything, and runs each check in a throw-away
 //! container.
 
-use super::{BackupContext, Completion, definitions::Definitions, instance, recover::RecoveredStore, session::Session};
-use crate::{clock, proxy};
+use super::{BackupContext, Completion, definitions::Definitions, instance, session::Session};
 use api::{
     ClusterState, Error, Name, Result,
     backup::{
@@ -18,6 +17,7 @@ use api::{
     spec::{ContainerSpec, PodTemplate, Power, Source},
     stream::ExecRequest,
 };
+use cluster::{clock, recover::RecoveredStore};
 use plan::backup::restored_container;
 use std::{
     net::{Ipv4Addr, SocketAddrV4},
@@ -65,8 +65,8 @@ async fn newest_verified_point(job: &BackupContext) -> Result<Point> {
 }
 
 /// Restores and verifies one server's part of a restore point. Returns the names of the instances that were checked.
-async fn prove_part(session: &mut Session<'_>, contents: Contents, has_cluster: bool) -> Result<Vec<String>> {
-    let job = session.job;
+async fn prove_part(session: &mut Session, contents: Contents, has_cluster: bool) -> Result<Vec<String>> {
+    let job = &session.job.clone();
     let directory: String = session.task(Task::Fetch(None)).await?;
     if has_cluster {
         RecoveredStore::read(&session.task(Task::State).await?)?;
@@ -84,14 +84,14 @@ async fn prove_part(session: &mut Session<'_>, contents: Contents, has_cluster: 
             restored_container::isolated_template(&workload.template, &job.name, &contents.volumes, &directory),
         )
         .await;
-        instance::remove_proofs(&job.control, |backup| backup == job.name.as_str()).await?;
+        job.backups.remove_proofs(|backup| backup == job.name.as_str()).await?;
         tried?;
     }
     Ok(checked.into_iter().map(|workload| workload.name).collect())
 }
 
-async fn start_and_check(session: &mut Session<'_>, original: &Workload, mut template: PodTemplate) -> Result<()> {
-    let (job, ClusterState { rendered, records, .. }) = (session.job, session.job.cluster_state());
+async fn start_and_check(session: &mut Session, original: &Workload, mut template: PodTemplate) -> Result<()> {
+    let (job, ClusterState { rendered, records, .. }) = (&session.job.clone(), session.job.cluster_state());
     session.set_activity(&format!("checking a copy of {}", original.name));
     // Skip files whose source no longer exists: a database user, config or secret may have been deleted since the backup.
     for member in &mut template.containers {
@@ -100,8 +100,10 @@ async fn start_and_check(session: &mut Session<'_>, original: &Workload, mut tem
     }
     let name = Name::parse("container", &format!("proof-{}", hex::encode(base::env::random_bytes::<6>())))?;
     let spec = restored_container::stopped_spec(name, template, &session.server, clock::now());
-    let at = instance::create(session, &spec, original).await?;
-    instance::put(&job.control, &ContainerSpec { power: Power::On, ..spec }).await?;
+    job.transact(|txn| txn.put(&spec)).await?;
+    let at = instance::install_files(session, &spec, original).await?;
+    let started = ContainerSpec { power: Power::On, ..spec };
+    job.transact(|txn| txn.put(&started)).await?;
     for check in &original.checks {
         retry_check(job, &at, check).await.map_err(|why| Error {
             details: why.details,
@@ -135,7 +137,7 @@ fn check_still_running(job: &BackupContext, at: &Placement) -> Result<()> {
 }
 
 async fn run_check(job: &BackupContext, at: &Placement, check: &Check) -> Result<()> {
-    let agent = proxy::agent(&job.control, &job.cluster_state(), &at.server)?;
+    let agent = job.backups.agents.of(&job.cluster_state(), &at.server)?;
     match check {
         Check::Command(command) => {
             let request = ExecRequest { container: None, stdin: true, ..ExecRequest::new(job.name.clone(), command.clone()) };
@@ -147,7 +149,7 @@ async fn run_check(job: &BackupContext, at: &Placement, check: &Check) -> Result
         Check::Port(port) => {
             let attempt =
                 ConnectivityProbe { from: Some(at.id), what: ProbeKind::Connect(SocketAddrV4::new(Ipv4Addr::LOCALHOST, *port)) };
-            let outcomes: Vec<Outcome> = agent.send(http::Method::POST, path::REACH, &[attempt]).await?;
+            let outcomes: Vec<Outcome> = agent.post(path::REACH, &[attempt]).await?;
             (outcomes == [Outcome::Fine]).then_some(()).ok_or_else(|| Error::failed(format!("port {port} accepts no connection")))
         }
     }

@@ -13,7 +13,7 @@ use crate::{
 };
 use api::{
     Error, Name, Result,
-    backup::{BackupRestore, Status, Subject},
+    backup::{BackupRestore, Subject},
     path,
     resource::{Backup, Kind, Resource as _},
     view::{ChangeSummary, VolumeView},
@@ -64,7 +64,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         return Ok(code);
     }
     message::done(&format!("added backup {name}; keep its passphrase outside the cluster"));
-    if args.detach || args.paused { Ok(0) } else { wait::wait_and_report(client, &name, &Status::default(), true).await }
+    if args.detach || args.paused { Ok(0) } else { wait::for_first_run(client, &name).await }
 }
 
 /// Resolves the argument that names what to back up. A bare name selects the database, container or volume with that name, and a
@@ -116,7 +116,6 @@ async fn run_operation(client: &Client, args: &OperationArgs, verb: &str, body: 
     if args.change.dry_run {
         return send_dry_run(client, Route::post(&path), body).await;
     }
-    let before = wait::fetch_view(client, &args.name).await?.status;
-    client.send::<_, ChangeSummary>(Method::POST, &path, body).await?;
-    if args.detach { Ok(0) } else { wait::wait_and_report(client, &args.name, &before, false).await }
+    let started: ChangeSummary = client.send(Method::POST, &path, body).await?;
+    if args.detach { Ok(0) } else { wait::for_operation(client, &args.name, started.operation).await }
 }

@@ -1,70 +1,110 @@
 //! Waits for a backup operation to finish, and prints its progress and outcome.
 
-use crate::{output::message, terminal::interrupt::Interrupt};
+use crate::{client::operation, output::message, terminal::interrupt::Interrupt};
 use api::{
     Error, Kind, Name, Result,
     backup::{BackupView, Outcome, STATUS, Status},
+    operation::OperationView,
 };
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, pin::pin, time::Duration};
+use tokio::{sync::watch, time::Instant};
 use wire::client::Client;
 
+/// The activity of an operation that has not reported any yet.
+const WAITING: &str = "waiting for the repository";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The minimum time between two progress lines.
 const MIN_PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
-pub async fn fetch_view(client: &Client, name: &Name) -> Result<BackupView> {
-    let found = client.get::<Vec<BackupView>>(STATUS).await?.into_iter().find(|view| view.name == *name);
-    found.ok_or_else(|| Error::not_found(format!("no backup {name}")).hint("see: roost backup list"))
+/// Prints a backup's activity when it changes, but not more often than [`MIN_PROGRESS_INTERVAL`].
+struct Progress {
+    printed: String,
+    at: Instant,
 }
 
-/// Waits until a backup run, test restore or restore has finished, and prints the outcomes that are new since the status
-/// `before`. Set `is_scheduled` if the operation may not have started yet.
-pub async fn wait_and_report(client: &Client, name: &Name, before: &Status, is_scheduled: bool) -> Result<u8> {
+impl Progress {
+    fn new() -> Self {
+        Self { printed: String::new(), at: base::env::timer() }
+    }
+
+    fn show(&mut self, activity: &str) {
+        if activity != self.printed && self.at.elapsed() > MIN_PROGRESS_INTERVAL {
+            message::note(activity);
+            *self = Self { printed: activity.to_owned(), ..Self::new() };
+        }
+    }
+}
+
+/// Follows the operation of a backup run, test restore or restore, and prints its outcomes.
+pub async fn for_operation(client: &Client, name: &Name, id: Option<String>) -> Result<u8> {
+    let unknown = || Error::failed(format!("the manager names no operation for backup {name}")).hint("see: roost backup list");
+    let view = unless_interrupted(name, follow(client, &id.ok_or_else(unknown)?)).await?;
+    let outcomes = view.result.and_then(|result| serde_json::from_value(result.value?).ok());
+    report(outcomes.unwrap_or_default())?;
+    view.error.map_or(Ok(0), Err)
+}
+
+/// Follows an operation, and prints its activity even if that does not change for a long time.
+async fn follow(client: &Client, id: &str) -> Result<OperationView> {
+    let (activity, mut progress) = (watch::Sender::new(WAITING.to_owned()), Progress::new());
+    let mut followed = pin!(operation::follow(client, id, |view| {
+        if let Some(now) = &view.progress {
+            activity.send_replace(now.message.clone());
+        }
+    }));
+    loop {
+        match tokio::time::timeout(POLL_INTERVAL, &mut followed).await {
+            Ok(ended) => return ended,
+            Err(_) => progress.show(&activity.borrow()),
+        }
+    }
+}
+
+/// Waits until the scheduler has run a new backup for the first time, and prints the outcomes.
+pub async fn for_first_run(client: &Client, name: &Name) -> Result<u8> {
+    report(unless_interrupted(name, poll_first_run(client, name)).await?).map(|()| 0)
+}
+
+async fn unless_interrupted<T>(name: &Name, wait: impl Future<Output = Result<T>>) -> Result<T> {
     let (mut interrupt, goes_on) =
         (Interrupt::listen()?, Error::new(Kind::Interrupted, format!("backup {name} continues in the background")));
-    let news = tokio::select! {
-        news = poll_until_finished(client, name, before, is_scheduled) => news?,
-        () = interrupt.wait() => return Err(goes_on.hint(format!("to stop it: roost backup cancel {name}"))),
-    };
-    if news.is_empty() {
-        return Err(Error::failed(format!("backup {name} was interrupted by a restart of the manager: repeat the command")));
+    tokio::select! {
+        ended = wait => ended,
+        () = interrupt.wait() => Err(goes_on.hint(format!("to stop it: roost backup cancel {name}"))),
     }
+}
+
+/// Prints outcomes up to the first that has an error, and returns that error.
+fn report(outcomes: Vec<Outcome>) -> Result<()> {
     // A run and its test restore report the same warnings, so print each only once.
     let mut shown = BTreeSet::new();
-    for Outcome { summary, error, took, warnings, .. } in news {
+    for Outcome { summary, error, took, warnings, .. } in outcomes {
         summary.iter().for_each(|summary| message::done(&format!("{summary}   {took}")));
         for warning in warnings.into_iter().filter(|warning| shown.insert(warning.clone())) {
             message::note(&format!("warning: {warning}"));
         }
         error.map_or(Ok(()), Err)?;
     }
-    Ok(0)
+    Ok(())
 }
 
-async fn poll_until_finished(client: &Client, name: &Name, before: &Status, is_scheduled: bool) -> Result<Vec<Outcome>> {
-    let (mut said, mut when) = (String::new(), base::env::instant());
+async fn poll_first_run(client: &Client, name: &Name) -> Result<Vec<Outcome>> {
+    let mut progress = Progress::new();
     loop {
-        let BackupView { activity, status, every, .. } = fetch_view(client, name).await?;
+        let found = client.get::<Vec<BackupView>>(STATUS).await?.into_iter().find(|view| view.name == *name);
+        let BackupView { activity, status: Status { run, proof, expiry, .. }, every, .. } =
+            found.ok_or_else(|| Error::not_found(format!("no backup {name}")).hint("see: roost backup list"))?;
         // If the backup's interval is short, its next run may start before a poll has seen the current run finish.
-        let is_due = status.run.as_ref().is_some_and(|run| run.at.after(every).0 <= base::env::now_millis());
-        let is_over = status.expiry != before.expiry || status.restore != before.restore;
-        let news = new_outcomes(status, before);
-        let has_failed = news.iter().any(|outcome| outcome.error.is_some());
+        let is_due = run.as_ref().is_some_and(|run| run.at.after(every).0 <= base::env::now_millis());
+        let is_over = expiry.is_some();
+        let outcomes: Vec<_> = [run, proof, expiry].into_iter().flatten().collect();
+        let has_failed = outcomes.iter().any(|outcome| outcome.error.is_some());
         match activity {
-            None if !is_scheduled || !news.is_empty() => return Ok(news),
-            Some(_) if is_due && (is_over || has_failed) => return Ok(news),
-            Some(activity) if activity != said && when.elapsed() > MIN_PROGRESS_INTERVAL => {
-                message::note(&activity);
-                (said, when) = (activity, base::env::instant());
-            }
-            _ => {}
+            None if !outcomes.is_empty() => return Ok(outcomes),
+            Some(_) if is_due && (is_over || has_failed) => return Ok(outcomes),
+            Some(activity) => progress.show(&activity),
+            None => {}
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-}
-
-fn new_outcomes(now: Status, before: &Status) -> Vec<Outcome> {
-    let pairs =
-        [(now.run, &before.run), (now.proof, &before.proof), (now.expiry, &before.expiry), (now.restore, &before.restore)];
-    pairs.into_iter().filter(|(now, before)| now != *before).filter_map(|(now, _)| now).collect()
 }

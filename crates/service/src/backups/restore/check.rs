@@ -1,5 +1,6 @@
 //! Validation of a restore. These are pure functions of the cluster state and the request.
 
+use super::Delivery;
 use api::{
     ClusterState, Error, Name, Result,
     backup::{BackupRestore, Subject},
@@ -7,7 +8,7 @@ use api::{
     report::Phase,
     volume::anonymous::Slot,
 };
-use plan::backup::{contents, job::VolumeRestore};
+use plan::backup::contents;
 
 /// Rejects restore options that do not apply to this kind of object or that contradict each other.
 pub fn options(subject: &Subject, asked: &BackupRestore) -> Result<()> {
@@ -73,7 +74,7 @@ pub fn exists(subject: &Subject) -> Error {
 
 /// Rejects overwriting a job if `replace` is not set, if the job belongs to a resource, or if it is not scaled to 0.
 pub fn replaceable_job(state: &ClusterState, name: &Name, replace: bool) -> Result<()> {
-    crate::admit::references::check_not_owned(state, name.as_str())?;
+    admit::references::check_not_owned(state, name.as_str())?;
     match state.jobs.get(name) {
         Some(_) if !replace => Err(exists(&Subject::Job(name.clone()))),
         Some(spec) if spec.count > 0 => {
@@ -84,7 +85,7 @@ pub fn replaceable_job(state: &ClusterState, name: &Name, replace: bool) -> Resu
 }
 
 /// Fails if the target, or an instance that mounts one of the restored volumes, is running.
-pub fn stopped(state: &ClusterState, target: &Subject, deliveries: &[VolumeRestore]) -> Result<()> {
+pub fn stopped(state: &ClusterState, target: &Subject, deliveries: &[Delivery]) -> Result<()> {
     let user = state.placements().find(|(owner, at)| {
         let runs = state.report_of(at).is_some_and(|report| !matches!(report.phase, Phase::Exited | Phase::Failed));
         let mut mounted = contents::template(state, *owner, at).into_iter().flat_map(|template| template.volumes());

@@ -4,10 +4,7 @@ use super::{
     check,
     source::{Source, snapshot_of},
 };
-use crate::{
-    admit,
-    backup::{BackupContext, Completion, session::Session},
-};
+use crate::backups::{BackupContext, Completion, session::Session};
 use api::{
     ClusterState, Error, Name, Result,
     backup::{
@@ -22,7 +19,9 @@ use plan::backup::{
     job::{template, volumes},
     path,
 };
+use serde::{Deserialize, Serialize};
 
+#[derive(Serialize, Deserialize)]
 pub struct FileRestore {
     /// The restic snapshot that has the file.
     snapshot: String,
@@ -74,7 +73,12 @@ impl FileRestore {
             .hint(format!("name its server with --server, or restore all of it with --only volume/{volume}")))
     }
 
-    pub async fn run(&self, job: &BackupContext) -> Result<Completion> {
+    pub const fn server(&self) -> &Name {
+        &self.server
+    }
+
+    /// Restores the files. `is_repeated` means that an earlier manager may have restored them already.
+    pub async fn run(&self, job: &BackupContext, is_repeated: bool) -> Result<Completion> {
         let mut session = Session::open(job, &self.server).await?;
         session.task::<Contents>(Task::Open(self.snapshot.clone())).await?;
         let state = job.cluster_state();
@@ -90,7 +94,7 @@ impl FileRestore {
         };
         match merged {
             Merged { kept: 0, .. } => Ok(Completion::default()),
-            Merged { restored: 0, .. } => Err(Error::conflict(format!("{} exists: {remedy}", self.summary()))),
+            Merged { restored: 0, .. } if !is_repeated => Err(Error::conflict(format!("{} exists: {remedy}", self.summary()))),
             Merged { kept, .. } => Ok(Completion {
                 warnings: vec![format!("existing files were left as they are ({kept}): {remedy}")],
                 ..Completion::default()

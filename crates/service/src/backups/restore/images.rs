@@ -1,21 +1,16 @@
 //! Restores the images that the cluster no longer has, under the name `restored/<container or job>:<digits>`.
 
 use super::source::{fetch, snapshot_of};
-use crate::{
-    admit,
-    backup::session::Session,
-    http::write::{Decision, change},
-};
+use crate::backups::session::Session;
 use api::{
     Result,
     backup::{Point, contents, session::Order},
-    cluster::store_key,
     image::ImageRecord,
     spec::PodTemplate,
 };
 use plan::backup::contents as backup_contents;
 
-pub async fn restore(session: &mut Session<'_>, point: &Point, user: &str, template: &PodTemplate) -> Result<()> {
+pub async fn restore(session: &mut Session, point: &Point, user: &str, template: &PodTemplate) -> Result<()> {
     for digest in backup_contents::digests(template).collect::<Vec<_>>() {
         let state = session.job.cluster_state();
         let is_named = state.images.values().any(|image| image.digest == digest);
@@ -26,8 +21,7 @@ pub async fn restore(session: &mut Session<'_>, point: &Point, user: &str, templ
         fetch(session, snapshot_of(point, &point.lead)?, vec![contents::image(&digest)]).await?;
         let name = format!("restored/{user}:{:.12}", digest.trim_start_matches("sha256:"));
         let image = ImageRecord { name, ..session.order(Order::Import(digest)).await? };
-        let key = format!("{}{}", store_key::IMAGES, image.name);
-        change(&session.job.control, false, |cached| Decision::default().put(cached, key.clone(), &image)).await?;
+        session.job.transact(|txn| txn.put(&image)).await?;
     }
     Ok(())
 }

@@ -4,28 +4,58 @@
 mod check;
 mod files;
 mod images;
+mod install;
+mod metadata;
+mod procedure;
 mod records;
 mod source;
+#[cfg(test)]
+mod tests;
 mod workload;
 
-use super::{BackupContext, Completion};
+pub use procedure::RestoreRun;
+
+use super::BackupContext;
 use api::{
     Error, Name, Result,
     backup::{BackupRestore, Point, Subject},
-    resource::{Kind, Spec},
+    object::ObjectRef,
+    resource::Kind,
 };
 use files::FileRestore;
+use metadata::SavedMetadata;
+use plan::backup::job::VolumeRestore;
 use records::RecordRestore;
+use serde::{Deserialize, Serialize};
 use source::Source;
+use std::collections::BTreeMap;
 use workload::WorkloadRestore;
 
-/// A validated restore that is ready to run.
+/// A validated restore from one restore point. It contains saved secrets, so its operation stores it encrypted.
+#[derive(Serialize, Deserialize)]
 pub struct Restore {
     point: Point,
     scope: Scope,
     warnings: Vec<String>,
 }
 
+/// The stored form of a [`VolumeRestore`].
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Delivery {
+    origin: Name,
+    server: Name,
+    /// Maps each volume's name in the backup to its name after the restore.
+    volumes: BTreeMap<String, String>,
+}
+
+impl From<VolumeRestore> for Delivery {
+    fn from(VolumeRestore { origin, server, volumes }: VolumeRestore) -> Self {
+        Self { origin, server, volumes }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 enum Scope {
     /// A volume, database, container or job.
     Workload(Box<WorkloadRestore>),
@@ -44,8 +74,7 @@ impl Restore {
         let source = Source::read(job, subject, asked).await?;
         let scope = match subject {
             _ if asked.path.is_some() => Scope::Files(Box::new(FileRestore::plan(job, &source, asked)?)),
-            Subject::Config(name) => Scope::record(job, name, source.record(Kind::Config, name)?, asked)?,
-            Subject::Secret(name) => Scope::record(job, name, source.record(Kind::Secret, name)?, asked)?,
+            Subject::Config(name) | Subject::Secret(name) => Scope::record(job, &source, name, asked)?,
             _ => Scope::Workload(Box::new(WorkloadRestore::plan(job, &source, target, asked)?)),
         };
         let mut warnings = Vec::new();
@@ -78,24 +107,18 @@ impl Restore {
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
-
-    pub(super) async fn run(&self, job: &BackupContext) -> Result<Completion> {
-        let Completion { summary: remarks, warnings } = match &self.scope {
-            Scope::Workload(restore) => restore.run(job, &self.point).await?,
-            Scope::Record(restore) => restore.run(job).await?,
-            Scope::Files(restore) => restore.run(job).await?,
-        };
-        Ok(Completion {
-            summary: format!("restored {}{remarks}", self.summary()),
-            warnings: [self.warnings.clone(), warnings].concat(),
-        })
-    }
 }
 
 impl Scope {
-    fn record(job: &BackupContext, name: &Name, spec: Spec, asked: &BackupRestore) -> Result<Self> {
-        let restore = RecordRestore { name: asked.name.as_ref().unwrap_or(name).clone(), spec, replace: asked.replace };
-        restore.decide(&job.control, &job.control.cache.current()).map(|_| Self::Record(Box::new(restore)))
+    fn record(job: &BackupContext, source: &Source, name: &Name, asked: &BackupRestore) -> Result<Self> {
+        let kind = if matches!(source.subject, Subject::Secret(_)) { Kind::Secret } else { Kind::Config };
+        let restore = RecordRestore {
+            name: asked.name.as_ref().unwrap_or(name).clone(),
+            spec: source.record(kind, name)?,
+            replace: asked.replace,
+            metadata: SavedMetadata::read(source, &ObjectRef::new(kind, name)),
+        };
+        restore.check(job, &job.cluster_state()).map(|()| Self::Record(Box::new(restore)))
     }
 }
 

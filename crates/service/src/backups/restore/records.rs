@@ -1,28 +1,30 @@
 //! Restores configs and secrets. An existing one with a different value is overwritten only if the user asked to restore it by
 //! name and set `replace`.
 
-use super::source::Source;
+use super::{metadata::SavedMetadata, source::Source};
 use crate::{
-    Control,
-    backup::{BackupContext, Completion, definitions},
-    http::write::{Decision, change},
-    resource_records,
-    state_cache::CachedState,
+    backups::{BackupContext, definitions},
+    records,
 };
 use api::{
     ClusterState, Error, Name, Result,
-    cluster::event::ObjectKind,
+    cluster::event::EventReason,
+    object::ObjectRef,
     resource::{Secret, Spec},
     spec::PodTemplate,
 };
+use cluster::Transaction;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// The restore of one saved config or secret under `name`.
+#[derive(Clone, Serialize, Deserialize)]
 pub struct RecordRestore {
     pub name: Name,
     /// The saved spec. For a secret, this holds the plain value.
     pub spec: Spec,
     pub replace: bool,
+    pub metadata: SavedMetadata,
 }
 
 impl RecordRestore {
@@ -31,42 +33,52 @@ impl RecordRestore {
     }
 
     /// Whether the cluster's record of this name has the saved value. Returns `None` if there is no such record.
-    fn matches(&self, control: &Control, state: &ClusterState) -> Option<bool> {
+    fn matches(&self, job: &BackupContext, state: &ClusterState) -> Option<bool> {
         Some(match (&state.records.get(self.spec.kind(), &self.name)?.spec, &self.spec) {
             (Spec::Secret(Secret { sealed: Some(sealed), .. }), Spec::Secret(Secret { value: Some(saved), .. })) => {
-                control.secrets.open(sealed).is_ok_and(|value| value == saved.as_bytes())
+                job.cluster().keys().open(sealed).is_ok_and(|value| value == saved.as_bytes())
             }
             (present, saved) => present == saved,
         })
     }
 
-    pub fn decide(&self, control: &Control, cached: &CachedState) -> Result<Decision> {
-        match self.matches(control, &cached.state) {
-            Some(true) => Ok(Decision::unchanged(self.summary())),
+    /// Whether the record has to be written. Fails if that would overwrite another value without `replace`.
+    fn is_needed(&self, job: &BackupContext, state: &ClusterState) -> Result<bool> {
+        match self.matches(job, state) {
+            Some(true) => Ok(false),
             Some(false) if !self.replace => Err(Error::conflict(format!(
                 "{} exists with another value: overwrite it with --replace, or restore beside it with --as",
                 self.summary()
             ))),
-            _ => resource_records::upsert(control, cached, &self.name, self.spec.clone()),
+            _ => Ok(true),
         }
     }
 
-    pub async fn run(&self, job: &BackupContext) -> Result<Completion> {
-        let control = &job.control;
-        if change(control, false, |cached| self.decide(control, cached)).await?.unchanged {
-            return Ok(Completion::from("; it had that value already".to_owned()));
+    /// Fails unless [`Self::stage`] would succeed in this state.
+    pub fn check(&self, job: &BackupContext, state: &ClusterState) -> Result<()> {
+        if self.is_needed(job, state)? {
+            records::upserted(job.cluster(), state, &self.name, self.spec.clone())?;
         }
-        control.events.record(
-            ObjectKind::Other(self.spec.kind()),
-            self.name.as_str(),
-            format!("restored from backup {}", job.name),
-        );
-        Ok(Completion::default())
+        Ok(())
+    }
+
+    /// Stages the record, and returns whether that changes it. An existing record gets a new version and keeps its metadata.
+    pub fn stage(&self, txn: &mut Transaction, job: &BackupContext) -> Result<bool> {
+        let (before, object) = (txn.state(), ObjectRef::new(self.spec.kind(), &self.name));
+        if !self.is_needed(job, &before)? {
+            return Ok(false);
+        }
+        records::stage_upsert(txn, job.cluster(), &self.name, self.spec.clone())?;
+        if before.records.get(self.spec.kind(), &self.name).is_none() {
+            self.metadata.stage(txn, &object, None)?;
+        }
+        txn.event(object, EventReason::Restored, format!("restored from backup {}", job.name));
+        Ok(true)
     }
 
     /// Adds the record to a copy of the cluster state, so that a container or job that mounts it passes admission.
     pub fn add_to_state(&self, state: &mut ClusterState) -> Result<()> {
-        state.records.insert(Arc::new(resource_records::next_version(None, &self.name, self.spec.redacted(), None)?));
+        state.records.insert(Arc::new(records::next_version(None, &self.name, self.spec.redacted(), None)?));
         Ok(())
     }
 }
@@ -77,8 +89,9 @@ pub fn missing(job: &BackupContext, source: &Source, template: &PodTemplate) -> 
     let (state, mut missing, mut warnings) = (job.cluster_state(), Vec::new(), Vec::new());
     for (kind, name) in definitions::mounted_resources(template) {
         let Some(spec) = source.definitions.spec(kind, name)? else { continue };
-        let restore = RecordRestore { name: name.clone(), spec, replace: false };
-        match restore.matches(&job.control, &state) {
+        let metadata = SavedMetadata::read(source, &ObjectRef::new(kind, name));
+        let restore = RecordRestore { name: name.clone(), spec, replace: false, metadata };
+        match restore.matches(job, &state) {
             None => missing.push(restore),
             Some(true) => {}
             Some(false) => warnings.push(format!(

@@ -1,6 +1,6 @@
 //! Reads the contents of a restore point.
 
-use crate::backup::{BackupContext, definitions::Definitions, session::Session};
+use crate::backups::{BackupContext, definitions::Definitions, session::Session};
 use api::{
     Error, Name, Result,
     backup::{
@@ -80,7 +80,7 @@ async fn choose_point(job: &BackupContext, asked: &BackupRestore) -> Result<Poin
     if asked.point.is_none() && points.iter().any(|point| point.series == series) {
         points.retain(|point| point.series == series);
         // Ignore restore points that a wrong clock dated in the future when choosing the newest.
-        let now = crate::clock::now();
+        let now = cluster::clock::now();
         points.sort_by_key(|point| point.time <= now);
     }
     Point::choose(&points, asked.point.as_deref())
@@ -92,7 +92,7 @@ pub fn snapshot_of(point: &Point, server: &Name) -> Result<String> {
 }
 
 /// Restores and verifies items in a session's scratch directory.
-pub async fn fetch(session: &mut Session<'_>, snapshot: String, items: Vec<String>) -> Result<()> {
+pub async fn fetch(session: &mut Session, snapshot: String, items: Vec<String>) -> Result<()> {
     session.task::<Contents>(Task::Open(snapshot)).await?;
     session.task::<String>(Task::Fetch(Some(items))).await.map(drop)
 }

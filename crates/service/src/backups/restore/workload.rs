@@ -1,57 +1,67 @@
-//! Restores a volume, database, container or job. Nothing is replaced before all data is fetched and verified.
+//! Plans and admits the restore of a volume, database, container or job.
 
 use super::{
-    check, images,
+    Delivery, check,
+    metadata::SavedMetadata,
     records::{self, RecordRestore},
-    source::{Source, fetch, snapshot_of},
+    source::Source,
 };
-use crate::{
-    admit,
-    backup::{BackupContext, Completion, instance, session::Session},
-    clock,
-    http::write::{Decision, change},
-    state_cache::CachedState,
+use crate::backups::{
+    BackupContext,
+    work::{Restored, VolumeOnServer},
 };
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
     backup::{
-        BackupRestore, Point, Subject,
-        contents::{self, Contents, Workload},
-        session::Order,
+        BackupRestore, Subject,
+        contents::{Contents, Workload},
     },
     cluster::store_key,
-    plan::Owner,
+    object::{ObjectKind, ObjectRef},
+    plan::{JobPlan, Owner},
     spec::{ContainerSpec, JobSpec, PodTemplate, Power, Vip},
     view::JobRequest,
 };
-use plan::backup::{
-    contents as backup_contents,
-    job::{Request, RestoredJob, VolumeRestore},
-    omitted, restored_container,
-};
+use cluster::{Transaction, clock};
+use plan::backup::{contents as backup_contents, job::Request, omitted, restored_container};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+#[derive(Clone, Serialize, Deserialize)]
 pub struct WorkloadRestore {
-    target: Subject,
+    pub target: Subject,
     /// The volumes to install, grouped by target server. A container has one group, which also includes the container's own
     /// files.
-    deliveries: Vec<VolumeRestore>,
+    pub deliveries: Vec<Delivery>,
     /// The saved container, and the spec that it is restored with.
-    container: Option<(Workload, ContainerSpec)>,
-    job: Option<RestoredJob>,
+    pub container: Option<(Workload, ContainerSpec)>,
+    pub job: Option<SavedJob>,
     /// Whether the job had the same name as the container that it was created from.
     shares_name: bool,
+    /// The labels and annotations of the container or job.
+    metadata: SavedMetadata,
     /// The configs and secrets that the cluster lacks.
-    records: Vec<RecordRestore>,
+    pub records: Vec<RecordRestore>,
     replace: bool,
     pub warnings: Vec<String>,
+}
+
+/// A job as it is restored.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct SavedJob {
+    pub spec: JobSpec,
+    /// The server with each slot's volumes, and the slots that had completed. The times are set when the job is created.
+    plan: JobPlan,
 }
 
 impl WorkloadRestore {
     pub fn plan(job: &BackupContext, source: &Source, target: Subject, asked: &BackupRestore) -> Result<Self> {
         let (state, replace) = (job.cluster_state(), asked.replace);
         let (deliveries, records, warnings) = Default::default();
-        let mut restore = Self { target, deliveries, container: None, job: None, shares_name: false, records, replace, warnings };
+        let kind = if matches!(source.subject, Subject::Job(_)) { ObjectKind::Job } else { ObjectKind::Container };
+        let metadata = SavedMetadata::read(source, &ObjectRef::new(kind, source.subject.name()));
+        let mut restore =
+            Self { target, deliveries, container: None, job: None, shares_name: false, metadata, records, replace, warnings };
         match &source.subject {
             Subject::Job(name) => restore.add_job(&state, source, name, asked)?,
             _ => restore.add_single(job, source, asked)?,
@@ -61,10 +71,10 @@ impl WorkloadRestore {
             restore.records = records;
             restore.warnings.extend(warnings);
         }
-        for VolumeRestore { server, volumes, .. } in restore.deliveries.iter_mut().filter(|_| asked.keep_volumes) {
+        for Delivery { server, volumes, .. } in restore.deliveries.iter_mut().filter(|_| asked.keep_volumes) {
             volumes.retain(|_, name| !check::has_volume(&state, name, server));
         }
-        restore.check(&state).map(|()| restore)
+        restore.check(&state, &Restored::default()).map(|()| restore)
     }
 
     fn add_job(&mut self, cluster: &ClusterState, source: &Source, name: &Name, asked: &BackupRestore) -> Result<()> {
@@ -77,7 +87,9 @@ impl WorkloadRestore {
         let is_saved = |volume: &str| deliveries.iter().any(|delivery| delivery.volumes.contains_key(volume));
         let omitted =
             plan::backup::job::template(saved, name).map(|pod| omitted::unsaved_data(saved, Owner::Job(name), pod, is_saved));
-        (self.job, self.deliveries, self.warnings) = (Some(job), deliveries, [omitted.unwrap_or_default(), warnings].concat());
+        self.warnings = [omitted.unwrap_or_default(), warnings].concat();
+        self.job = Some(SavedJob { plan: job.plan(None, clock::now()), spec: job.spec });
+        self.deliveries = deliveries.into_iter().map(Delivery::from).collect();
         self.shares_name = copy_name.is_none() && saved.containers.contains_key(name);
         Ok(())
     }
@@ -120,11 +132,11 @@ impl WorkloadRestore {
             };
             self.container = Some((workload.clone(), spec));
         }
-        self.deliveries = vec![VolumeRestore { origin: origin.clone(), server, volumes }];
+        self.deliveries = vec![Delivery { origin: origin.clone(), server, volumes }];
         Ok(())
     }
 
-    fn template(&self) -> Option<&PodTemplate> {
+    pub fn template(&self) -> Option<&PodTemplate> {
         let container = self.container.as_ref().map(|(_, spec)| &*spec.template);
         container.or(self.job.as_ref().map(|job| &*job.spec.template))
     }
@@ -141,16 +153,29 @@ impl WorkloadRestore {
         format!("{}{}{}", self.target, listed("on", servers.join(", ")), listed("with", records.join(", ")))
     }
 
-    fn check(&self, state: &ClusterState) -> Result<()> {
+    /// Returns the restore without the volumes that it has installed.
+    pub fn remaining(&self, done: &Restored) -> Self {
+        let mut rest = self.clone();
+        for Delivery { server, volumes, .. } in &mut rest.deliveries {
+            volumes.retain(|_, name| !done.installed.contains(&VolumeOnServer::new(name, server)));
+        }
+        rest
+    }
+
+    /// Rejects the restore if it would overwrite something that it may not. It may always overwrite what it wrote itself, which
+    /// `done` lists.
+    pub fn check(&self, state: &ClusterState, done: &Restored) -> Result<()> {
         if let Subject::Job(name) = &self.target {
             check::replaceable_job(state, name, self.replace)?;
         }
-        for VolumeRestore { server, volumes, .. } in &self.deliveries {
+        for Delivery { server, volumes, .. } in &self.deliveries {
             admit::container::check_server_alive(state, server)?;
+            let is_own = |volume: &str| done.is_own(&VolumeOnServer::new(volume, server));
             if self.job.is_none() {
-                check::replaceable(state, &self.target, server, self.replace)?;
+                let is_own = self.has_own_container(state, done) || self.target.volume().is_some_and(|volume| is_own(&volume));
+                check::replaceable(state, &self.target, server, self.replace || is_own)?;
             }
-            volumes.values().try_for_each(|volume| self.check_volume(state, volume, server))?;
+            volumes.values().try_for_each(|volume| self.check_volume(state, volume, server, self.replace || is_own(volume)))?;
         }
         if let Subject::Db(name) = &self.target
             && backup_contents::database(state, name).is_some_and(|db| db.replica.is_some())
@@ -162,78 +187,78 @@ impl WorkloadRestore {
         check::stopped(state, &self.target, &self.deliveries)
     }
 
-    fn check_volume(&self, state: &ClusterState, name: &str, server: &Name) -> Result<()> {
+    fn check_volume(&self, state: &ClusterState, name: &str, server: &Name, replace: bool) -> Result<()> {
         let (volume, is_there) = (Subject::Volume(name.to_owned()), check::has_volume(state, name, server));
-        if is_there && !self.replace && self.template().is_some() {
+        if is_there && !replace && self.template().is_some() {
             return Err(check::exists(&volume).hint("to restore the rest and leave existing volumes as they are: --keep-volumes"));
         }
         // A job's instances have volumes of the same name on several servers, so such a volume on another server is no conflict.
         if self.job.is_some() && !is_there {
             return check::writable(state, &volume, server);
         }
-        check::replaceable(state, &volume, server, self.replace)
+        check::replaceable(state, &volume, server, replace)
     }
 
-    pub async fn run(&self, job: &BackupContext, point: &Point) -> Result<Completion> {
-        let mut sessions = self.download(job, point).await?;
-        // The cluster may have changed during the download.
-        let container = self.admit(job.cluster_state())?;
-        for record in &self.records {
-            record.run(job).await?;
-        }
-        for (session, delivery) in sessions.iter_mut().zip(&self.deliveries) {
-            install(session, delivery).await?;
-        }
-        if let Some(((workload, spec), session)) = container.as_ref().zip(sessions.first_mut()) {
-            instance::create(session, spec, workload).await?;
-        }
-        if let Some(restored) = &self.job {
-            change(&job.control, false, |cached| self.create_job(cached, restored)).await?;
-        }
-        for session in sessions {
-            session.close().await;
-        }
-        Ok(Completion::from(match self.job.as_ref().map(|job| job.spec.count) {
-            Some(count) => format!("; it is scaled to {count}"),
-            None if container.is_some() => "; it is stopped".to_owned(),
-            None => String::new(),
-        }))
+    /// Whether the cluster has the container that an interrupted attempt of this restore created, and it has never been started.
+    fn has_own_container(&self, state: &ClusterState, done: &Restored) -> bool {
+        let Some(present) = self.container.as_ref().and_then(|(_, spec)| state.containers.get(&spec.name)) else { return false };
+        let placement = state.container_plans.get(&present.name).and_then(|plan| plan.placement.as_ref());
+        let report = placement.filter(|at| at.belongs_to(present.created)).and_then(|at| state.report_of(at));
+        done.created == Some(present.created) && present.power == Power::Off && !report.is_some_and(|report| report.has_run())
     }
 
-    /// Opens a backup session on each target server, and downloads that server's data into the session's scratch directory.
-    async fn download<'a>(&self, job: &'a BackupContext, point: &Point) -> Result<Vec<Session<'a>>> {
-        if let Some(template) = self.template() {
-            let server = self.deliveries.first().map_or_else(|| job.reader_server(), |delivery| delivery.server.clone());
-            let mut session = Session::open(job, &server).await?;
-            images::restore(&mut session, point, self.target.name(), template).await?;
-            session.close().await;
-        }
-        let mut sessions = Vec::new();
-        for VolumeRestore { origin, server, volumes } in &self.deliveries {
-            let mut session = Session::open(job, server).await?;
-            let files = self.container.as_ref().map(|(workload, _)| contents::container(&workload.name));
-            let items: Vec<_> = volumes.keys().map(|name| contents::volume(name)).chain(files).collect();
-            if !items.is_empty() {
-                fetch(&mut session, snapshot_of(point, origin)?, items).await?;
-            }
-            sessions.push(session);
-        }
-        Ok(sessions)
-    }
-
-    /// Runs all checks and the admission of a container or job. Returns the container as it is to be stored.
-    fn admit(&self, mut state: ClusterState) -> Result<Option<(&Workload, ContainerSpec)>> {
-        self.check(&state)?;
+    /// Runs all checks and the admission of a container or job, as if its configs and secrets had been restored.
+    pub fn admit(&self, mut state: ClusterState, done: &Restored) -> Result<()> {
+        self.check(&state, done)?;
         self.records.iter().try_for_each(|record| record.add_to_state(&mut state))?;
-        if let Some(job) = &self.job {
-            return self.admit_job(state, &job.spec, clock::now()).map(|_| None);
+        match (&self.job, &self.container) {
+            (Some(job), _) => self.admit_job(state, &job.spec, clock::now()).map(drop),
+            (None, Some((_, spec))) => self.admit_container(state, spec, done, clock::now()).map(drop),
+            (None, None) => Ok(()),
         }
-        let Some((workload, spec)) = &self.container else { return Ok(None) };
-        if self.replace {
+    }
+
+    /// Returns the container as it is to be stored.
+    fn admit_container(
+        &self,
+        mut state: ClusterState,
+        spec: &ContainerSpec,
+        done: &Restored,
+        now: Timestamp,
+    ) -> Result<ContainerSpec> {
+        if self.replace || self.has_own_container(&state, done) {
             state.containers.remove(&spec.name);
             state.container_plans.remove(&spec.name);
         }
-        Ok(Some((workload, admit::container::create(&state, spec.clone(), clock::now())?)))
+        admit::container::create(&state, spec.clone(), now)
+    }
+
+    /// Stages the stopped container as a new object, and returns it.
+    pub fn stage_container(&self, txn: &mut Transaction, spec: &ContainerSpec, done: &Restored) -> Result<ContainerSpec> {
+        let (state, object) = (txn.state(), ObjectRef::new(ObjectKind::Container, &spec.name));
+        self.check(&state, done)?;
+        let replaced = state.metadata.get(&object.path()).cloned();
+        let spec = self.admit_container(state, spec, done, txn.now())?;
+        txn.remove(&spec)?;
+        txn.put(&spec)?;
+        self.metadata.stage(txn, &object, replaced.as_deref())?;
+        Ok(spec)
+    }
+
+    /// Stages the job as a new object together with the server of each slot (numbered replica), so that no instance is placed away
+    /// from its restored volumes. The placements of a replaced job are kept, so that the planner stops those instances.
+    pub fn stage_job(&self, txn: &mut Transaction, job: &SavedJob) -> Result<()> {
+        let (state, name, now) = (txn.state(), &job.spec.name, txn.now());
+        let (object, mut plan) = (ObjectRef::new(ObjectKind::Job, name), job.plan.clone());
+        plan.placements = state.job_plans.get(name).map(|replaced| replaced.placements.clone()).unwrap_or_default();
+        plan.homes.iter_mut().for_each(|home| home.since = now);
+        plan.completed.iter_mut().for_each(|completed| completed.at = now);
+        let replaced = state.metadata.get(&object.path()).cloned();
+        let spec = self.admit_job(state, &job.spec, now)?;
+        txn.remove(&spec)?;
+        txn.put(&spec)?;
+        txn.put_at(store_key::for_name(store_key::JOB_PLANS, name), &plan)?;
+        self.metadata.stage(txn, &object, replaced.as_deref())
     }
 
     /// Admits the job as if it were new, but keeps its saved template. The job keeps its virtual address if that is free.
@@ -260,19 +285,6 @@ impl WorkloadRestore {
         };
         Ok(JobSpec { vip: admit::job::create(&state, request, now)?.vip, created: now, ..spec.clone() })
     }
-
-    /// Writes the job's spec and the server of each slot (numbered replica) in one commit, so that no instance is placed away
-    /// from its restored volumes.
-    fn create_job(&self, cached: &CachedState, job: &RestoredJob) -> Result<Decision> {
-        let (name, now) = (&job.spec.name, clock::now());
-        let spec = self.admit_job(cached.state.clone(), &job.spec, now)?;
-        let plan = job.plan(cached.state.job_plans.get(name).map(AsRef::as_ref), now);
-        Decision::default().put(cached, store_key::for_name(store_key::JOBS, name), &spec)?.put(
-            cached,
-            store_key::for_name(store_key::JOB_PLANS, name),
-            &plan,
-        )
-    }
 }
 
 /// Hides the volumes that are not recorded in the store from both `state` and the returned template. Admission of a new job would
@@ -288,15 +300,4 @@ fn without_local_volumes(state: &mut ClusterState, template: &PodTemplate) -> Po
         member.mounts.retain(|mount| mount.source.starts_with('/') || state.volumes.contains_key(&mount.source));
     }
     template
-}
-
-/// Installs the fetched volumes on the server, and waits until the server has reported them.
-async fn install(session: &mut Session<'_>, delivery: &VolumeRestore) -> Result<()> {
-    let job = session.job;
-    for (from, to) in delivery.volumes.clone() {
-        let storage = job.cluster_state().volumes.get(&to).map(|volume| volume.storage.clone());
-        session.order::<()>(Order::InstallVolume { from, to: to.clone(), storage }).await?;
-        instance::wait_for_state(&job.control, |state| check::has_volume(state, &to, &delivery.server)).await;
-    }
-    Ok(())
 }
