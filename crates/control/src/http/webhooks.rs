@@ -1,7 +1,6 @@
 //! The routes specific to webhooks: delivery status and test messages.
 
-use super::{JsonResult, resources::find};
-use crate::{Control, webhooks};
+use super::{Acting, ApiState, JsonResult};
 use api::{
     Name, path,
     resource::{
@@ -14,18 +13,18 @@ use axum::{
     extract::{Path, State},
     routing::{get, post},
 };
+use service::webhooks::Webhooks;
 
-pub fn routes() -> Router<Control> {
+pub fn routes() -> Router<ApiState> {
     Router::new()
         .route(path::WEBHOOK_STATUS, get(status))
         .route(&format!("{}/{{name}}/test", path::resources(Kind::Webhook)), post(test))
 }
 
-async fn status(State(control): State<Control>) -> Json<Vec<WebhookStatus>> {
-    Json(control.webhooks.status(&control.cache.current().state))
+async fn status(State(webhooks): State<Webhooks>) -> Json<Vec<WebhookStatus>> {
+    Json(webhooks.status())
 }
 
-async fn test(State(control): State<Control>, Path(name): Path<Name>) -> JsonResult<WebhookTest> {
-    find(&control.cache.current().state, Kind::Webhook, &name)?;
-    Ok(Json(WebhookTest { error: webhooks::send_test(&control, &name).await.err().map(|failure| failure.reason) }))
+async fn test(Acting { subject: webhooks, actor }: Acting<Webhooks>, Path(name): Path<Name>) -> JsonResult<WebhookTest> {
+    Ok(Json(webhooks.send_test(&actor, &name).await?))
 }

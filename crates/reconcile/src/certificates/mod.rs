@@ -2,25 +2,21 @@
 
 mod schedule;
 
-use crate::{
-    Control,
-    admit::secret_values::decrypt_secret,
-    clock,
-    http::write::{Decision, change, wait_for_reports},
-    keyring,
-    propagation::wait_until_applied,
-    state_cache::{CachedState, decode},
-};
+use admit::{Actor, secret_values::decrypt_secret};
 use api::{
     ClusterState, Error, Kind, Result, Timestamp,
-    cluster::{event::ObjectKind, store_key},
+    cluster::{event::EventReason, store_key},
+    object::{ObjectKind, ObjectRef},
     resource::{
         Acme, Secret, Tls,
         frontend::https::{ExternalAccount, Issued},
     },
 };
+use base::supervise::Scope;
 use base64::Engine as _;
+use cluster::{CachedState, Cluster, clock, codec::decode, keyring};
 use schedule::{Checks, LONGEST_PAUSE};
+use service::{agents::Agents, view};
 use sha2::{Digest as _, Sha256};
 use std::time::Duration;
 use wire::certificates::acme::{Account, Failure, RenewalInfo};
@@ -28,14 +24,15 @@ use wire::certificates::acme::{Account, Failure, RenewalInfo};
 /// The delay after a failed write to the store. Without it, the next certificate would be ordered at once, and could not be
 /// stored either.
 const STORE_FAILURE_DELAY: Duration = Duration::from_secs(600);
+const ACTOR: Actor = Actor::system("certificates");
 
-pub fn start(control: &Control) {
-    let own = control.clone();
-    control.scope.component("certificates", async move {
-        wait_for_reports(&own).await;
+pub fn start(scope: &Scope, cluster: &Cluster, agents: &Agents) {
+    let (cluster, agents) = (cluster.clone(), agents.clone());
+    scope.component("certificates", async move {
+        cluster.wait_for_reports().await;
         let mut checks = Checks::default();
         loop {
-            if let Err(error) = reconcile(&own, &own.cache.current().state, &mut checks).await {
+            if let Err(error) = reconcile(&cluster, &agents, &cluster.state(), &mut checks).await {
                 tracing::warn!(%error, "the outcome of an order is not stored");
                 tokio::time::sleep(STORE_FAILURE_DELAY).await;
             }
@@ -45,13 +42,13 @@ pub fn start(control: &Control) {
 
 /// Performs one step: orders the most overdue certificate, or else sends the most overdue request for renewal information to a
 /// CA. If nothing is due, waits until something may be.
-async fn reconcile(control: &Control, state: &ClusterState, checks: &mut Checks) -> Result<()> {
+async fn reconcile(cluster: &Cluster, agents: &Agents, state: &ClusterState, checks: &mut Checks) -> Result<()> {
     let (ordered, now) = (plan::acme_hosts(state), clock::now());
     // An unused certificate is retained until it expires, because a CA issues only a few per name each week.
     let unused: Vec<_> =
         state.issued.iter().filter(|(host, one)| !ordered.contains_key(host.as_str()) && one.expires < Some(now)).collect();
     for (host, _) in unused {
-        change(control, false, |cached| Ok(Decision::default().delete(cached, format!("{}{host}", store_key::ISSUED)))).await?;
+        cluster.transact(&ACTOR, false, |txn| txn.delete(format!("{}{host}", store_key::ISSUED))).await?;
     }
     checks.retain(|host| ordered.contains_key(host));
     let all: Vec<_> = ordered.iter().map(|(&host, &acme)| (host, acme, state.issued.get(host).map(|one| &**one))).collect();
@@ -59,7 +56,7 @@ async fn reconcile(control: &Control, state: &ClusterState, checks: &mut Checks)
     let order = orders.min_by_key(|(due, ..)| *due);
     if let Some((_, host, acme)) = order.filter(|(due, ..)| *due <= now) {
         checks.retain(|other| other != host);
-        return renew(control, host, acme).await;
+        return renew(cluster, agents, host, acme).await;
     }
     let requests =
         all.iter().filter_map(|&(host, acme, issued)| Some((checks.due(host, acme, issued?, now)?, host, acme, issued?)));
@@ -67,18 +64,18 @@ async fn reconcile(control: &Control, state: &ClusterState, checks: &mut Checks)
     if let Some((_, host, acme, issued)) = request.filter(|(due, ..)| *due <= now) {
         let answer = wire::certificates::acme::renewal_info(acme, issued.tls.as_ref().map_or("", |tls| &*tls.certificate)).await;
         checks.record(host, acme, &answer, clock::now());
-        return follow_renewal_info(control, host, issued, answer).await;
+        return follow_renewal_info(cluster, host, issued, answer).await;
     }
     let next: Option<Timestamp> = order.map(|(due, ..)| due).into_iter().chain(request.map(|(due, ..)| due)).min();
     let pause = next.map_or(LONGEST_PAUSE, |due| due.since(now));
     let is_other = |cached: &CachedState| !cached.state.records.is_same(&state.records);
-    let _ = tokio::time::timeout(pause.duration(), control.cache.subscribe().wait_for(is_other)).await;
+    let _ = tokio::time::timeout(pause.duration(), cluster.subscribe().wait_for(is_other)).await;
     Ok(())
 }
 
 /// Moves a certificate's renewal into the window that the CA suggests, if that window is new.
 async fn follow_renewal_info(
-    control: &Control,
+    cluster: &Cluster,
     host: &str,
     issued: &Issued,
     answer: Result<Option<RenewalInfo>, Failure>,
@@ -89,27 +86,30 @@ async fn follow_renewal_info(
         return Ok(());
     };
     let due = schedule::due_in(window, issued, clock::now(), u64::from_le_bytes(base::env::random_bytes()));
-    edit(control, host, |issued| (issued.window, issued.due) = (Some(window), due)).await?;
+    edit(cluster, host, |issued| (issued.window, issued.due) = (Some(window), due)).await?;
     let reason = explanation.map(|url| format!(": see {url}")).unwrap_or_default();
-    control.events.record(
-        ObjectKind::Cluster,
-        host,
-        format!("the CA suggests renewal from {} to {}{reason}", window.start, window.end),
-    );
+    let message = format!("the CA suggests renewal from {} to {}{reason}", window.start, window.end);
+    cluster.record(&ACTOR, ObjectRef::new(ObjectKind::Cluster, host), EventReason::RenewalSuggested, message);
     Ok(())
 }
 
-async fn renew(control: &Control, host: &str, acme: &Acme) -> Result<()> {
-    let outcome = match order(control, host, acme, false).await {
-        Err(failure) if failure.error.kind == Kind::NotFound => order(control, host, acme, true).await,
+async fn renew(cluster: &Cluster, agents: &Agents, host: &str, acme: &Acme) -> Result<()> {
+    let attempt = |new_account: bool| async move {
+        let account = account(cluster, acme, new_account).await?;
+        edit(cluster, host, |issued| issued.thumbprint = Some(account.thumbprint().to_owned())).await?;
+        wait_for_responders(cluster, agents, host).await;
+        order(cluster, &account, host, acme).await
+    };
+    let outcome = match attempt(false).await {
+        Err(failure) if failure.error.kind == Kind::NotFound => attempt(true).await,
         other => other,
     };
-    let said = match &outcome {
-        Ok(_) => "certificate issued".to_owned(),
-        Err(failure) => format!("no certificate: {}", failure.error.message),
+    let (reason, said) = match &outcome {
+        Ok(_) => (EventReason::CertificateIssued, "certificate issued".to_owned()),
+        Err(failure) => (EventReason::CertificateFailed, format!("no certificate: {}", failure.error.message)),
     };
-    control.events.record(ObjectKind::Cluster, host, said);
-    edit(control, host, |issued| {
+    cluster.record(&ACTOR, ObjectRef::new(ObjectKind::Cluster, host), reason, said);
+    edit(cluster, host, |issued| {
         (issued.url, issued.attempt, issued.key_id) = (acme.url.clone(), acme.attempt, acme.key_id().map(str::to_owned));
         match &outcome {
             Ok(tls) => schedule::record_certificate(issued, tls, clock::now()),
@@ -119,16 +119,13 @@ async fn renew(control: &Control, host: &str, acme: &Acme) -> Result<()> {
     .await
 }
 
-async fn order(control: &Control, host: &str, acme: &Acme, new_account: bool) -> Result<Tls, Failure> {
-    let account = account(control, acme, new_account).await?;
-    edit(control, host, |issued| issued.thumbprint = Some(account.thumbprint().to_owned())).await?;
-    wait_for_responders(control, host).await;
-    let state = control.cache.current().state;
-    let dns = state.servers.get(&control.server).filter(|_| acme.dns).map(|own| own.address);
+async fn order(cluster: &Cluster, account: &Account, host: &str, acme: &Acme) -> Result<Tls, Failure> {
+    let state = cluster.state();
+    let dns = state.servers.get(cluster.server()).filter(|_| acme.dns).map(|own| own.address);
     let replaced = state.issued.get(host).filter(|issued| issued.url == acme.url).and_then(|issued| issued.tls.as_ref());
     let (certificate, key) = account.order(host, dns, replaced.map(|tls| &*tls.certificate)).await?;
     wire::certificates::site::check_pair(&certificate, &key)?;
-    let sealed = keyring::current_key(control)?.seal(base64::engine::general_purpose::STANDARD.encode(key).as_bytes());
+    let sealed = keyring::current_key(cluster)?.seal(base64::engine::general_purpose::STANDARD.encode(key).as_bytes());
     Ok(Tls { certificate: certificate.into(), key: Secret { value: None, sealed: Some(sealed.into()) } })
 }
 
@@ -138,56 +135,50 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const ELECTION_DELAY: Duration = Duration::from_secs(5);
 
 /// Waits until the web servers and load balancers of a host name can answer its ACME challenge.
-async fn wait_for_responders(control: &Control, host: &str) {
-    let state = control.cache.current().state;
+async fn wait_for_responders(cluster: &Cluster, agents: &Agents, host: &str) {
+    let state = cluster.state();
     let records: Vec<_> =
         state.records.all().filter(|record| record.spec.frontends().iter().any(|front| front.host == Some(host))).collect();
     let serve = |cached: &CachedState| {
-        records
-            .iter()
-            .flat_map(|record| crate::view::record_containers(&cached.state, record))
-            .all(|runs| runs.is_ready_or_lost())
+        records.iter().flat_map(|record| view::record_containers(&cached.state, record)).all(|runs| runs.is_ready_or_lost())
     };
-    let _ = tokio::time::timeout(START_TIMEOUT, control.cache.subscribe().wait_for(serve)).await;
+    let _ = tokio::time::timeout(START_TIMEOUT, cluster.subscribe().wait_for(serve)).await;
     if records.iter().any(|record| record.spec.floating_ip().is_some()) {
         tokio::time::sleep(ELECTION_DELAY).await;
     }
-    wait_until_applied(control).await;
+    agents.wait_until_applied().await;
 }
 
 /// Returns the cluster's ACME account for this CA, e-mail address and external account binding. Registers a new one if there is
 /// none or `new_account` is set.
 ///
 /// Only a registration uses the binding's HMAC key, so a single-use key is enough for any number of sites.
-async fn account(control: &Control, acme: &Acme, new_account: bool) -> Result<Account, Failure> {
+async fn account(cluster: &Cluster, acme: &Acme, new_account: bool) -> Result<Account, Failure> {
     let binding = acme.key_id().map(|id| format!(" {id}")).unwrap_or_default();
     let key =
         format!("{}{}", store_key::ACME_ACCOUNTS, hex::encode(Sha256::digest(format!("{} {}{binding}", acme.url, acme.email))));
-    if let Some(entry) = control.store.get(&key).await.map_err(crate::store_codec::store_error)?.filter(|_| !new_account) {
+    if let Some(entry) = cluster.get(&key).await?.filter(|_| !new_account) {
         let sealed: String = decode(&key, &entry.value).map_err(|error| Error::failed(error.to_string()))?;
         // If the key that encrypted the stored credentials is lost, a new account is registered below.
-        if let Ok(credentials) = control.secrets.open(&sealed) {
+        if let Ok(credentials) = cluster.keys().open(&sealed) {
             return Account::open(acme, &credentials).await;
         }
     }
     // Do not register an account whose credentials could not be encrypted and stored.
-    keyring::current_key(control)?;
-    let hmac_key = acme
-        .eab
-        .as_ref()
-        .map(|eab| ExternalAccount::decode_key(&decrypt_secret(&eab.hmac_key, &control.secrets)?))
-        .transpose()?;
+    keyring::current_key(cluster)?;
+    let hmac_key =
+        acme.eab.as_ref().map(|eab| ExternalAccount::decode_key(&decrypt_secret(&eab.hmac_key, cluster.keys())?)).transpose()?;
     let (account, credentials) = Account::register(acme, hmac_key.as_deref()).await?;
-    let sealed = keyring::current_key(control)?.seal(&credentials);
-    change(control, false, |cached| Decision::default().put(cached, key.clone(), &sealed)).await?;
+    let sealed = keyring::current_key(cluster)?.seal(&credentials);
+    cluster.transact(&ACTOR, false, |txn| txn.put_at(key.as_str(), &sealed)).await?;
     Ok(account)
 }
 
-async fn edit(control: &Control, host: &str, edit: impl Fn(&mut Issued)) -> Result<()> {
-    let changed = change(control, false, |cached| {
-        let mut issued = cached.state.issued.get(host).map(|known| Issued::clone(known)).unwrap_or_default();
+async fn edit(cluster: &Cluster, host: &str, edit: impl Fn(&mut Issued)) -> Result<()> {
+    let changed = cluster.transact(&ACTOR, false, |txn| {
+        let mut issued = txn.state().issued.get(host).map(|known| Issued::clone(known)).unwrap_or_default();
         edit(&mut issued);
-        Decision::default().put(cached, format!("{}{host}", store_key::ISSUED), &issued)
+        txn.put_at(format!("{}{host}", store_key::ISSUED), &issued)
     });
     changed.await.map(drop)
 }

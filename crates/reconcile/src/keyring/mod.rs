@@ -4,42 +4,36 @@
 //! Only this reconciler creates and deletes keys, so a cancelled API request cannot leave a key written to the file but not to
 //! the store.
 
-use crate::{
-    Control, clock,
-    http::write::{Decision, change},
-    keyring::{self, with_keys},
-    store_codec::store_error,
-};
+use admit::Actor;
 use api::{
     Result,
     cluster::{
-        event::ObjectKind,
+        event::EventReason,
         keyring::{Keyring, Request},
-        store_key,
     },
 };
-use base::reconcile::Outcome;
+use base::{reconcile::Outcome, supervise::Scope};
+use cluster::{
+    Cluster, Transaction, clock,
+    keyring::{self, with_keys},
+};
+use service::secret_keys::event_object;
 use std::time::Duration;
-use store::Commit;
 use wire::encryption::{Keys, SealKey, recovery};
 
 /// The longest time between two passes. A change in the store triggers one earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
 /// The number of store entries that are re-encrypted per commit, chosen so that they fit even if each has the maximum size.
 const BATCH: usize = store::MAX_COMMIT_BYTES / store::MAX_VALUE - 1;
+const ACTOR: Actor = Actor::system("keyring");
 
-pub fn start(control: &Control) {
-    if keyring::is_locked(control) {
-        control.events.record(
-            ObjectKind::Cluster,
-            store_key::KEYRING,
-            "the manager lacks the key of secrets, see: roost secret key recover",
-        );
+pub fn start(scope: &Scope, cluster: &Cluster) {
+    if keyring::is_locked(cluster) {
+        let message = "the manager lacks the key of secrets, see: roost secret key recover";
+        cluster.record(&ACTOR, event_object(), EventReason::KeyMissing, message);
     }
-    let own = control.clone();
-    control
-        .scope
-        .component("key ring", async move { base::reconcile::run(&own.wake_planner, PERIOD, || advance_rotation(&own)).await });
+    let own = cluster.clone();
+    scope.component("key ring", async move { base::reconcile::run(own.changed(), PERIOD, || advance_rotation(&own)).await });
 }
 
 enum Step {
@@ -61,13 +55,13 @@ fn next_step(ring: &Keyring, keys: &Keys) -> Option<Step> {
     if ring.keys.len() > 1 { Some(Step::Reseal) } else { (!keys.is_exactly(&ring.keys)).then_some(Step::Delete) }
 }
 
-async fn advance_rotation(control: &Control) -> Outcome {
-    let ring = control.cache.current().state.keyring;
-    let done = match next_step(&ring, &control.secrets) {
+async fn advance_rotation(cluster: &Cluster) -> Outcome {
+    let ring = cluster.state().keyring;
+    let done = match next_step(&ring, cluster.keys()) {
         None => return Outcome::Done,
-        Some(Step::Create) => create_key(control).await,
-        Some(Step::Reseal) => reseal(control, &ring).await,
-        Some(Step::Delete) => with_keys(control, move |keys| keys.retain(&ring.keys)).await,
+        Some(Step::Create) => create_key(cluster).await,
+        Some(Step::Reseal) => reseal(cluster, &ring).await,
+        Some(Step::Delete) => with_keys(cluster, move |keys| keys.retain(&ring.keys)).await,
     };
     let done = done.inspect_err(|error| tracing::warn!(%error, "the rotation of the key of secrets cannot take its next step"));
     done.map_or(Outcome::Failed, |()| Outcome::RequeueAfter(Duration::ZERO))
@@ -75,17 +69,17 @@ async fn advance_rotation(control: &Control) -> Outcome {
 
 /// Creates a new encryption key. If the key is written to the key file but its id never reaches the store, it has encrypted no
 /// stored value, and is later deleted with the old key.
-async fn create_key(control: &Control) -> Result<()> {
+async fn create_key(cluster: &Cluster) -> Result<()> {
     let key = SealKey::random();
     let id = key.id();
-    with_keys(control, move |keys| {
+    with_keys(cluster, move |keys| {
         let before = keys.ids();
         // Remove the key again on failure, so that a full disk does not add one key per attempt.
         keys.add(&key.to_hex()).inspect_err(|_| drop(keys.retain(&before)))
     })
     .await?;
-    let held = control.secrets.ids();
-    edit(control, |ring| {
+    let held = cluster.keys().ids();
+    edit(cluster, |ring| {
         ring.keys.retain(|old| held.contains(old));
         ring.keys.push(id.clone());
         (ring.created, ring.requested) = (clock::now(), None);
@@ -93,31 +87,33 @@ async fn create_key(control: &Control) -> Result<()> {
     .await
 }
 
-async fn reseal(control: &Control, ring: &Keyring) -> Result<()> {
-    let all = keyring::scan_encrypted(control, ring).await?;
+async fn reseal(cluster: &Cluster, ring: &Keyring) -> Result<()> {
+    let all = keyring::scan_encrypted(cluster, ring).await?;
     let pending: Vec<_> = all.into_iter().filter_map(|(entry, moved)| Some((entry, moved.value?))).collect();
     for batch in pending.chunks(BATCH) {
-        let mut commit = Commit { guards: vec![control.leader.guard()], writes: Vec::new() };
-        for (entry, value) in batch {
-            commit = commit.if_unchanged(&entry.key, entry.revision).put(&entry.key, value.clone());
-        }
-        control.store.commit(commit).await.map_err(store_error)?;
+        let stage = |txn: &mut Transaction| {
+            batch.iter().try_for_each(|(entry, value)| {
+                txn.require_revision(entry.key.as_str(), entry.revision);
+                txn.put_encoded(entry.key.as_str(), value.clone())
+            })
+        };
+        cluster.transact(&ACTOR, false, stage).await?;
     }
     let old = &ring.keys[..ring.keys.len().saturating_sub(1)];
-    edit(control, |ring| ring.keys.retain(|id| !old.contains(id))).await?;
-    control.events.record(ObjectKind::Cluster, store_key::KEYRING, "secrets are encrypted with a new key");
+    edit(cluster, |ring| ring.keys.retain(|id| !old.contains(id))).await?;
+    cluster.record(&ACTOR, event_object(), EventReason::KeyRotated, "secrets are encrypted with a new key");
     Ok(())
 }
 
 /// Applies `edit` to the stored key ring. The same commit encrypts the ring's keys for the recovery passphrase, so every state of
 /// the store can be recovered.
-async fn edit(control: &Control, edit: impl Fn(&mut Keyring)) -> Result<()> {
-    let changed = change(control, false, |cached| {
-        let mut ring = Keyring::clone(&cached.state.keyring);
+async fn edit(cluster: &Cluster, edit: impl Fn(&mut Keyring)) -> Result<()> {
+    let changed = cluster.transact(&ACTOR, false, |txn| {
+        let mut ring = Keyring::clone(&txn.state().keyring);
         edit(&mut ring);
-        let keys = control.secrets.export(&ring.keys);
+        let keys = cluster.keys().export(&ring.keys);
         ring.recovery = ring.recovery.map(|before| recovery::wrap(&before, &keys)).transpose()?;
-        Decision { guards: vec![control.leader.guard()], ..Decision::default() }.put(cached, store_key::KEYRING.to_owned(), &ring)
+        txn.put(&ring)
     });
     changed.await.map(drop)
 }

@@ -1,9 +1,8 @@
 //! The metrics that the manager records while it runs: API requests, store commits and planner runs.
 
-use http::StatusCode;
 use prometheus_client::metrics::{counter::Counter, family::Family, histogram::Histogram};
-use std::{path::PathBuf, sync::Arc, time::Duration};
-use store::{BoxFuture, Commit, Entry, Result, Revision, Store, StoreError, Watch};
+use std::{path::PathBuf, time::Duration};
+use store::{Result, Revision, StoreError};
 use wire::metrics::{Page, seconds};
 
 type Label = [(&'static str, &'static str); 1];
@@ -45,9 +44,9 @@ impl Meters {
     }
 
     /// Records an API request. `took` is the time until its response headers were ready.
-    pub fn record_request(&self, operation: &'static str, status: StatusCode, took: Duration) {
+    pub fn record_request(&self, operation: &'static str, status: u16, took: Duration) {
         let label = [("operation", operation)];
-        self.requests.get_or_create(&(label, [("code", status.as_u16())])).inc();
+        self.requests.get_or_create(&(label, [("code", status)])).inc();
         self.request_duration.get_or_create(&label).observe(took.as_secs_f64());
     }
 
@@ -57,9 +56,15 @@ impl Meters {
         self.plan_duration.observe(took.as_secs_f64());
     }
 
-    /// Wraps a store so that its commits are counted and timed.
-    pub fn instrument(self: &Arc<Self>, store: Arc<dyn Store>) -> Arc<dyn Store> {
-        Arc::new(Metered { store, meters: Arc::clone(self) })
+    /// Records one commit to the store.
+    pub fn record_commit(&self, done: &Result<Revision>, took: Duration) {
+        let result = match done {
+            Ok(_) => "ok",
+            Err(StoreError::Refused { .. }) => "conflict",
+            Err(_) => "error",
+        };
+        self.commits.get_or_create(&[("result", result)]).inc();
+        self.commit_duration.observe(took.as_secs_f64());
     }
 
     pub(super) fn write_metrics(&self, page: &mut Page) {
@@ -82,39 +87,5 @@ impl Meters {
         if let Ok(file) = self.store_file.metadata() {
             own.gauge("roost_store_size_bytes", "Size of the store's file", file.len() as f64);
         }
-    }
-}
-
-struct Metered {
-    store: Arc<dyn Store>,
-    meters: Arc<Meters>,
-}
-
-impl Store for Metered {
-    fn read(&self, prefix: &str) -> BoxFuture<'_, Result<(Revision, Vec<Entry>)>> {
-        self.store.read(prefix)
-    }
-
-    fn get(&self, key: &str) -> BoxFuture<'_, Result<Option<Entry>>> {
-        self.store.get(key)
-    }
-
-    fn watch(&self, prefix: &str, from: Revision) -> BoxFuture<'_, Result<Watch>> {
-        self.store.watch(prefix, from)
-    }
-
-    fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<Revision>> {
-        Box::pin(async {
-            let begun = base::env::instant();
-            let done = self.store.commit(commit).await;
-            let result = match &done {
-                Ok(_) => "ok",
-                Err(StoreError::Refused { .. }) => "conflict",
-                Err(_) => "error",
-            };
-            self.meters.commits.get_or_create(&[("result", result)]).inc();
-            self.meters.commit_duration.observe(begun.elapsed().as_secs_f64());
-            done
-        })
     }
 }

@@ -3,40 +3,85 @@
 
 mod manager;
 mod shared_storage;
+mod targets;
 
 pub use manager::Meters;
+pub use targets::{TargetGroup, scrape_path};
 
-use crate::{Control, backup, keyring, view};
+use crate::{
+    agents::Agents,
+    backups::{self, Backups},
+    managed_services::certificates,
+    servers::{Heartbeats, Servers},
+    view,
+    webhooks::Webhooks,
+};
 use api::{
-    ClusterState,
+    ClusterState, Error, Name, Result,
     cluster::server::Liveness,
     plan::RolloutState,
     resource::{frontend::https::CertificateView, webhook::WebhookStatus},
     view::{ContainerView, InstanceState, JobView, ServerView},
 };
-use wire::metrics::{Page, seconds};
+use cluster::{Cluster, keyring};
+use std::{sync::Arc, time::Duration};
+use wire::{
+    client::Client,
+    identity::Authority,
+    metrics::{Page, seconds},
+};
 
-/// Collects all cluster metrics into one page.
-pub fn collect(control: &Control, certificates: &[CertificateView]) -> Page {
-    let (state, mut all) = (&control.cache.current().state, Page::default());
-    let page = &mut all;
-    cluster(page, control, state);
-    control.meters.write_metrics(page);
-    for spec in state.servers.values() {
-        let view = view::server(state, spec);
-        server(page, control, &view);
-        resources(page, &view, state.reports.contains_key(&spec.name));
-    }
-    state.jobs.keys().filter_map(|name| view::job(state, name)).for_each(|view| job(page, &view));
-    containers(page, state);
-    shared_storage::write_metrics(page, state);
-    certificates.iter().for_each(|view| certificate(page, view));
-    backup::views(control).iter().for_each(|view| backup::metrics::write_metrics(page, view));
-    control.webhooks.status(state).iter().for_each(|status| webhook(page, status));
-    all
+/// The timeout for an agent's metrics: a little less than Prometheus's default scrape timeout.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(9);
+
+/// The handle on everything that the cluster's metrics describe. Cheap to clone.
+#[derive(Clone)]
+pub struct Metrics {
+    pub(crate) cluster: Cluster,
+    pub(crate) agents: Agents,
+    pub(crate) servers: Servers,
+    pub(crate) heartbeats: Heartbeats,
+    pub(crate) authority: Arc<Authority>,
+    pub(crate) meters: Arc<Meters>,
+    pub(crate) backups: Backups,
+    pub(crate) webhooks: Webhooks,
 }
 
-fn cluster(page: &mut Page, control: &Control, state: &ClusterState) {
+impl Metrics {
+    /// Collects all cluster metrics into one page.
+    pub async fn collect(&self) -> Page {
+        // A manager that has just started has no reports yet, and would show that nothing runs.
+        self.cluster.wait_for_reports().await;
+        let (state, mut all) = (&self.cluster.state(), Page::default());
+        let page = &mut all;
+        manager(page, self, state);
+        self.meters.write_metrics(page);
+        for spec in state.servers.values() {
+            let view = view::server(state, spec);
+            server(page, &self.heartbeats, &view);
+            resources(page, &view, state.reports.contains_key(&spec.name));
+        }
+        state.jobs.keys().filter_map(|name| view::job(state, name)).for_each(|view| job(page, &view));
+        containers(page, state);
+        shared_storage::write_metrics(page, state);
+        certificates::list(state).iter().for_each(|view| certificate(page, view));
+        self.backups.views().iter().for_each(|view| backups::metrics::write_metrics(page, view));
+        self.webhooks.status().iter().for_each(|status| webhook(page, status));
+        all
+    }
+
+    /// Returns the client through which the metrics of a server's agent are read.
+    pub fn agent(&self, name: &Name) -> Result<Client> {
+        let state = self.cluster.state();
+        let agent = self.agents.of(&state, name)?.with_timeout(AGENT_TIMEOUT);
+        if state.liveness(name) == Liveness::Lost {
+            return Err(Error::unreachable(format!("server {name} is lost")));
+        }
+        Ok(agent)
+    }
+}
+
+fn manager(page: &mut Page, metrics: &Metrics, state: &ClusterState) {
     page.with_labels(&[("version", env!("CARGO_PKG_VERSION"))]).gauge(
         "roost_build_info",
         "Always 1; has the manager's version",
@@ -44,16 +89,16 @@ fn cluster(page: &mut Page, control: &Control, state: &ClusterState) {
     );
     let (mut own, ring) = (page.with_labels(&[]), &state.keyring);
     own.gauge("roost_store_revision", "Revision of the cluster's store", state.revision as f64);
-    own.gauge("roost_keyring_locked", "1 when the manager lacks the key of secrets", keyring::is_locked(control));
+    own.gauge("roost_keyring_locked", "1 when the manager lacks the key of secrets", keyring::is_locked(&metrics.cluster));
     own.gauge("roost_keyring_rotating", "1 while the key of secrets is rotated", ring.is_rotating());
     own.gauge("roost_keyring_recoverable", "1 when a recovery passphrase is set", ring.recovery.is_some());
     own.gauge("roost_keyring_created_timestamp_seconds", "When the key of secrets was made", seconds(ring.created));
-    if let Some(at) = wire::certificates::site::expiry(control.authority.certificate_pem()) {
+    if let Some(at) = wire::certificates::site::expiry(metrics.authority.certificate_pem()) {
         own.gauge("roost_authority_expiry_timestamp_seconds", "When the cluster's CA expires", seconds(at));
     }
 }
 
-fn server(page: &mut Page, control: &Control, view: &ServerView) {
+fn server(page: &mut Page, heartbeats: &Heartbeats, view: &ServerView) {
     let name = ("name", view.spec.name.as_str());
     page.with_labels(&[name, ("version", &view.spec.facts.version)]).gauge(
         "roost_server_info",
@@ -65,7 +110,7 @@ fn server(page: &mut Page, control: &Control, view: &ServerView) {
     own.gauge("roost_server_draining", "1 when the server is drained", view.spec.draining);
     own.gauge("roost_server_problems", "Problems that the server reports", view.problems.len() as f64);
     own.gauge("roost_server_instances", "Instances placed on the server", view.instances);
-    let (sign, report) = control.heartbeats.silence(&view.spec.name);
+    let (sign, report) = heartbeats.silence(&view.spec.name);
     if let Some(age) = sign {
         own.gauge("roost_server_silence_seconds", "Time since the server's last sign of life", age.duration().as_secs_f64());
     }

@@ -7,89 +7,135 @@
 mod retry;
 mod worker;
 
-#[cfg(test)]
-pub(crate) use worker::Cursor;
+pub use worker::Cursor;
 
-use crate::{Control, state_cache::CachedState};
+use crate::records;
+use admit::Actor;
 use api::{
     ClusterState, Name, Timestamp,
-    cluster::event::{Event, ObjectKind},
+    cluster::event::{Event, EventReason},
+    object::{ObjectMeta, ObjectRef},
     resource::{
         Kind, Spec,
-        webhook::{Deliveries, WebhookStatus},
+        webhook::{Deliveries, WebhookStatus, WebhookTest},
     },
 };
-use base::sync::IgnorePoison as _;
+use base::{supervise::Scope, sync::IgnorePoison as _};
+use cluster::Cluster;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard},
 };
 use wire::webhook::{Failure, Receiver};
 
-/// The delivery statistics of each webhook, held in memory.
-#[derive(Default)]
-pub struct DeliveryTracker(Mutex<BTreeMap<Name, Deliveries>>);
+/// The handle on the cluster's webhooks. Cheap to clone.
+#[derive(Clone)]
+pub struct Webhooks {
+    cluster: Cluster,
+    /// The delivery statistics of each webhook since the manager started.
+    deliveries: Arc<Mutex<BTreeMap<Name, Deliveries>>>,
+}
 
-impl DeliveryTracker {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Name, Deliveries>> {
-        self.0.lock().ignore_poison()
+impl Webhooks {
+    pub fn new(cluster: &Cluster) -> Self {
+        Self { cluster: cluster.clone(), deliveries: Arc::default() }
+    }
+
+    fn deliveries(&self) -> MutexGuard<'_, BTreeMap<Name, Deliveries>> {
+        self.deliveries.lock().ignore_poison()
     }
 
     /// Returns the delivery status of every webhook.
-    pub fn status(&self, state: &ClusterState) -> Vec<WebhookStatus> {
-        let one =
-            |name: &Name| WebhookStatus { name: name.clone(), deliveries: self.lock().get(name).cloned().unwrap_or_default() };
-        state.records.of_kind(Kind::Webhook).map(|record| one(&record.name)).collect()
+    pub fn status(&self) -> Vec<WebhookStatus> {
+        let one = |name: &Name| WebhookStatus {
+            name: name.clone(),
+            deliveries: self.deliveries().get(name).cloned().unwrap_or_default(),
+        };
+        self.cluster.state().records.of_kind(Kind::Webhook).map(|record| one(&record.name)).collect()
     }
-}
 
-/// Starts the supervisor that runs one worker for each webhook.
-pub fn start(control: &Control) {
-    control.scope.component("webhooks", supervise(control.clone()));
-}
+    /// Starts the supervisor that runs one worker for each webhook.
+    pub fn start(&self, scope: &Scope) {
+        scope.component("webhooks", self.clone().supervise());
+    }
 
-async fn supervise(control: Control) -> Result<(), String> {
-    let (mut working, mut workers) = (BTreeSet::new(), FuturesUnordered::new());
-    loop {
-        let records = control.cache.current().state.records;
-        for record in records.of_kind(Kind::Webhook) {
-            if working.insert(record.name.clone()) {
-                workers.push(worker::run(&control, record.name.clone(), record.created));
+    async fn supervise(self) -> Result<(), String> {
+        let (mut working, mut workers) = (BTreeSet::new(), FuturesUnordered::new());
+        loop {
+            let records = self.cluster.state().records;
+            for record in records.of_kind(Kind::Webhook) {
+                if working.insert(record.name.clone()) {
+                    workers.push(worker::run(&self, record.name.clone(), record.created));
+                }
+            }
+            tokio::select! {
+                Some(ended) = workers.next() => { working.remove(&ended); }
+                () = self.cluster.wait_for(|cached| (!cached.state.records.is_same(&records)).then_some(())) => {}
             }
         }
-        tokio::select! {
-            Some(ended) = workers.next() => { working.remove(&ended); }
-            () = wait_until(&control, |cached| !cached.state.records.is_same(&records)) => {}
-        }
+    }
+
+    /// Sends a test message to a webhook, without retries. The message is not added to the event log.
+    pub async fn send_test(&self, actor: &Actor, name: &Name) -> api::Result<WebhookTest> {
+        let (state, object) = (self.cluster.state(), ObjectRef::new(Kind::Webhook, name));
+        records::find(&state, Kind::Webhook, name)?;
+        let event = Event {
+            sequence: 0,
+            at: Timestamp(base::env::now_millis()),
+            noun: object.kind,
+            name: name.to_string(),
+            message: "test".to_owned(),
+            reason: EventReason::Test,
+            object: state.metadata_of(&object).as_ref().map(ObjectMeta::reference),
+            actor: Some(actor.to_string()),
+        };
+        Ok(WebhookTest { error: self.send(name, &event, "test").await.err().map(|failure| failure.reason) })
+    }
+
+    /// Makes one delivery attempt. The webhook's record is read each time, because a key rotation re-encrypts its secrets without
+    /// creating a new version.
+    async fn send(&self, name: &Name, event: &Event, verb: &str) -> Result<(), Failure> {
+        let ClusterState { records, cluster, .. } = self.cluster.state();
+        let Some(Spec::Webhook(webhook)) = records.get(Kind::Webhook, name).map(|record| &record.spec) else {
+            return Err("the webhook was deleted".to_owned().into());
+        };
+        let body = body(cluster.as_ref().map(|cluster| &cluster.name), event, verb);
+        let receiver = Receiver::open(webhook, self.cluster.keys()).map_err(|error| error.message)?;
+        receiver.send(&format!("msg_{}_{}", event.at.0, event.sequence), body.to_string()).await
     }
 }
 
-async fn wait_until(control: &Control, condition: impl FnMut(&CachedState) -> bool) {
-    let _ = control.cache.subscribe().wait_for(condition).await;
-}
-
-/// Sends a test message to a webhook, without retries. The message is not added to the event log.
-pub async fn send_test(control: &Control, name: &Name) -> Result<(), Failure> {
-    let (at, noun) = (Timestamp(base::env::now_millis()), ObjectKind::Other(Kind::Webhook));
-    send(control, name, &Event { sequence: 0, at, noun, name: name.to_string(), message: "test".to_owned() }, "test").await
-}
-
-/// Makes one delivery attempt. The webhook's record is read each time, because a key rotation re-encrypts its secrets without
-/// creating a new version.
-async fn send(control: &Control, name: &Name, event: &Event, verb: &str) -> Result<(), Failure> {
-    let ClusterState { records, cluster, .. } = control.cache.current().state;
-    let Some(Spec::Webhook(webhook)) = records.get(Kind::Webhook, name).map(|record| &record.spec) else {
-        return Err("the webhook was deleted".to_owned().into());
-    };
-    let Event { sequence, at, noun, name, message } = event;
-    let cluster = cluster.as_ref().map(|cluster| &cluster.name);
-    let body = json!({
+/// Returns the message that a receiver gets for an event.
+fn body(cluster: Option<&Name>, event: &Event, verb: &str) -> Value {
+    let Event { sequence, at, noun, name, message, reason, object, actor } = event;
+    json!({
         "type": format!("{}.{verb}", noun.as_str()),
         "timestamp": at.to_string(),
-        "data": {"cluster": cluster, "sequence": sequence, "noun": noun, "name": name, "message": message},
-    });
-    let receiver = Receiver::open(webhook, &control.secrets).map_err(|error| error.message)?;
-    receiver.send(&format!("msg_{}_{sequence}", at.0), body.to_string()).await
+        "data": {
+            "cluster": cluster, "sequence": sequence, "noun": noun, "name": name, "message": message,
+            "reason": reason, "object": object, "actor": actor,
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::object::ObjectKind;
+
+    #[tokio::test]
+    async fn a_message_has_the_reason_object_and_actor_of_its_event() {
+        let cluster = cluster::sample::cluster().await;
+        let event = cluster.events().after(0).await.remove(0);
+        let uid = cluster.state().metadata_of(&ObjectRef::new(ObjectKind::Server, "s1")).unwrap().uid;
+        let body = body(Some(&"home".parse().unwrap()), &event, "changed");
+        assert_eq!(body["type"], "server.changed");
+        let expected = json!({
+            "cluster": "home", "sequence": 1, "noun": "server", "name": "s1", "message": "joined",
+            "reason": "joined", "object": {"kind": "server", "name": "s1", "uid": uid}, "actor": "root",
+        });
+        assert_eq!(body["data"], expected);
+    }
 }

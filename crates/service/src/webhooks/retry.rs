@@ -1,6 +1,5 @@
 //! The retry policy for failed webhook deliveries. Does no I/O.
 
-use http::StatusCode;
 use std::time::Duration;
 use wire::webhook::Failure;
 
@@ -27,7 +26,7 @@ pub enum Action {
 
 /// Decides what follows a failed delivery, given the number of attempts so far and the event's age.
 pub fn decide(failure: &Failure, attempts: u32, age: Duration) -> Action {
-    match failure.status.as_ref().map(StatusCode::as_u16) {
+    match failure.status.map(u16::from) {
         Some(410) => Action::Disable,
         Some(400 | 413 | 422) if attempts >= MAX_REJECTIONS => Action::Drop,
         _ if age > MAX_EVENT_AGE => Action::Drop,
@@ -44,8 +43,8 @@ mod tests {
 
     #[test]
     fn backoff_grows_and_retries_are_bounded() {
-        let answer = |status, asked| Failure {
-            status: StatusCode::from_u16(status).ok(),
+        let answer = |status: u16, asked| Failure {
+            status: status.try_into().ok(),
             retry_after: Some(Duration::from_secs(asked)),
             ..Failure::default()
         };

@@ -1,22 +1,18 @@
 //! The worker that delivers events to one webhook, from the webhook's creation to its deletion.
 
 use super::{
+    Webhooks,
     retry::{self, Action},
-    send, wait_until,
-};
-use crate::{
-    Control,
-    state_cache::CachedState,
-    store_codec::{encode, store_error},
 };
 use api::{
     Name, Timestamp,
     cluster::{event::Event, store_key},
     resource::{Kind, Record, Spec, webhook::Deliveries},
 };
+use cluster::{CachedState, codec::encode};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use store::Commit;
+use store::Write;
 
 /// The cursor is stored at every multiple of this many events, even if the webhook's filter skips them, so that it stays within
 /// the retained log.
@@ -24,7 +20,7 @@ const CHECKPOINT_EVENTS: u64 = 1_000;
 
 /// A webhook's position in the event log.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Cursor {
+pub struct Cursor {
     /// The webhook's creation time, which distinguishes it from an earlier webhook of the same name.
     created: Timestamp,
     /// The sequence number of the last event that was delivered, dropped or skipped.
@@ -34,27 +30,28 @@ pub(crate) struct Cursor {
 }
 
 struct Worker<'a> {
-    control: &'a Control,
+    webhooks: &'a Webhooks,
     name: Name,
     cursor: Cursor,
 }
 
 /// Delivers events until the webhook is deleted, then returns its name. A change to the webhook cuts short any retry delay.
-pub async fn run(control: &Control, name: Name, created: Timestamp) -> Name {
+pub async fn run(webhooks: &Webhooks, name: Name, created: Timestamp) -> Name {
+    let cluster = &webhooks.cluster;
     let own = |cached: &CachedState| {
         cached.state.records.get(Kind::Webhook, &name).filter(|own| own.created == created).map(Arc::clone)
     };
     let mut worker =
-        Worker { control, name: name.clone(), cursor: Cursor { created, sequence: control.events.last(), disabled: None } };
+        Worker { webhooks, name: name.clone(), cursor: Cursor { created, sequence: cluster.events().last(), disabled: None } };
     worker.resume().await;
-    while let Some(record) = own(&control.cache.current()) {
+    while let Some(record) = own(&cluster.cached()) {
         tokio::select! {
             () = worker.deliver_events(&record) => {}
-            () = wait_until(control, |cached| own(cached).is_none_or(|now| now.generation != record.generation)) => {}
+            () = cluster.wait_for(|cached| own(cached).is_none_or(|now| now.generation != record.generation).then_some(())) => {}
         }
     }
-    control.webhooks.lock().remove(&name);
-    worker.commit(Ok(Commit::new().delete(worker.key()))).await;
+    webhooks.deliveries().remove(&name);
+    worker.commit(Ok(Write::Delete { key: worker.key() })).await;
     name
 }
 
@@ -64,7 +61,7 @@ impl Worker<'_> {
     }
 
     async fn resume(&mut self) {
-        let stored = self.control.store.get(&self.key()).await.ok().flatten();
+        let stored = self.webhooks.cluster.get(&self.key()).await.ok().flatten();
         let stored = stored.and_then(|entry| serde_json::from_slice::<Cursor>(&entry.value).ok());
         if let Some(stored) = stored.filter(|stored| stored.created == self.cursor.created) {
             // A power cut may have lost the latest events, whose sequence numbers are then reused.
@@ -74,29 +71,27 @@ impl Worker<'_> {
     }
 
     async fn save(&self) {
-        self.commit(encode(&self.cursor).map(|value| Commit::new().put(self.key(), value))).await;
+        self.commit(encode(&self.cursor).map(|value| Write::Put { key: self.key(), value })).await;
     }
 
     /// Commits a change to the cursor. A failure is only logged, because it merely causes events to be sent again after a
     /// restart.
-    async fn commit(&self, commit: api::Result<Commit>) {
-        let done = async {
-            self.control.store.commit(Commit { guards: vec![self.control.leader.guard()], ..commit? }).await.map_err(store_error)
-        };
+    async fn commit(&self, write: api::Result<Write>) {
+        let done = async { self.webhooks.cluster.write_bookkeeping(vec![write?], None).await };
         if let Err(error) = done.await {
             tracing::warn!(webhook = %self.name, %error, "the progress of a webhook is not stored");
         }
     }
 
     fn update_stats(&self, change: impl FnOnce(&mut Deliveries)) {
-        change(self.control.webhooks.lock().entry(self.name.clone()).or_default());
+        change(self.webhooks.deliveries().entry(self.name.clone()).or_default());
     }
 
     /// Delivers events to one version of the webhook. Never returns; the caller cancels it when the webhook changes.
     async fn deliver_events(&mut self, record: &Record) {
         self.update_stats(|seen| seen.disabled = false);
         while self.cursor.disabled != Some(record.generation) {
-            self.control.events.wait(self.cursor.sequence).await;
+            self.webhooks.cluster.events().wait(self.cursor.sequence).await;
             self.catch_up(record).await;
         }
         self.update_stats(|seen| seen.disabled = true);
@@ -104,7 +99,7 @@ impl Worker<'_> {
     }
 
     async fn catch_up(&mut self, record: &Record) {
-        for event in self.control.events.after(self.cursor.sequence).await {
+        for event in self.webhooks.cluster.events().after(self.cursor.sequence).await {
             let is_wanted = matches!(&record.spec, Spec::Webhook(webhook) if webhook.matches_event(&event));
             if is_wanted && !self.deliver(&event).await {
                 self.cursor.disabled = Some(record.generation);
@@ -122,7 +117,7 @@ impl Worker<'_> {
     /// Retries an event until it is accepted or dropped. Returns `false` if the receiver wants no more events.
     async fn deliver(&self, event: &Event) -> bool {
         for attempts in 1.. {
-            let failure = send(self.control, &self.name, event, "changed").await.err();
+            let failure = self.webhooks.send(&self.name, event, "changed").await.err();
             let now = Timestamp(base::env::now_millis());
             self.update_stats(|seen| {
                 (seen.attempted, seen.error) = (Some(now), failure.as_ref().map(|failure| failure.reason.clone()));
