@@ -37,6 +37,11 @@ pub struct Line<'a> {
     pub target: &'a str,
 }
 
+/// Whether the text has the syntax of a URL that a check can request.
+pub fn is_valid_url(text: &str) -> bool {
+    text.parse::<http::Uri>().is_ok()
+}
+
 /// Builds a request. A header in `headers` replaces the default of the same name.
 pub fn request(
     Line { method, target }: Line<'_>,

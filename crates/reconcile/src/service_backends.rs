@@ -1,10 +1,12 @@
 //! Copies into the state cache the addresses of those registered services that are used as backends. Other registrations do not
 //! wake the reconcilers.
 
-use crate::Control;
 use api::{Name, resource::Records};
+use base::supervise::Scope;
+use cluster::Cluster;
 use discovery::{Origin, State};
 use imbl::OrdMap;
+use service::discovery::{Discovery, Feed};
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddrV4},
@@ -14,14 +16,13 @@ use std::{
 /// The minimum interval between two updates for load balancers. Registrations may arrive thousands of times a second.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
-pub fn start(control: &Control) {
-    let own = control.clone();
-    control.scope.component("registered backends", async move { run(&own).await });
+pub fn start(scope: &Scope, cluster: &Cluster, discovery: &Discovery) {
+    let (cluster, feed) = (cluster.clone(), discovery.feed());
+    scope.component("registered backends", async move { run(&cluster, &feed).await });
 }
 
-async fn run(control: &Control) -> Result<(), String> {
-    let feed = control.discovery.feed();
-    let (mut worlds, mut states) = (control.cache.subscribe(), feed.subscribe());
+async fn run(cluster: &Cluster, feed: &Feed) -> Result<(), String> {
+    let (mut worlds, mut states) = (cluster.subscribe(), feed.subscribe());
     let (mut records, mut names) = (Records::default(), BTreeSet::new());
     loop {
         let state = worlds.borrow_and_update().state.clone();
@@ -31,7 +32,7 @@ async fn run(control: &Control) -> Result<(), String> {
         states.mark_unchanged();
         let found = instances(&feed.current(), &names);
         if found != state.registered {
-            control.cache.update(|cached| cached.state.registered = found);
+            cluster.cache().update(|cached| cached.state.registered = found);
             tokio::time::sleep(MIN_INTERVAL).await;
         }
         let changed = tokio::select! {

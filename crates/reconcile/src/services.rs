@@ -1,25 +1,27 @@
 //! Publishes the services and checks of containers and jobs to service discovery whenever they change.
 
-use crate::{Control, http::write::wait_for_reports};
 use api::{ClusterState, report::CheckState};
+use base::supervise::Scope;
+use cluster::Cluster;
 use discovery::{Check, Entry, Node, Origin, Service, Status};
 use plan::{Offering, RunningOffer};
+use service::discovery::Discovery;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 
-pub fn start(control: &Control) {
-    let own = control.clone();
-    control.scope.component("services", async move { run(&own).await });
+pub fn start(scope: &Scope, cluster: &Cluster, discovery: &Discovery) {
+    let (cluster, discovery) = (cluster.clone(), discovery.clone());
+    scope.component("services", async move { run(&cluster, &discovery).await });
 }
 
-async fn run(control: &Control) -> Result<(), String> {
+async fn run(cluster: &Cluster, discovery: &Discovery) -> Result<(), String> {
     // Until the servers have reported, every service would appear withdrawn.
-    wait_for_reports(control).await;
-    let (mut listen, mut known) = (control.cache.subscribe(), Vec::new());
+    cluster.wait_for_reports().await;
+    let (mut listen, mut known) = (cluster.subscribe(), Vec::new());
     loop {
         let entries = entries(&listen.borrow_and_update().state);
         if entries != known {
-            control.discovery.derive(entries.clone()).await.map_err(|error| error.message)?;
+            discovery.derive(entries.clone()).await.map_err(|error| error.message)?;
             known = entries;
         }
         listen.changed().await.map_err(|error| error.to_string())?;

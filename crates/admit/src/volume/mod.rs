@@ -7,6 +7,7 @@ use super::{container, mounts::check_not_deleting};
 use api::{
     Bytes, ClusterState, Error, Name, Result, Timestamp,
     cluster::server::Liveness,
+    object::{ObjectKind, ObjectMeta, ObjectRef},
     view::VolumeView,
     volume::{SnapshotCost, Storage, Volume, anonymous::Slot, request::NewVolume},
 };
@@ -34,7 +35,11 @@ pub fn views_named(state: &ClusterState, name: &str) -> Vec<VolumeView> {
             |servers: BTreeSet<&Name>| is_meant || servers.is_empty() || server.is_some_and(|own| servers.contains(own));
         let users = mounting(state, name).filter(|(owner, _)| is_there(servers_of(state, *owner)));
         let used_by = BTreeSet::from_iter(users.map(|(owner, _)| owner.name().clone())).into_iter().collect();
-        VolumeView { name: name.to_owned(), server: server.cloned(), used_by, record: record.cloned(), metadata: None }
+        let metadata = match record {
+            Some(_) => state.metadata_of(&ObjectRef::new(ObjectKind::Volume, name)),
+            None => server.and_then(|server| derived_metadata(state, name, server)),
+        };
+        VolumeView { name: name.to_owned(), server: server.cloned(), used_by, record: record.cloned(), metadata }
     };
     let is_recorded = |server| record.is_some_and(|record| record.holder.is_none() || record.servers().contains(server));
     let reported = state.reports.values().filter(|report| report.usage.volumes.contains(name)).map(|report| &report.server);
@@ -44,6 +49,13 @@ pub fn views_named(state: &ClusterState, name: &str) -> Vec<VolumeView> {
         .into_iter()
         .chain(others.map(|server| view(Some(server), None)))
         .collect()
+}
+
+/// Derives the metadata of a volume without a record from that of its server. Agents report only the names of their volumes, so
+/// such a volume has its server's creation time, and gets the same UID if it is deleted and mounted there again.
+fn derived_metadata(state: &ClusterState, name: &str, server: &Name) -> Option<ObjectMeta> {
+    let owner = state.metadata_of(&ObjectRef::new(ObjectKind::Server, server))?;
+    Some(owner.child(&ObjectRef::new(ObjectKind::Volume, name), owner.created, 0))
 }
 
 /// Finds the volume with this name, optionally on one server. Fails if the name is ambiguous.

@@ -114,9 +114,6 @@ pub struct VolumeDetails {
     pub progress: Option<TransferProgress>,
     /// One message for each problem with the volume.
     pub problems: Vec<String>,
-    /// The object's UID, labels, annotations and owner.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub metadata: Option<crate::object::ObjectMeta>,
 }
 
 /// A volume snapshot and the server that stores it.

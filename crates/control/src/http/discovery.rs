@@ -1,7 +1,6 @@
 //! The routes of service discovery: submitting commands and following changes.
 
-use super::JsonResult;
-use crate::Control;
+use super::{ApiState, JsonResult};
 use api::path;
 use axum::{
     Json, Router,
@@ -12,9 +11,10 @@ use axum::{
 use discovery::{Command, Outcome};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use service::discovery::Discovery;
 use wire::server::Body;
 
-pub fn routes() -> Router<Control> {
+pub fn routes() -> Router<ApiState> {
     Router::new().route(path::DISCOVERY, post(submit).get(follow))
 }
 
@@ -27,10 +27,10 @@ pub struct FollowDiscoveryQuery {
     after: u64,
 }
 
-async fn submit(State(control): State<Control>, Body(commands): Body<Vec<Command>>) -> JsonResult<Vec<Outcome>> {
-    Ok(Json(control.discovery.submit(commands).await?))
+async fn submit(State(handle): State<Discovery>, Body(commands): Body<Vec<Command>>) -> JsonResult<Vec<Outcome>> {
+    Ok(Json(handle.submit(commands).await?))
 }
 
-async fn follow(State(control): State<Control>, Query(seen): Query<FollowDiscoveryQuery>) -> Response {
-    wire::server::ndjson(control.discovery.feed().follow(seen.after))
+async fn follow(State(handle): State<Discovery>, Query(seen): Query<FollowDiscoveryQuery>) -> Response {
+    wire::server::ndjson(handle.feed().follow(seen.after))
 }

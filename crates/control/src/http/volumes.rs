@@ -1,39 +1,28 @@
-//! The volume routes, and the handlers that list and show volumes.
-
-mod changes;
-mod snapshots;
-
-pub use changes::{create as create_volume, delete as delete_volume};
+//! The volume routes.
 
 use super::{
-    JsonResult,
+    Acting, ApiState, JsonResult,
     openapi::operation::{self as op, Operation},
-    write::{DryRun, state_with_liveness, wait_for_reports},
-};
-use crate::{
-    Control, access,
-    admit::volume as admit,
-    volumes::{self, failover},
+    query::DryRun,
 };
 use api::{
-    ClusterState, Name, Target, path,
-    view::{ChangeSummary, Explanation, VolumeView},
+    Name, path,
+    view::{ChangeSummary, VolumeView},
     volume::{
         VolumeSnapshot,
         agent_request::Epochs,
-        request::{
-            CloneVolume, FailOver, MoveVolume, NewVolume, NewVolumeSnapshot, SnapshotOnServer, VolumeDetails, VolumeSettings,
-        },
+        request::{CloneVolume, FailOver, MoveVolume, NewVolume, NewVolumeSnapshot, VolumeDetails, VolumeSettings},
     },
 };
 use axum::{
-    Extension, Json, Router,
+    Json, Router,
     extract::{Path, Query, State},
     routing::{delete, get, post},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use wire::{identity::Principal, server::Body};
+use service::volumes::{Selector, Volumes};
+use wire::server::Body;
 
 /// The OpenAPI operations of the volume routes.
 pub const OPERATIONS: &[Operation] = &[
@@ -83,17 +72,17 @@ pub const OPERATIONS: &[Operation] = &[
         .json_response::<Epochs>(),
 ];
 
-pub fn routes() -> Router<Control> {
+pub fn routes() -> Router<ApiState> {
     let one = |rest: &str| format!("{}/{{volume}}{rest}", path::VOLUMES);
     Router::new()
-        .route(path::VOLUMES, get(list).post(changes::add))
-        .route(&one(""), get(show).patch(changes::set).delete(changes::remove))
-        .route(&one("/move"), post(changes::start_move).delete(changes::cancel_move))
-        .route(&one("/failover"), post(changes::fail_over))
-        .route(&one("/clone"), post(snapshots::clone))
-        .route(&one("/snapshots"), post(snapshots::create))
-        .route(&one("/snapshots/{name}"), delete(snapshots::remove))
-        .route(&one("/snapshots/{name}/restore"), post(snapshots::restore))
+        .route(path::VOLUMES, get(list).post(add))
+        .route(&one(""), get(show).patch(set).delete(remove))
+        .route(&one("/move"), post(start_move).delete(cancel_move))
+        .route(&one("/failover"), post(fail_over))
+        .route(&one("/clone"), post(clone_volume))
+        .route(&one("/snapshots"), post(take_snapshot))
+        .route(&one("/snapshots/{name}"), delete(delete_snapshot))
+        .route(&one("/snapshots/{name}/restore"), post(restore_snapshot))
         .route(path::AGENT_LEASES, post(renew))
 }
 
@@ -118,82 +107,103 @@ pub struct VolumeChangeQuery {
     dry_run: bool,
 }
 
-/// Returns the cluster state once the servers have reported their volumes.
-async fn state_with_reports(control: &Control) -> ClusterState {
-    wait_for_reports(control).await;
-    state_with_liveness(control).await
-}
-
-fn summary_only(line: String) -> ChangeSummary {
-    ChangeSummary { revision: 0, unchanged: false, summary: vec![line] }
-}
-
-async fn list(State(control): State<Control>) -> Json<Vec<VolumeView>> {
-    Json(admit::views(&state_with_reports(&control).await))
+async fn list(State(volumes): State<Volumes>) -> Json<Vec<VolumeView>> {
+    Json(volumes.list().await)
 }
 
 async fn show(
-    State(control): State<Control>,
+    State(volumes): State<Volumes>,
     Path(name): Path<String>,
     Query(query): Query<VolumeQuery>,
 ) -> JsonResult<VolumeDetails> {
-    let state = state_with_reports(&control).await;
-    Ok(Json(details(&control, &state, admit::find(&state, &name, query.server.as_ref())?).await))
+    Ok(Json(volumes.show(&Selector { name, server: query.server }).await?))
 }
 
-/// Returns the servers that may have files of a volume. The server that currently holds the volume comes last.
-fn servers(state: &ClusterState, view: &VolumeView) -> Vec<Name> {
-    let others = view.record.iter().flat_map(|record| record.servers()).filter(|server| Some(*server) != view.server.as_ref());
-    others.chain(&view.server).filter(|server| state.servers.contains_key(*server)).cloned().collect()
+async fn add(
+    Acting { subject: volumes, actor }: Acting<Volumes>,
+    Query(query): Query<DryRun>,
+    Body(asked): Body<NewVolume>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(volumes.add(&actor, &asked, query.dry_run).await?))
 }
 
-async fn details(control: &Control, state: &ClusterState, view: VolumeView) -> VolumeDetails {
-    let (name, record) = (view.name.clone(), view.record.clone().unwrap_or_default());
-    let troubles = control.volumes.errors(&name).into_iter().flat_map(|error| [error.message].into_iter().chain(error.hint));
-    let mut details = VolumeDetails {
-        capabilities: record.capabilities(),
-        path: None,
-        free: None,
-        ready: view.server.is_none(),
-        snapshots: Vec::new(),
-        progress: record.moving.as_ref().and_then(|_| control.volumes.with_entry(&name, |notes| notes.progress)),
-        problems: troubles.chain(failover::failover_problems(state, &record)).collect(),
-        view,
-    };
-    for server in servers(state, &details.view) {
-        let is_holder = details.view.server.as_ref() == Some(&server);
-        let seen = volumes::inspect(control, &server, &name).await;
-        let Ok(seen) = seen.map_err(|error| details.problems.extend(is_holder.then_some(error.message))) else { continue };
-        if is_holder {
-            details.ready = details.view.record.is_none() || seen.held == Some(record.epoch);
-            (details.path, details.free) = (Some(seen.path), seen.free);
-        }
-        details.problems.extend(seen.problem);
-        details
-            .snapshots
-            .extend(seen.snapshots.into_iter().map(|snapshot| SnapshotOnServer { snapshot, server: server.clone() }));
-    }
-    details.snapshots.sort_by_key(|one| one.snapshot.taken);
-    details
+async fn set(
+    Acting { subject: volumes, actor }: Acting<Volumes>,
+    Path(name): Path<String>,
+    Query(query): Query<DryRun>,
+    Body(asked): Body<VolumeSettings>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(volumes.set(&actor, &name, &asked, query.dry_run).await?))
 }
 
-async fn renew(
-    State(control): State<Control>,
-    Extension(who): Extension<Principal>,
-    Body(asked): Body<Epochs>,
-) -> JsonResult<Epochs> {
-    let server = access::calling_server(&control.cache.current().state, &who)?.name.clone();
-    Ok(Json(failover::renew(&control, &server, asked).await?))
+async fn remove(
+    Acting { subject: volumes, actor }: Acting<Volumes>,
+    Path(name): Path<String>,
+    Query(query): Query<VolumeChangeQuery>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(volumes.remove(&actor, Selector { name, server: query.server }, query.dry_run).await?))
 }
 
-/// Adds the problems of a container's or job's volumes to the output of `roost why`.
-pub fn add_volume_problems(control: &Control, state: &ClusterState, target: &Target, mut why: Explanation) -> Explanation {
-    let job = state.jobs.get(&target.name).map(|job| &job.template);
-    let template = job.or(state.containers.get(&target.name).map(|spec| &spec.template));
-    let troubles = |name| control.volumes.errors(name).into_iter().chain(admit::moves::misplaced_data_error(state, name));
-    for trouble in template.into_iter().flat_map(|template| template.volumes()).flat_map(troubles) {
-        why.facts.push(trouble.message);
-        why.fix = trouble.hint.or(why.fix);
-    }
-    why
+async fn start_move(
+    Acting { subject: volumes, actor }: Acting<Volumes>,
+    Path(name): Path<String>,
+    Query(query): Query<DryRun>,
+    Body(asked): Body<MoveVolume>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(volumes.start_move(&actor, &name, &asked, query.dry_run).await?))
+}
+
+async fn cancel_move(
+    Acting { subject: volumes, actor }: Acting<Volumes>,
+    Path(name): Path<String>,
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(volumes.cancel_move(&actor, &name, query.dry_run).await?))
+}
+
+async fn fail_over(
+    Acting { subject: volumes, actor }: Acting<Volumes>,
+    Path(name): Path<String>,
+    Query(query): Query<DryRun>,
+    Body(asked): Body<FailOver>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(volumes.fail_over(&actor, &name, &asked, query.dry_run).await?))
+}
+
+async fn clone_volume(
+    Acting { subject: volumes, actor }: Acting<Volumes>,
+    Path(name): Path<String>,
+    Query(query): Query<VolumeChangeQuery>,
+    Body(asked): Body<CloneVolume>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(volumes.clone_volume(&actor, &Selector { name, server: query.server }, asked, query.dry_run).await?))
+}
+
+async fn take_snapshot(
+    Acting { subject: volumes, actor }: Acting<Volumes>,
+    Path(name): Path<String>,
+    Query(query): Query<VolumeChangeQuery>,
+    Body(asked): Body<NewVolumeSnapshot>,
+) -> JsonResult<VolumeSnapshot> {
+    Ok(Json(volumes.take_snapshot(&actor, &Selector { name, server: query.server }, asked, query.dry_run).await?))
+}
+
+async fn delete_snapshot(
+    Acting { subject: volumes, actor }: Acting<Volumes>,
+    Path((name, snapshot)): Path<(String, String)>,
+    Query(query): Query<VolumeChangeQuery>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(volumes.delete_snapshot(&actor, &Selector { name, server: query.server }, &snapshot, query.dry_run).await?))
+}
+
+async fn restore_snapshot(
+    Acting { subject: volumes, actor }: Acting<Volumes>,
+    Path((name, snapshot)): Path<(String, String)>,
+    Query(query): Query<VolumeChangeQuery>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(volumes.restore_snapshot(&actor, &Selector { name, server: query.server }, &snapshot, query.dry_run).await?))
+}
+
+async fn renew(Acting { subject: volumes, actor }: Acting<Volumes>, Body(asked): Body<Epochs>) -> JsonResult<Epochs> {
+    Ok(Json(volumes.renew(&actor, asked).await?))
 }

@@ -1,14 +1,11 @@
 //! A batch (round) of discovery commands. Each command sees the effects of the earlier ones, and all are written together.
 
 use super::Feed;
-use crate::{
-    Control,
-    store_codec::{encode, store_error},
-};
 use api::{Result, cluster::store_key};
+use cluster::{Cluster, codec::encode};
 use discovery::{Batch, Change, Command, Entry, IndexedAnswer, Outcome, State};
 use std::collections::BTreeSet;
-use store::{Commit, MAX_WRITES, Write};
+use store::{MAX_WRITES, Write};
 
 /// The maximum total size of the values in one commit. This is half of the store's limit, because keys count too.
 const BYTES_MAX: usize = store::MAX_COMMIT_BYTES / 2;
@@ -59,10 +56,9 @@ impl Round {
     }
 
     /// Writes the changes of this batch of commands to the store, in one commit unless they exceed the store's limits.
-    pub async fn write(&self, control: &Control, before: &State) -> Result<()> {
+    pub async fn write(&self, cluster: &Cluster, before: &State) -> Result<()> {
         for writes in split_into_commits(self.writes(before)?) {
-            let commit = Commit { guards: vec![control.leader.guard()], writes };
-            control.store.commit(commit).await.map_err(store_error)?;
+            cluster.write_bookkeeping(writes, None).await?;
         }
         Ok(())
     }

@@ -10,8 +10,9 @@ pub mod publish;
 
 pub use feed::Feed;
 
-use crate::{Control, ControlError, clock, state_cache::decode};
 use api::{Error, Result, cluster::store_key};
+use base::supervise::Scope;
+use cluster::{Cluster, clock, codec::decode};
 use command_batch::Round;
 use discovery::{Change, Command, Entry, Outcome, State};
 use std::{sync::Arc, time::Duration};
@@ -58,6 +59,16 @@ impl Default for Discovery {
 }
 
 impl Discovery {
+    /// Loads the stored discovery state and starts the discovery loop. Requests wait until this has been called.
+    pub async fn start(&self, cluster: &Cluster, scope: &Scope) -> Result<()> {
+        let mut state = load(cluster).await?;
+        let renewed = state.extend_deadlines(clock::now().0);
+        state.apply(cluster.leader().epoch() * INDEXES_PER_EPOCH, &renewed);
+        self.feed.reset(state.clone());
+        scope.component("service discovery", run_loop(self.clone(), cluster.clone(), state));
+        Ok(())
+    }
+
     /// Applies the commands in order. Their changes are on disk when this returns.
     pub async fn submit(&self, commands: Vec<Command>) -> Result<Vec<Outcome>> {
         self.send_request(Request::Commands(commands)).await
@@ -82,27 +93,17 @@ impl Discovery {
     }
 }
 
-/// Loads the stored discovery state and starts the discovery loop.
-pub(crate) async fn start(control: &Control) -> Result<(), ControlError> {
-    let mut state = load(control).await?;
-    let renewed = state.extend_deadlines(clock::now().0);
-    state.apply(control.leader.epoch() * INDEXES_PER_EPOCH, &renewed);
-    control.discovery.feed.reset(state.clone());
-    control.scope.component("service discovery", run_loop(control.clone(), state));
-    Ok(())
-}
-
-async fn load(control: &Control) -> Result<State, ControlError> {
-    let (_, entries) = control.store.read(store_key::DISCOVERY).await?;
+async fn load(cluster: &Cluster) -> Result<State> {
+    let entries = cluster.read(store_key::DISCOVERY).await?;
     let changes = entries.iter().map(|entry| decode::<Change>(&entry.key, &entry.value)).collect::<Result<Vec<_>, _>>()?;
     let mut state = State::default();
-    state.apply(control.leader.epoch() * INDEXES_PER_EPOCH, &changes);
+    state.apply(cluster.leader().epoch() * INDEXES_PER_EPOCH, &changes);
     state.touch_all();
     Ok(state)
 }
 
-async fn run_loop(control: Control, mut state: State) -> Result<(), String> {
-    let mut waiting = control.discovery.waiting.lock().await;
+async fn run_loop(handle: Discovery, cluster: Cluster, mut state: State) -> Result<(), String> {
+    let mut waiting = handle.waiting.lock().await;
     let mut looked = 0;
     loop {
         let asks = receive_batch(&mut waiting, !state.deadlines.is_empty()).await;
@@ -113,9 +114,9 @@ async fn run_loop(control: Control, mut state: State) -> Result<(), String> {
             looked = now;
         }
         let outcomes: Vec<_> = asks.iter().map(|ask| apply_request(&mut round, &ask.request)).collect();
-        let written = round.write(&control, &state).await;
+        let written = round.write(&cluster, &state).await;
         if written.is_ok() {
-            state = round.publish(&control.discovery.feed);
+            state = round.publish(&handle.feed);
         }
         for (ask, outcome) in asks.into_iter().zip(outcomes) {
             // The caller may have disconnected.
@@ -156,16 +157,22 @@ fn apply_request(round: &mut Round, request: &Request) -> Vec<Outcome> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{http::sample, leader};
+    use cluster::sample;
     use discovery::{Answer, KeyCommand, Node, Registration, Service, Verb};
     use futures_util::StreamExt as _;
+    use store::Store;
 
-    /// Starts a new manager on the store of the previous one.
-    async fn successor(control: &Control) -> Control {
-        let leader = leader::claim(&*control.store, &control.server).await.unwrap();
-        let next = Control { leader, discovery: Discovery::default(), ..control.clone() };
-        start(&next).await.unwrap();
-        next
+    struct Manager {
+        cluster: Cluster,
+        discovery: Discovery,
+    }
+
+    /// Starts a new manager on a store, which deposes the previous one.
+    async fn manager(store: &Arc<dyn Store>) -> Manager {
+        let (scope, discovery) = (Scope::new(), Discovery::default());
+        let cluster = sample::open(Arc::clone(store), &scope).await;
+        discovery.start(&cluster, &scope).await.unwrap();
+        Manager { cluster, discovery }
     }
 
     fn set(key: &str, value: &str) -> Command {
@@ -174,7 +181,8 @@ mod tests {
 
     #[tokio::test]
     async fn acknowledged_writes_and_index_order_survive_a_manager_change() {
-        let first = successor(&sample::control().await).await;
+        let store = sample::store().await;
+        let first = manager(&store).await;
         let writes = (0..100).map(|n| first.discovery.submit(vec![set(&format!("k{n}"), "1"), set("shared", &n.to_string())]));
         let outcomes = futures_util::future::join_all(writes).await;
         let last = outcomes.iter().flat_map(|all| all.as_ref().unwrap()).map(|outcome| match outcome {
@@ -182,7 +190,7 @@ mod tests {
             Outcome::Refused(error) => panic!("{error}"),
         });
         let last = last.max().unwrap();
-        let second = successor(&first).await;
+        let second = manager(&store).await;
         let state = second.discovery.feed().current();
         assert_eq!(state.pairs.len(), 101);
         assert_eq!(state.pairs.get("shared").unwrap().stamp.modified, last);
@@ -194,14 +202,14 @@ mod tests {
 
     #[tokio::test]
     async fn derived_entries_are_published_but_not_stored() {
-        let control = successor(&sample::control().await).await;
+        let control = manager(&sample::store().await).await;
         let node = Node { name: "s1".to_owned(), address: "10.0.1.2".to_owned(), ..Node::default() };
         let service = Service { node: "s1".to_owned(), id: "c1".to_owned(), name: "web".to_owned(), ..Service::default() };
         let wish = Registration { node: Some(node.clone()), service: Some(service.clone()), ..Registration::default() };
         control.discovery.submit(vec![Command::Register(wish)]).await.unwrap();
-        assert_eq!(control.store.read(store_key::DISCOVERY).await.unwrap().1.len(), 2);
+        assert_eq!(control.cluster.read(store_key::DISCOVERY).await.unwrap().len(), 2);
         control.discovery.derive(vec![Entry::Node(node), Entry::Service(service)]).await.unwrap();
-        assert_eq!(control.store.read(store_key::DISCOVERY).await.unwrap().1.len(), 0, "they are the cluster's now");
+        assert_eq!(control.cluster.read(store_key::DISCOVERY).await.unwrap().len(), 0, "they are the cluster's now");
         assert!(control.discovery.feed().current().group("web").is_some());
         control.discovery.derive(Vec::new()).await.unwrap();
         assert!(control.discovery.feed().current().nodes.is_empty());
@@ -209,7 +217,7 @@ mod tests {
 
     #[tokio::test]
     async fn endpoints_receive_the_whole_state_once_and_then_each_change() {
-        let control = successor(&sample::control().await).await;
+        let control = manager(&sample::store().await).await;
         control.discovery.submit((0..1500).map(|n| set(&format!("k{n}"), "1")).collect()).await.unwrap();
         let mut replica = State::default();
         let mut batches = Box::pin(control.discovery.feed().follow(0));

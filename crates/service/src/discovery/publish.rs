@@ -76,7 +76,7 @@ fn probe(kind: &ExternalCheck, request: &PublishRequest) -> Result<Probe, String
         ExternalCheck::Grpc(service) => ("", Some(service.clone())),
     };
     let url = format!("{}://{address}{path}", if options.tls { "https" } else { "http" });
-    if url.parse::<http::Uri>().is_err() || !(path.is_empty() || path.starts_with('/')) {
+    if !healthcheck::http::is_valid_url(&url) || !(path.is_empty() || path.starts_with('/')) {
         return Err("the host and the path do not make a valid URL".to_owned());
     }
     let authority = options.authority.as_deref().map(healthcheck::tls::certificates_only).transpose()?;

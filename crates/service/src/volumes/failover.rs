@@ -5,59 +5,24 @@
 //! that record with a guard on the renewal key. Both are also guarded by the leader key. The store therefore commits only one of
 //! the two, however many managers there are.
 
-use super::{diff_decision, inspect, record_event, volume_key};
-use crate::{
-    Control, admit, clock,
-    http::write::change,
-    store_codec::{encode, store_error},
+use super::{
+    Volumes,
+    records::{stage_state, volume_key},
+    volume_ref,
 };
+use admit::{Actor, access::Caller};
 use api::{
-    ClusterState, Error, Name, Result, Span, Timestamp,
-    cluster::store_key,
+    ClusterState, Error, Kind, Name, Result, Span, Timestamp,
+    cluster::{event::EventReason, store_key},
     view::ChangeSummary,
-    volume::{Departure, Volume, agent_request::Epochs, lease::TakeoverTimer},
+    volume::{Departure, Volume, agent_request::Epochs, lease::TakeoverTimer, request::FailOver},
 };
+use cluster::{clock, codec::encode};
 use plan::storage::volume::{Candidate, Group};
-use store::{Commit, Guard, StoreError, Write};
+use store::Write;
 
 /// The maximum number of attempts at a renewal when volume records change concurrently.
 const MAX_ATTEMPTS: usize = 3;
-
-/// Returns the time until which the server that holds a volume may be writing to it. If `renews` is set, extends the lease first.
-pub fn lease(control: &Control, volume: &Volume, renews: bool) -> TakeoverTimer {
-    let (now, length) = (clock::now().0, volume.replication.map(|replication| replication.lease).unwrap_or_default());
-    control.volumes.with_entry(&volume.name, |notes| {
-        notes.lease.take_if(|(epoch, _)| *epoch < volume.epoch);
-        let (_, wait) = notes.lease.get_or_insert((volume.epoch, TakeoverTimer::new(now, length)));
-        if renews {
-            wait.extend(now, length);
-        }
-        *wait
-    })
-}
-
-/// Renews the requested leases of the volumes that the server still holds at the given epoch, and returns those that were
-/// renewed.
-pub async fn renew(control: &Control, server: &Name, mut requested: Epochs) -> Result<Epochs> {
-    for _ in 0..MAX_ATTEMPTS {
-        let cached = control.cache.current();
-        requested.retain(|name, epoch| {
-            let held =
-                cached.state.volumes.get(name).filter(|volume| volume.holder.as_ref() == Some(server) && volume.epoch == *epoch);
-            held.filter(|volume| volume.replication.is_some()).map(|volume| lease(control, volume, true)).is_some()
-        });
-        let guards =
-            requested.keys().map(|name| cached.guard_unchanged(&volume_key(name))).chain([control.leader.guard()]).collect();
-        let writes = vec![Write::Put { key: store_key::for_name(store_key::RENEWALS, server), value: encode(&clock::now())? }];
-        match control.store.commit(Commit { guards, writes }).await {
-            Err(StoreError::Refused { key, .. }) if key != store_key::LEADER => {
-                control.cache.wait_for_revision(cached.state.revision + 1).await
-            }
-            outcome => return outcome.map(|_| requested).map_err(store_error),
-        }
-    }
-    Err(Error::conflict("the volumes kept changing while their leases were renewed"))
-}
 
 /// The outcome of a fail-over attempt.
 pub enum Outcome {
@@ -66,46 +31,111 @@ pub enum Outcome {
     Early(Span),
 }
 
-/// Makes a server that has a copy of a volume its holder (only writer), once the previous holder is certain to have stopped.
-/// `accepted` is the data loss that the user accepts even if it exceeds the volume's RPO.
-pub async fn fail_over(control: &Control, volume: &Volume, accepted: Span, dry_run: bool) -> Result<Outcome> {
-    let (state, name) = (control.cache.current().state, &volume.name);
-    let group = plan::storage::volume::group(&state, name);
-    let (holder, members) = members(&state, volume, &group)?;
-    // Read the server's renewal key before the in-memory leases. A renewal that those leases do not show yet then fails this
-    // guard.
-    let key = store_key::for_name(store_key::RENEWALS, holder);
-    let unrenewed =
-        Guard::Unchanged { revision: control.store.get(&key).await.map_err(store_error)?.map_or(0, |entry| entry.revision), key };
-    let mut stopped = Timestamp(members.iter().map(|member| lease(control, member, false).until).max().unwrap_or(u64::MAX));
-    let mut ready = Vec::new();
-    for server in volume.copies.keys() {
-        if let Some(promised) = promise_expiry(control, &members, server).await {
-            stopped = stopped.max(promised);
-            ready.push(server);
+impl Volumes {
+    /// Returns the time until which the server that holds a volume may be writing to it. If `renews` is set, extends the lease
+    /// first.
+    pub fn lease(&self, volume: &Volume, renews: bool) -> TakeoverTimer {
+        let (now, length) = (clock::now().0, volume.replication.map(|replication| replication.lease).unwrap_or_default());
+        self.tracker.with_entry(&volume.name, |tracked| {
+            tracked.lease.take_if(|(epoch, _)| *epoch < volume.epoch);
+            let (_, wait) = tracked.lease.get_or_insert((volume.epoch, TakeoverTimer::new(now, length)));
+            if renews {
+                wait.extend(now, length);
+            }
+            *wait
+        })
+    }
+
+    /// Renews the requested leases of the volumes that the calling server still holds at the given epoch, and returns those that
+    /// were renewed.
+    pub async fn renew(&self, actor: &Actor, mut requested: Epochs) -> Result<Epochs> {
+        let Caller::Server(server) = &actor.caller else { return Err(Error::not_allowed("only an agent may ask this")) };
+        for _ in 0..MAX_ATTEMPTS {
+            let cached = self.cluster.cached();
+            requested.retain(|name, epoch| {
+                let held = cached
+                    .state
+                    .volumes
+                    .get(name)
+                    .filter(|volume| volume.holder.as_ref() == Some(server) && volume.epoch == *epoch);
+                held.filter(|volume| volume.replication.is_some()).map(|volume| self.lease(volume, true)).is_some()
+            });
+            let records = requested.keys().map(|name| volume_key(name)).collect();
+            let renewal = Write::Put { key: store_key::for_name(store_key::RENEWALS, server), value: encode(&clock::now())? };
+            match self.cluster.write_bookkeeping(vec![renewal], Some((&cached, records))).await {
+                Err(error) if error.kind == Kind::Conflict => {
+                    self.cluster.cache().wait_for_revision(cached.state.revision + 1).await
+                }
+                outcome => return outcome.map(|()| requested),
+            }
+        }
+        Err(Error::conflict("the volumes kept changing while their leases were renewed"))
+    }
+
+    /// Fails a volume over on a user's request. Fails while the lease of the server that holds the volume runs.
+    pub async fn fail_over(&self, actor: &Actor, name: &str, asked: &FailOver, dry_run: bool) -> Result<ChangeSummary> {
+        let volume = admit::volume::find(&self.state_with_reports().await, name, None)?.record.filter(|volume| !volume.deleting);
+        let volume = volume.ok_or_else(|| Error::conflict(format!("volume {name} has no copies")))?;
+        match self.try_fail_over(actor, &volume, asked.accept_loss, dry_run).await? {
+            Outcome::Done(changed) => Ok(changed),
+            Outcome::Early(left) => {
+                let error =
+                    Error::conflict(format!("the holder of volume {name} may still be writing: its lease runs for {left} more"));
+                Err(error.hint(format!("if it is up, lose nothing: roost volume move {name} <server>")))
+            }
         }
     }
-    if stopped > clock::now() {
-        return Ok(Outcome::Early(stopped.since(clock::now())));
-    }
-    let candidates: Vec<_> = ready.into_iter().filter_map(|server| candidate(&state, &group, server, stopped)).collect();
-    let Candidate { server, loss, .. } = plan::storage::volume::choose_failover(volume, &candidates, accepted)?;
-    let changed = change(control, dry_run, |cached| {
-        let is_same = group.iter().all(|name| cached.state.volumes.get(name) == state.volumes.get(name));
-        if !is_same || plan::storage::volume::group(&cached.state, name) != group {
-            return Err(Error::conflict(format!("volume {name} has changed meanwhile")));
+
+    /// Makes a server that has a copy of a volume its holder (only writer), once the previous holder is certain to have stopped.
+    /// `accepted` is the data loss that the user accepts even if it exceeds the volume's RPO.
+    pub async fn try_fail_over(&self, actor: &Actor, volume: &Volume, accepted: Span, dry_run: bool) -> Result<Outcome> {
+        let (state, name) = (self.cluster.state(), &volume.name);
+        let group = plan::storage::volume::group(&state, name);
+        let (holder, members) = members(&state, volume, &group)?;
+        // Read the server's renewal key before the in-memory leases. A renewal that those leases do not show yet then fails the
+        // guard on that key.
+        let renewal_key = store_key::for_name(store_key::RENEWALS, holder);
+        let last_renewal = self.cluster.get(&renewal_key).await?.map_or(0, |entry| entry.revision);
+        let mut stopped = Timestamp(members.iter().map(|member| self.lease(member, false).until).max().unwrap_or(u64::MAX));
+        let mut ready = Vec::new();
+        for server in volume.copies.keys() {
+            if let Some(promised) = self.promise_expiry(&members, server).await {
+                stopped = stopped.max(promised);
+                ready.push(server);
+            }
         }
-        let mut decision =
-            diff_decision(control, cached, &plan::storage::volume::relocated(&cached.state, &group, server, Departure::Lost))?;
-        decision.guards.push(unrenewed.clone());
-        decision.summary = vec![format!("fail volume {name} over from {holder} to {server}, losing up to {loss} of writes")];
-        Ok(decision)
-    });
-    let changed = changed.await?;
-    for name in group.iter().filter(|_| !dry_run) {
-        record_event(control, name, format!("failed over from {holder} to {server}; up to {loss} of writes stay on {holder}"));
+        if stopped > clock::now() {
+            return Ok(Outcome::Early(stopped.since(clock::now())));
+        }
+        let candidates: Vec<_> = ready.into_iter().filter_map(|server| candidate(&state, &group, server, stopped)).collect();
+        let Candidate { server, loss, .. } = plan::storage::volume::choose_failover(volume, &candidates, accepted)?;
+        let changed = self.cluster.transact(actor, dry_run, |txn| {
+            let now = txn.state();
+            let is_same = group.iter().all(|name| now.volumes.get(name) == state.volumes.get(name));
+            if !is_same || plan::storage::volume::group(&now, name) != group {
+                return Err(Error::conflict(format!("volume {name} has changed meanwhile")));
+            }
+            txn.require_revision(renewal_key.clone(), last_renewal);
+            txn.note(format!("fail volume {name} over from {holder} to {server}, losing up to {loss} of writes"));
+            for member in &group {
+                let message = format!("failed over from {holder} to {server}; up to {loss} of writes stay on {holder}");
+                txn.event(volume_ref(member), EventReason::FailedOver, message);
+            }
+            stage_state(txn, &plan::storage::volume::relocated(&now, &group, server, Departure::Lost))
+        });
+        changed.await.map(Outcome::Done)
     }
-    Ok(Outcome::Done(changed))
+
+    /// Returns when `server` may first take over these volumes: a server with a copy can extend the writer's lease by promising not
+    /// to take over. Returns `None` if the server does not respond or lacks one of the copies.
+    async fn promise_expiry(&self, members: &[&Volume], server: &Name) -> Option<Timestamp> {
+        let mut end = Timestamp(0);
+        for member in members {
+            let seen = self.inspect(server, &member.name).await.ok().filter(|seen| seen.has_copy)?;
+            end = end.max(Timestamp(clock::now().0.saturating_add_signed(seen.promised)));
+        }
+        Some(end)
+    }
 }
 
 /// Returns the server that holds a group of volumes, and their records. Fails unless all are replicated, because a pod must never
@@ -121,17 +151,6 @@ fn members<'a>(state: &'a ClusterState, volume: &'a Volume, group: &Group) -> Re
             .ok_or_else(|| Error::conflict(format!("volume {name} cannot fail over without volume {other}, which has no copies")))
     };
     Ok((holder, group.iter().map(member).collect::<Result<_>>()?))
-}
-
-/// Returns when `server` may first take over these volumes: a server with a copy can extend the writer's lease by promising not
-/// to take over. Returns `None` if the server does not respond or lacks one of the copies.
-async fn promise_expiry(control: &Control, members: &[&Volume], server: &Name) -> Option<Timestamp> {
-    let mut end = Timestamp(0);
-    for member in members {
-        let seen = inspect(control, server, &member.name).await.ok().filter(|seen| seen.has_copy)?;
-        end = end.max(Timestamp(clock::now().0.saturating_add_signed(seen.promised)));
-    }
-    Some(end)
 }
 
 fn candidate(state: &ClusterState, group: &Group, server: &Name, stopped: Timestamp) -> Option<Candidate> {

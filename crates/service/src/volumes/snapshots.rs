@@ -1,118 +1,105 @@
 //! Snapshots and clones of volumes. Snapshots exist only on the servers and are not recorded in the store.
 
-use super::{super::JsonResult, VolumeChangeQuery, changes, details, state_with_reports, summary_only};
-use crate::{
-    Control,
-    admit::volume as admit,
-    clock,
-    volumes::{call_agent, inspect, record_event},
-};
+use super::{Selector, Volumes, summary_only};
+use admit::{Actor, volume as admission};
 use api::{
-    ClusterState, Error, Name, Result,
-    view::{ChangeSummary, VolumeView},
+    Error, Name, Result,
+    cluster::event::EventReason,
+    view::ChangeSummary,
     volume::{
         VolumeSnapshot,
         agent_request::{Origin, Snapshots},
         request::{CloneVolume, NewVolume, NewVolumeSnapshot},
     },
 };
-use axum::{
-    Json,
-    extract::{Path, Query, State},
-};
-use wire::server::Body;
+use cluster::clock;
 
-fn snapshot_order(volume: &str, name: &str) -> Snapshots {
+/// Returns the request that names one snapshot of one volume to an agent.
+pub(super) fn snapshot_order(volume: &str, name: &str) -> Snapshots {
     Snapshots { volumes: [volume.to_owned()].into(), name: name.to_owned(), expire: None }
 }
 
-async fn find_volume(control: &Control, volume: &str, query: &VolumeChangeQuery) -> Result<(ClusterState, VolumeView)> {
-    let cluster = state_with_reports(control).await;
-    admit::find(&cluster, volume, query.server.as_ref()).map(|view| (cluster, view))
-}
-
-/// Returns the server that has a snapshot, which may be one that held the volume earlier.
-async fn locate(control: &Control, volume: &str, name: &str, query: &VolumeChangeQuery) -> Result<Name> {
-    let (cluster, view) = find_volume(control, volume, query).await?;
-    admit::check_not_busy(&cluster, volume)?;
-    let all = details(control, &cluster, view.clone()).await.snapshots;
-    let servers = all.into_iter().filter(|one| one.snapshot.name == name).map(|one| one.server);
-    let meant = servers.filter(|server| query.server.as_ref().is_none_or(|asked| asked == server));
-    meant.max_by_key(|server| view.server.as_ref() == Some(server)).ok_or_else(|| {
-        let missing = Error::not_found(api::error::sanitise_message(format!("volume {volume} has no snapshot {name}")));
-        admit::snapshot_server(&cluster, &view).err().unwrap_or(missing.hint(format!("see: roost volume snapshots {volume}")))
-    })
-}
-
-pub async fn create(
-    State(control): State<Control>,
-    Path(volume): Path<String>,
-    Query(query): Query<VolumeChangeQuery>,
-    Body(asked): Body<NewVolumeSnapshot>,
-) -> JsonResult<VolumeSnapshot> {
-    let (cluster, view) = find_volume(&control, &volume, &query).await?;
-    let server = admit::snapshot_server(&cluster, &view)?;
-    let all = details(&control, &cluster, view).await.snapshots;
-    let is_free = |name: &String| all.iter().all(|one| one.snapshot.name != *name);
-    let name = asked.name.or_else(|| (0..=all.len()).map(|number| format!("snap{number}")).find(is_free)).unwrap_or_default();
-    admit::check_name("snapshot", &name)?;
-    if !is_free(&name) {
-        return Err(Error::conflict(format!("volume {volume} has a snapshot {name} already")).into());
+impl Volumes {
+    /// Returns the server that has a snapshot, which may be one that held the volume earlier.
+    async fn locate(&self, selector: &Selector, name: &str) -> Result<Name> {
+        let (volume, (state, view)) = (&selector.name, self.find(selector).await?);
+        admission::check_not_busy(&state, volume)?;
+        let all = self.details(&state, view.clone()).await.snapshots;
+        let servers = all.into_iter().filter(|one| one.snapshot.name == name).map(|one| one.server);
+        let meant = servers.filter(|server| selector.server.as_ref().is_none_or(|asked| asked == server));
+        meant.max_by_key(|server| view.server.as_ref() == Some(server)).ok_or_else(|| {
+            let missing = Error::not_found(api::error::sanitise_message(format!("volume {volume} has no snapshot {name}")));
+            let missing = missing.hint(format!("see: roost volume snapshots {volume}"));
+            admission::snapshot_server(&state, &view).err().unwrap_or(missing)
+        })
     }
-    if !query.dry_run {
-        call_agent::<()>(&control, &server, "snapshot", &Snapshots { expire: asked.expire, ..snapshot_order(&volume, &name) })
-            .await?;
-    }
-    let taken = clock::now();
-    Ok(Json(VolumeSnapshot { name, taken, expires: asked.expire.map(|kept| taken.after(kept)), scheduled: false }))
-}
 
-pub async fn remove(
-    State(control): State<Control>,
-    Path((volume, name)): Path<(String, String)>,
-    Query(query): Query<VolumeChangeQuery>,
-) -> JsonResult<ChangeSummary> {
-    let server = locate(&control, &volume, &name, &query).await?;
-    if !query.dry_run {
-        call_agent::<()>(&control, &server, "forget", &snapshot_order(&volume, &name)).await?;
-    }
-    Ok(Json(summary_only(format!("delete snapshot {volume}@{name} on {server}"))))
-}
-
-pub async fn restore(
-    State(control): State<Control>,
-    Path((volume, name)): Path<(String, String)>,
-    Query(query): Query<VolumeChangeQuery>,
-) -> JsonResult<ChangeSummary> {
-    let server = locate(&control, &volume, &name, &query).await?;
-    let (cluster, view) = find_volume(&control, &volume, &query).await?;
-    let holder = admit::snapshot_server(&cluster, &view)?;
-    if holder != server {
-        let error = Error::conflict(format!("snapshot {name} is on {server}, and volume {volume} is on {holder}"));
-        return Err(error.hint(format!("restore it beside with --as, or first: roost volume move {volume} {server}")).into());
-    }
-    if !query.dry_run {
-        call_agent::<()>(&control, &server, "restore", &snapshot_order(&volume, &name)).await?;
-        record_event(&control, &volume, format!("restored from snapshot {name}"));
-    }
-    let mut said = summary_only(format!("restore volume {volume} from snapshot {name}"));
-    said.summary.extend(view.used_by.iter().map(|user| format!("{user} is restarted if it runs")));
-    Ok(Json(said))
-}
-
-pub async fn clone(
-    State(control): State<Control>,
-    Path(volume): Path<String>,
-    Query(query): Query<VolumeChangeQuery>,
-    Body(asked): Body<CloneVolume>,
-) -> JsonResult<ChangeSummary> {
-    let server = match &asked.snapshot {
-        Some(name) => locate(&control, &volume, name, &query).await?,
-        None => {
-            find_volume(&control, &volume, &query).await.and_then(|(cluster, view)| admit::snapshot_server(&cluster, &view))?
+    /// Takes a snapshot on the server that holds the volume.
+    pub async fn take_snapshot(
+        &self,
+        _actor: &Actor,
+        selector: &Selector,
+        asked: NewVolumeSnapshot,
+        dry_run: bool,
+    ) -> Result<VolumeSnapshot> {
+        let (volume, (state, view)) = (&selector.name, self.find(selector).await?);
+        let server = admission::snapshot_server(&state, &view)?;
+        let all = self.details(&state, view).await.snapshots;
+        let is_free = |name: &String| all.iter().all(|one| one.snapshot.name != *name);
+        let name = asked.name.or_else(|| (0..=all.len()).map(|number| format!("snap{number}")).find(is_free)).unwrap_or_default();
+        admission::check_name("snapshot", &name)?;
+        if !is_free(&name) {
+            return Err(Error::conflict(format!("volume {volume} has a snapshot {name} already")));
         }
-    };
-    let storage = inspect(&control, &server, &volume).await?.storage;
-    let new = NewVolume { name: asked.name, server: Some(server), storage, ..NewVolume::default() };
-    Ok(Json(changes::create(&control, &new, Some(Origin { volume, snapshot: asked.snapshot }), query.dry_run).await?))
+        if !dry_run {
+            let order = Snapshots { expire: asked.expire, ..snapshot_order(volume, &name) };
+            self.call_agent::<()>(&server, "snapshot", &order).await?;
+        }
+        let taken = clock::now();
+        Ok(VolumeSnapshot { name, taken, expires: asked.expire.map(|kept| taken.after(kept)), scheduled: false })
+    }
+
+    /// Deletes a snapshot on the server that has it.
+    pub async fn delete_snapshot(&self, _actor: &Actor, selector: &Selector, name: &str, dry_run: bool) -> Result<ChangeSummary> {
+        let (volume, server) = (&selector.name, self.locate(selector, name).await?);
+        if !dry_run {
+            self.call_agent::<()>(&server, "forget", &snapshot_order(volume, name)).await?;
+        }
+        Ok(summary_only(format!("delete snapshot {volume}@{name} on {server}")))
+    }
+
+    /// Replaces a volume's data with a snapshot, which must be on the server that holds the volume.
+    pub async fn restore_snapshot(&self, actor: &Actor, selector: &Selector, name: &str, dry_run: bool) -> Result<ChangeSummary> {
+        let (volume, server) = (&selector.name, self.locate(selector, name).await?);
+        let (state, view) = self.find(selector).await?;
+        let holder = admission::snapshot_server(&state, &view)?;
+        if holder != server {
+            let error = Error::conflict(format!("snapshot {name} is on {server}, and volume {volume} is on {holder}"));
+            return Err(error.hint(format!("restore it beside with --as, or first: roost volume move {volume} {server}")));
+        }
+        if !dry_run {
+            self.call_agent::<()>(&server, "restore", &snapshot_order(volume, name)).await?;
+            self.record_event(actor, volume, EventReason::Restored, format!("restored from snapshot {name}"));
+        }
+        let mut said = summary_only(format!("restore volume {volume} from snapshot {name}"));
+        said.summary.extend(view.used_by.iter().map(|user| format!("{user} is restarted if it runs")));
+        Ok(said)
+    }
+
+    /// Creates a volume from another one or from one of its snapshots, on the server that has that data.
+    pub async fn clone_volume(
+        &self,
+        actor: &Actor,
+        selector: &Selector,
+        asked: CloneVolume,
+        dry_run: bool,
+    ) -> Result<ChangeSummary> {
+        let server = match &asked.snapshot {
+            Some(name) => self.locate(selector, name).await?,
+            None => self.find(selector).await.and_then(|(state, view)| admission::snapshot_server(&state, &view))?,
+        };
+        let storage = self.inspect(&server, &selector.name).await?.storage;
+        let new = NewVolume { name: asked.name, server: Some(server), storage, ..NewVolume::default() };
+        self.create_volume(actor, &new, Some(Origin { volume: selector.name.clone(), snapshot: asked.snapshot }), dry_run).await
+    }
 }

@@ -145,8 +145,7 @@ fn is_labelled(view: &VolumeView, label: &str) -> bool {
     view.record.as_ref().is_some_and(|record| filter::has_label(&record.labels, label))
 }
 
-/// Runs `roost volume prune`. As in Docker, named volumes are deleted only with `--all`. The manager checks again that each
-/// volume is unused before deleting it.
+/// Runs `roost volume prune`. As in Docker, named volumes are deleted only with `--all`.
 async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     if let Some(PairArg(key, _)) = args.filter.iter().find(|filter| filter.0 != "label") {
         return Err(Error::usage(format!("volumes cannot be pruned by {key}: use label=key, or label=key=value")));
@@ -155,18 +154,5 @@ async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
         message::note("unnamed volumes are deleted with their containers; add --all to delete named volumes that nothing uses");
         return Ok(0);
     }
-    let mut unused: Vec<VolumeView> = client.get(path::VOLUMES).await?;
-    unused.retain(|view| {
-        view.used_by.is_empty() && !view.is_whole_share() && args.filter.iter().all(|filter| is_labelled(view, &filter.1))
-    });
-    if !args.force && !args.change.dry_run && !unused.is_empty() {
-        let names = unused.iter().map(|view| view.name.as_str()).collect::<Vec<_>>().join(", ");
-        return Err(Error::usage(format!("this deletes {names} with all data and snapshots")).hint("to do it, add --force"));
-    }
-    let mut all = Batch::default();
-    for VolumeView { name, server, .. } in &unused {
-        let outcome = send_change(client, Route::delete(&volume_path(name, "", server.as_ref())), &(), &args.change).await;
-        all.record_code(outcome.and_then(|dry| dry.map_or_else(|| output::print(&format!("{name}\n")).map(|()| 0), Ok)))?;
-    }
-    Ok(all.exit_code())
+    crate::command::prune::prune_volumes(client, &args.filter, args.force, args.change.dry_run).await
 }

@@ -116,7 +116,9 @@ fn format_details(details: &VolumeDetails) -> String {
         ("last move", record.move_error.map(|error| error.message)),
     ];
     let problems = details.problems.iter().map(|problem| ("problem", Some(problem.clone())));
-    lines.into_iter().chain(problems).filter_map(|(key, value)| Some(format!("{key:<11}{}\n", value?))).collect()
+    let text: String =
+        lines.into_iter().chain(problems).filter_map(|(key, value)| Some(format!("{key:<11}{}\n", value?))).collect();
+    text + &output::metadata::lines(view.metadata.as_ref(), 11)
 }
 
 /// A volume with Docker's field names.

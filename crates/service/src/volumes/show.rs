@@ -1,0 +1,75 @@
+//! Lists volumes, and shows one with the live state that its servers report.
+
+use super::{Selector, Volumes, failover::failover_problems};
+use api::{
+    ClusterState, Name, Result, Target,
+    view::{Explanation, VolumeView},
+    volume::request::{SnapshotOnServer, VolumeDetails},
+};
+
+impl Volumes {
+    /// Returns every volume that has a record or that a server has reported.
+    pub async fn list(&self) -> Vec<VolumeView> {
+        admit::volume::views(&self.state_with_reports().await)
+    }
+
+    /// Returns a volume with its snapshots and problems.
+    pub async fn show(&self, volume: &Selector) -> Result<VolumeDetails> {
+        let (state, view) = self.find(volume).await?;
+        Ok(self.details(&state, view).await)
+    }
+
+    /// Adds the problems of a container's or job's volumes to the output of `roost why`.
+    pub fn add_problems(&self, state: &ClusterState, target: &Target, mut why: Explanation) -> Explanation {
+        let job = state.jobs.get(&target.name).map(|job| &job.template);
+        let template = job.or(state.containers.get(&target.name).map(|spec| &spec.template));
+        let troubles =
+            |name| self.tracker.errors(name).into_iter().chain(admit::volume::moves::misplaced_data_error(state, name));
+        for trouble in template.into_iter().flat_map(|template| template.volumes()).flat_map(troubles) {
+            why.facts.push(trouble.message);
+            why.fix = trouble.hint.or(why.fix);
+        }
+        why
+    }
+
+    /// Finds a volume, and returns it with the state in which it was found.
+    pub(super) async fn find(&self, volume: &Selector) -> Result<(ClusterState, VolumeView)> {
+        let state = self.state_with_reports().await;
+        admit::volume::find(&state, &volume.name, volume.server.as_ref()).map(|view| (state, view))
+    }
+
+    pub(super) async fn details(&self, state: &ClusterState, view: VolumeView) -> VolumeDetails {
+        let (name, record) = (view.name.clone(), view.record.clone().unwrap_or_default());
+        let troubles = self.tracker.errors(&name).into_iter().flat_map(|error| [error.message].into_iter().chain(error.hint));
+        let mut details = VolumeDetails {
+            capabilities: record.capabilities(),
+            path: None,
+            free: None,
+            ready: view.server.is_none(),
+            snapshots: Vec::new(),
+            progress: record.moving.as_ref().and_then(|_| self.tracker.with_entry(&name, |tracked| tracked.progress)),
+            problems: troubles.chain(failover_problems(state, &record)).collect(),
+            view,
+        };
+        for server in servers(state, &details.view) {
+            let is_holder = details.view.server.as_ref() == Some(&server);
+            let seen = self.inspect(&server, &name).await;
+            let Ok(seen) = seen.map_err(|error| details.problems.extend(is_holder.then_some(error.message))) else { continue };
+            if is_holder {
+                details.ready = details.view.record.is_none() || seen.held == Some(record.epoch);
+                (details.path, details.free) = (Some(seen.path), seen.free);
+            }
+            details.problems.extend(seen.problem);
+            let snapshots = seen.snapshots.into_iter().map(|snapshot| SnapshotOnServer { snapshot, server: server.clone() });
+            details.snapshots.extend(snapshots);
+        }
+        details.snapshots.sort_by_key(|one| one.snapshot.taken);
+        details
+    }
+}
+
+/// Returns the servers that may have files of a volume. The server that currently holds the volume comes last.
+pub(super) fn servers(state: &ClusterState, view: &VolumeView) -> Vec<Name> {
+    let others = view.record.iter().flat_map(|record| record.servers()).filter(|server| Some(*server) != view.server.as_ref());
+    others.chain(&view.server).filter(|server| state.servers.contains_key(*server)).cloned().collect()
+}
