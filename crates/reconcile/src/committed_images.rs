@@ -1,11 +1,13 @@
 //! Deletes the images that were committed for clones and jobs, a while after the last container or job that uses them is gone.
 
-use crate::{
-    Control, admit,
-    http::{remove_unused_content, write},
+use admit::Actor;
+use base::{
+    reconcile::Outcome,
+    supervise::{Scope, Signal},
+    sync::IgnorePoison as _,
 };
-use api::{ClusterState, cluster::store_key, image::COMMIT_IMAGE_PREFIX};
-use base::{reconcile::Outcome, supervise::Signal, sync::IgnorePoison as _};
+use cluster::Cluster;
+use service::images::{Images, commit::unused_images};
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 /// The interval between two passes.
@@ -13,34 +15,31 @@ const PERIOD: Duration = Duration::from_secs(15);
 /// How long an image must be unused before it is deleted. Instances that are being removed still use its files.
 const UNUSED_GRACE: Duration = Duration::from_secs(60);
 
+const ACTOR: Actor = Actor::system("commits");
+
 /// The time at which this process first saw each image unused.
 type UnusedSince = Mutex<BTreeMap<String, tokio::time::Instant>>;
 
-pub fn start(control: &Control) {
-    let (control_task, signal) = (control.clone(), Signal::new());
+pub fn start(scope: &Scope, cluster: &Cluster, images: &Images) {
+    let (cluster, images, signal) = (cluster.clone(), images.clone(), Signal::new());
     let idle = UnusedSince::default();
-    control
-        .scope
-        .component("commits", async move { base::reconcile::run(&signal, PERIOD, || delete_unused(&control_task, &idle)).await });
+    scope.component(
+        "commits",
+        async move { base::reconcile::run(&signal, PERIOD, || delete_unused(&cluster, &images, &idle)).await },
+    );
 }
 
-async fn delete_unused(control: &Control, unused_since: &UnusedSince) -> Outcome {
-    let state = control.cache.current().state;
+async fn delete_unused(cluster: &Cluster, images: &Images, unused_since: &UnusedSince) -> Outcome {
+    let state = cluster.state();
     let due = expired_images(&unused_images(&state), &mut unused_since.lock().ignore_poison(), base::env::timer());
     let mut outcome = Outcome::Done;
     for name in due {
-        if let Err(error) = remove(control, &name).await {
+        if let Err(error) = images.delete_unused_commit(&ACTOR, &name).await {
             tracing::warn!(%name, %error, "cannot remove an unused image");
             outcome = Outcome::Failed;
         }
     }
     outcome
-}
-
-/// Returns the names of the committed images that no container or job needs, in any revision that it could roll back to.
-fn unused_images(state: &ClusterState) -> Vec<String> {
-    let ours = state.images.values().filter(|record| record.is_internal() && record.name.starts_with(COMMIT_IMAGE_PREFIX));
-    ours.filter(|record| admit::image::needed_by(state, &record.digest).is_none()).map(|record| record.name.clone()).collect()
 }
 
 /// Updates `unused_since`, and returns the images that have been unused for at least [`UNUSED_GRACE`].
@@ -52,23 +51,6 @@ fn expired_images(
     unused_since.retain(|name, _| unneeded.contains(name));
     let since = unneeded.iter().map(|name| (name, *unused_since.entry(name.clone()).or_insert(now)));
     since.filter(|(_, since)| now.saturating_duration_since(*since) >= UNUSED_GRACE).map(|(name, _)| name.clone()).collect()
-}
-
-async fn remove(control: &Control, name: &str) -> api::Result<()> {
-    let key = format!("{}{name}", store_key::IMAGES);
-    let digest = control.cache.current().state.images.get(name).map(|record| record.digest.clone());
-    write::change(control, false, |cached| {
-        if unused_images(&cached.state).iter().any(|other| other == name) {
-            Ok(write::Decision::with_summary(format!("delete image {name}")).delete(cached, key.clone()))
-        } else {
-            Ok(write::Decision::unchanged(format!("image {name} is needed")))
-        }
-    })
-    .await?;
-    if let Some(digest) = digest {
-        remove_unused_content(control, &digest).await;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

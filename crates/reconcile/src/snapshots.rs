@@ -1,21 +1,17 @@
 //! Takes the scheduled snapshots of containers, and deletes snapshots that have expired.
 
-use crate::{
-    Control, admit, clock,
-    http::{
-        commits,
-        write::{Decision, DryRun, change},
-    },
-    state_cache::CachedState,
-};
+use admit::Actor;
 use api::{
     Name, Result, Span, Timestamp,
-    cluster::{event::ObjectKind, store_key},
+    cluster::event::EventReason,
     image::{EXPIRE_LABEL, ImageRecord},
+    object::{ObjectKind, ObjectRef},
     view::SnapshotRequest,
     volume::request::timestamped_name,
 };
-use base::reconcile::Outcome;
+use base::{reconcile::Outcome, supervise::Scope};
+use cluster::{CachedState, Cluster, clock};
+use service::commits::Commits;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::Mutex;
 
@@ -26,6 +22,8 @@ const RETRY_DELAY: Span = Span::seconds(300);
 /// The prefix of a scheduled snapshot's name, which is followed by its date.
 const PREFIX: &str = "auto";
 
+const ACTOR: Actor = Actor::system("snapshots");
+
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Action {
     /// Delete the expired snapshot with this image name.
@@ -35,15 +33,15 @@ enum Action {
     Unschedule(Name),
 }
 
-pub fn start(control: &Control) {
-    let (own, postponed) = (control.clone(), Mutex::default());
-    control.scope.component("snapshots", async move {
-        base::reconcile::run(&own.wake_planner, PERIOD, || run_due_action(&own, &postponed)).await
+pub fn start(scope: &Scope, cluster: &Cluster, commits: &Commits) {
+    let (cluster, commits, postponed) = (cluster.clone(), commits.clone(), Mutex::default());
+    scope.component("snapshots", async move {
+        base::reconcile::run(cluster.changed(), PERIOD, || run_due_action(&cluster, &commits, &postponed)).await
     });
 }
 
-async fn run_due_action(control: &Control, postponed: &Mutex<BTreeMap<Action, Timestamp>>) -> Outcome {
-    let (cached, now, mut postponed) = (control.cache.current(), clock::now(), postponed.lock().await);
+async fn run_due_action(cluster: &Cluster, commits: &Commits, postponed: &Mutex<BTreeMap<Action, Timestamp>>) -> Outcome {
+    let (cached, now, mut postponed) = (cluster.cached(), clock::now(), postponed.lock().await);
     postponed.retain(|_, until| *until > now);
     let next = pending_actions(&cached)
         .into_iter()
@@ -51,12 +49,13 @@ async fn run_due_action(control: &Control, postponed: &Mutex<BTreeMap<Action, Ti
         .min();
     let Some((due, chore)) = next else { return Outcome::Done };
     if due <= now {
-        let pause = perform(control, &cached, &chore).await.unwrap_or_else(|error| {
-            let (noun, name) = match &chore {
-                Action::Expire(image) => (ObjectKind::Image, image.as_str()),
-                Action::Take(name) | Action::Unschedule(name) => (ObjectKind::Container, name.as_str()),
+        let pause = perform(commits, &cached, &chore).await.unwrap_or_else(|error| {
+            let object = match &chore {
+                Action::Expire(image) => ObjectRef::new(ObjectKind::Image, image),
+                Action::Take(name) | Action::Unschedule(name) => ObjectRef::new(ObjectKind::Container, name),
             };
-            control.events.record(noun, name, format!("a snapshot was not taken or deleted in time: {error}"));
+            let message = format!("a snapshot was not taken or deleted in time: {error}");
+            cluster.record(&ACTOR, object, EventReason::SnapshotFailed, message);
             RETRY_DELAY
         });
         postponed.insert(chore, now.after(pause));
@@ -88,11 +87,11 @@ fn pending_actions(cached: &CachedState) -> Vec<(Timestamp, Action)> {
 
 /// Performs a snapshot action. Returns the minimum delay before the action may run again, which applies even if the clock of the
 /// container's server is behind.
-async fn perform(control: &Control, cached: &CachedState, action: &Action) -> Result<Span> {
+async fn perform(commits: &Commits, cached: &CachedState, action: &Action) -> Result<Span> {
     match action {
         Action::Expire(image) => {
             if let Some(image) = cached.state.images.get(image) {
-                commits::delete_snapshot(control, image, DryRun::default()).await?;
+                commits.delete_snapshot(&ACTOR, image, false).await?;
             }
         }
         Action::Take(name) => {
@@ -107,13 +106,9 @@ async fn perform(control: &Control, cached: &CachedState, action: &Action) -> Re
                 pause: true,
                 dry_run: false,
             };
-            let taking = commits::PendingSnapshot::admit(cached, &name.as_str().parse()?, &request)?;
-            return taking.create(control, &tokio::sync::mpsc::channel(1).0).await.map(|_| schedule.every);
+            return commits.take_snapshot(&ACTOR, &name.as_str().parse()?, &request).await.map(|_| schedule.every);
         }
-        Action::Unschedule(name) => {
-            change(control, false, |_| Ok(Decision::default().delete(cached, store_key::for_name(store_key::SCHEDULES, name))))
-                .await?;
-        }
+        Action::Unschedule(name) => commits.delete_stale_schedule(&ACTOR, name).await?,
     }
     Ok(Span(0))
 }

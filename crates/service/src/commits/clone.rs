@@ -1,47 +1,28 @@
 //! Clones containers. A clone gets copies of the original's volumes under new names.
 
-use super::{
-    super::{
-        containers::find_standalone,
-        images::{self, stream_image_task},
-        transfers::steps,
-        volumes::{create_volume, delete_volume},
-        write::{Decision, change, state_with_liveness, wait_for_reports, wait_until_planned},
-    },
-    image_key, state_with_image,
-};
+use super::{Accepted, Commits};
 use crate::{
-    Control, admit,
-    clock::now,
-    image_commit::{self, Progress, Subject},
-    state_cache::CachedState,
-    volumes,
+    containers::find_standalone,
+    images::{
+        Progress,
+        commit::{Subject, resolve_subject},
+    },
+    transfers,
 };
+use admit::{Actor, committed_image};
 use api::{
-    ClusterState, Error, InstanceId, Result,
+    ClusterState, Error, Result, Target,
     cluster::{
-        server::Liveness,
-        store_key,
+        event::EventReason,
         transfer::{Transfer, TransferRequest},
     },
     image::ImageRecord,
     spec::{ContainerSpec, Offers, Power},
-    view::{ChangeSummary, CloneRequest},
+    view::CloneRequest,
     volume::{agent_request::Origin, request::NewVolume},
 };
-use axum::{
-    Json,
-    extract::{Path, State},
-    response::{IntoResponse as _, Response},
-};
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-};
-use wire::server::{ApiError, Body};
+use cluster::{CachedState, clock::now};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// A requested clone, with the spec and volume names derived from the original.
 struct ClonePlan {
@@ -53,29 +34,86 @@ struct ClonePlan {
     volumes: BTreeMap<String, String>,
 }
 
-pub async fn clone(
-    State(control): State<Control>,
-    Path(target): Path<String>,
-    Body(request): Body<CloneRequest>,
-) -> Result<Response, ApiError> {
-    wait_for_reports(&control).await;
-    let state = state_with_liveness(&control).await;
-    let clone_plan = ClonePlan::new(&state, image_commit::resolve_subject(&state, &target.parse()?)?, request);
-    // Reject an invalid request before any files are read.
-    let by_transfer = clone_plan.transfer(&control.cache.current())?.is_some();
-    if !by_transfer {
-        clone_plan.check_commit(&state)?;
-    }
-    if clone_plan.request.dry_run {
-        return Ok(Json(ChangeSummary { revision: 0, unchanged: false, summary: clone_plan.summary(&state) }).into_response());
-    }
-    Ok(stream_image_task(&control.clone(), move |progress| async move {
-        if by_transfer {
-            Box::pin(clone_plan.by_transfer(&control)).await
-        } else {
-            Box::pin(clone_plan.by_commit(&control, &progress)).await
+impl Commits {
+    /// Creates a container from another container's current files and volumes.
+    pub async fn clone_container(&self, actor: &Actor, target: &Target, request: CloneRequest) -> Result<Accepted> {
+        self.cluster.wait_for_reports().await;
+        let state = self.cluster.state_with_liveness().await;
+        let clone = ClonePlan::new(&state, resolve_subject(&state, target)?, request);
+        // Reject an invalid request before any files are read.
+        let by_transfer = clone.transfer(&self.cluster.cached())?.is_some();
+        if !by_transfer {
+            clone.check_commit(&state)?;
         }
-    }))
+        if clone.request.dry_run {
+            return Ok(Accepted::dry_run(clone.summary(&state)));
+        }
+        let (commits, actor) = (self.clone(), actor.clone());
+        Ok(Accepted::Started(self.images.stream_image_task(|progress| async move {
+            if by_transfer {
+                Box::pin(commits.clone_by_transfer(&actor, &clone)).await
+            } else {
+                Box::pin(commits.clone_by_commit(&actor, &clone, &progress)).await
+            }
+        })))
+    }
+
+    /// Clones the container by running a transfer to completion. Returns the original's image, which the clone uses too.
+    async fn clone_by_transfer(&self, actor: &Actor, clone: &ClonePlan) -> Result<ImageRecord> {
+        let state = self.cluster.state();
+        let started = self.cluster.transact_with(actor, false, |txn| {
+            let removed = || Error::conflict(format!("{} is just being removed", clone.subject.name));
+            let transfer = clone.transfer(&txn.cached())?.ok_or_else(removed)?;
+            transfers::stage_start(txn, &transfer)?;
+            Ok(transfer.view.id)
+        });
+        let (id, _) = started.await?;
+        self.transfers.outcome(id).await?;
+        image_of(&state, &clone.subject)
+    }
+
+    /// Commits the original to an image and clones its volumes on its server. On failure, the copied volumes are deleted.
+    async fn clone_by_commit(&self, actor: &Actor, clone: &ClonePlan, progress: &Progress) -> Result<ImageRecord> {
+        let _blocker = self.images.block_pruning().await;
+        let image = self.images.commit_with_generated_name(&clone.subject, clone.request.pause, progress).await?;
+        let mut copies = Vec::new();
+        let mut outcome = self.copy_volumes(actor, clone, &mut copies).await;
+        if outcome.is_ok() {
+            outcome = self.store_clone(actor, &clone.spec, &image).await;
+        }
+        let Err(failure) = outcome else { return Ok(image) };
+        for copy in &copies {
+            if let Err(error) = self.volumes.delete_volume(actor, copy, None, false).await {
+                self.volumes.record_event(actor, copy, EventReason::CleanupFailed, format!("is left of a failed clone: {error}"));
+            }
+        }
+        Err(failure)
+    }
+
+    async fn copy_volumes(&self, actor: &Actor, clone: &ClonePlan, copies: &mut Vec<String>) -> Result<()> {
+        let server = &clone.subject.server;
+        for (original, copy) in &clone.volumes {
+            let storage = self.volumes.inspect(server, original).await?.storage;
+            let new = NewVolume { name: copy.clone(), server: Some(server.clone()), storage, ..NewVolume::default() };
+            self.volumes.create_volume(actor, &new, Some(Origin { volume: original.clone(), snapshot: None }), false).await?;
+            copies.push(copy.clone());
+        }
+        Ok(())
+    }
+
+    /// Stores the clone and its image in one commit.
+    async fn store_clone(&self, actor: &Actor, spec: &ContainerSpec, image: &ImageRecord) -> Result<()> {
+        let spec = ContainerSpec { template: committed_image::with_image(&spec.template, image), ..spec.clone() };
+        let stored = self.cluster.transact(actor, false, |txn| {
+            txn.put(image)?;
+            let spec = admit::container::prepare(&txn.state(), spec.clone(), txn.now())?;
+            txn.require_placement(&spec.name);
+            txn.put(&spec)
+        });
+        stored.await?;
+        self.cluster.wait_until_planned(&spec.name).await;
+        Ok(())
+    }
 }
 
 impl ClonePlan {
@@ -134,26 +172,6 @@ impl ClonePlan {
         admit::transfer::check(&cached.state, &transfer, now()).map(|()| Some(transfer))
     }
 
-    /// Clones the container by running a transfer to completion. Returns the original's image, which the clone uses too.
-    async fn by_transfer(&self, control: &Control) -> Result<ImageRecord> {
-        let (state, id) = (control.cache.current().state, AtomicU64::new(0));
-        let decide = |cached: &CachedState| {
-            let removed = || Error::conflict(format!("{} is just being removed", self.subject.name));
-            let transfer = self.transfer(cached)?.ok_or_else(removed)?;
-            id.store(transfer.view.id.0, Ordering::Relaxed);
-            steps::start(cached, &transfer)
-        };
-        change(control, false, decide).await?;
-        let (id, mut worlds) = (InstanceId(id.load(Ordering::Relaxed)).to_string(), control.cache.subscribe());
-        loop {
-            let outcome = transfer_outcome(&worlds.borrow_and_update(), &id);
-            match outcome {
-                Some(outcome) => return outcome.and_then(|()| image_of(&state, &self.subject)),
-                None => worlds.changed().await.map_err(|_| Error::unreachable("the manager is stopping"))?,
-            }
-        }
-    }
-
     fn check_commit(&self, state: &ClusterState) -> Result<()> {
         let (name, from, server) = (&self.spec.name, &self.subject.name, &self.subject.server);
         for (original, copy) in &self.volumes {
@@ -167,58 +185,6 @@ impl ClonePlan {
         }
         admit::container::create(state, self.spec.clone(), now()).map(drop)
     }
-
-    /// Commits the original to an image and clones its volumes on its server. On failure, the copied volumes are deleted.
-    async fn by_commit(&self, control: &Control, progress: &Progress) -> Result<ImageRecord> {
-        let _coming = images::block_pruning(control).await;
-        let image = image_commit::commit_with_generated_name(control, &self.subject, self.request.pause, progress).await?;
-        let mut copies = Vec::new();
-        let mut outcome = self.copy_volumes(control, &mut copies).await;
-        if outcome.is_ok() {
-            outcome = self.store(control, &image).await;
-        }
-        let Err(failure) = outcome else { return Ok(image) };
-        for copy in &copies {
-            if let Err(error) = delete_volume(control, copy, None, false).await {
-                volumes::record_event(control, copy, format!("is left of a failed clone: {error}"));
-            }
-        }
-        Err(failure)
-    }
-
-    async fn copy_volumes(&self, control: &Control, copies: &mut Vec<String>) -> Result<()> {
-        let server = &self.subject.server;
-        for (original, copy) in &self.volumes {
-            let storage = volumes::inspect(control, server, original).await?.storage;
-            let new = NewVolume { name: copy.clone(), server: Some(server.clone()), storage, ..NewVolume::default() };
-            create_volume(control, &new, Some(Origin { volume: original.clone(), snapshot: None }), false).await?;
-            copies.push(copy.clone());
-        }
-        Ok(())
-    }
-
-    async fn store(&self, control: &Control, image: &ImageRecord) -> Result<()> {
-        let spec = ContainerSpec { template: image_commit::with_image(&self.spec.template, image), ..self.spec.clone() };
-        let made = change(control, false, |cached| {
-            let spec = admit::container::create(&state_with_image(&cached.state, image), spec.clone(), now())?;
-            let decision =
-                Decision::with_summary(format!("make container {}", spec.name)).put(cached, image_key(image), image)?;
-            decision.put(cached, store_key::for_name(store_key::CONTAINERS, &spec.name), &spec)
-        });
-        made.await?;
-        wait_until_planned(control, &spec.name).await;
-        Ok(())
-    }
-}
-
-/// Returns a transfer's result, or `None` while it is running. A failed transfer counts as ended if its cleanup is waiting for a
-/// lost server.
-fn transfer_outcome(cached: &CachedState, id: &str) -> Option<Result<()>> {
-    let error = match cached.state.transfers.get(id) {
-        Some(open) => Some(open.view.error.clone().filter(|_| cached.state.liveness(&open.view.to) == Liveness::Lost)?),
-        None => cached.ended_transfers.get(id).and_then(|ended| ended.error.clone()),
-    };
-    Some(error.map_or(Ok(()), Err))
 }
 
 /// Returns the record of the image that a container runs. If no image name refers to it any more, the record holds only the

@@ -1,23 +1,17 @@
 //! Commits containers to images: sends the request to the container's server and names the resulting image.
 
-use crate::{Control, agents::with_server_name, proxy, view};
+use super::{Images, Progress};
+use crate::{agents::with_server_name, view};
+use admit::{Actor, committed_image::commit_image_name};
 use api::{
     ClusterState, Error, InstanceId, Kind, Name, Result, Target,
     cluster::server::Liveness,
-    image::{
-        COMMIT_IMAGE_PREFIX, COMMIT_LABEL, ConfigChange, HistoryLine, ImageProgress, ImageRecord, SNAPSHOT_IMAGE_PREFIX,
-        SNAPSHOT_LABEL,
-    },
+    image::{COMMIT_IMAGE_PREFIX, COMMIT_LABEL, ConfigChange, HistoryLine, ImageProgress, ImageRecord, SNAPSHOT_LABEL},
     path,
-    spec::{ImageRef, PodTemplate},
+    spec::PodTemplate,
     view::CommitOrder,
 };
-use axum::http::Method;
 use std::sync::Arc;
-use tokio::sync::mpsc;
-
-/// The channel for progress updates. Sending is harmless if the receiver is gone.
-pub type Progress = mpsc::Sender<ImageProgress>;
 
 /// A container that is to be committed.
 #[derive(Clone, Debug)]
@@ -33,7 +27,7 @@ pub struct Subject {
 
 /// Resolves a target to a container that can be committed. Fails if its server is lost or its pod has several containers.
 pub fn resolve_subject(state: &ClusterState, target: &Target) -> Result<Subject> {
-    let (owner, placement) = proxy::resolve(state, target)?;
+    let (owner, placement) = admit::target::resolve(state, target)?;
     if state.liveness(&placement.server) == Liveness::Lost {
         return Err(Error::unreachable(format!("server {} does not answer, and {target} is on it", placement.server)));
     }
@@ -47,25 +41,6 @@ pub fn resolve_subject(state: &ClusterState, target: &Target) -> Result<Subject>
     Ok(Subject { name, server: placement.server.clone(), id: placement.id, template: Arc::clone(template) })
 }
 
-/// Asks the container's server to create an image from it. The returned record has no name yet.
-pub async fn commit(control: &Control, subject: &Subject, order: &CommitOrder, progress: &Progress) -> Result<ImageRecord> {
-    let state = control.cache.current().state;
-    let agent = proxy::agent(control, &state, &subject.server)?;
-    let path = format!("{}/{}/commit", path::INSTANCES, subject.id);
-    let headers = [("content-type", "application/json".to_owned())];
-    let lines = agent.lines(Method::POST, &path, Some(crate::store_codec::encode(order)?), &headers).await;
-    let mut lines = lines.map_err(|error| with_server_name(&subject.server, error))?;
-    while let Some(line) = lines.next().await {
-        match line.map_err(|error| with_server_name(&subject.server, error))? {
-            ImageProgress::Done { image } => return Ok(*image),
-            ImageProgress::Failed { error } => return Err(error),
-            // A slow reader misses some progress lines, but never the final result.
-            line => drop(progress.try_send(line)),
-        }
-    }
-    Err(Error::new(Kind::Unreachable, format!("server {} went away while {} was read", subject.server, subject.name)))
-}
-
 /// Builds the commit request for the agent. Its labels record the source container and, for a snapshot, the snapshot's name.
 pub fn commit_order(subject: &Subject, snapshot: Option<&str>, pause: bool) -> CommitOrder {
     let mut labels = [(COMMIT_LABEL.to_owned(), subject.name.clone())].into_iter().collect::<std::collections::BTreeMap<_, _>>();
@@ -74,13 +49,51 @@ pub fn commit_order(subject: &Subject, snapshot: Option<&str>, pause: bool) -> C
     CommitOrder { container: None, pause, change: ConfigChange { execution: None, labels, history: vec![line] } }
 }
 
-/// Commits a container to an image with a generated name.
-pub async fn commit_with_generated_name(
-    control: &Control,
-    subject: &Subject,
-    pause: bool,
-    progress: &Progress,
-) -> Result<ImageRecord> {
-    let record = commit(control, subject, &commit_order(subject, None, pause), progress).await?;
-    Ok(ImageRecord { name: commit_image_name(&subject.name, &record.digest), ..record })
+impl Images {
+    /// Asks the container's server to create an image from it. The returned record has no name yet, so the caller must block
+    /// pruning until it has stored one.
+    pub async fn commit(&self, subject: &Subject, order: &CommitOrder, progress: &Progress) -> Result<ImageRecord> {
+        let agent = self.agents.of(&self.cluster.state(), &subject.server)?;
+        let path = format!("{}/{}/commit", path::INSTANCES, subject.id);
+        let mut lines = agent.post_lines(&path, order).await.map_err(|error| with_server_name(&subject.server, error))?;
+        while let Some(line) = lines.next().await {
+            match line.map_err(|error| with_server_name(&subject.server, error))? {
+                ImageProgress::Done { image } => return Ok(*image),
+                ImageProgress::Failed { error } => return Err(error),
+                // A slow reader misses some progress lines, but never the final result.
+                line => drop(progress.try_send(line)),
+            }
+        }
+        Err(Error::new(Kind::Unreachable, format!("server {} went away while {} was read", subject.server, subject.name)))
+    }
+
+    /// Like [`Self::commit`], and gives the record a generated name.
+    pub async fn commit_with_generated_name(&self, subject: &Subject, pause: bool, progress: &Progress) -> Result<ImageRecord> {
+        let record = self.commit(subject, &commit_order(subject, None, pause), progress).await?;
+        Ok(ImageRecord { name: commit_image_name(&subject.name, &record.digest), ..record })
+    }
+
+    /// Deletes a committed image and its content, if it is still one of the [`unused_images`].
+    pub async fn delete_unused_commit(&self, actor: &Actor, name: &str) -> Result<()> {
+        let deleted = self.cluster.transact_with(actor, false, |txn| {
+            let state = txn.state();
+            let Some(record) = state.images.get(name).filter(|record| is_unused_commit(&state, record)) else { return Ok(None) };
+            txn.remove(record)?;
+            Ok(Some(record.digest.clone()))
+        });
+        if let (Some(digest), _) = deleted.await? {
+            self.remove_unused_content(&digest).await;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the names of the committed images that no container or job needs, in any revision that it could roll back to.
+pub fn unused_images(state: &ClusterState) -> Vec<String> {
+    state.images.values().filter(|record| is_unused_commit(state, record)).map(|record| record.name.clone()).collect()
+}
+
+fn is_unused_commit(state: &ClusterState, record: &ImageRecord) -> bool {
+    let is_commit = record.is_internal() && record.name.starts_with(COMMIT_IMAGE_PREFIX);
+    is_commit && admit::image::needed_by(state, &record.digest).is_none()
 }

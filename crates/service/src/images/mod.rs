@@ -1,1 +1,57 @@
-//! Not written yet.
+//! The cluster's images. An image's content is in the content stores of agents, and its name is a record in the cluster's store.
+
+mod build;
+pub mod commit;
+mod content;
+mod copy;
+mod export;
+mod incoming;
+mod names;
+pub mod own_binary;
+mod prune;
+mod task;
+
+pub use content::PruneBlocker;
+pub use export::ExportSource;
+pub use incoming::{is_temporary, with_registry_settings};
+pub use names::with_metadata;
+pub use prune::{PruneLock, stage_unused_names};
+pub use task::{PROGRESS_BUFFER, Progress, ProgressLines, no_progress, stream_task};
+
+use crate::agents::{Agents, with_server_name};
+use api::{ClusterState, Name, Result, path};
+use base::supervise::Scope;
+use cluster::Cluster;
+use serde::{Serialize, de::DeserializeOwned};
+use std::sync::Arc;
+use tokio::sync::RwLock;
+use wire::client::Lines;
+
+/// The service for images. Cheap to clone.
+#[derive(Clone)]
+pub struct Images {
+    cluster: Cluster,
+    agents: Agents,
+    scope: Scope,
+    /// Held for reading while content arrives that has no name yet, and for writing while unused content is removed.
+    prune_lock: Arc<RwLock<()>>,
+}
+
+impl Images {
+    /// Creates the service. Work that outlives a request runs in `scope`.
+    pub fn new(cluster: &Cluster, agents: &Agents, scope: &Scope) -> Self {
+        Self { cluster: cluster.clone(), agents: agents.clone(), scope: scope.clone(), prune_lock: Arc::default() }
+    }
+
+    /// Starts long-running image work on a server's agent, and returns its stream of progress lines.
+    async fn start_on_agent<T: DeserializeOwned>(
+        &self,
+        state: &ClusterState,
+        server: &Name,
+        verb: &str,
+        request: &(impl Serialize + Sync),
+    ) -> Result<Lines<T>> {
+        let (agent, path) = (self.agents.of(state, server)?, format!("{}:{verb}", path::IMAGES));
+        agent.post_lines(&path, request).await.map_err(|error| with_server_name(server, error))
+    }
+}

@@ -1,33 +1,29 @@
 //! The image that contains the manager's own binary, which Roost's own containers run. It is created when the first one needs it.
 
-use super::{ImportQuery, IncomingImage, block_pruning, forward_archive};
-use crate::Control;
-use api::{Error, Result, resource::ROOST_IMAGE};
+use super::{Images, no_progress};
+use admit::Actor;
+use api::{Error, Result, image::ImageRecord, resource::ROOST_IMAGE};
 use base::supervise::Scope;
+use cluster::Transaction;
 use std::{collections::BTreeSet, fs, io, os::unix::fs::MetadataExt as _};
 use tarball::write::{Archive, Meta};
-use tokio::sync::mpsc;
 
 /// Where Debian and Red Hat systems keep their trusted CAs.
 const CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
-/// Creates the image that contains this binary, unless the existing one was created after the binary was installed. Existing
-/// containers keep their image.
-pub async fn ensure_image(control: &Control) -> Result<()> {
-    let installed = fs::metadata("/proc/self/exe").map_or(0, |file| u64::try_from(file.ctime()).unwrap_or(0));
-    if control.cache.current().state.images.get(ROOST_IMAGE).is_some_and(|image| image.created.0 / 1000 >= installed) {
-        return Ok(());
+impl Images {
+    /// Creates the image that contains this binary, unless the existing one was created after the binary was installed. Existing
+    /// containers keep their image.
+    pub async fn ensure_own_image(&self, actor: &Actor) -> Result<()> {
+        let installed = fs::metadata("/proc/self/exe").map_or(0, |file| u64::try_from(file.ctime()).unwrap_or(0));
+        if self.cluster.state().images.get(ROOST_IMAGE).is_some_and(|image| image.created.0 / 1000 >= installed) {
+            return Ok(());
+        }
+        let archive = Scope::blocking(archive).await.map_err(Error::failed)?;
+        let archive = archive.map_err(|error| Error::failed(format!("cannot read this program: {error}")))?;
+        let incoming = self.start_import(ROOST_IMAGE.to_owned(), None, io::Cursor::new(archive)).await?;
+        self.receive(actor, incoming, &no_progress()).await.map(drop)
     }
-    let archive = Scope::blocking(archive).await.map_err(Error::failed)?;
-    let archive = archive.map_err(|error| Error::failed(format!("cannot read this program: {error}")))?;
-    let coming = block_pruning(control).await;
-    let lines =
-        forward_archive(control, "import", &ImportQuery { name: ROOST_IMAGE.to_owned(), server: None }, archive.into()).await?;
-    let (progress, _unheard) = mpsc::channel(super::PROGRESS_BUFFER);
-    IncomingImage { _prune_blocker: coming, name: ROOST_IMAGE.to_owned(), lines, pulled: None }
-        .finish(control, &progress)
-        .await
-        .map(drop)
 }
 
 /// Builds an archive with this binary as `/roost` and its shared libraries, if it has any.
@@ -60,16 +56,13 @@ fn libraries(maps: &str) -> BTreeSet<String> {
     files.filter(|file| file.starts_with('/') && file.contains(".so")).map(str::to_owned).collect()
 }
 
-/// Returns the cluster state for a dry run. If `assume` is set, the state includes a placeholder for the image of Roost's own
-/// binary, which a real run would have created first.
-pub fn state_for_dry_run(state: &api::ClusterState, assume: bool) -> api::ClusterState {
-    let mut seen = state.clone();
-    if assume && !seen.images.contains_key(ROOST_IMAGE) {
-        let (name, (digest, size, config, created)) = (ROOST_IMAGE.to_owned(), Default::default());
-        let image = api::image::ImageRecord { name, digest, size, config, created, index: None, unusable: None, pulled: None };
-        seen.images.insert(ROOST_IMAGE.to_owned(), image.into());
+/// In a dry run, stages a placeholder for the image of Roost's own binary, which a real run would have created first.
+pub fn stage_placeholder(txn: &mut Transaction) -> Result<()> {
+    if !txn.is_dry_run() || txn.state().images.contains_key(ROOST_IMAGE) {
+        return Ok(());
     }
-    seen
+    let (name, (digest, size, config, created)) = (ROOST_IMAGE.to_owned(), Default::default());
+    txn.put(&ImageRecord { name, digest, size, config, created, index: None, unusable: None, pulled: None })
 }
 
 #[cfg(test)]

@@ -1,31 +1,23 @@
 //! Prunes unused image content on every server and, on request, unused image names.
 
-use super::{JsonResult, Lines, start_on_agent};
-use crate::{
-    Control, admit,
-    http::write::{Decision, change},
-    state_cache::CachedState,
+use super::{
+    Images,
+    content::{SWEEP_TIMEOUT, in_use, needed_digests},
 };
 use api::{
-    Bytes, Error, Result, Timestamp,
+    Bytes, Error, Result,
     cluster::store_key,
     image::{TRANSFERS_IN_PROGRESS, registry::ManifestRecord},
     primitives::quantity::Span,
-    spec::PodTemplate,
-    view::Pruned,
 };
-use axum::{
-    Json,
-    extract::{Query, State},
-};
+use cluster::Transaction;
 use futures_util::future::join_all;
-use schemars::JsonSchema;
-use serde::Deserialize;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     sync::{OwnedRwLockWriteGuard, oneshot},
     time::timeout,
 };
+use wire::client::Lines;
 
 /// How long an untagged manifest is retained. The client may be about to push the index that refers to it.
 const UNTAGGED_RETENTION: Span = Span::seconds(3600);
@@ -35,123 +27,90 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between attempts to take the prune lock.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long a server may take to finish incoming copies and to move unused content out of its store.
-pub const SWEEP_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// How long the response waits for servers to delete the files: a minute less than the client's timeout
 /// ([`wire::client::RESPONSE_TIMEOUT`]).
 const DELETE_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// The query parameters for pruning images.
-#[derive(Deserialize, JsonSchema)]
-#[schemars(rename = "Pruning")]
-pub struct PruneQuery {
-    /// Also delete the names of images that no container or job uses.
-    #[serde(default)]
-    all: bool,
-    /// Report what would be done, without changing anything.
-    #[serde(default)]
-    dry_run: bool,
-}
+/// Proof that no image is arriving. No image can arrive until it is dropped.
+pub type PruneLock = OwnedRwLockWriteGuard<()>;
 
-/// Returns the digests of all content that must stay: named images, pushed manifests, and the images that containers and jobs use
-/// or could be rolled back to.
-pub fn needed_digests(cached: &CachedState) -> BTreeSet<String> {
-    let state = &cached.state;
-    let named = state.images.values().flat_map(|record| record.index.iter().chain([&record.digest]).cloned());
-    let pushed = cached.manifests.values().map(|record| record.held.digest.clone());
-    let lone = state.containers.values().map(|spec| &spec.template);
-    let jobs = state.jobs.values();
-    let jobs = jobs.flat_map(|job| std::iter::once(&job.template).chain(job.history.iter().map(|old| &old.template)));
-    let used = lone.chain(jobs).flat_map(|template| digests(template));
-    let used = used.chain(admit::image::rollback_images(state).map(|(_, digest)| digest.to_owned()));
-    named.chain(pushed).chain(used).collect()
-}
-
-fn digests(template: &PodTemplate) -> impl Iterator<Item = String> + '_ {
-    template.containers.iter().filter_map(|container| container.image.digest.clone())
-}
-
-/// `POST /v1/images:prune?all=`
-pub async fn prune(State(control): State<Control>, Query(asked): Query<PruneQuery>) -> JsonResult<Pruned> {
-    let alone = lock_for_pruning(&control).await?;
-    let changed = change(&control, asked.dry_run, |cached| Ok(delete_unused_names(cached, asked.all)));
-    let changed = changed.await?;
-    let names = if changed.unchanged { 0 } else { changed.summary.len() };
-    if asked.dry_run {
-        return Ok(Json(Pruned { names, freed: Bytes(0) }));
+impl Images {
+    /// Takes the prune lock if no image is arriving.
+    pub fn try_lock_for_pruning(&self) -> Option<PruneLock> {
+        Arc::clone(&self.prune_lock).try_write_owned().ok()
     }
-    // Use a separate task, so that the lock is held until every server has removed its unused content, even if the client
-    // disconnects.
-    let (sender, receiver) = oneshot::channel();
-    let own = control.clone();
-    control.scope.job(async move {
-        let _ = sender.send(prune_all_servers(&own, alone).await);
-    });
-    let freed = receiver.await.map_err(|_| Error::unreachable("the manager is being stopped; the servers continue pruning"))?;
-    Ok(Json(Pruned { names, freed }))
-}
 
-/// Takes the prune lock at a moment when no image is arriving. It polls, so that images that arrive meanwhile are not blocked.
-pub async fn lock_for_pruning(control: &Control) -> Result<OwnedRwLockWriteGuard<()>> {
-    let gap = async {
-        loop {
-            if let Ok(alone) = Arc::clone(&control.prune_lock).try_write_owned() {
-                return alone;
+    /// Takes the prune lock at a moment when no image is arriving. It polls, so that images that arrive meanwhile are not blocked.
+    pub async fn lock_for_pruning(&self) -> Result<PruneLock> {
+        let gap = async {
+            loop {
+                if let Some(alone) = self.try_lock_for_pruning() {
+                    return alone;
+                }
+                tokio::time::sleep(LOCK_POLL_INTERVAL).await;
             }
-            tokio::time::sleep(LOCK_POLL_INTERVAL).await;
-        }
-    };
-    timeout(LOCK_TIMEOUT, gap).await.map_err(|_| Error::conflict(TRANSFERS_IN_PROGRESS))
-}
+        };
+        timeout(LOCK_TIMEOUT, gap).await.map_err(|_| Error::conflict(TRANSFERS_IN_PROGRESS))
+    }
 
-/// Asks all servers concurrently to remove unused content, and returns the bytes freed. Releases the lock once each server has
-/// moved that content out of its store.
-async fn prune_all_servers(control: &Control, lock: OwnedRwLockWriteGuard<()>) -> Bytes {
-    let cached = control.cache.current();
-    let keep: Vec<String> = needed_digests(&cached).into_iter().collect();
-    let (state, keep) = (&cached.state, &keep);
-    let sweeping =
-        state.reports.keys().map(|server| {
-            let asked = async move { start_on_agent(&crate::proxy::agent(control, state, server)?, server, "prune", keep).await };
+    /// Removes unused content from all servers, and returns the bytes freed.
+    pub async fn prune_content(&self, lock: PruneLock) -> Result<Bytes> {
+        // Use a separate task, so that the lock is held until every server has removed its unused content, even if the caller
+        // stops waiting.
+        let (images, (sender, receiver)) = (self.clone(), oneshot::channel());
+        self.scope.job(async move {
+            let _ = sender.send(images.prune_all_servers(lock).await);
+        });
+        receiver.await.map_err(|_| Error::unreachable("the manager is being stopped; the servers continue pruning"))
+    }
+
+    /// Asks all servers concurrently to remove unused content, and returns the bytes freed. Releases the lock once each server has
+    /// moved that content out of its store.
+    async fn prune_all_servers(&self, lock: PruneLock) -> Bytes {
+        let cached = self.cluster.cached();
+        let keep: Vec<String> = needed_digests(&cached).into_iter().collect();
+        let (state, keep) = (&cached.state, &keep);
+        let sweeping = state.reports.keys().map(|server| {
+            let asked = self.start_on_agent(state, server, "prune", keep);
             async move {
                 (server, timeout(SWEEP_TIMEOUT, asked).await.unwrap_or_else(|_| Err(Error::unreachable("it does not answer"))))
             }
         });
-    let swept: Vec<(_, Result<Lines<u64>>)> = join_all(sweeping).await;
-    drop(lock);
-    // An agent starts its response once the unused content is out of its content store. The response's only line is the number of
-    // bytes deleted.
-    let leaving = swept.into_iter().map(|(server, left)| async move {
-        let freed = match left {
-            Ok(mut left) => {
-                let late = |_| Some(Err(Error::unreachable("it is still deleting content")));
-                let line = timeout(DELETE_TIMEOUT, left.next()).await.unwrap_or_else(late);
-                line.unwrap_or_else(|| Err(Error::unreachable("it went away")))
-            }
-            Err(error) => Err(error),
-        };
-        freed.unwrap_or_else(|error| {
-            tracing::warn!(%server, %error, "cannot confirm that unused content was deleted");
-            0
-        })
-    });
-    Bytes(join_all(leaving).await.into_iter().sum())
+        let swept: Vec<(_, Result<Lines<u64>>)> = join_all(sweeping).await;
+        drop(lock);
+        // An agent starts its response once the unused content is out of its content store. The response's only line is the number of
+        // bytes deleted.
+        let leaving = swept.into_iter().map(|(server, left)| async move {
+            let freed = match left {
+                Ok(mut left) => {
+                    let late = |_| Some(Err(Error::unreachable("it is still deleting content")));
+                    let line = timeout(DELETE_TIMEOUT, left.next()).await.unwrap_or_else(late);
+                    line.unwrap_or_else(|| Err(Error::unreachable("it went away")))
+                }
+                Err(error) => Err(error),
+            };
+            freed.unwrap_or_else(|error| {
+                tracing::warn!(%server, %error, "cannot confirm that unused content was deleted");
+                0
+            })
+        });
+        Bytes(join_all(leaving).await.into_iter().sum())
+    }
 }
 
-/// Returns the store writes that delete unused image names and manifests.
-fn delete_unused_names(cached: &CachedState, all: bool) -> Decision {
+/// Stages the deletion of unused manifests and, with `all`, of unused image names. Returns the number of deletions.
+pub fn stage_unused_names(txn: &mut Transaction, all: bool) -> Result<usize> {
+    let cached = &txn.cached();
     let state = &cached.state;
-    let (mut decision, mut gone) = (Decision::default(), BTreeSet::new());
+    let (mut manifests, mut gone) = (0, BTreeSet::new());
     let unused = state.images.values().filter(|record| {
         all && !record.is_internal() && !in_use(cached, &record.digest) && admit::image::deletion_blocker(state, record).is_none()
     });
     for record in unused {
-        decision = decision.delete(cached, format!("{}{}", store_key::IMAGES, record.name));
-        decision.summary.push(format!("delete image {}", record.name));
+        txn.remove(record)?;
         gone.insert(record.name.as_str());
     }
-    let now = Timestamp(base::env::now_millis());
+    let now = txn.now();
     let left = state.images.values().filter(|record| !gone.contains(record.name.as_str()));
     let mut needed: BTreeSet<&str> = left.flat_map(|record| [record.digest.as_str(), record.target()]).collect();
     // Retain the manifests that a retained index lists, and those whose OCI `subject` is retained.
@@ -167,20 +126,9 @@ fn delete_unused_names(cached: &CachedState, all: bool) -> Decision {
         let fresh = record.pushed.after(UNTAGGED_RETENTION) > now;
         let digest = record.held.digest.as_str();
         if !needed.contains(digest) && !in_use(cached, digest) && (all || !fresh) {
-            decision = decision.delete(cached, format!("{}{name}", store_key::REGISTRY_MANIFESTS));
-            decision.summary.push(format!("delete manifest {name}"));
+            txn.delete(format!("{}{name}", store_key::REGISTRY_MANIFESTS))?;
+            manifests += 1;
         }
     }
-    Decision { unchanged: decision.writes.is_empty(), ..decision }
-}
-
-/// Whether a container, job or database uses this digest or could be rolled back to it.
-fn in_use(cached: &CachedState, digest: &str) -> bool {
-    let state = &cached.state;
-    let lone = state.containers.values().any(|spec| digests(&spec.template).any(|used| used == digest));
-    let lone = lone || admit::image::rollback_images(state).any(|(_, kept)| kept == digest);
-    lone || state.jobs.values().any(|job| {
-        let old = job.history.iter().any(|old| digests(&old.template).any(|used| used == digest));
-        old || digests(&job.template).any(|used| used == digest)
-    })
+    Ok(gone.len() + manifests)
 }

@@ -1,11 +1,7 @@
 //! Lists the registry's repositories, tags and referrers.
 
-use super::{Reply, route::Reference};
-use crate::state_cache::CachedState;
-use api::image::{
-    ImageRecord,
-    registry::{Code, HeldManifest, ManifestRecord, OciError, is_repository, is_tag},
-};
+use super::Reply;
+use api::image::registry::{Code, HeldManifest, OciError};
 use axum::{
     Json,
     extract::Query,
@@ -14,7 +10,7 @@ use axum::{
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
-use std::{collections::BTreeSet, sync::Arc};
+use service::registry::Registry;
 
 /// The maximum number of entries in one response. The client may ask for fewer.
 const PAGE_MAX: usize = 1000;
@@ -35,48 +31,6 @@ struct Filter {
 
 fn query<T: DeserializeOwned + Default>(uri: &Uri) -> T {
     Query::<T>::try_from_uri(uri).map(|Query(query)| query).unwrap_or_default()
-}
-
-/// Splits an image name into repository and tag. Returns `None` for a name that is invalid in this registry, such as one with
-/// another registry's port.
-pub fn split_name(name: &str) -> Option<(&str, &str)> {
-    name.rsplit_once(':').filter(|(repository, tag)| is_repository(repository) && is_tag(tag))
-}
-
-/// Returns the names of all non-empty repositories.
-pub fn repositories(cached: &CachedState) -> BTreeSet<&str> {
-    let tagged = cached.state.images.keys().filter_map(|name| Some(split_name(name)?.0));
-    tagged.chain(cached.manifests.keys().filter_map(|key| Some(key.split_once('@')?.0))).collect()
-}
-
-/// Returns the images of one repository, each with its tag.
-pub fn tagged_images<'a>(cached: &'a CachedState, name: &str) -> impl Iterator<Item = (&'a str, &'a ImageRecord)> + use<'a> {
-    let prefix = format!("{name}:");
-    let own = cached.state.images.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix));
-    own.filter_map(|(key, record)| Some((split_name(key)?.1, record.as_ref())))
-}
-
-/// Returns the manifests that were pushed to one repository.
-pub fn pushed_manifests<'a>(cached: &'a CachedState, name: &str) -> impl Iterator<Item = &'a Arc<ManifestRecord>> + use<'a> {
-    let prefix = format!("{name}@");
-    cached.manifests.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, record)| record)
-}
-
-/// Resolves a tag or digest to the digest of a manifest in a repository.
-pub fn find(cached: &CachedState, name: &str, reference: &Reference) -> Result<String, OciError> {
-    let (found, shown) = match reference {
-        Reference::Tag(tag) => {
-            let record = cached.state.images.get(&format!("{name}:{tag}"));
-            (record.map(|record| record.target().to_owned()), tag)
-        }
-        Reference::Digest(digest) => {
-            let is = cached.manifests.contains_key(&format!("{name}@{digest}"))
-                || tagged_images(cached, name).any(|(_, record)| record.digest == *digest || record.target() == digest);
-            (is.then(|| digest.clone()), digest)
-        }
-    };
-    let why = if repositories(cached).contains(name) { "has nothing under" } else { "is not there, nor" };
-    found.ok_or_else(|| OciError::new(Code::ManifestUnknown, format!("repository {name} {why} {shown}")))
 }
 
 /// Returns one page of a sorted list, and the `Link` header for the next page.
@@ -100,38 +54,30 @@ fn page_response(body: serde_json::Value, link: Option<String>) -> Response {
 }
 
 /// `GET /v2/_catalog`
-pub fn catalog(control: &crate::Control, uri: &Uri) -> Reply {
-    let cached = control.cache.current();
-    let (repositories, link) = page(repositories(&cached).into_iter(), &query(uri), uri.path())?;
+pub fn catalog(registry: &Registry, uri: &Uri) -> Reply {
+    let all = registry.repositories();
+    let (repositories, link) = page(all.iter().map(String::as_str), &query(uri), uri.path())?;
     Ok(page_response(json!({"repositories": repositories}), link))
 }
 
 /// `GET /v2/<name>/tags/list`
-pub fn tags(control: &crate::Control, name: &str, uri: &Uri) -> Reply {
-    let cached = control.cache.current();
-    if !repositories(&cached).contains(name) {
-        return Err(OciError::new(Code::NameUnknown, format!("there is no repository {name}")).into());
-    }
-    let (tags, link) = page(tagged_images(&cached, name).map(|(tag, _)| tag), &query(uri), uri.path())?;
+pub fn tags(registry: &Registry, name: &str, uri: &Uri) -> Reply {
+    let all = registry.tags(name)?;
+    let (tags, link) = page(all.iter().map(String::as_str), &query(uri), uri.path())?;
     Ok(page_response(json!({"name": name, "tags": tags}), link))
 }
 
 /// `GET /v2/<name>/referrers/<digest>`
-pub fn referrers(control: &crate::Control, name: &str, digest: &str, uri: &Uri) -> Reply {
-    let cached = control.cache.current();
+pub fn referrers(registry: &Registry, name: &str, digest: &str, uri: &Uri) -> Response {
     let filter = query::<Filter>(uri).artifact_type;
-    let wanted = |held: &HeldManifest| {
-        held.subject.as_deref() == Some(digest) && filter.as_ref().is_none_or(|kind| held.artifact_type.as_ref() == Some(kind))
-    };
-    let manifests: Vec<_> =
-        pushed_manifests(&cached, name).filter(|record| wanted(&record.held)).map(|record| descriptor(&record.held)).collect();
+    let manifests: Vec<_> = registry.referrers(name, digest, filter.as_deref()).iter().map(descriptor).collect();
     let index = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": manifests});
     let mut response = Json(index).into_response();
     response.headers_mut().insert(header::CONTENT_TYPE, INDEX);
     if filter.is_some() {
         response.headers_mut().insert(FILTERS, HeaderValue::from_static("artifactType"));
     }
-    Ok(response)
+    response
 }
 
 fn descriptor(held: &HeldManifest) -> serde_json::Value {
@@ -162,12 +108,5 @@ mod tests {
         assert_eq!(page("9", "bb"), Ok((vec!["c", "d"], None)));
         assert_eq!(page("0", ""), Ok((vec![], None)));
         assert_eq!(page("x", "").unwrap_err().code, Code::PaginationNumberInvalid);
-    }
-
-    #[test]
-    fn names_of_other_registries_are_no_repositories() {
-        assert_eq!(split_name("team/web:1.0"), Some(("team/web", "1.0")));
-        assert_eq!(split_name("127.0.0.1:5000/web:1"), None);
-        assert_eq!(split_name("web@sha256:00"), None);
     }
 }

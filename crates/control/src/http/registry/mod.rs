@@ -1,27 +1,19 @@
 //! The built-in registry: version 1.1 of the OCI distribution specification, serving the cluster's images.
 //!
-//! Names, tags and manifests are records in the cluster's store. Content is in the content store of the manager's server, and
-//! blob requests are forwarded unchanged to that server's agent. The registry has its own port, because its clients use neither
-//! Roost's paths nor its client certificates. It uses TLS with the cluster's CA at the server's address, and plain HTTP on
-//! loopback only.
+//! [`Registry`] holds the rules and the records. This module speaks the protocol, and forwards blob requests unchanged to an agent.
+//! The registry has its own port, because its clients use neither Roost's paths nor its client certificates. It uses TLS with the
+//! cluster's CA at the server's address, and plain HTTP on loopback only.
 
 mod blobs;
 mod lists;
 mod manifests;
-mod roles;
 mod uploads;
 
-use super::{
-    JsonResult,
-    write::{Decision, DryRun, change},
-};
-use crate::{Control, agents::with_server_name, proxy, tokens::registry};
+use super::{ApiState, JsonResult, query::DryRun, upstream_response};
+use admit::Actor;
 use api::{
-    Error,
-    cluster::{access::TOKEN_PREFIX, store_key},
     image::registry::{
-        Access, Code, OciError, RegistrySettings, RegistryView,
-        external::{self, ExternalRegistry},
+        Code, OciError, RegistryView,
         route::{self, RegistryRoute},
     },
     path,
@@ -29,21 +21,18 @@ use api::{
     view::{ChangeSummary, LoginRequest},
 };
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     body::Body,
     extract::{ConnectInfo, Query, Request, State},
     http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use base::supervise::Scope;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use schemars::JsonSchema;
-use serde::Deserialize;
-use std::{
-    collections::BTreeMap,
-    net::{Ipv4Addr, SocketAddr},
-};
-use wire::server::{ApiError, Body as Given, Certificate, RegistryError};
+use service::registry::{Action, Registry, RegistryCaller, RegistryChange, registry_error, unknown_blob};
+use std::net::SocketAddr;
+use wire::server::{ApiError, Body as Given, Breaker, Certificate, RegistryError};
 
 /// The header that announces the registry API version. It comes from the distribution project, and clients check for it.
 const VERSION: (HeaderName, HeaderValue) =
@@ -56,110 +45,52 @@ const DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
 type Reply = Result<Response, RegistryError>;
 
 /// Returns the routes in the manager's API that show and change the registry's settings.
-pub fn routes() -> Router<Control> {
+pub fn routes() -> Router<ApiState> {
     Router::new().route(path::REGISTRY, get(show).patch(set)).route(&format!("{}/login", path::REGISTRY), post(login))
 }
 
 /// Serves the registry at the server's address and on loopback. A port that is in use is only logged, because the cluster can run
 /// without the registry.
-pub async fn serve(control: &Control, certificate: Certificate) {
-    let router = Router::new().fallback(handle).with_state(control.clone());
-    let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, path::REGISTRY_PORT));
-    match wire::server::bind(loopback).await {
+pub async fn serve(registry: &Registry, scope: &Scope, certificate: Certificate) {
+    let router = Router::new().fallback(handle).with_state(registry.clone());
+    match wire::server::bind(Registry::LOOPBACK).await {
         Ok(listener) => {
-            let plain = wire::server::serve_plain_on(router.clone(), listener, control.scope.clone());
-            control.scope.component("registry on loopback", async move { plain.await.map_err(|error| error.to_string()) });
+            let plain = wire::server::serve_plain_on(router.clone(), listener, scope.clone());
+            scope.component("registry on loopback", async move { plain.await.map_err(|error| error.to_string()) });
         }
         Err(error) => tracing::error!(%error, "the registry is not served on loopback"),
     }
-    let Ok(address) = address(control) else { return };
+    let Ok(address) = registry.address() else { return };
     match wire::server::bind(address).await {
         Ok(listener) => {
-            let tls = wire::server::serve_tls_with(router, listener, certificate, control.scope.clone());
-            control.scope.component("registry over TLS", async move { tls.await.map_err(|error| error.to_string()) });
+            let tls = wire::server::serve_tls_with(router, listener, certificate, scope.clone());
+            scope.component("registry over TLS", async move { tls.await.map_err(|error| error.to_string()) });
         }
         Err(error) => tracing::error!(%error, "the registry is not served to others"),
     }
 }
 
-fn address(control: &Control) -> api::Result<SocketAddr> {
-    super::advertised_address(control).map(|api| SocketAddr::new(api.ip(), path::REGISTRY_PORT))
+async fn show(State(registry): State<Registry>) -> JsonResult<RegistryView> {
+    Ok(Json(registry.show()?))
 }
 
-async fn show(State(control): State<Control>) -> JsonResult<RegistryView> {
-    let cached = control.cache.current();
-    Ok(Json(RegistryView {
-        address: address(&control)?.to_string(),
-        loopback: SocketAddr::from((Ipv4Addr::LOCALHOST, path::REGISTRY_PORT)).to_string(),
-        authority: control.authority.certificate_pem().to_owned(),
-        settings: cached.registry.clone(),
-        repositories: lists::repositories(&cached).len(),
-    }))
-}
-
-/// A change to the registry settings. Absent fields are unchanged.
-#[derive(Deserialize, JsonSchema)]
-pub struct RegistryChange {
-    /// Whether pulls need no token.
-    #[serde(default)]
-    anonymous_pull: Option<bool>,
-    /// The connection settings of external registries, by name. `null` resets a registry to the defaults.
-    #[serde(default)]
-    outside: BTreeMap<String, Option<ExternalRegistry>>,
-}
-
-/// Validates a change and returns the settings with it applied.
-fn apply_change(before: &RegistrySettings, request: &RegistryChange) -> api::Result<RegistrySettings> {
-    let mut fresh = before.clone();
-    fresh.anonymous_pull = request.anonymous_pull.unwrap_or(before.anonymous_pull);
-    for (registry, way) in &request.outside {
-        let name = external::canonical_name(registry)?;
-        match way {
-            Some(way) => {
-                way.validate()?;
-                fresh.outside.insert(name.to_owned(), way.clone());
-            }
-            None if fresh.outside.remove(name).is_none() => {
-                return Err(Error::not_found(format!("nothing is set for registry {name}")));
-            }
-            None => {}
-        }
-    }
-    Ok(fresh)
-}
-
-/// Handles `POST /v1/registry/login`: tests whether an external registry accepts a login.
-async fn login(State(control): State<Control>, Given(mut asked): Given<LoginRequest>) -> Result<Response, ApiError> {
-    let cached = control.cache.current();
-    let name = external::canonical_name(&asked.registry)?.to_owned();
-    let way = cached.registry.outside.get(&name).cloned().unwrap_or_default();
-    asked.insecure |= way.insecure;
-    asked.connection = way.connection();
-    asked.registry = name;
-    let agent = proxy::agent(&control, &cached.state, &control.server)?;
-    let answer = agent.send::<_, ()>(Method::POST, &format!("{}:login", path::IMAGES), &asked).await;
-    super::upstream_response(answer.map_err(|error| with_server_name(&control.server, error)))
+async fn login(State(registry): State<Registry>, Given(request): Given<LoginRequest>) -> Result<Response, ApiError> {
+    upstream_response(registry.login(request).await)
 }
 
 async fn set(
-    State(control): State<Control>,
+    State(registry): State<Registry>,
+    Extension(actor): Extension<Actor>,
     Query(query): Query<DryRun>,
-    Given(asked): Given<RegistryChange>,
+    Given(change): Given<RegistryChange>,
 ) -> JsonResult<ChangeSummary> {
-    let changed = change(&control, query.dry_run, |cached| {
-        let fresh = apply_change(&cached.registry, &asked)?;
-        if fresh == cached.registry {
-            return Ok(Decision::unchanged("registries need no change"));
-        }
-        Decision::with_summary("change how registries are used").put(cached, store_key::REGISTRY_SETTINGS.to_owned(), &fresh)
-    });
-    Ok(Json(changed.await?))
+    Ok(Json(registry.set(&actor, &change, query.dry_run).await?))
 }
 
 /// Handles every request on the registry's port.
-async fn handle(State(control): State<Control>, request: Request) -> Response {
+async fn handle(State(registry): State<Registry>, request: Request) -> Response {
     let challenged = |refusal| ([(header::WWW_AUTHENTICATE, CHALLENGE)], RegistryError(refusal)).into_response();
-    let mut response = match authorise_and_serve(&control, request).await {
+    let mut response = match authorise_and_serve(&registry, request).await {
         Err(RegistryError(refusal)) if refusal.code == Code::Unauthorized => challenged(refusal),
         other => other.into_response(),
     };
@@ -167,44 +98,27 @@ async fn handle(State(control): State<Control>, request: Request) -> Response {
     response
 }
 
-async fn authorise_and_serve(control: &Control, request: Request) -> Reply {
-    if let Some(secret) = credentials(request.headers())?.filter(|secret| secret.starts_with(TOKEN_PREFIX)) {
-        return roles::serve(control, &secret, request).await;
+async fn authorise_and_serve(registry: &Registry, request: Request) -> Reply {
+    let secret = credentials(request.headers())?;
+    let asked = RegistryRoute::parse(request.uri().path())?;
+    let caller = registry.authorise(secret.as_deref(), &asked, action_of(request.method()))?;
+    if let Some((breaker, ended)) = request.extensions().get::<Breaker>().zip(caller.token_ended()) {
+        breaker.arm(ended);
     }
-    let (asked, access) = admit(control, request.uri().path(), request.method(), request.headers())?;
-    serve_one(control, asked, access, request).await
+    let response = serve_one(registry, &caller, asked, request).await?;
+    let created = response.headers().get(DIGEST).filter(|_| response.status() == StatusCode::CREATED);
+    if let Some(digest) = created.and_then(|digest| digest.to_str().ok()) {
+        registry.record_upload(&caller, digest);
+    }
+    Ok(response)
 }
 
-/// Parses a registry request and checks that the caller may make it.
-fn admit(
-    control: &Control,
-    path: &str,
-    method: &Method,
-    headers: &HeaderMap,
-) -> Result<(RegistryRoute, Option<Access>), OciError> {
-    let asked = RegistryRoute::parse(path)?;
-    let cached = control.cache.current();
-    let access = match credentials(headers)? {
-        Some(text) => Some(registry::access(&cached, &text).ok_or_else(|| {
-            OciError::new(
-                Code::Unauthorized,
-                "the token is not known here, was revoked, or is expired: roost token create --registry",
-            )
-        })?),
-        None => None,
-    };
-    let reads = matches!(*method, Method::GET | Method::HEAD) && !matches!(asked, RegistryRoute::Upload { .. });
-    // Clients probe the base route to find out whether they must authenticate, so it never allows anonymous access.
-    let open = cached.registry.anonymous_pull && reads && asked != RegistryRoute::Base;
-    match (access, reads) {
-        (Some(Access::Push), _) | (Some(Access::Pull), true) => Ok((asked, access)),
-        (None, true) if open => Ok((asked, None)),
-        (Some(Access::Pull), false) => {
-            Err(OciError::new(Code::Denied, "this token does not allow pushing: roost token create --registry --push"))
-        }
-        (None, _) => {
-            Err(OciError::new(Code::Unauthorized, "a token is needed, as password of user token: roost token create --registry"))
-        }
+fn action_of(method: &Method) -> Action {
+    match method.as_str() {
+        "GET" => Action::Read,
+        "HEAD" => Action::Test,
+        "PUT" => Action::Store,
+        _ => Action::Change,
     }
 }
 
@@ -221,23 +135,31 @@ fn credentials(headers: &HeaderMap) -> Result<Option<String>, OciError> {
     Ok(Some(password.to_owned()))
 }
 
-async fn serve_one(control: &Control, asked: RegistryRoute, access: Option<Access>, request: Request) -> Reply {
+async fn serve_one(registry: &Registry, caller: &RegistryCaller, asked: RegistryRoute, request: Request) -> Reply {
     let method = request.method().clone();
     match (asked, method.as_str()) {
         (RegistryRoute::Base, "GET" | "HEAD") => Ok(Json(serde_json::json!({})).into_response()),
-        (RegistryRoute::Catalog, "GET") => lists::catalog(control, request.uri()),
-        (RegistryRoute::Tags { name }, "GET") => lists::tags(control, &name, request.uri()),
-        (RegistryRoute::Referrers { name, digest }, "GET") => lists::referrers(control, &name, &digest, request.uri()),
+        (RegistryRoute::Catalog, "GET") => lists::catalog(registry, request.uri()),
+        (RegistryRoute::Tags { name }, "GET") => lists::tags(registry, &name, request.uri()),
+        (RegistryRoute::Referrers { name, digest }, "GET") => Ok(lists::referrers(registry, &name, &digest, request.uri())),
         (RegistryRoute::Manifest { name, reference }, "GET" | "HEAD") => {
-            manifests::get(control, &name, &reference, &method).await
+            manifests::get(registry, &name, &reference, &method).await
         }
-        (RegistryRoute::Manifest { name, reference }, "PUT") => manifests::put(control, &name, &reference, request).await,
-        (RegistryRoute::Manifest { name, reference }, "DELETE") => manifests::delete(control, &name, &reference).await,
-        (RegistryRoute::Blob { digest, .. }, "GET" | "HEAD") => blobs::get(control, &digest, access, request).await,
-        (RegistryRoute::Blob { digest, .. }, "DELETE") => blobs::delete(control, &digest, request).await,
-        (RegistryRoute::Uploads { name }, "POST") => uploads::start(control, &name, request).await,
+        (RegistryRoute::Manifest { name, reference }, "PUT") => {
+            manifests::put(registry, caller, manifests::Location { name: &name, reference: &reference }, request).await
+        }
+        (RegistryRoute::Manifest { name, reference }, "DELETE") => {
+            registry.delete_manifest(&caller.actor, &name, &reference).await?;
+            Ok(StatusCode::ACCEPTED.into_response())
+        }
+        (RegistryRoute::Blob { digest, .. }, _) if !registry.may_use_blob(caller, &digest) => Err(unknown_blob(&digest).into()),
+        (RegistryRoute::Blob { digest, .. }, "GET" | "HEAD") => {
+            blobs::get(registry.blob_sources_for(caller, action_of(&method)), &digest, request).await
+        }
+        (RegistryRoute::Blob { digest, .. }, "DELETE") => blobs::delete(registry, &digest, request).await,
+        (RegistryRoute::Uploads { name }, "POST") => uploads::start(registry, caller, &name, request).await,
         (RegistryRoute::Upload { name, upload }, "GET" | "PATCH" | "PUT" | "DELETE") => {
-            uploads::continue_upload(control, uploads::Upload { name: &name, id: &upload }, request).await
+            uploads::continue_upload(registry, uploads::Upload { name: &name, id: &upload }, request).await
         }
         _ => Err(unsupported(&method, request.uri().path()).into()),
     }
@@ -245,11 +167,6 @@ async fn serve_one(control: &Control, asked: RegistryRoute, access: Option<Acces
 
 fn unsupported(method: &Method, path: &str) -> OciError {
     OciError::new(Code::Unsupported, format!("there is no {method} {path} in the registry"))
-}
-
-/// Returns a client for the agent on the manager's server, whose content store backs the registry.
-fn own_agent(control: &Control) -> Result<wire::client::Client, OciError> {
-    crate::proxy::agent(control, &control.cache.current().state, &control.server).map_err(registry_error)
 }
 
 /// Forwards a request to an agent under another path.
@@ -271,15 +188,6 @@ async fn forward(agent: &wire::client::Client, request: Request, path: &str) -> 
 fn request(method: Method, path: &str) -> Result<Request, OciError> {
     let built = Request::builder().method(method).uri(path).body(Body::empty());
     built.map_err(|error| OciError::new(Code::Unknown, error.to_string()))
-}
-
-/// Converts an API error to a registry error.
-fn registry_error(error: api::Error) -> OciError {
-    let code = match error.kind {
-        api::Kind::Conflict | api::Kind::NotAllowed => Code::Denied,
-        _ => Code::Unknown,
-    };
-    OciError::new(code, error.message)
 }
 
 /// Builds a response with a `Location` header and no body.

@@ -1,8 +1,7 @@
 //! Blob uploads. The agent on the manager's server receives the data; this module forwards the requests and sets the `Location`
 //! URLs for clients.
 
-use super::{Reply, blobs, forward, location_response, own_agent, request};
-use crate::Control;
+use super::{Reply, blobs, forward, location_response, request};
 use api::{
     image::registry::{Code, OciError},
     path::{UPLOADS, segment},
@@ -12,6 +11,7 @@ use axum::{
     http::{HeaderValue, Method, StatusCode, header},
 };
 use serde::Deserialize;
+use service::registry::{Registry, RegistryCaller};
 
 #[derive(Default, Deserialize)]
 struct StartQuery {
@@ -42,23 +42,27 @@ impl Upload<'_> {
 
 /// Handles `POST`, which starts an upload. With `digest`, the body is the whole blob. With `mount`, nothing is uploaded if the
 /// blob is already on this server.
-pub async fn start(control: &Control, name: &str, incoming: Request) -> Reply {
+pub async fn start(registry: &Registry, caller: &RegistryCaller, name: &str, incoming: Request) -> Reply {
     let query = Query::<StartQuery>::try_from_uri(incoming.uri()).map(|Query(query)| query).unwrap_or_default();
+    // A forbidden mount is ignored with the rest of its query. The request then starts an upload, as the OCI specification requires
+    // when a mount fails.
+    let is_allowed = query.mount.as_ref().is_none_or(|digest| registry.may_use_blob(caller, digest));
+    let query = if is_allowed { query } else { StartQuery::default() };
     if let Some(mount) = query.mount {
         let digest = super::route::parse_digest(&mount)?;
         // A caller that may mount a blob may also read it, so it does not matter which repository has it.
-        if blobs::has_local_blob(control, &digest).await? {
+        if blobs::has_local_blob(registry, &digest).await? {
             return Ok(location_response(StatusCode::CREATED, &format!("/v2/{name}/blobs/{digest}"), Some(&digest)));
         }
     }
-    let begun = forward(&own_agent(control)?, request(Method::POST, UPLOADS)?, UPLOADS).await?;
+    let begun = forward(&registry.own_agent()?, request(Method::POST, UPLOADS)?, UPLOADS).await?;
     let upload = begun.headers().get("docker-upload-uuid").and_then(|upload| upload.to_str().ok()).map(str::to_owned);
     let Some(id) = upload.filter(|_| begun.status().is_success()) else { return Ok(begun) };
     let upload = Upload { name, id: &id };
     if let Some(digest) = query.digest {
         let (mut parts, body) = incoming.into_parts();
         parts.method = Method::PUT;
-        return finish(control, upload, &digest, Request::from_parts(parts, body)).await;
+        return finish(registry, upload, &digest, Request::from_parts(parts, body)).await;
     }
     Ok(with_location(begun, &upload.location()))
 }
@@ -71,21 +75,21 @@ fn with_location(mut answer: axum::response::Response, location: &str) -> axum::
 }
 
 /// Handles a request for an existing upload: the next chunk, the final chunk, its status, or its cancellation.
-pub async fn continue_upload(control: &Control, upload: Upload<'_>, incoming: Request) -> Reply {
+pub async fn continue_upload(registry: &Registry, upload: Upload<'_>, incoming: Request) -> Reply {
     if incoming.method() == Method::PUT {
         let query = Query::<FinishQuery>::try_from_uri(incoming.uri()).map(|Query(query)| query).unwrap_or_default();
         let missing = || OciError::new(Code::DigestInvalid, "an upload is finished with ?digest=sha256:…");
-        return finish(control, upload, &query.digest.ok_or_else(missing)?, incoming).await;
+        return finish(registry, upload, &query.digest.ok_or_else(missing)?, incoming).await;
     }
     let gone = incoming.method() == Method::DELETE;
-    let answer = forward(&own_agent(control)?, incoming, &format!("{UPLOADS}/{}", segment(upload.id))).await?;
+    let answer = forward(&registry.own_agent()?, incoming, &format!("{UPLOADS}/{}", segment(upload.id))).await?;
     Ok(if answer.status().is_success() && !gone { with_location(answer, &upload.location()) } else { answer })
 }
 
-async fn finish(control: &Control, upload: Upload<'_>, digest: &str, incoming: Request) -> Reply {
+async fn finish(registry: &Registry, upload: Upload<'_>, digest: &str, incoming: Request) -> Reply {
     let digest = super::route::parse_digest(digest)?;
     let path = format!("{UPLOADS}/{}?digest={}", segment(upload.id), segment(&digest));
-    let answer = forward(&own_agent(control)?, incoming, &path).await?;
+    let answer = forward(&registry.own_agent()?, incoming, &path).await?;
     if !answer.status().is_success() {
         return Ok(answer);
     }

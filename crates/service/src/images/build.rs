@@ -1,8 +1,9 @@
 //! Image builds. The client sends a tar archive whose first entry is the build request. The manager adds the list of the
 //! cluster's images to that request, and forwards the archive to an agent.
 
-use super::{PruneBlocker, StreamResult, block_pruning, store_record};
-use crate::{Control, agents::with_server_name, image_commit::Progress, proxy};
+use super::{Images, Progress, ProgressLines, PruneBlocker};
+use crate::agents::with_server_name;
+use admit::Actor;
 use api::{
     ClusterState, Error, Kind, Name, Result,
     image::{
@@ -12,68 +13,69 @@ use api::{
     },
     path,
 };
-use axum::{
-    body::Body as HttpBody,
-    extract::{Query, State},
-    http::Method,
-};
-use futures_util::TryStreamExt as _;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use std::io::Cursor;
+use std::{collections::BTreeMap, io::Cursor};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
-use tokio_util::io::StreamReader;
 use wire::client::Lines;
 
-/// The query parameters of a build.
-#[derive(Deserialize, JsonSchema)]
-#[schemars(rename = "Building")]
-pub struct BuildQuery {
-    /// The server that runs the build. Default: the manager's server.
-    #[serde(default)]
-    server: Option<Name>,
-}
-
-/// `POST /v1/images:build?server=`
-pub async fn build(State(control): State<Control>, Query(query): Query<BuildQuery>, body: HttpBody) -> StreamResult {
-    let mut reader = StreamReader::new(body.into_data_stream().map_err(std::io::Error::other));
-    let request = read_request(&mut reader).await?;
-    let begun = start(&control, query.server.as_ref(), request, reader).await?;
-    Ok(super::stream_image_task(&control.clone(), |progress| async move { begun.finish(&control, &progress).await }))
-}
-
 /// A build that is running on an agent.
-pub struct RunningBuild {
+struct RunningBuild {
     _prune_blocker: PruneBlocker,
     name: String,
     server: Name,
     lines: Lines<ImageProgress>,
 }
 
-/// Starts a build on an agent. `files` is the archive with the build context.
-pub async fn start<R>(control: &Control, server: Option<&Name>, mut request: BuildRequest, files: R) -> Result<RunningBuild>
-where
-    R: AsyncRead + Send + Unpin + 'static,
-{
-    let name = normalise(&request.name)?;
-    api::spec::validate::check(request.commands.validate())?;
-    let coming = block_pruning(control).await;
-    let cached = control.cache.current();
-    let server = proxy::choose_server(control, &cached.state, server)?.name.clone();
-    let agent = proxy::agent(control, &cached.state, &server)?;
-    request.images = runnable_images(&cached.state);
-    request.registries = cached.registry;
-    let archive = Cursor::new(encode_request_member(&crate::store_codec::encode(&request)?)?).chain(files);
-    let target = format!("{}:build", path::IMAGES);
-    let lines = agent.upload(Method::POST, &target, archive).await.map_err(|error| with_server_name(&server, error))?;
-    Ok(RunningBuild { _prune_blocker: coming, name, server, lines })
-}
+impl Images {
+    /// Builds an image on the manager's server and stores its name. `files` is the archive with the build context. The build is
+    /// cancelled when the receiver of `progress` is dropped.
+    pub async fn build(
+        &self,
+        actor: &Actor,
+        request: BuildRequest,
+        files: impl AsyncRead + Send + Unpin + 'static,
+        progress: &Progress,
+    ) -> Result<ImageRecord> {
+        let running = self.start_build(None, request, files).await?;
+        self.finish_build(actor, running, progress).await
+    }
 
-impl RunningBuild {
+    /// Like [`Self::build`], in a task of its own, for an archive that starts with the request.
+    pub async fn stream_build(
+        &self,
+        actor: &Actor,
+        server: Option<&Name>,
+        mut archive: impl AsyncRead + Send + Unpin + 'static,
+    ) -> Result<ProgressLines> {
+        let request = read_request(&mut archive).await?;
+        let running = self.start_build(server, request, archive).await?;
+        let (images, actor) = (self.clone(), actor.clone());
+        Ok(self.stream_image_task(|progress| async move { images.finish_build(&actor, running, &progress).await }))
+    }
+
+    async fn start_build(
+        &self,
+        server: Option<&Name>,
+        mut request: BuildRequest,
+        files: impl AsyncRead + Send + Unpin + 'static,
+    ) -> Result<RunningBuild> {
+        let name = normalise(&request.name)?;
+        api::spec::validate::check(request.commands.validate())?;
+        let blocker = self.block_pruning().await;
+        let cached = self.cluster.cached();
+        let server = self.agents.choose_server(&cached.state, server)?.name.clone();
+        let agent = self.agents.of(&cached.state, &server)?;
+        request.images = runnable_images(&cached.state);
+        request.registries = cached.registry;
+        let archive = Cursor::new(encode_request_member(&cluster::codec::encode(&request)?)?).chain(files);
+        let target = format!("{}:build", path::IMAGES);
+        let lines = agent.post_upload(&target, archive).await.map_err(|error| with_server_name(&server, error))?;
+        Ok(RunningBuild { _prune_blocker: blocker, name, server, lines })
+    }
+
     /// Forwards the build's progress, then stores the resulting image under its name.
-    pub async fn finish(self, control: &Control, progress: &Progress) -> Result<ImageRecord> {
-        let image = forward_progress(self.lines, &self.server, progress).await?;
-        store_record(control, ImageRecord { name: self.name, ..image }).await
+    async fn finish_build(&self, actor: &Actor, running: RunningBuild, progress: &Progress) -> Result<ImageRecord> {
+        let image = forward_progress(running.lines, &running.server, progress).await?;
+        self.store_record(actor, ImageRecord { name: running.name, ..image }).await
     }
 }
 
@@ -91,7 +93,7 @@ async fn read_request(reader: &mut (impl AsyncRead + Unpin)) -> Result<BuildRequ
 }
 
 /// Returns the digest of every runnable image, by name.
-fn runnable_images(state: &ClusterState) -> std::collections::BTreeMap<String, String> {
+fn runnable_images(state: &ClusterState) -> BTreeMap<String, String> {
     let usable = state.images.values().filter(|record| record.unusable.is_none());
     usable.map(|record| (record.name.clone(), record.digest.clone())).collect()
 }

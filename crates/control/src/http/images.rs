@@ -1,0 +1,184 @@
+//! The image routes.
+
+use super::{Acting, ApiState, JsonResult, query::DryRun, upstream_response};
+use api::{
+    Error, Name,
+    image::{HistoryEntry, ImageRecord},
+    object::WithMetadata,
+    path,
+    view::{ArchiveFormat, BootstrapRequest, ChangeSummary, Pruned, PullRequest, PushRequest},
+};
+use axum::{
+    Json, Router,
+    body::Body as HttpBody,
+    extract::{DefaultBodyLimit, Path, Query, Request, State},
+    response::Response,
+    routing::{get, post},
+};
+use futures_util::TryStreamExt as _;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use service::{
+    agents::with_server_name,
+    images::{ExportSource, Images},
+    prune::Prune,
+};
+use tokio::{io::AsyncRead, sync::mpsc};
+use tokio_util::io::StreamReader;
+use wire::server::{ApiError, Body, ndjson, ndjson_results, receiver_stream};
+
+type StreamResult = Result<Response, ApiError>;
+
+pub fn routes() -> Router<ApiState> {
+    Router::new()
+        .route(path::IMAGES, get(list))
+        .route(&format!("{}:import", path::IMAGES), post(import).layer(DefaultBodyLimit::disable()))
+        .route(&format!("{}:load", path::IMAGES), post(load).layer(DefaultBodyLimit::disable()))
+        .route(&format!("{}:build", path::IMAGES), post(build).layer(DefaultBodyLimit::disable()))
+        .route(&format!("{}:pull", path::IMAGES), post(pull))
+        .route(&format!("{}:tags", path::IMAGES), post(tags))
+        .route(&format!("{}:bootstrap", path::IMAGES), post(bootstrap))
+        .route(&format!("{}:push", path::IMAGES), post(push))
+        .route(&format!("{}:prune", path::IMAGES), post(prune))
+        .route(&format!("{}/{{name}}/export", path::IMAGES), get(export))
+        .route(&format!("{}/{{name}}/history", path::IMAGES), get(history))
+        .route(&format!("{}/{{name}}/tag", path::IMAGES), post(tag))
+        .route(&format!("{}/{{name}}", path::IMAGES), get(show).delete(remove))
+}
+
+/// Streams the progress and the result of a task as NDJSON.
+pub fn progress_response<T: Serialize + Send + 'static>(lines: mpsc::Receiver<T>) -> Response {
+    ndjson(receiver_stream(lines))
+}
+
+fn reader(body: HttpBody) -> impl AsyncRead + Send + Unpin + 'static {
+    StreamReader::new(body.into_data_stream().map_err(std::io::Error::other))
+}
+
+async fn list(State(images): State<Images>) -> Json<Vec<WithMetadata<ImageRecord>>> {
+    Json(images.list())
+}
+
+async fn show(State(images): State<Images>, Path(name): Path<String>) -> JsonResult<WithMetadata<ImageRecord>> {
+    Ok(Json(images.show(&name)?))
+}
+
+/// The query parameters for importing or loading images.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "Import")]
+pub struct ImportQuery {
+    /// The name of the image. When loading an archive, the name for an image that has none in it.
+    name: String,
+    /// The server that receives the image. Default: the manager's server.
+    #[serde(default)]
+    server: Option<Name>,
+}
+
+async fn import(
+    Acting { subject: images, actor }: Acting<Images>,
+    Query(query): Query<ImportQuery>,
+    body: HttpBody,
+) -> StreamResult {
+    Ok(progress_response(images.stream_import(&actor, &query.name, query.server.as_ref(), reader(body)).await?))
+}
+
+async fn load(
+    Acting { subject: images, actor }: Acting<Images>,
+    Query(query): Query<ImportQuery>,
+    body: HttpBody,
+) -> StreamResult {
+    Ok(progress_response(images.stream_load(&actor, &query.name, query.server.as_ref(), reader(body)).await?))
+}
+
+/// The query parameters of a build.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "Building")]
+pub struct BuildQuery {
+    /// The server that runs the build. Default: the manager's server.
+    #[serde(default)]
+    server: Option<Name>,
+}
+
+async fn build(
+    Acting { subject: images, actor }: Acting<Images>,
+    Query(query): Query<BuildQuery>,
+    body: HttpBody,
+) -> StreamResult {
+    Ok(progress_response(images.stream_build(&actor, query.server.as_ref(), reader(body)).await?))
+}
+
+async fn pull(Acting { subject: images, actor }: Acting<Images>, Body(request): Body<PullRequest>) -> StreamResult {
+    Ok(progress_response(images.stream_pull(&actor, request).await?))
+}
+
+async fn bootstrap(Acting { subject: images, actor }: Acting<Images>, Body(request): Body<BootstrapRequest>) -> StreamResult {
+    Ok(progress_response(images.stream_bootstrap(&actor, request).await?))
+}
+
+async fn tags(State(images): State<Images>, Body(request): Body<PullRequest>) -> StreamResult {
+    upstream_response(images.tags(request).await)
+}
+
+async fn push(State(images): State<Images>, Body(request): Body<PushRequest>) -> StreamResult {
+    Ok(ndjson_results(images.push(request).await?))
+}
+
+async fn history(State(images): State<Images>, Path(name): Path<String>) -> JsonResult<Vec<HistoryEntry>> {
+    Ok(Json(images.history(&name).await?))
+}
+
+/// The query parameters for exporting an image.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "Export")]
+pub struct ExportQuery {
+    /// The format of the archive.
+    #[serde(default)]
+    format: ArchiveFormat,
+}
+
+async fn export(State(images): State<Images>, Path(name): Path<String>, Query(query): Query<ExportQuery>) -> StreamResult {
+    let ExportSource { server, agent, path } = images.export_source(&name, query.format)?;
+    let request = Request::builder().uri(&path).body(HttpBody::empty()).map_err(|error| Error::failed(error.to_string()))?;
+    Ok(agent.forward(request).await.map_err(|error| with_server_name(&server, error))?)
+}
+
+/// A request to give an image another name.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "Tagging")]
+pub struct TagImageRequest {
+    /// The new name, such as `web:2`. If it refers to another image, it is moved to this one.
+    to: String,
+}
+
+async fn tag(
+    Acting { subject: images, actor }: Acting<Images>,
+    Path(name): Path<String>,
+    Query(query): Query<DryRun>,
+    Body(request): Body<TagImageRequest>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(images.tag(&actor, &name, &request.to, query.dry_run).await?))
+}
+
+async fn remove(
+    Acting { subject: images, actor }: Acting<Images>,
+    Path(name): Path<String>,
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(images.delete_named(&actor, &name, query.dry_run).await?))
+}
+
+/// The query parameters for pruning images.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "Pruning")]
+pub struct PruneQuery {
+    /// Also delete the names of images that no container or job uses.
+    #[serde(default)]
+    all: bool,
+    /// Report what would be done, without changing anything.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+async fn prune(Acting { subject: prune, actor }: Acting<Prune>, Query(query): Query<PruneQuery>) -> JsonResult<Pruned> {
+    Ok(Json(prune.prune_images(&actor, query.all, query.dry_run).await?))
+}

@@ -1,0 +1,86 @@
+//! The names of images: lists, stores, adds and deletes their records.
+
+use super::Images;
+use admit::Actor;
+use api::{
+    ClusterState, Error, Result,
+    image::{ImageRecord, normalise},
+    object::{ObjectKind, ObjectRef, WithMetadata},
+    view::ChangeSummary,
+};
+use cluster::Transaction;
+
+impl Images {
+    /// Returns all images, in order of name.
+    pub fn list(&self) -> Vec<WithMetadata<ImageRecord>> {
+        let state = self.cluster.state();
+        state.images.values().map(|record| with_metadata(&state, record)).collect()
+    }
+
+    /// Returns the image that a name or digest refers to.
+    pub fn show(&self, name: &str) -> Result<WithMetadata<ImageRecord>> {
+        let state = self.cluster.state();
+        Ok(with_metadata(&state, admit::image::find(&state, name)?))
+    }
+
+    /// Stores an image record, which gives the content a name.
+    pub async fn store_record(&self, actor: &Actor, image: ImageRecord) -> Result<ImageRecord> {
+        self.cluster.transact(actor, false, |txn| txn.put(&image)).await?;
+        Ok(image)
+    }
+
+    /// Gives an image another name. If that name refers to another image, it is moved to this one.
+    pub async fn tag(&self, actor: &Actor, name: &str, to: &str, dry_run: bool) -> Result<ChangeSummary> {
+        let to = normalise(to)?;
+        if to.contains('@') {
+            let hint = "give it a name and a tag, as in web:2";
+            return Err(Error::usage(format!("{to} names content by its digest, which is no other name of it")).hint(hint));
+        }
+        // Prevent the content from being pruned between the lookup and the write of the new name.
+        let _blocker = self.block_pruning().await;
+        self.cluster.transact(actor, dry_run, |txn| stage_tag(txn, name, &to)).await
+    }
+
+    /// Like [`Self::delete`], for the image that a name or digest refers to.
+    pub async fn delete_named(&self, actor: &Actor, name: &str, dry_run: bool) -> Result<ChangeSummary> {
+        let record = admit::image::find(&self.cluster.state(), name)?.clone();
+        self.delete(actor, &record, dry_run).await
+    }
+
+    /// Deletes an image, unless a container, job or database needs it.
+    pub async fn delete(&self, actor: &Actor, record: &ImageRecord, dry_run: bool) -> Result<ChangeSummary> {
+        let changed = self.cluster.transact(actor, dry_run, |txn| {
+            let state = txn.state();
+            admit::image::find(&state, &record.name)?;
+            if let Some(user) = admit::image::deletion_blocker(&state, record) {
+                return Err(Error::conflict(format!("image {} is used by {user}", record.name)));
+            }
+            txn.note(format!("delete image {}", record.name));
+            txn.remove(record)
+        });
+        let changed = changed.await?;
+        if !dry_run {
+            for digest in record.index.iter().chain([&record.digest]) {
+                self.remove_unused_content(digest).await;
+            }
+        }
+        Ok(changed)
+    }
+}
+
+/// Returns an image's record with its metadata.
+pub fn with_metadata(state: &ClusterState, record: &ImageRecord) -> WithMetadata<ImageRecord> {
+    WithMetadata { object: record.clone(), metadata: state.metadata_of(&ObjectRef::new(ObjectKind::Image, &record.name)) }
+}
+
+fn stage_tag(txn: &mut Transaction, name: &str, to: &str) -> Result<()> {
+    let state = txn.state();
+    let image = admit::image::find(&state, name)?;
+    if state.images.get(to).is_some_and(|other| other.digest == image.digest && other.index == image.index) {
+        txn.note(format!("{to} leads to {name} already"));
+        return Ok(());
+    }
+    let record = ImageRecord { name: to.to_owned(), created: txn.now(), ..image.clone() };
+    txn.note(format!("give image {} the name {to}", image.name));
+    txn.put(&record)
+}
