@@ -5,7 +5,7 @@ use crate::{
     output::{self, Column, ListArgs, column, go_template::Template, wide},
     parser::values::PairArg,
 };
-use api::{Bytes, Result, Timestamp, image::ImageRecord, path};
+use api::{Bytes, Result, Timestamp, image::ImageRecord, object::WithMetadata, path};
 use clap::Args;
 use serde::Serialize;
 use wire::client::Client;
@@ -55,24 +55,24 @@ fn age(image: &ImageRecord) -> String {
     Timestamp(base::env::now_millis()).since(image.created).to_string()
 }
 
-const COLUMNS: &[Column<ImageRecord>] = &[
+const COLUMNS: &[Column<WithMetadata<ImageRecord>>] = &[
     column("NAME", |image| image.name.clone()),
-    column("DIGEST", short_digest),
-    column("KIND", kind),
+    column("DIGEST", |image| short_digest(image)),
+    column("KIND", |image| kind(image)),
     column("SIZE", |image| image.size.to_string()),
-    column("AGE", age),
+    column("AGE", |image| age(image)),
     wide("INDEX", |image| image.index.clone().unwrap_or_default()),
     wide("ARCH", |image| image.config.architecture.clone()),
     wide("COMMAND", |image| [image.config.entrypoint.as_slice(), &image.config.command].concat().join(" ")),
 ];
 
 /// The table columns with full digests.
-const FULL_DIGEST_COLUMNS: &[Column<ImageRecord>] = &[
+const FULL_DIGEST_COLUMNS: &[Column<WithMetadata<ImageRecord>>] = &[
     column("NAME", |image| image.name.clone()),
     column("DIGEST", |image| image.digest.clone()),
-    column("KIND", kind),
+    column("KIND", |image| kind(image)),
     column("SIZE", |image| image.size.to_string()),
-    column("AGE", age),
+    column("AGE", |image| age(image)),
 ];
 
 /// Runs `roost image list`.
@@ -81,11 +81,11 @@ pub async fn list(client: &Client, mut args: ImagesArgs) -> Result<()> {
     let filters = std::mem::take(&mut args.list.filter);
     let (dockers, columns): (Vec<_>, Vec<_>) = filters.into_iter().partition(|PairArg(key, _)| is_docker_filter(key));
     args.list.filter = columns;
-    let mut images: Vec<ImageRecord> = client.get(path::IMAGES).await?;
+    let mut images: Vec<WithMetadata<ImageRecord>> = client.get(path::IMAGES).await?;
     images.retain(|image| args.all || !image.is_internal());
     images.retain(|image| args.image.as_deref().is_none_or(|name| has_name(image, name)) && matches_filters(image, &dockers));
     if args.tree {
-        return output::list(images.iter().flat_map(TreeRow::from_image).collect(), TREE_COLUMNS, &args.list);
+        return output::list(images.iter().flat_map(|image| TreeRow::from_image(image)).collect(), TREE_COLUMNS, &args.list);
     }
     let full = args.digests || args.no_trunc;
     let Some(template) = template.filter(|_| !args.list.quiet) else {

@@ -8,7 +8,7 @@ mod names;
 mod outdated;
 mod transfer_progress;
 
-pub use transfer_progress::{print_image_ready, wait_for_image};
+pub use transfer_progress::{follow, print_image_ready, wait_for_image};
 
 use crate::{
     client::{change::print_planned_action, registry_credentials},
@@ -18,13 +18,14 @@ use crate::{
 };
 use api::{
     Error, Name, Result,
-    image::{ImageProgress, ImageRecord, Platform, TRANSFERS_IN_PROGRESS},
+    image::{ImageProgress, ImageRecord},
+    object::WithMetadata,
     path,
-    view::{BootstrapRequest, ChangeSummary, Login, Pruned, PullRequest, PushRequest},
+    view::{BootstrapRequest, ChangeSummary, Login, PullRequest, PushRequest},
 };
 use clap::{Args, Subcommand};
 use http::Method;
-use transfer_progress::{follow, wait_for_outcome};
+use transfer_progress::wait_for_outcome;
 use wire::client::{Client, Lines};
 
 #[derive(Subcommand)]
@@ -176,7 +177,7 @@ pub async fn run(client: &Client, command: ImageCommand) -> Result<u8> {
     match command {
         ImageCommand::List(args) => list::list(client, args).await?,
         ImageCommand::Show(args) => {
-            let image: ImageRecord = client.get(&format!("{}/{}", path::IMAGES, path::segment(&args.name))).await?;
+            let image: WithMetadata<ImageRecord> = client.get(&format!("{}/{}", path::IMAGES, path::segment(&args.name))).await?;
             output::print_object(image, &[], args.output)?
         }
         ImageCommand::Pull(args) => return run_pull(client, args).await,
@@ -186,7 +187,7 @@ pub async fn run(client: &Client, command: ImageCommand) -> Result<u8> {
         ImageCommand::Save(args) => return archives::save(client, args).await,
         ImageCommand::Load(args) => return archives::load(client, args).await,
         ImageCommand::History(args) => history::history(client, args).await?,
-        ImageCommand::Prune(args) => return prune(client, args).await,
+        ImageCommand::Prune(args) => return super::prune::prune_images(client, args.all, args.change.dry_run).await,
         ImageCommand::Import(args) => return archives::import(client, args).await,
         ImageCommand::Bootstrap(args) => return bootstrap(client, args).await,
         ImageCommand::Tag(args) => return names::tag(client, args).await,
@@ -198,7 +199,7 @@ pub async fn run(client: &Client, command: ImageCommand) -> Result<u8> {
 /// Fetches an image that a command needs and the cluster lacks. `debian/<release>` and `ubuntu/<release>` are built from
 /// packages; all other images are pulled. If the pull fails, returns `missing` with the pull error as a detail.
 pub async fn fetch_missing(client: &Client, image: &str, server: Option<&Name>, missing: Error) -> Result<()> {
-    if let Some(request) = base_system(image) {
+    if let Some(request) = BootstrapRequest::for_image(image) {
         message::note(&format!("image {image} does not exist yet: building it from packages"));
         return build_base_system(client, &BootstrapRequest { server: server.cloned(), ..request }).await;
     }
@@ -208,30 +209,9 @@ pub async fn fetch_missing(client: &Client, image: &str, server: Option<&Name>, 
     }
 }
 
-/// Returns the dry-run summary of a change whose image is missing: a line for fetching the image, followed by `then`. The image
-/// is not fetched, because that would already be a change.
-pub fn dry_run_with_missing_image(image: &str, then: String) -> ChangeSummary {
-    let first = if is_base_system(image) { format!("build image {image} from packages") } else { format!("pull image {image}") };
-    ChangeSummary { summary: vec![first, then], ..ChangeSummary::default() }
-}
-
 /// Whether an image name refers to a distribution base image that can be built from packages, such as `debian/bookworm`.
 pub fn is_base_system(image: &str) -> bool {
-    base_system(image).is_some()
-}
-
-/// Returns the bootstrap request for an image name such as `debian/bookworm`, or `None` for any other name.
-fn base_system(image: &str) -> Option<BootstrapRequest> {
-    let (distribution, release) = image.strip_suffix(":latest").unwrap_or(image).split_once('/')?;
-    let known = matches!(distribution, "debian" | "ubuntu") && release.bytes().all(|b| b.is_ascii_lowercase());
-    known.then(|| BootstrapRequest {
-        distribution: distribution.to_owned(),
-        release: release.to_owned(),
-        include: Vec::new(),
-        name: None,
-        command: Vec::new(),
-        server: None,
-    })
+    BootstrapRequest::for_image(image).is_some()
 }
 
 /// Returns the login for `user`, with the password from standard input. Without a user, returns the saved login for the image's
@@ -285,17 +265,7 @@ impl QuietArgs {
 
 /// Fails unless the image is for `platform`, which is written as `linux/amd64` or `arm64`.
 pub fn check_platform(image: &ImageRecord, platform: &str) -> Result<()> {
-    let mut parts = platform.split('/');
-    let wanted = match (parts.next(), parts.next()) {
-        (Some("linux"), Some(architecture)) => architecture,
-        (Some("linux"), None) => return Ok(()),
-        (Some(architecture), None) => architecture,
-        _ => return Err(Error::usage(format!("containers run on Linux, not on {platform}: use linux/amd64 or linux/arm64"))),
-    };
-    let (wanted, own) = (Platform::new(wanted, ""), Platform::from_image(&image.config));
-    let Some(own) = own.filter(|own| own.architecture() != wanted.architecture()) else { return Ok(()) };
-    let (wanted, own) = (wanted.architecture(), own.architecture());
-    Err(Error::usage(format!("image {} is for {own}, not for {wanted}: leave --platform out", image.name)))
+    image.check_platform(platform)
 }
 
 async fn push(client: &Client, args: PushArgs) -> Result<u8> {
@@ -323,28 +293,6 @@ async fn push(client: &Client, args: PushArgs) -> Result<u8> {
         return output::print(&format!("{to}\n")).map(|()| 0);
     }
     follow(lines, &to).await.map(|()| 0)
-}
-
-async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
-    let (all, dry_run) = (args.all, args.change.dry_run);
-    let target = format!("{}:prune?all={all}&dry_run={dry_run}", path::IMAGES);
-    let (mut waits, send) = (false, || client.send::<_, Pruned>(Method::POST, &target, &()));
-    let pruned = loop {
-        match send().await {
-            // The manager has already waited for the transfers before replying, so retry without a delay.
-            Err(error) if error.message == TRANSFERS_IN_PROGRESS => {
-                if !std::mem::replace(&mut waits, true) {
-                    message::note("waiting for image transfers to finish");
-                }
-            }
-            pruned => break pruned?,
-        }
-    };
-    if dry_run {
-        return print_planned_action(&format!("remove {} names, and content that nothing needs", pruned.names));
-    }
-    message::done(&format!("{} names removed, {} freed", pruned.names, pruned.freed));
-    Ok(0)
 }
 
 /// Creates a pull request for an image, with the saved login for its registry.
@@ -414,7 +362,7 @@ mod tests {
 
     #[test]
     fn only_names_of_distributions_and_releases_are_base_systems() {
-        let made = |name: &str| base_system(name).map(|r| format!("{} {}", r.distribution, r.release));
+        let made = |name: &str| BootstrapRequest::for_image(name).map(|r| format!("{} {}", r.distribution, r.release));
         assert_eq!(made("debian/bookworm").as_deref(), Some("debian bookworm"));
         assert_eq!(made("ubuntu/noble:latest").as_deref(), Some("ubuntu noble"));
         for other in ["debian", "debian:12", "debian/bookworm:1", "fedora/40", "127.0.0.1:5000/debian/bookworm"] {

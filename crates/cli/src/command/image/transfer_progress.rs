@@ -8,8 +8,8 @@ use api::{
     Error, Result,
     image::{ImageProgress, ImageRecord, Platform},
 };
+use futures_util::Stream;
 use std::{cell::RefCell, time::Duration};
-use wire::client::Lines;
 
 /// The successful result of an image operation.
 pub enum ImageOutcome {
@@ -32,7 +32,7 @@ impl ImageOutcome {
 }
 
 /// Shows the progress of an operation until it finishes or fails, and then prints a summary.
-pub async fn follow(lines: Lines<ImageProgress>, name: &str) -> Result<()> {
+pub async fn follow(lines: impl Stream<Item = Result<ImageProgress>> + Unpin, name: &str) -> Result<()> {
     match wait_for_outcome(lines, name).await? {
         (ImageOutcome::Stored(image), took) => print_image_ready(&image, took),
         (ImageOutcome::Loaded(images), took) => images.iter().for_each(|image| print_image_ready(image, took)),
@@ -58,7 +58,10 @@ pub fn print_image_ready(image: &ImageRecord, took: Duration) {
 }
 
 /// Shows the progress of an operation that adds one image to the cluster. Returns the image and the time taken.
-pub async fn wait_for_image(lines: Lines<ImageProgress>, name: &str) -> Result<(ImageRecord, Duration)> {
+pub async fn wait_for_image(
+    lines: impl Stream<Item = Result<ImageProgress>> + Unpin,
+    name: &str,
+) -> Result<(ImageRecord, Duration)> {
     match wait_for_outcome(lines, name).await? {
         (ImageOutcome::Stored(image), took) => Ok((*image, took)),
         (ImageOutcome::Loaded(_) | ImageOutcome::Pushed(_), _) => {
@@ -68,7 +71,10 @@ pub async fn wait_for_image(lines: Lines<ImageProgress>, name: &str) -> Result<(
 }
 
 /// Shows the progress of an operation and returns its outcome, for callers that print their own summary.
-pub async fn wait_for_outcome(lines: Lines<ImageProgress>, name: &str) -> Result<(ImageOutcome, Duration)> {
+pub async fn wait_for_outcome(
+    lines: impl Stream<Item = Result<ImageProgress>> + Unpin,
+    name: &str,
+) -> Result<(ImageOutcome, Duration)> {
     let last = RefCell::default();
     tokio::select! {
         end = draw_progress(lines, name, &last) => end,
@@ -77,7 +83,11 @@ pub async fn wait_for_outcome(lines: Lines<ImageProgress>, name: &str) -> Result
 }
 
 /// Draws the progress line until the operation ends, and keeps the line's current text in `last`.
-async fn draw_progress(mut lines: Lines<ImageProgress>, name: &str, last: &RefCell<String>) -> Result<(ImageOutcome, Duration)> {
+async fn draw_progress(
+    mut lines: impl Stream<Item = Result<ImageProgress>> + Unpin,
+    name: &str,
+    last: &RefCell<String>,
+) -> Result<(ImageOutcome, Duration)> {
     let (line, mut waiting) = (ProgressLine::new(name), None);
     let show = |done, total, text: &str| {
         last.replace(text.chars().take(60).collect());
