@@ -19,7 +19,8 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::{net::TcpStream, time::timeout};
+use tokio::time::timeout;
+use wire::transport::{self, Connection};
 
 /// The number of bytes of a response body that are searched for the expected text.
 const MAX_BODY_BYTES: usize = 64 * 1024;
@@ -170,8 +171,8 @@ async fn with_timeout(limit: Duration, attempt: impl Future<Output = Result<(), 
     timeout(limit, attempt).await.unwrap_or_else(|_| Err(format!("no answer within {} ms", limit.as_millis())))
 }
 
-async fn connect(address: Ipv4Addr, port: u16) -> Result<TcpStream, String> {
-    TcpStream::connect((address, port)).await.map_err(|error| format!("tcp {address}:{port}: {error}"))
+async fn connect(address: Ipv4Addr, port: u16) -> Result<Connection, String> {
+    transport::connect((address, port).into()).await.map_err(|error| format!("tcp {address}:{port}: {error}"))
 }
 
 /// A gRPC check. The certificate is not verified, because the request never leaves the server.
@@ -200,7 +201,7 @@ async fn http_with_options(address: SocketAddrV4, path: &str, host: &str, option
     let port = address.port();
     let authority = if port == if options.tls { 443 } else { 80 } { host.to_owned() } else { format!("{host}:{port}") };
     let request = http_request(path, &authority, options)?;
-    let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
+    let stream = transport::connect(address.into()).await.map_err(|error| error.to_string())?;
     let stream =
         if options.tls { healthcheck::tls::connect(stream, host, Trust::Any, "http/1.1").await? } else { Box::new(stream) };
     let max_body = if options.body.is_some() { MAX_BODY_BYTES } else { 0 };

@@ -8,6 +8,7 @@ use api::{
     path::{AGENT_HOLDERS, AGENT_PORT, BLOBS, segment},
     primitives::name::Name,
 };
+use base::supervise::block_on;
 use base::sync::IgnorePoison as _;
 use driver::{DriverError, image::BlobSource};
 use std::{
@@ -99,7 +100,7 @@ impl BlobSource for Peers {
     fn open(&self, image: &str, digest: &str) -> driver::Result<Box<dyn Read + Send>> {
         let mut answers = Vec::new();
         for peer in candidates(&self.peers, &self.holders(image)) {
-            match self.handle.block_on(self.download(peer, digest)) {
+            match block_on(&self.handle, self.download(peer, digest)) {
                 Ok(stream) => return Ok(Box::new(BlockingReader { stream, handle: self.handle.clone() })),
                 Err(why) => answers.push(format!("{}: {why}", peer.name.as_ref().map_or("the manager", Name::as_str))),
             }
@@ -119,7 +120,7 @@ impl Peers {
         let known = self.holders.lock().ignore_poison().get(image).cloned();
         known.unwrap_or_else(|| {
             let path = format!("{AGENT_HOLDERS}/{}", segment(image));
-            let asked = self.manager.as_ref().map(|manager| self.handle.block_on(manager.get::<Vec<Name>>(&path)));
+            let asked = self.manager.as_ref().map(|manager| block_on(&self.handle, manager.get::<Vec<Name>>(&path)));
             let holders: Arc<[Name]> = asked.and_then(Result::ok).unwrap_or_default().into();
             self.holders.lock().ignore_poison().insert(image.to_owned(), Arc::clone(&holders));
             holders
@@ -151,8 +152,7 @@ impl Read for BlockingReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let stream = &mut self.stream;
         // The timer must be created inside the Tokio runtime.
-        self.handle
-            .block_on(async { timeout(READ_TIMEOUT, stream.read(buffer)).await })
+        block_on(&self.handle, async { timeout(READ_TIMEOUT, stream.read(buffer)).await })
             .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     }
 }

@@ -8,7 +8,7 @@ use api::{Error, Result, path::AGENT_CALLS};
 use base::supervise::Scope;
 use http::Method;
 use std::{convert::Infallible, net::SocketAddr, time::Duration};
-use tokio::{net::TcpStream, sync::watch, time::timeout};
+use tokio::{sync::watch, time::timeout};
 use wire::client::Client;
 
 /// The timeout for opening a callback connection to the manager. By then, the client that wanted to reach this server has given
@@ -53,7 +53,7 @@ impl Callback {
 async fn answer(manager: Client, call: u64, api: SocketAddr) -> Result<()> {
     let stream = timeout(CONNECT_TIMEOUT, manager.upgrade(&format!("{AGENT_CALLS}/{call}"), &())).await;
     let stream = stream.map_err(|_| Error::unreachable("the manager did not take the connection"))??;
-    let own = TcpStream::connect(api).await.and_then(|own| own.set_nodelay(true).map(|()| own));
+    let own = wire::transport::connect(api).await;
     stream.splice(own.map_err(|error| Error::failed(format!("cannot connect to {api}: {error}")))?).await;
     Ok(())
 }

@@ -3,7 +3,7 @@
 
 use api::{Error, Result};
 use std::{
-    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -50,7 +50,7 @@ const ROUTE_LOOKUP_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::ne
 
 /// Whether an interface of this server has this address.
 pub fn is_local_address(address: IpAddr) -> bool {
-    UdpSocket::bind((address, 0)).is_ok()
+    wire::transport::is_local_address(address)
 }
 
 /// Returns the address at which other servers should reach this one: `chosen` while the server still has it, otherwise the source
@@ -63,13 +63,9 @@ pub fn current_address(chosen: IpAddr, manager: SocketAddr) -> Option<IpAddr> {
     source_address(if manager.ip().is_loopback() { ROUTE_LOOKUP_ADDRESS } else { manager })
 }
 
-/// Returns the source address of connections to `other`. It connects a UDP socket, which only looks up the route and sends
-/// nothing.
+/// Returns the source address of connections to `other`, unless it is a loopback address.
 pub fn source_address(other: SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr = if other.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { std::net::Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
-    socket.connect(other).ok()?;
-    let own = socket.local_addr().ok()?.ip();
+    let own = wire::transport::source_address(other).ok()?;
     (!own.is_unspecified() && !own.is_loopback()).then_some(own)
 }
 

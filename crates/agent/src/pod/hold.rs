@@ -11,7 +11,7 @@ use api::{
     spec::Power,
 };
 use driver::runtime::PodState;
-use std::{sync::Arc, thread::sleep, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// How long to wait for another operation on the pod to finish. Most stops, and most other readers of the pod's files, have
 /// finished by then.
@@ -42,7 +42,7 @@ impl Hold {
                     "instance {id} is being stopped or read by another operation: try again later"
                 )));
             }
-            sleep(POLL_INTERVAL);
+            base::supervise::block_for(POLL_INTERVAL);
         }
     }
 

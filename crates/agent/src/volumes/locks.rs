@@ -26,7 +26,7 @@ pub fn wait_until(
         if began.elapsed() > timeout {
             return Err(io::Error::other(Error::conflict(message)));
         }
-        std::thread::sleep(POLL_INTERVAL);
+        base::supervise::block_for(POLL_INTERVAL);
     }
     Ok(())
 }

@@ -29,6 +29,9 @@ const FIRST_PID: u32 = 1 << 30;
 /// Decides the exit code and output of a fake `exec`.
 pub type Script = Box<dyn Fn(InstanceId, &ExecRequest) -> (i32, Vec<u8>) + Send + Sync>;
 
+/// Runs just before a pod starts, in place of the pod's program. An error fails the start.
+pub type StartHook = Arc<dyn Fn(&PodRun) -> Result<()> + Send + Sync>;
+
 /// A fake runtime that reports pods as running without starting any process.
 pub struct FakeRuntime {
     /// The call log and injected faults, keyed by trait method name.
@@ -42,6 +45,7 @@ struct State {
     next_pid: u32,
     changed: Option<Arc<PodChanged>>,
     script: Option<Arc<Script>>,
+    start_hook: Option<StartHook>,
     unavailable: Option<String>,
     immediate_exit: Option<i32>,
 }
@@ -54,6 +58,7 @@ impl FakeRuntime {
             next_pid: FIRST_PID,
             changed: None,
             script: None,
+            start_hook: None,
             unavailable: None,
             immediate_exit: None,
         };
@@ -68,6 +73,11 @@ impl FakeRuntime {
     /// Sets the script that decides the result of later `exec` calls.
     pub fn set_script(&self, script: Script) {
         lock(&self.state).script = Some(Arc::new(script));
+    }
+
+    /// Sets the function that is called each time a pod starts.
+    pub fn set_start_hook(&self, hook: StartHook) {
+        lock(&self.state).start_hook = Some(hook);
     }
 
     /// Marks the runtime as unavailable for the given reason, or as available with `None`.
@@ -128,10 +138,19 @@ impl Runtime for FakeRuntime {
 
     fn ensure(&self, pod: &PodRun) -> Result<PodStatus> {
         self.faults.enter("ensure", pod.id)?;
-        let mut state = lock(&self.state);
+        let state = lock(&self.state);
         if let Some((_, status)) = state.pods.get(&pod.id).filter(|(_, status)| status.state != PodState::Stopped) {
             return Ok(status.clone());
         }
+        // The hook runs without the lock, because it may call the runtime.
+        let mut state = match state.start_hook.clone() {
+            Some(hook) => {
+                drop(state);
+                hook(pod)?;
+                lock(&self.state)
+            }
+            None => state,
+        };
         state.next_pid += 1;
         let started = Timestamp(base::env::now_millis());
         let status = PodStatus {

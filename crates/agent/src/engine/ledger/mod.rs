@@ -15,11 +15,12 @@ use api::{
     },
     spec::{ContainerKind, Limits, default_grace},
 };
+use base::disk;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
-    io::{self, Write as _},
+    io,
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     sync::Arc,
@@ -206,8 +207,7 @@ impl Ledger {
 
     /// Flushes the assignment to the disk.
     pub fn flush(&self) -> Result<(), LedgerError> {
-        let flush =
-            |path: PathBuf| File::open(&path).and_then(|file| file.sync_all()).map_err(|source| LedgerError::Io { path, source });
+        let flush = |path: PathBuf| disk::sync(&path).map_err(|source| LedgerError::Io { path, source });
         flush(self.assignment_path()).and_then(|()| flush(self.directory.clone()))
     }
 
@@ -305,7 +305,7 @@ fn store<T: Serialize>(path: &Path, content: T) -> Result<(), LedgerError> {
     let bytes = serde_json::to_vec(&Versioned { version: VERSION, content }).map_err(|error| failed(error.into()))?;
     let fresh = path.with_extension(TEMP_EXTENSION);
     let open = || File::options().write(true).create(true).truncate(true).mode(0o600).open(&fresh);
-    let written = open().and_then(|mut file| file.write_all(&bytes)).and_then(|()| fs::rename(&fresh, path));
+    let written = open().and_then(|mut file| disk::write(&mut file, &fresh, &bytes)).and_then(|()| fs::rename(&fresh, path));
     written.or_else(|error| {
         let _ = fs::remove_file(&fresh);
         write_in_place(path, &bytes).map_err(|_| failed(error))
@@ -315,7 +315,7 @@ fn store<T: Serialize>(path: &Path, content: T) -> Result<(), LedgerError> {
 /// Overwrites a file using the blocks that it already has, and deletes it if that fails.
 fn write_in_place(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::options().write(true).open(path)?;
-    let written = file.write_all(bytes).and_then(|()| file.set_len(bytes.len() as u64));
+    let written = disk::write(&mut file, path, bytes).and_then(|()| file.set_len(bytes.len() as u64));
     written.inspect_err(|_| drop(fs::remove_file(path)))
 }
 

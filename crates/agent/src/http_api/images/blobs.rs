@@ -23,10 +23,10 @@ use base::supervise::Scope;
 use driver::{DriverError, image::BlobSource};
 use serde::Deserialize;
 use std::{
-    io::{Read, Seek as _, SeekFrom},
+    fs::File,
+    io::{self, Read, Seek as _, SeekFrom, Take},
     sync::Arc,
 };
-use tokio::io::AsyncReadExt as _;
 use wire::server::RegistryError;
 
 /// The header that carries an upload's id, as in the Docker registry. The OCI specification has the id only in `Location`.
@@ -67,7 +67,7 @@ pub async fn blob(
         }
     };
     file.seek(SeekFrom::Start(from)).map_err(|error| OciError::new(Code::Unknown, format!("cannot read the blob: {error}")))?;
-    let stream = tokio_util::io::ReaderStream::with_capacity(tokio::fs::File::from_std(file).take(to - from), CHUNK_SIZE);
+    let stream = futures_util::stream::try_unfold(file.take(to - from), read_chunk);
     let mut answer =
         (status, all, [(header::CONTENT_LENGTH, (to - from).to_string())], Body::from_stream(stream)).into_response();
     if status == StatusCode::PARTIAL_CONTENT
@@ -76,6 +76,19 @@ pub async fn blob(
         answer.headers_mut().insert(header::CONTENT_RANGE, value);
     }
     Ok(answer)
+}
+
+/// Reads the next chunk of a blob, and returns it with the rest. Returns `None` at the end.
+async fn read_chunk(mut rest: Take<File>) -> io::Result<Option<(Vec<u8>, Take<File>)>> {
+    if rest.limit() == 0 {
+        return Ok(None);
+    }
+    let read = Scope::blocking(move || {
+        let mut chunk = Vec::with_capacity(CHUNK_SIZE);
+        let length = rest.by_ref().take(CHUNK_SIZE as u64).read_to_end(&mut chunk)?;
+        Ok((length > 0).then_some((chunk, rest)))
+    });
+    read.await.map_err(io::Error::other)?
 }
 
 /// Parses a `Range` header (RFC 9110, section 14.2) into a half-open range. Returns `None` if the header must be ignored, and

@@ -18,7 +18,7 @@ use axum::{
     extract::{Path, State},
     response::Response,
 };
-use base::supervise::Scope;
+use base::supervise::{Scope, block_on};
 use driver::{
     Images,
     build::IsCancelled,
@@ -205,9 +205,10 @@ where
     ctx.scope.job(async move {
         let (last, listener) = (sender.clone(), sender.clone());
         let Some(turn) = acquire_permit(places, content, &sender).await else { return };
+        let runtime = tokio::runtime::Handle::current();
         let progress = move |line: ImageProgress| {
             let _ = match line {
-                ImageProgress::Step { .. } | ImageProgress::Output { .. } => sender.blocking_send(line).is_ok(),
+                ImageProgress::Step { .. } | ImageProgress::Output { .. } => block_on(&runtime, sender.send(line)).is_ok(),
                 line => sender.try_send(line).is_ok(),
             };
         };

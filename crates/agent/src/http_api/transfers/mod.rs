@@ -149,6 +149,6 @@ fn await_stop(ctx: &AgentContext, id: InstanceId) -> Result<()> {
             return Err(Error::failed(format!("{} does not stop", told.pod.display)));
         }
         drop(state);
-        std::thread::sleep(STOP_POLL_INTERVAL);
+        base::supervise::block_for(STOP_POLL_INTERVAL);
     }
 }

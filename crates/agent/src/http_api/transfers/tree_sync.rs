@@ -87,7 +87,7 @@ struct Waiter {
 
 impl Waiter {
     fn wait<T>(&self, limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-        let done = self.runtime.block_on(async {
+        let done = base::supervise::block_on(&self.runtime, async {
             tokio::select! {
                 biased;
                 () = self.scope.stopping() => Err(io::Error::other("the agent is shutting down")),

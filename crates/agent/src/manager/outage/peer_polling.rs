@@ -31,10 +31,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     time::Duration,
 };
-use tokio::{
-    net::TcpStream,
-    time::{sleep_until, timeout_at},
-};
+use tokio::time::{sleep_until, timeout_at};
 use wire::{client::Client, identity::Identity};
 
 /// The API path at which an agent reports which of its instances are ready.
@@ -143,7 +140,7 @@ async fn probe_network(ctx: &AgentContext, server: &Name, targets: Vec<SocketAdd
 async fn any_answers(targets: &[SocketAddr]) -> bool {
     let mut attempts = FuturesUnordered::new();
     for target in targets {
-        attempts.push(TcpStream::connect(*target));
+        attempts.push(wire::transport::connect(*target));
     }
     while let Some(attempt) = attempts.next().await {
         if attempt.err().is_none_or(|error| error.kind() == ErrorKind::ConnectionRefused) {
