@@ -51,6 +51,7 @@ pub fn draft(state: &ClusterState, source: &ContainerSpec, request: &TransferReq
         down: None,
         waiting_for: None,
         error: None,
+        operation: None,
     };
     let shared: Vec<_> =
         source.template.volumes().filter(|name| plan::storage::volume::is_shared(state, name)).map(str::to_owned).collect();

@@ -1,48 +1,30 @@
-//! Reconcilers for installed apps. One supervises installations in progress. The other records the server of each of an app's
-//! containers, because the data stays there after the container is removed and is needed when the app is installed again.
+//! Records the server of each of an app's containers, because the data stays there after the container is removed and is needed
+//! when the app is installed again.
 
-use crate::{
-    Control,
-    http::{
-        apps::install,
-        write::{Decision, change},
-    },
-    state_cache::CachedState,
-};
+use admit::Actor;
 use api::{
     ClusterState, Name,
-    cluster::{
-        app::{AppPart, AppRecord},
-        store_key,
-    },
+    cluster::app::{AppPart, AppRecord},
 };
-use base::reconcile::Outcome;
+use base::{reconcile::Outcome, supervise::Scope};
+use cluster::Cluster;
 use std::time::Duration;
 
 /// The longest time between two passes. A change of the cached state triggers one earlier, but at most every [`MIN_INTERVAL`].
 const PERIOD: Duration = Duration::from_secs(30);
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
 
-pub fn start(control: &Control) {
-    let own = control.clone();
-    control.scope.component("app installations", async move {
-        let mut worlds = own.cache.subscribe();
+pub fn start(scope: &Scope, cluster: &Cluster) {
+    let cluster = cluster.clone();
+    scope.component("app servers", async move {
+        let mut updates = cluster.subscribe();
         loop {
-            worlds.borrow_and_update();
-            install::supervise_all(&own);
-            worlds.changed().await.map_err(|_| "the state cache was closed".to_owned())?;
-        }
-    });
-    let control = control.clone();
-    control.scope.clone().component("app servers", async move {
-        let mut worlds = control.cache.subscribe();
-        loop {
-            let due = is_due(&worlds.borrow_and_update().state);
-            if due && record_servers(&control).await == Outcome::Failed {
+            let due = is_due(&updates.borrow_and_update().state);
+            if due && record_servers(&cluster).await == Outcome::Failed {
                 tracing::warn!("cannot record the servers of apps yet");
             }
             tokio::time::sleep(MIN_INTERVAL).await;
-            let _ = tokio::time::timeout(PERIOD, worlds.changed()).await;
+            let _ = tokio::time::timeout(PERIOD, updates.changed()).await;
         }
     });
 }
@@ -61,15 +43,13 @@ fn new_home<'a>(state: &'a ClusterState, part: &AppPart) -> Option<&'a Name> {
     part.server.as_ref().is_none_or(|known| *known != placement.server && has_data()).then_some(&placement.server)
 }
 
-async fn record_servers(control: &Control) -> Outcome {
-    let names: Vec<Name> = control.cache.current().state.apps.keys().cloned().collect();
-    let mut outcome = Outcome::Done;
+async fn record_servers(cluster: &Cluster) -> Outcome {
+    let names: Vec<Name> = cluster.state().apps.keys().cloned().collect();
+    let (actor, mut outcome) = (Actor::system("apps"), Outcome::Done);
     for name in names {
-        let noted = |cached: &CachedState| match with_current_servers(&cached.state, &name) {
-            Some(record) => Decision::default().put(cached, store_key::for_name(store_key::APPS, &name), &record),
-            None => Ok(Decision::unchanged("")),
-        };
-        if change(control, false, noted).await.is_err() {
+        let recorded = cluster
+            .transact(&actor, false, |txn| with_current_servers(&txn.state(), &name).map_or(Ok(()), |record| txn.put(&record)));
+        if recorded.await.is_err() {
             outcome = Outcome::Failed;
         }
     }

@@ -39,6 +39,9 @@ pub struct TransferAccepted {
     pub id: Option<InstanceId>,
     /// A description of the transfer, followed by what will be different on the target.
     pub summary: Vec<String>,
+    /// The id of the operation that runs the transfer. It is absent if there is nothing to do, and in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
 }
 
 /// The phase of a transfer.
@@ -123,6 +126,9 @@ pub struct TransferView {
     pub waiting_for: Option<Name>,
     /// The error, if the transfer failed.
     pub error: Option<Error>,
+    /// The id of the operation that runs the transfer. It is absent for transfers that ended before format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
 }
 
 /// Whether a container is stopped, running or healthy.

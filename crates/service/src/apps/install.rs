@@ -1,214 +1,144 @@
-//! Supervises the installation of an app until all its containers are healthy or it has been rolled back. This continues after
-//! the client disconnects.
+//! Starts, follows and cancels the installation of an app, which continues if the client disconnects or the manager restarts
+//! after its containers have been created.
 
-use super::{DeleteAppQuery, delete_app};
-use crate::{
-    Control,
-    http::{
-        containers,
-        write::{Decision, RemoveQuery, change},
-    },
-    state_cache::CachedState,
-    view,
+use super::{
+    Apps, Local,
+    data::{Data, Private},
+    images::ProgressSender,
+    procedure,
+    request::InstallRequest,
 };
+use crate::images::PROGRESS_BUFFER;
+use admit::Actor;
 use api::{
-    Error, Kind, Name, Result,
-    cluster::{
-        app::{AppRecord, PendingInstall},
-        store_key,
-    },
+    Error, Name, Result,
+    cluster::app::{GetProgress, GetRequest},
+    operation::OperationState,
+    view::ChangeSummary,
 };
-use axum::extract::{Path, Query, State};
 use base::sync::IgnorePoison as _;
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
-use tokio::{sync::watch, time::timeout};
+use std::sync::Arc;
+use tokio::sync::mpsc;
 
-/// How long a server may be silent before the installation fails. A busy server can be silent for a moment too.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest wait for a container to be removed during a rollback.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The delay before retrying to store the end of an installation.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// The result of an installation, or `None` while it is in progress.
-pub type Outcome = Option<Result<()>>;
-
-/// The installations in progress, by app name.
-#[derive(Default)]
-pub struct Installs(Mutex<BTreeMap<Name, Install>>);
-
-/// The state of one installation in progress.
-#[derive(Clone, Default)]
-struct Install {
-    outcome: watch::Sender<Outcome>,
-    /// Whether a client has asked to cancel the installation.
-    cancelled: watch::Sender<bool>,
-    /// Whether a task already supervises the installation.
-    is_supervised: bool,
+/// The progress stream of an installation.
+pub struct InstallStream {
+    /// The id of the installation's operation. A dry run has none.
+    pub operation: Option<String>,
+    /// The lines, of which the last is the result.
+    pub lines: mpsc::Receiver<GetProgress>,
 }
 
-impl Installs {
-    fn with_install<T>(&self, name: &Name, action: impl FnOnce(&mut Install) -> T) -> T {
-        action(self.0.lock().ignore_poison().entry(name.clone()).or_default())
-    }
+/// Makes a client's progress stream available to the steps of its installation, until this is dropped.
+struct Registration {
+    local: Arc<Local>,
+    key: String,
+}
 
-    /// Returns a receiver for the outcome of an app's installation.
-    pub fn subscribe(&self, name: &Name) -> watch::Receiver<Outcome> {
-        self.with_install(name, |stage| stage.outcome.subscribe())
-    }
-
-    fn claim(&self, name: &Name) -> Option<Install> {
-        self.with_install(name, |stage| (!std::mem::replace(&mut stage.is_supervised, true)).then(|| stage.clone()))
-    }
-
-    fn remove(&self, name: &Name) {
-        self.0.lock().ignore_poison().remove(name);
+impl Registration {
+    fn new(local: &Arc<Local>, progress: &ProgressSender) -> Self {
+        let key = hex::encode(base::env::random_bytes::<8>());
+        local.clients.lock().ignore_poison().insert(key.clone(), progress.clone());
+        Self { local: Arc::clone(local), key }
     }
 }
 
-/// Handles `DELETE /v1/apps/{name}/get`: cancels an installation and responds once it has been rolled back.
-pub async fn cancel(State(control): State<Control>, Path(name): Path<Name>) -> super::JsonResult<()> {
-    let is_made = |record: &Arc<AppRecord>| record.making.is_some();
-    if !control.cache.current().state.apps.get(&name).is_some_and(is_made) {
-        return Err(Error::not_found(format!("app {name} is not being got")).into());
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.local.clients.lock().ignore_poison().remove(&self.key);
     }
-    let mut outcome = control.installs.with_install(&name, |stage| {
-        stage.cancelled.send_replace(true);
-        stage.outcome.subscribe()
-    });
-    let _ = outcome.wait_for(Option::is_some).await;
-    Ok(axum::Json(()))
 }
 
-/// Starts a supervising task for every installation in progress that has none yet.
-pub fn supervise_all(control: &Control) {
-    let state = control.cache.current().state;
-    for (name, record) in &state.apps {
-        let Some(making) = record.making.clone() else { continue };
-        if let Some(stage) = control.installs.claim(name) {
-            let (own, record) = (control.clone(), Arc::clone(record));
-            control.scope.job(async move { supervise(&own, &record, &making, &stage).await });
+impl Apps {
+    /// Starts an installation that no client has to wait for. The generated passwords are in the app's record.
+    pub async fn install(&self, actor: &Actor, name: &Name, request: GetRequest) -> Result<ChangeSummary> {
+        if request.resume.is_some() {
+            return Err(Error::usage("only a progress stream can be resumed: leave out resume"));
         }
+        self.begin(actor, &parse(name, request)?, None).await
     }
-}
 
-async fn supervise(control: &Control, record: &AppRecord, making: &PendingInstall, install: &Install) {
-    let name = &record.name;
-    let mut given_up = install.cancelled.subscribe();
-    let outcome = tokio::select! {
-        biased;
-        _ = given_up.wait_for(|asked| *asked) => Err(Error::failed(format!("getting {name} was interrupted"))),
-        outcome = wait_until_healthy(control, making) => outcome,
-    };
-    let outcome = match outcome {
-        Ok(()) => Ok(()),
-        Err(error) => Err(roll_back(control, record, making, error).await),
-    };
-    install.outcome.send_replace(Some(outcome));
-    while let Err(error) = mark_finished(control, record).await {
-        tracing::warn!(%name, %error, "cannot record the end of an app's installation yet");
-        tokio::time::sleep(RETRY_DELAY).await;
-    }
-    control.installs.remove(name);
-}
-
-/// Clears the installation marker (`making`) in the app's record.
-async fn mark_finished(control: &Control, record: &AppRecord) -> Result<()> {
-    let settled = change(control, false, |cached| match cached.state.apps.get(&record.name) {
-        Some(now) if now.generation == record.generation && now.making.is_some() => {
-            let fresh = AppRecord { making: None, ..now.as_ref().clone() };
-            Decision::default().put(cached, store_key::for_name(store_key::APPS, &record.name), &fresh)
+    /// Starts an installation or resumes the stream of one, and returns its progress. Until something is created, the installation
+    /// fails if the stream is dropped.
+    pub async fn stream_install(&self, actor: &Actor, name: &Name, request: GetRequest) -> Result<InstallStream> {
+        let (wanted, state) = (parse(name, request)?, self.cluster.state());
+        let resumed = state.apps.get(name).filter(|record| wanted.request.resume == Some(record.generation));
+        let (progress, lines) = mpsc::channel(PROGRESS_BUFFER);
+        if wanted.request.dry_run {
+            let summary = if resumed.is_some() { Vec::new() } else { wanted.check(&state)? };
+            let _ = progress.send(GetProgress::Would(summary)).await;
+            return Ok(InstallStream { operation: None, lines });
         }
-        _ => Ok(Decision::unchanged("")),
-    });
-    settled.await.map(drop)
-}
-
-/// Waits until each of the app's new containers is healthy.
-async fn wait_until_healthy(control: &Control, making: &PendingInstall) -> Result<()> {
-    for name in &making.containers {
-        let waited = timeout(making.timeout.duration(), wait_for_container(control, name)).await;
-        waited.unwrap_or_else(|_| Err(timeout_error(control, name, making)))?;
+        let registration = Registration::new(&self.local, &progress);
+        let operation = match resumed {
+            None => self.begin(actor, &wanted, Some(&registration.key)).await?.operation,
+            Some(record) => {
+                let made = record.making.as_ref().map(|making| making.containers.clone()).unwrap_or_default();
+                let _ = progress.send(GetProgress::Made(made)).await;
+                self.cluster.transact_with(actor, false, |txn| procedure::ensure_operation(txn, name)).await?.0
+            }
+        };
+        let (apps, id) = (self.clone(), operation.clone());
+        self.scope.job(async move {
+            let last = apps.last_line(&wanted, id.as_deref()).await;
+            drop(registration);
+            let _ = progress.send(last.unwrap_or_else(GetProgress::Failed)).await;
+        });
+        Ok(InstallStream { operation, lines })
     }
-    Ok(())
-}
 
-async fn wait_for_container(control: &Control, name: &Name) -> Result<()> {
-    let mut worlds = control.cache.subscribe();
-    loop {
-        let state = worlds.borrow_and_update().state.clone();
-        let spec = state.containers.get(name);
-        let seen = spec.map(|spec| view::container(&state, spec));
-        let seen = seen.ok_or_else(|| Error::failed(format!("container {name} was removed while it was made")))?;
-        if let Some(outcome) = seen.outcome() {
-            return outcome;
+    /// Cancels an installation whose containers have been created, and returns once it has been rolled back.
+    pub async fn cancel_install(&self, actor: &Actor, name: &Name) -> Result<()> {
+        let not_installing = || Error::not_found(format!("app {name} is not being got"));
+        let cancelled = self.cluster.transact_with(actor, false, |txn| {
+            if txn.state().apps.get(name).is_none_or(|record| record.making.is_none()) {
+                return Err(not_installing());
+            }
+            let id = procedure::ensure_operation(txn, name)?.ok_or_else(not_installing)?;
+            operation::cancel::<Self>(txn, &id).map(|()| id)
+        });
+        let (id, _) = cancelled.await?;
+        self.operations.wait(&id).await.map(drop)
+    }
+
+    /// Starts an operation for each installation that is marked as in progress but has none, as a manager from before format 2
+    /// leaves them.
+    pub async fn adopt(&self) -> Result<()> {
+        let (actor, apps) = (Actor::system("apps"), self.cluster.state().apps);
+        let names: Vec<_> = apps.values().filter(|record| record.making.is_some()).map(|record| record.name.clone()).collect();
+        for name in names {
+            self.cluster.transact_now(&actor, false, |txn| procedure::ensure_operation(txn, &name)).await?;
         }
-        let changed = worlds.changed();
-        if !seen.is_server_lost() {
-            let _ = changed.await;
-        } else if timeout(SILENCE_TIMEOUT, changed).await.is_err() {
-            let server = seen.server.as_ref().map_or("its server", Name::as_str);
-            return Err(Error::unreachable(format!("{server} does not answer: it is unknown whether {name} runs")));
+        Ok(())
+    }
+
+    /// Stores the operation of a new installation. An invalid request is rejected before anything is downloaded.
+    async fn begin(&self, actor: &Actor, wanted: &InstallRequest, client: Option<&str>) -> Result<ChangeSummary> {
+        let mut request = wanted.request.clone();
+        let private = Private::take_from(&mut request);
+        let data = Data { client: client.map(str::to_owned), ..Data::new(wanted.name.clone(), request) };
+        let begun = self.cluster.transact(actor, wanted.request.dry_run, |txn| {
+            let summary = wanted.check(&txn.state())?;
+            txn.notes(summary);
+            let secret = private.as_ref().map(|private| self.operations.seal(private)).transpose()?;
+            procedure::stage_operation(txn, data.clone(), secret).map(drop)
+        });
+        begun.await
+    }
+
+    /// Waits for an installation's operation, if it is still known, and returns the last line of its stream.
+    async fn last_line(&self, wanted: &InstallRequest, operation: Option<&str>) -> Result<GetProgress> {
+        if let Some(id) = operation {
+            let ended = self.operations.wait(id).await?;
+            if let Some(error) = ended.error {
+                let interrupted = Error::failed(format!("getting {} was interrupted", wanted.name));
+                let is_cancelled = ended.state == OperationState::Cancelled;
+                return Err(if is_cancelled { Error { details: error.details, ..interrupted } } else { error });
+            }
         }
+        Ok(GetProgress::Done(Box::new(wanted.describe_installed(&self.cluster.state()))))
     }
 }
 
-fn timeout_error(control: &Control, name: &Name, making: &PendingInstall) -> Error {
-    let error = Error::not_placed(format!("{name} is not healthy after {} s", making.timeout.duration().as_secs()));
-    let state = control.cache.current().state;
-    let seen = state.containers.get(name).map(|spec| view::container(&state, spec));
-    match seen {
-        Some(seen) => error.detail(format!("so far: {}", seen.message.unwrap_or_else(|| seen.state.to_string()))),
-        None => error,
-    }
-}
-
-/// Rolls back a failed installation by removing its containers in reverse order. A first installation also loses its volumes and
-/// its record. Returns `error`, extended by anything that could not be removed.
-async fn roll_back(control: &Control, record: &AppRecord, making: &PendingInstall, mut error: Error) -> Error {
-    let mut left = Vec::new();
-    for name in making.containers.iter().rev() {
-        if let Err(why) = remove(control, name).await {
-            left.push(format!("container {name} is still there: {why}"));
-        }
-    }
-    if making.first {
-        let query = DeleteAppQuery { keep_volumes: false, dry_run: false };
-        let forgotten = delete_app(State(control.clone()), Path(record.name.clone()), Query(query)).await;
-        if let Err(why) = forgotten.map(drop).or_else(ignore_not_found) {
-            left.push(format!("what is remembered of it is still there: {why}; see: roost apps got"));
-        }
-    }
-    if left.is_empty() {
-        error.details.push("what had been made of it was removed again".to_owned());
-    }
-    error.details.extend(left);
-    error.hint = None;
-    error
-}
-
-async fn remove(control: &Control, name: &Name) -> Result<()> {
-    if control.cache.current().state.records.get(api::resource::Kind::Db, name).is_some() {
-        change(control, false, |cached| {
-            Ok(Decision::default().delete(cached, store_key::for_resource(api::resource::Kind::Db, name)))
-        })
-        .await?;
-    }
-    let query = RemoveQuery { force: true, dry_run: false };
-    let removed = containers::remove(State(control.clone()), Path(name.to_string()), Query(query)).await;
-    removed.map(drop).or_else(ignore_not_found)?;
-    let gone =
-        |cached: &CachedState| !cached.state.containers.contains_key(name) && !cached.state.container_plans.contains_key(name);
-    match timeout(REMOVAL_TIMEOUT, control.cache.subscribe().wait_for(gone)).await {
-        Ok(_) => Ok(()),
-        Err(_) => Err(Error::unreachable(format!("its server has not removed it after {} s", REMOVAL_TIMEOUT.as_secs()))),
-    }
-}
-
-fn ignore_not_found(error: wire::server::ApiError) -> Result<()> {
-    if error.0.kind == Kind::NotFound { Ok(()) } else { Err(error.0) }
+fn parse(name: &Name, request: GetRequest) -> Result<InstallRequest> {
+    InstallRequest::new(name, GetRequest { url: request.url.as_deref().map(wire::certificates::site::ascii_url), ..request })
 }

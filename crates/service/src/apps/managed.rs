@@ -1,9 +1,10 @@
 //! The managed services of an app: its site on a web server, and its database. They are written in the app's own commit.
 
-use crate::{Control, http::write::Decision, resource_records::upsert, state_cache::CachedState};
+use crate::records::stage_upsert;
 use api::{
     ClusterState, Error, Name, Result,
     cluster::app::AppRecord,
+    object::{ObjectKind, ObjectRef},
     primitives::name::database_volume,
     resource::{
         Acme, Db, Kind, Secret, Spec, Tls, Webserver,
@@ -13,6 +14,7 @@ use api::{
 };
 use base64::Engine as _;
 use catalogue::{Address, ConfiguredPart, UrlPart};
+use cluster::{Cluster, Transaction};
 use std::collections::BTreeMap;
 
 /// The managed services that an app has in addition to plain containers.
@@ -96,37 +98,30 @@ pub fn database(state: &ClusterState, one: &mut ConfiguredPart, before: Option<&
 }
 
 impl Managed {
-    /// Returns the store writes that create one of an app's containers, as a managed database or a plain container.
-    pub fn part(&self, control: &Control, cached: &CachedState, spec: &ContainerSpec) -> Result<Decision> {
-        match self.databases.get(&spec.name) {
-            Some(db) => upsert(
-                control,
-                cached,
-                &spec.name,
-                Db { server: spec.server.clone().unwrap_or(db.server.clone()), ..db.clone() }.into(),
-            ),
-            None => Decision::default().put(
-                cached,
-                api::cluster::store_key::for_name(api::cluster::store_key::CONTAINERS, &spec.name),
-                spec,
-            ),
-        }
+    /// Stages one of an app's containers, as a managed database or a plain container. Returns the staged object.
+    pub fn stage_part(&self, txn: &mut Transaction, cluster: &Cluster, spec: &ContainerSpec) -> Result<ObjectRef> {
+        let Some(db) = self.databases.get(&spec.name) else {
+            txn.put(spec)?;
+            return Ok(ObjectRef::new(ObjectKind::Container, &spec.name));
+        };
+        let db = Db { server: spec.server.clone().unwrap_or(db.server.clone()), ..db.clone() };
+        stage_upsert(txn, cluster, &spec.name, db.into())?;
+        Ok(ObjectRef::new(Kind::Db, &spec.name))
     }
 }
 
 impl Site {
-    /// Returns the store writes that add the site to a web server. A new web server goes to the first server with free ports,
-    /// preferring `here`.
-    pub fn publish(&self, control: &Control, cached: &CachedState, here: Option<&Name>) -> Result<Decision> {
-        let state = &cached.state;
+    /// Adds the site to a web server. A new web server goes to the first server with free ports, preferring `here`.
+    pub fn stage_publish(&self, txn: &mut Transaction, cluster: &Cluster, here: Option<&Name>) -> Result<()> {
+        let state = &txn.state();
         if let Some((name, own)) = webserver(state, &self.host) {
-            return upsert(control, cached, name, self.add_to_webserver(name, own.clone())?.into());
+            return stage_upsert(txn, cluster, name, self.add_to_webserver(name, own.clone())?.into());
         }
         let gone = || Error::conflict("the web server was deleted meanwhile").hint("repeat the command");
         let image = ImageRef { name: self.image.clone().ok_or_else(gone)?, digest: None };
         let mut names = (1..=u16::MAX).filter_map(|number| format!("nginx{number}").parse::<Name>().ok());
-        let name = names.find(|name| crate::admit::container::check_name_available(state, name).is_ok()).ok_or_else(gone)?;
-        let on = |server: &Name, ports: &[u16]| {
+        let name = names.find(|name| admit::container::check_name_available(state, name).is_ok()).ok_or_else(gone)?;
+        let mut on = |server: &Name, ports: &[u16]| {
             let publish = ports.iter().copied().map(port).collect();
             let new = Webserver {
                 server: server.clone(),
@@ -138,7 +133,7 @@ impl Site {
                 trusted_proxies: Vec::new(),
                 quiet: false,
             };
-            upsert(control, cached, &name, self.add_to_webserver(&name, new)?.into())
+            stage_upsert(txn, cluster, &name, self.add_to_webserver(&name, new)?.into())
         };
         let mut tries =
             here.into_iter().chain(state.servers.keys()).map(|server| on(server, &[80, 443]).or_else(|_| on(server, &[80])));
@@ -164,15 +159,20 @@ impl Site {
     }
 }
 
-/// Returns the store writes that remove the site of a deleted app. The web server stays for other sites.
-pub fn unpublish(control: &Control, cached: &CachedState, record: &AppRecord) -> Result<Decision> {
-    let host = record.url.as_deref().and_then(Address::parse).map(|address| address.part(UrlPart::Host)).unwrap_or_default();
-    let Some((name, own)) = webserver(&cached.state, &host) else { return Ok(Decision::default()) };
+/// Returns the host name of an installed app's address, which is empty if it has none.
+pub fn host_of(record: &AppRecord) -> String {
+    record.url.as_deref().and_then(Address::parse).map(|address| address.part(UrlPart::Host)).unwrap_or_default()
+}
+
+/// Stages the removal of a deleted app's site. The web server stays for other sites.
+pub fn stage_unpublish(txn: &mut Transaction, cluster: &Cluster, record: &AppRecord) -> Result<()> {
+    let (state, host) = (txn.state(), host_of(record));
+    let Some((name, own)) = webserver(&state, &host) else { return Ok(()) };
     let mut own = own.clone();
     match own.sites.remove(&host) {
         Some(site) if site.backend.starts_with(&format!("{}.app:", record.name)) && site.paths.is_empty() => {
-            upsert(control, cached, name, own.into())
+            stage_upsert(txn, cluster, name, own.into())
         }
-        _ => Ok(Decision::default()),
+        _ => Ok(()),
     }
 }

@@ -1,67 +1,69 @@
 //! Removes what a container move or copy no longer needs from its source or target server. The cleanup waits until that server
 //! responds or leaves the cluster.
 
-use super::{Task, is_responsive};
-use crate::{http::transfers::steps, propagation};
+use super::{
+    steps,
+    task::{Task, is_responsive},
+};
+use crate::agents;
 use api::{
     ClusterState, Error, InstanceId, Kind, Name, Result,
-    cluster::transfer::{Transfer, TransferState as State, TransferView},
+    cluster::{
+        event::EventReason,
+        transfer::{Transfer, TransferState as State, TransferView},
+    },
     path,
     spec::ContainerSpec,
 };
-use axum::http::Method;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// The longest wait for an agent's report when the wait serves only to let the user's next command see the result.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Task {
+impl Task<'_> {
     /// Restarts the source container once the transferred container is gone from the target server.
     pub(super) async fn undo(&self, transfer: &Transfer) -> Result<()> {
         let to = &transfer.view.to;
         // The target server must confirm its latest assignment. Until then, an earlier assignment that starts the container may
         // still be in flight.
         if self.wait_for_server(to).await.is_ok()
-            && (propagation::wait_until_applied(&self.control).await.contains(to)
-                || !is_responsive(&self.control.cache.current().state, to))
+            && (self.transfers.agents.wait_until_applied().await.contains(to) || !is_responsive(&self.state(), to))
         {
             return Err(Error::unreachable(format!("server {to} has not confirmed its assignment")));
         }
         self.wait_until_instance_gone(to, self.id).await;
-        self.commit(&[State::Undoing], |cached, transfer| steps::resume(cached, transfer, State::Discarding)).await
+        self.commit(&[State::Undoing], |txn, transfer| steps::resume(txn, transfer, State::Discarding)).await
     }
 
     pub(super) async fn discard(&self, transfer: &Transfer) -> Result<()> {
-        let TransferView { to, error, .. } = &transfer.view;
         self.notify_target(transfer, "discard").await?;
-        self.wait_until_volumes_gone(to, &transfer.target).await;
+        self.wait_until_volumes_gone(&transfer.view.to, &transfer.target).await;
         let _ = timeout(REPORT_TIMEOUT, self.wait_until(|state| steps::is_source_resumed(state, transfer))).await;
-        self.commit(&[transfer.view.state], steps::finish).await?;
-        self.record_event(transfer, format!("transfer to {to} undone: {}", error.as_ref().map_or("", |error| &error.message)));
-        Ok(())
+        self.finish(transfer).await
     }
 
     pub(super) async fn clean(&self, transfer: &Transfer) -> Result<()> {
-        let TransferView { from, name, to, moves, down, .. } = &transfer.view;
+        let TransferView { from, moves, .. } = &transfer.view;
         self.notify_target(transfer, "keep").await?;
         if *moves {
             self.wait_until_instance_gone(from, transfer.placement.id).await;
             for volume in transfer.source_files().volumes.values() {
-                let path = format!("{}/{}", path::VOLUMES, path::segment(volume));
-                self.try_removal(transfer, from, self.call(from, Method::DELETE, &path, &())).await?;
+                self.try_removal(transfer, from, self.delete_volume(from, volume)).await?;
             }
             self.wait_until_volumes_gone(from, &transfer.source).await;
         }
-        self.commit(&[transfer.view.state], steps::finish).await?;
-        let down = down.map(|down| format!(", down for {down}")).unwrap_or_default();
-        self.record_event(transfer, format!("{} from {from} to {to}:{name}{down}", if *moves { "moved" } else { "copied" }));
-        Ok(())
+        self.finish(transfer).await
+    }
+
+    async fn delete_volume(&self, server: &Name, volume: &str) -> Result<()> {
+        let path = format!("{}/{}", path::VOLUMES, path::segment(volume));
+        self.agent(server)?.delete(&path, &()).await.map_err(|error| agents::with_server_name(server, error))
     }
 
     async fn notify_target(&self, transfer: &Transfer, verb: &str) -> Result<()> {
         let (to, path) = (&transfer.view.to, format!("{}:{verb}", path::TRANSFERS));
-        self.try_removal(transfer, to, self.call(to, Method::POST, &path, &transfer.target_files())).await
+        self.try_removal(transfer, to, self.post(to, &path, &transfer.target_files())).await
     }
 
     /// Runs a removal on a server. If the server rejects it, the files stay there and an event is recorded, but the transfer's
@@ -72,7 +74,9 @@ impl Task {
         }
         match removal.await {
             Err(error) if error.kind != Kind::Unreachable => {
-                self.record_event(transfer, format!("files are left on {server}: {error}"))
+                let (container, message) =
+                    (steps::container(&transfer.view.container), format!("files are left on {server}: {error}"));
+                self.transfers.cluster.record(self.ctx.actor(), container, EventReason::CleanupFailed, message);
             }
             outcome => outcome?,
         }

@@ -1,11 +1,8 @@
 //! Copies a container's image and files to the target server, and then places the container there.
 
-use super::Task;
-use crate::{
-    agents, clock,
-    http::transfers::steps,
-    proxy,
-    reconcile::image_replication,
+use super::{steps, task::Task};
+use crate::agents::{
+    self,
     sync_relay::{Relay, Side},
 };
 use api::{
@@ -24,7 +21,7 @@ const SERVER_RETURN_TIMEOUT: Duration = Duration::from_secs(600);
 /// and would be killed only after its whole grace period.
 const WARM_UP: Duration = Duration::from_secs(1);
 
-impl Task {
+impl Task<'_> {
     pub(super) async fn copy(&self, transfer: &Transfer) -> Result<()> {
         let TransferView { from, to, .. } = &transfer.view;
         self.wait_for_server_return(from).await?;
@@ -49,7 +46,7 @@ impl Task {
     async fn recover(&self, transfer: &Transfer) -> Result<()> {
         let deadline = transfer.source.template.healthy_deadline.duration();
         let _ = timeout(deadline, self.wait_until(|state| steps::is_source_resumed(state, transfer))).await;
-        self.commit(&[State::Copying], |cached, transfer| steps::mark_source_resumed(cached, transfer, clock::now())).await?;
+        self.commit(&[State::Copying], steps::mark_source_resumed).await?;
         sleep(WARM_UP).await;
         Ok(())
     }
@@ -57,38 +54,37 @@ impl Task {
     async fn session(&self, transfer: &Transfer) -> Result<()> {
         let TransferView { from, to, moves, .. } = &transfer.view;
         self.copy_images(transfer).await?;
+        self.show(format!("list the files on {to}"));
         let source = self.connect(from, "send", &transfer.source_files()).await?;
         let target = self.connect(to, "receive", &transfer.target_files()).await?;
-        let report = |progress| _ = self.control.transfers.lock().insert(self.id, progress);
-        let mut relay = Relay::open(source, target, report).await?;
+        let mut relay = Relay::open(source, target, |progress| self.report(progress)).await?;
         relay.converge(transfer.request.bandwidth).await?;
         if *moves {
             // The planner places nothing on a server that is currently silent.
             self.wait_for_server(to).await?;
-            self.commit(&[State::Copying], |cached, transfer| steps::stop(cached, transfer, clock::now())).await?;
+            self.commit(&[State::Copying], steps::stop).await?;
         }
         relay.finish().await?;
         self.wait_for_server(to).await?;
-        self.commit(&[State::Copying, State::Stopping], |cached, transfer| steps::switch(cached, transfer, clock::now())).await
+        self.commit(&[State::Copying, State::Stopping], steps::switch).await
     }
 
     /// Copies the missing images to the target, which fetches their layers from any server that has them.
     async fn copy_images(&self, transfer: &Transfer) -> Result<()> {
-        let (state, server) = (self.control.cache.current().state, &transfer.view.to);
+        let (state, server) = (self.state(), &transfer.view.to);
         let is_missing = |digest: &String| state.reports.get(server).is_none_or(|report| !report.images.contains(digest));
         for container in &transfer.target.template.containers {
             let Some(digest) = container.image.digest.clone().filter(is_missing) else { continue };
             let copy = ImageCopy { image: container.image.name.clone(), digest, server: server.clone() };
+            self.show(format!("copy image {} to {server}", copy.image));
             // Mark the error as retryable, because the server that supplied the layers may have gone away.
-            image_replication::copy_image(&self.control, &state, &copy)
-                .await
-                .map_err(|error| Error { kind: Kind::Unreachable, ..error })?;
+            self.transfers.images.copy_image(&state, &copy).await.map_err(|error| Error { kind: Kind::Unreachable, ..error })?;
         }
         Ok(())
     }
 
     async fn connect(&self, server: &Name, verb: &str, files: &InstanceFiles) -> Result<Side> {
-        let agent = proxy::agent(&self.control, &self.control.cache.current().state, server)?;
+        let agent = self.agent(server)?;
         let stream = agent.upgrade(&format!("{}:{verb}", path::TRANSFERS), files).await;
         Ok(Side::new(server, stream.map_err(|error| agents::with_server_name(server, error))?))
     }

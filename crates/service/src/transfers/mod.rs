@@ -1,156 +1,181 @@
-//! Runs the stored transfers (moves and copies of containers), each in its own task. The next step depends only on the stored
-//! state, so a new manager can finish or undo a transfer that another one started.
+//! Transfers: moves and copies of containers to another server.
+//!
+//! A transfer has two records, which are created in one commit. The [`Transfer`] holds its state, which the planner and admission
+//! read. The operation runs it. The next action depends only on these records, so a new manager can finish or undo a transfer that
+//! another one started.
 
 mod cleanup;
 mod copy;
+mod procedure;
 mod start;
+mod steps;
+mod task;
+#[cfg(test)]
+mod tests;
 
-use crate::{
-    Control, agents,
-    http::{
-        transfers::steps,
-        write::{Decision, change},
-    },
-    proxy,
-    state_cache::CachedState,
-};
+use crate::{agents::Agents, containers::find_standalone, images::Images};
+use admit::Actor;
 use api::{
-    ClusterState, Error, InstanceId, Kind, Name, Result,
+    Error, InstanceId, Result, Target,
     cluster::{
-        event::ObjectKind,
         server::Liveness,
-        transfer::{Transfer, TransferState as State},
+        transfer::{Transfer, TransferAccepted, TransferProgress, TransferRequest, TransferState, TransferView},
     },
+    view::ChangeSummary,
 };
-use axum::http::Method;
-use base::{backoff::Backoff, reconcile::Outcome};
-use std::{collections::btree_map::Entry, sync::Arc, time::Duration};
+use base::sync::IgnorePoison as _;
+use cluster::{CachedState, Cluster, Transaction};
+use futures_util::{Stream, stream};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
 
-/// The longest time between two passes. Every change in the store triggers one earlier.
-const PERIOD: Duration = Duration::from_secs(86_400);
-/// The minimum and maximum backoff after an error.
-const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(30));
-/// How long a server may be silent before the transfer is interrupted.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval between two updates of a followed transfer.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
 
-pub fn start(control: &Control) {
-    let own = control.clone();
-    control.scope.component("transfers", async move {
-        base::reconcile::run(&own.wake_planner, PERIOD, || async { spawn_tasks(&own) }).await
-    });
+/// The handle through which containers are moved and copied. It is also the procedure of their operations. Cheap to clone.
+#[derive(Clone)]
+pub struct Transfers {
+    cluster: Cluster,
+    agents: Agents,
+    images: Images,
+    /// The counters of the file copies that this manager runs. They include the round and the bytes sent, which an operation's
+    /// progress lacks, and they change too often to be stored.
+    counters: Arc<Mutex<BTreeMap<InstanceId, TransferProgress>>>,
 }
 
-fn spawn_tasks(control: &Control) -> Outcome {
-    for transfer in control.cache.current().state.transfers.values() {
-        if let Entry::Vacant(entry) = control.transfers.lock().entry(transfer.view.id) {
-            entry.insert(transfer.view.progress);
-            control.scope.critical_job("transfer", Task { control: control.clone(), id: transfer.view.id }.run());
-        }
-    }
-    Outcome::Done
-}
-
-struct Task {
-    control: Control,
-    id: InstanceId,
-}
-
-impl Task {
-    async fn run(self) {
-        let mut backoff = Backoff::new(RETRY.0, RETRY.1);
-        while let Some(transfer) = self.stored_transfer(&self.control.cache.current().state) {
-            let outcome = match transfer.view.state {
-                State::Copying => self.attempt(self.copy(&transfer)).await,
-                State::Stopping => self.attempt(async { Err(Error::unreachable("the manager was restarted")) }).await,
-                State::Starting => self.attempt(self.start(&transfer)).await,
-                State::Undoing => self.undo(&transfer).await,
-                State::Cleaning | State::Done => self.clean(&transfer).await,
-                State::Discarding | State::Failed => self.discard(&transfer).await,
-            };
-            if let Err(error) = outcome {
-                tracing::warn!(id = %self.id, %error, details = ?error.details, "a transfer is interrupted");
-                tokio::time::sleep(backoff.next_delay()).await;
-            }
-        }
-        self.control.transfers.lock().remove(&self.id);
+impl Transfers {
+    pub fn new(cluster: &Cluster, agents: &Agents, images: &Images) -> Self {
+        Self { cluster: cluster.clone(), agents: agents.clone(), images: images.clone(), counters: Arc::default() }
     }
 
-    fn stored_transfer(&self, state: &ClusterState) -> Option<Arc<Transfer>> {
-        state.transfers.get(&self.id.to_string()).cloned()
+    /// Starts to move or copy a container. A repeated request returns the transfer that is already in progress.
+    pub async fn begin(&self, actor: &Actor, target: &Target, mut request: TransferRequest) -> Result<TransferAccepted> {
+        self.cluster.wait_for_reports().await;
+        let cached = self.cluster.cached();
+        request.server = request.server.or_else(|| actor.server(&cached.state));
+        self.agents.refresh_ports(&find_standalone(&cached, target)?.template.publish, request.server.as_ref()).await;
+        let staged = self.cluster.transact_with(actor, request.dry_run, |txn| stage_request(txn, target, &request));
+        let (id, ChangeSummary { summary, operation, .. }) = staged.await?;
+        Ok(TransferAccepted { id, summary, operation })
     }
 
-    /// Runs work that can be cancelled. If it fails because a server is unreachable, the transfer is interrupted and retried; any
-    /// other failure aborts it.
-    async fn attempt(&self, work: impl Future<Output = Result<()>>) -> Result<()> {
-        let outcome = tokio::select! {
-            outcome = work => outcome,
-            () = self.wait_until(|state| self.stored_transfer(state).is_none_or(|one| one.view.error.is_some())) => Ok(()),
-        };
-        let Err(error) = outcome else { return Ok(()) };
-        let open = [State::Copying, State::Stopping, State::Starting];
-        if error.kind != Kind::Unreachable {
-            return self.commit(&open, |cached, transfer| steps::abort(cached, transfer, error.clone())).await;
-        }
-        self.commit(&open, |cached, transfer| steps::interrupt(cached, transfer, error.clone())).await?;
-        Err(error)
+    /// Returns the transfers in progress and the retained finished ones, oldest first.
+    pub fn list(&self) -> Vec<TransferView> {
+        let cached = self.cluster.cached();
+        let ids = cached.ended_transfers.keys().chain(cached.state.transfers.keys());
+        let mut all: Vec<_> = ids.filter_map(|id| self.view(&cached, id).ok()).collect();
+        all.sort_by_key(|view| view.id);
+        all
     }
 
-    /// Commits a step, unless the transfer has meanwhile left the states in `from`.
-    async fn commit(&self, from: &[State], step: impl Fn(&CachedState, Transfer) -> Result<Decision>) -> Result<()> {
-        let changed = change(&self.control, false, |cached| {
-            let stored = self.stored_transfer(&cached.state).filter(|transfer| from.contains(&transfer.view.state));
-            let mut transfer = Arc::unwrap_or_clone(stored.ok_or_else(|| Error::conflict("the transfer was cancelled"))?);
-            transfer.view.progress = self.control.transfers.lock().get(&self.id).copied().unwrap_or_default();
-            Ok(Decision { guards: vec![self.control.leader.guard()], ..Decision::default() }.and(step(cached, transfer)?))
-        });
-        changed.await.map(drop)
+    pub fn get(&self, id: &str) -> Result<TransferView> {
+        self.view(&self.cluster.cached(), id)
     }
 
-    async fn wait_until(&self, condition: impl Fn(&ClusterState) -> bool) {
-        self.wait_for_value(|state| condition(state).then_some(())).await;
-    }
-
-    async fn wait_for_value<T>(&self, find: impl Fn(&ClusterState) -> Option<T>) -> T {
-        let mut worlds = self.control.cache.subscribe();
-        loop {
-            let found = find(&worlds.borrow_and_update().state);
-            match found {
-                Some(found) => return found,
-                // Ignore the error: the channel cannot close, because its sender lives as long as `control`.
-                None => drop(worlds.changed().await),
-            }
-        }
-    }
-
-    /// Waits until a server is alive and has reported. Fails if it is removed from the cluster.
-    async fn wait_for_server(&self, server: &Name) -> Result<()> {
-        let removed = || Err(Error::not_found(format!("server {server} was removed from the cluster")));
-        self.wait_for_value(|now| {
-            if now.servers.contains_key(server) { is_responsive(now, server).then_some(Ok(())) } else { Some(removed()) }
+    /// Streams a transfer at a fixed interval until it has ended.
+    pub fn follow(&self, id: &str) -> impl Stream<Item = TransferView> + Send + use<> {
+        stream::unfold(Some((self.clone(), id.to_owned())), |open| async move {
+            let (transfers, id) = open?;
+            tokio::time::sleep(FOLLOW_INTERVAL).await;
+            let view = transfers.get(&id).ok()?;
+            let is_open = !matches!(view.state, TransferState::Done | TransferState::Failed);
+            Some((view, is_open.then_some((transfers, id))))
         })
-        .await
     }
 
-    /// Completes with an error once a server has been silent for [`SILENCE_TIMEOUT`].
-    async fn wait_for_silence(&self, server: &Name) -> Error {
-        loop {
-            self.wait_until(|state| !is_responsive(state, server)).await;
-            if tokio::time::timeout(SILENCE_TIMEOUT, self.wait_until(|state| is_responsive(state, server))).await.is_err() {
-                return Error::unreachable(format!("server {server} does not answer"));
+    /// Waits for a transfer's result. A failed transfer counts as ended if its cleanup is waiting for a lost server.
+    pub async fn outcome(&self, id: InstanceId) -> Result<()> {
+        let id = id.to_string();
+        let ended = self.cluster.wait_for(|cached| match cached.state.transfers.get(&id) {
+            Some(open) => open.view.error.clone().filter(|_| cached.state.liveness(&open.view.to) == Liveness::Lost).map(Err),
+            None => Some(cached.ended_transfers.get(&id).and_then(|ended| ended.error.clone()).map_or(Ok(()), Err)),
+        });
+        ended.await
+    }
+
+    /// Cancels a transfer and its operation. It is undone in the background.
+    pub async fn cancel(&self, actor: &Actor, id: &str, dry_run: bool) -> Result<ChangeSummary> {
+        let cancelled = self.cluster.transact(actor, dry_run, |txn| {
+            let view = stored_view(&txn.cached(), id)?;
+            if view.error.is_some() {
+                txn.note(format!("the transfer of {} has failed already", view.container));
+                return Ok(());
             }
+            steps::cancellable(&txn.state(), &view)?;
+            txn.note(format!("cancel the transfer of {} to {}", view.container, view.to));
+            procedure::ensure_operation(txn, id)?.map_or(Ok(()), |operation| operation::cancel::<Self>(txn, &operation))
+        });
+        cancelled.await
+    }
+
+    /// Starts an operation for each transfer that a manager from before format 2 left unfinished.
+    pub async fn adopt(&self) -> Result<()> {
+        for (id, _) in self.cluster.state().transfers.iter().filter(|(_, transfer)| transfer.view.operation.is_none()) {
+            let actor = Actor::system("transfers");
+            self.cluster.transact_now(&actor, false, |txn| procedure::ensure_operation(txn, id)).await?;
         }
+        Ok(())
     }
 
-    async fn call(&self, server: &Name, method: Method, path: &str, body: &(impl serde::Serialize + Sync)) -> Result<()> {
-        let agent = proxy::agent(&self.control, &self.control.cache.current().state, server)?;
-        agent.send(method, path, body).await.map_err(|error| agents::with_server_name(server, error))
+    fn view(&self, cached: &CachedState, id: &str) -> Result<TransferView> {
+        let view = stored_view(cached, id)?;
+        if !cached.state.transfers.contains_key(id) {
+            return Ok(view);
+        }
+        let waiting_for =
+            [&view.to, &view.from].into_iter().find(|server| cached.state.liveness(server) == Liveness::Lost).cloned();
+        let progress = self.counters().get(&view.id).copied().unwrap_or(view.progress);
+        Ok(TransferView { progress, waiting_for, ..view })
     }
 
-    fn record_event(&self, transfer: &Transfer, message: String) {
-        self.control.events.record(ObjectKind::Container, transfer.view.container.as_str(), message);
+    fn counters(&self) -> MutexGuard<'_, BTreeMap<InstanceId, TransferProgress>> {
+        self.counters.lock().ignore_poison()
     }
 }
 
-fn is_responsive(state: &ClusterState, server: &Name) -> bool {
-    state.liveness(server) == Liveness::Alive && state.reports.contains_key(server)
+/// Stages a transfer with its operation, and returns the operation's id. The transfer must have been drafted from the
+/// transaction's current state, and must have passed [`admit::transfer::check`].
+pub fn stage_start(txn: &mut Transaction, transfer: &Transfer) -> Result<String> {
+    let (mut transfer, operation) = (transfer.clone(), procedure::stage_operation(txn, transfer)?);
+    transfer.view.operation = Some(operation.clone());
+    steps::start(txn, &transfer)?;
+    Ok(operation)
+}
+
+/// Admits a request and stages its transfer. Returns the transfer's id, or `None` if there is nothing to do.
+fn stage_request(txn: &mut Transaction, target: &Target, request: &TransferRequest) -> Result<Option<InstanceId>> {
+    let cached = txn.cached();
+    let (state, source) = (&cached.state, find_standalone(&cached, target)?);
+    let transfer = admit::transfer::draft(state, &source, request, txn.now())?;
+    let TransferView { id, container, from, name, to, moves, .. } = &transfer.view;
+    let is_same = |other: &&Arc<Transfer>| {
+        let view = &other.view;
+        other.locks(container.as_str()) && (&view.container, &view.name, &view.to, &view.moves) == (container, name, to, moves)
+    };
+    if let Some(same) = state.transfers.values().find(is_same) {
+        txn.note(format!("{container} is on its way to {to}"));
+        if let Some(operation) = &same.view.operation {
+            txn.set_operation(operation);
+        }
+        return Ok(Some(same.view.id));
+    }
+    admit::transfer::check_not_transferring(state, container.as_str())?;
+    if *moves && from == to && name == container {
+        txn.note(format!("{container} is on {to} already"));
+        return Ok(None);
+    }
+    admit::transfer::check(state, &transfer, txn.now())?;
+    txn.notes(admit::transfer::summary(&transfer));
+    stage_start(txn, &transfer)?;
+    Ok(Some(*id))
+}
+
+/// Returns the stored view of a transfer that is in progress or has ended.
+fn stored_view(cached: &CachedState, id: &str) -> Result<TransferView> {
+    let open = cached.state.transfers.get(id).map(|transfer| &transfer.view);
+    let found = open.or_else(|| cached.ended_transfers.get(id).map(AsRef::as_ref));
+    found.cloned().ok_or_else(|| Error::not_found(format!("no transfer {id}")).hint("see: roost transfer list"))
 }

@@ -1,21 +1,20 @@
 //! Waits for the container to start on the target, and checks that it stays up.
 
-use super::Task;
-use crate::{clock, http::transfers::steps};
+use super::{steps, task::Task};
 use api::{
     Error, Result, Span, Timestamp,
     cluster::transfer::{Transfer, TransferState as State, TransferView},
     path,
     spec::Power,
 };
-use axum::http::Method;
+use cluster::clock;
 use tokio::time::timeout;
 
 /// How long the container must keep running on the target, because a program without a health check counts as healthy at once. A
 /// later failure does not undo the move, because the target has newer data than the source by then.
 const MIN_UPTIME: Span = Span::seconds(1);
 
-impl Task {
+impl Task<'_> {
     pub(super) async fn start(&self, transfer: &Transfer) -> Result<()> {
         if let Some(up) = transfer.up {
             return self.wait_for_min_uptime(transfer, up).await;
@@ -24,19 +23,17 @@ impl Task {
         self.wait_for_server(&transfer.view.to).await?;
         self.wait_until_started(transfer).await?;
         if transfer.target.power == Power::On {
-            return self
-                .commit(&[State::Starting], |cached, transfer| steps::mark_target_up(cached, transfer, clock::now()))
-                .await;
+            return self.commit(&[State::Starting], steps::mark_target_up).await;
         }
-        self.call(&transfer.view.to, Method::POST, &format!("{}/{}/prepare", path::INSTANCES, self.id), &()).await?;
-        self.commit(&[State::Starting], |cached, transfer| steps::succeed(cached, &transfer)).await
+        self.post(&transfer.view.to, &format!("{}/{}/prepare", path::INSTANCES, self.id), &()).await?;
+        self.commit(&[State::Starting], steps::succeed).await
     }
 
     async fn wait_until_started(&self, transfer: &Transfer) -> Result<()> {
         let (TransferView { name, to, .. }, template) = (&transfer.view, &transfer.target.template);
         let deadline = Span(template.healthy_deadline.0.saturating_add(template.start_allowance().0));
         let late = |_| {
-            let state = self.control.cache.current().state;
+            let state = self.state();
             let details = state.instance_report(to, self.id).and_then(|report| report.message.clone()).into_iter().collect();
             Error { details, ..Error::not_placed(format!("{name} was not healthy on {to} within {deadline}")) }
         };
@@ -53,6 +50,6 @@ impl Task {
         {
             return Err(error);
         }
-        self.commit(&[State::Starting], |cached, transfer| steps::succeed(cached, &transfer)).await
+        self.commit(&[State::Starting], steps::succeed).await
     }
 }

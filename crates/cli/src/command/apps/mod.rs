@@ -11,7 +11,7 @@ use crate::{
     parser::flags::{DryRunArgs, Global},
     resource::batch::Batch,
 };
-use api::{Error, Name, Result, cluster::app::AppRecord, path};
+use api::{Error, Name, Result, cluster::app::AppRecord, object::WithMetadata, path};
 use catalogue::{App, Catalogue, Check, Source};
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -243,7 +243,7 @@ pub fn search(args: &SearchArgs) -> Result<u8> {
     Ok(0)
 }
 
-const INSTALLED_COLUMNS: &[Column<AppRecord>] = &[
+const INSTALLED_COLUMNS: &[Column<WithMetadata<AppRecord>>] = &[
     column("NAME", |record| record.name.to_string()),
     column("APP", |record| record.app.clone()),
     column("URL", |record| or_dash(record.url.as_ref())),
@@ -260,10 +260,10 @@ const INSTALLED_COLUMNS: &[Column<AppRecord>] = &[
 async fn show_installed(global: &Global, args: InstalledArgs) -> Result<()> {
     let client = connect::client(global)?;
     let Some(name) = args.name else {
-        return output::list(client.get::<Vec<AppRecord>>(path::APPS).await?, INSTALLED_COLUMNS, &args.list);
+        return output::list(client.get::<Vec<WithMetadata<AppRecord>>>(path::APPS).await?, INSTALLED_COLUMNS, &args.list);
     };
-    let record: AppRecord = client.get(&format!("{}/{name}", path::APPS)).await?;
-    let record = if args.secrets { record } else { record.without_secrets() };
+    let record: WithMetadata<AppRecord> = client.get(&format!("{}/{name}", path::APPS)).await?;
+    let record = if args.secrets { record } else { WithMetadata { object: record.without_secrets(), ..record } };
     output::print_object(record, &[], args.list.output)
 }
 

@@ -264,7 +264,7 @@ async fn transfer(client: &Client, source: &Target, to: TransferRequest, CopyFla
         )
         .await;
     }
-    let TransferAccepted { id, summary } = answer?;
+    let TransferAccepted { id, summary, .. } = answer?;
     if request.dry_run {
         return print_dry_run(&ChangeSummary { unchanged: id.is_none(), summary, ..ChangeSummary::default() });
     }

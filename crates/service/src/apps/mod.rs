@@ -1,0 +1,193 @@
+//! Apps installed from the app store. Their records are retained, so that an app can be installed again with its data and
+//! passwords.
+//!
+//! `catalogue` decides what an app consists of. An app's containers are created in the same commit as its record, so the app
+//! exists completely or not at all, even after a crash. An update of a record must have the next generation, and a record cannot
+//! be deleted while its containers exist.
+
+mod create;
+mod data;
+mod images;
+mod install;
+mod managed;
+mod procedure;
+mod record;
+mod request;
+mod supervise;
+#[cfg(test)]
+mod tests;
+
+pub use install::InstallStream;
+
+use crate::{
+    agents::Agents,
+    containers::Containers,
+    images::{Images, stream_task},
+    volumes::Volumes,
+};
+use admit::Actor;
+use api::{
+    ClusterState, Error, Name, Result,
+    cluster::{
+        app::{AppImageRequest, AppPart, AppRecord, GetProgress},
+        server::Liveness,
+    },
+    image::ImageProgress,
+    object::{ObjectRef, WithMetadata},
+    path,
+    view::{ChangeSummary, Login},
+};
+use base::supervise::Scope;
+use catalogue::Packages;
+use cluster::{Cluster, Transaction};
+use images::{ImageProvider, ProgressSender};
+use operation::Operations;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+use tokio::sync::mpsc;
+
+/// The handle through which apps are installed and deleted. It is also the procedure of installations. Cheap to clone.
+#[derive(Clone)]
+pub struct Apps {
+    pub(crate) cluster: Cluster,
+    pub(crate) operations: Operations,
+    pub(crate) agents: Agents,
+    pub(crate) images: Images,
+    pub(crate) volumes: Volumes,
+    pub(crate) containers: Containers,
+    pub(crate) scope: Scope,
+    pub(crate) local: Arc<Local>,
+}
+
+/// The state that exists only in this manager's memory.
+#[derive(Default)]
+pub(crate) struct Local {
+    /// The progress streams of the clients that wait for an installation, by the key in the operation's data.
+    clients: Mutex<BTreeMap<String, ProgressSender>>,
+    /// See [`ImageProvider::base_in_use`].
+    base_in_use: tokio::sync::Mutex<()>,
+}
+
+impl Apps {
+    /// Returns the installed apps, without their secrets.
+    pub fn list(&self) -> Vec<WithMetadata<AppRecord>> {
+        let state = self.cluster.state();
+        state.apps.values().map(|record| with_metadata(&state, record.without_secrets())).collect()
+    }
+
+    /// Returns an installed app, with its secrets.
+    pub fn show(&self, name: &Name) -> Result<WithMetadata<AppRecord>> {
+        let state = self.cluster.state();
+        Ok(with_metadata(&state, record::find(&state, name)?.as_ref().clone()))
+    }
+
+    /// Stores the record of an app whose containers the client creates itself.
+    pub async fn put_record(&self, actor: &Actor, name: &Name, record: &AppRecord, dry_run: bool) -> Result<ChangeSummary> {
+        if record.name != *name {
+            return Err(Error::usage(format!("the record is of app {}, not of {name}", record.name)));
+        }
+        let stored = self.cluster.transact(actor, dry_run, |txn| {
+            let state = txn.state();
+            if state.apps.get(name).is_some_and(|stored| stored.making.is_some()) {
+                return Err(
+                    Error::conflict(format!("app {name} is being installed")).hint("repeat the request when that is done")
+                );
+            }
+            txn.note(format!("remember app {name}"));
+            // Clear the installation marker (`making`). Only the manager may set it, because a failed installation removes
+            // containers and volumes.
+            txn.put(&record::admit(&state, &AppRecord { making: None, ..record.clone() })?)
+        });
+        stored.await
+    }
+
+    /// Deletes an app's record and its site, and its volumes unless they are to be kept.
+    pub async fn delete(&self, actor: &Actor, name: &Name, keep_volumes: bool, dry_run: bool) -> Result<ChangeSummary> {
+        let cached = self.cluster.cached();
+        let record = record::find_unused_record(&cached, name)?;
+        if !dry_run && !keep_volumes {
+            self.remove_volumes(actor, &cached.state, &record).await?;
+        }
+        let deleted = self.cluster.transact(actor, dry_run, |txn| {
+            let now = record::find_unused_record(&txn.cached(), name)?;
+            if now.generation != record.generation {
+                return Err(Error::conflict(format!("app {name} is being installed by another request")));
+            }
+            txn.note(format!("forget app {name}"));
+            stage_disown(txn, name)?;
+            txn.remove(&now)?;
+            managed::stage_unpublish(txn, &self.cluster, &now)
+        });
+        deleted.await
+    }
+
+    /// Pulls or builds an app's image. The last line of the progress stream is the image.
+    pub fn stream_image(&self, actor: &Actor, request: AppImageRequest) -> Result<mpsc::Receiver<GetProgress>> {
+        let mut app = images::catalogue(&request.files)?.find(&request.app).map_err(Error::from)?.clone();
+        if let Some((packages, asked)) = app.packages.as_mut().zip(request.release) {
+            let unknown =
+                || Error::usage(format!("images are made from {}, not from {asked:?}", Packages::RELEASES.join(" or ")));
+            packages.release = Packages::RELEASES.into_iter().find(|release| *release == asked).ok_or_else(unknown)?;
+        }
+        let logins = request.login.into_iter().map(|login| (app.image.clone(), login)).collect();
+        let (apps, actor, from) = (self.clone(), actor.clone(), request.from);
+        Ok(stream_task(&self.scope, GetProgress::Failed, move |progress| async move {
+            let name = apps.image_provider(&actor, &logins, &progress).image(&app, from).await?;
+            let image = admit::image::find(&apps.cluster.state(), &name)?.clone();
+            Ok(GetProgress::Image { name, progress: ImageProgress::Done { image: Box::new(image) } })
+        }))
+    }
+
+    fn image_provider<'a>(
+        &'a self,
+        actor: &'a Actor,
+        logins: &'a BTreeMap<String, Login>,
+        progress: &'a ProgressSender,
+    ) -> ImageProvider<'a> {
+        let base_in_use = &self.local.base_in_use;
+        ImageProvider { cluster: &self.cluster, images: &self.images, actor, base_in_use, logins, progress }
+    }
+
+    /// Deletes an app's volumes from their servers. Skips servers that have left the cluster.
+    async fn remove_volumes(&self, actor: &Actor, state: &ClusterState, record: &AppRecord) -> Result<()> {
+        for part in &record.parts {
+            for server in data_servers(state, part) {
+                let agent = self.agents.of(state, &server)?;
+                for volume in part.volumes.keys() {
+                    if self.cluster.state().volumes.contains_key(volume) {
+                        Box::pin(self.volumes.delete_volume(actor, volume, None, false)).await?;
+                        continue;
+                    }
+                    let gone = agent.delete::<(), ()>(&format!("{}/{}", path::VOLUMES, path::segment(volume)), &()).await;
+                    gone.map_err(|error| Error { message: format!("volume {volume} on {server}: {}", error.message), ..error })?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn with_metadata(state: &ClusterState, record: AppRecord) -> WithMetadata<AppRecord> {
+    WithMetadata { metadata: state.metadata_of(&record::reference(&record.name)), object: record }
+}
+
+/// Returns the servers that may have the volumes of one of an app's containers.
+fn data_servers(state: &ClusterState, part: &AppPart) -> Vec<Name> {
+    // The server of a newly created container may not be recorded yet, so all live servers are tried. A managed database also
+    // leaves data on the servers of its replicas and former primaries.
+    let is_anywhere =
+        part.server.is_none() || part.volumes.contains_key(&api::primitives::name::database_volume(&part.container));
+    let is_home =
+        |server: &&Name| part.server.as_ref() == Some(*server) || is_anywhere && state.liveness(server) == Liveness::Alive;
+    state.servers.keys().filter(is_home).cloned().collect()
+}
+
+/// Removes an app as the owner of the objects that outlive it, such as a container that its record no longer lists.
+fn stage_disown(txn: &mut Transaction, name: &Name) -> Result<()> {
+    let (state, app) = (txn.state(), record::reference(name));
+    let is_app = |owner: &ObjectRef| (owner.kind, &owner.name) == (app.kind, &app.name);
+    let mut owned = state.metadata.values().filter(|metadata| metadata.owner.as_ref().is_some_and(is_app));
+    owned.try_for_each(|owned| txn.edit_metadata(&owned.reference(), |metadata| metadata.owner = None))
+}

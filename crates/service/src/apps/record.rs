@@ -1,0 +1,156 @@
+//! The rules for an app's record and the admission of its containers. Does no I/O.
+
+use api::{
+    ClusterState, Error, Name, Result, Timestamp,
+    cluster::app::{AppPart, AppRecord},
+    object::{ObjectKind, ObjectRef},
+    spec::ContainerSpec,
+};
+use cluster::CachedState;
+use std::sync::Arc;
+
+pub fn reference(name: &Name) -> ObjectRef {
+    ObjectRef::new(ObjectKind::App, name)
+}
+
+/// Returns the error for an installation that another one has overtaken.
+pub fn overtaken(name: &Name) -> Error {
+    Error::conflict(format!("app {name} is being installed by another request")).hint("repeat the command when that is done")
+}
+
+pub fn find<'a>(state: &'a ClusterState, name: &Name) -> Result<&'a Arc<AppRecord>> {
+    state.apps.get(name).ok_or_else(|| {
+        let error = Error::not_found(format!("no app {name} was got")).hint("get one: roost get <app>");
+        error.suggest(name.as_str(), state.apps.keys().map(Name::as_str))
+    })
+}
+
+/// Admits an app's containers in order, each as if the earlier ones already existed.
+pub fn admit_containers(
+    state: &ClusterState,
+    requested: &[ContainerSpec],
+    here: Option<&Name>,
+    now: Timestamp,
+) -> Result<Vec<ContainerSpec>> {
+    let mut seen = state.clone();
+    let mut out = Vec::new();
+    for spec in requested {
+        let create = |spec: &ContainerSpec| admit::container::create_near(&seen, spec, here, now);
+        let spec = match create(spec) {
+            Err(error) if error.kind == api::Kind::NotPlaced && !spec.avoid.is_empty() => {
+                create(&ContainerSpec { avoid: Vec::new(), ..spec.clone() })?
+            }
+            other => other?,
+        };
+        seen.containers.insert(spec.name.clone(), spec.clone().into());
+        out.push(spec);
+    }
+    // Pin each container to its predicted server. The planner places them one after the other, and an earlier one must not take
+    // the only server that fits a later one.
+    let names: Vec<Name> = out.iter().map(|spec| spec.name.clone()).collect();
+    let mut places = admit::predict_servers(&seen, &names, now);
+    for spec in &mut out {
+        spec.server = places.remove(&spec.name).or(spec.server.take());
+    }
+    Ok(out)
+}
+
+/// Validates an app's record: it must have the next generation, and its volumes must not belong to another app.
+pub fn admit(state: &ClusterState, record: &AppRecord) -> Result<AppRecord> {
+    let name = &record.name;
+    let before = state.apps.get(name).map_or(0, |before| before.generation);
+    if record.generation != before + 1 {
+        return Err(overtaken(name));
+    }
+    let volumes = volumes_of(record);
+    if let Some(bad) = volumes.clone().find(|volume| !api::spec::validate::is_volume_name(volume)) {
+        return Err(Error::usage(format!("{bad:?} is not a volume's name: use letters, digits and ._-")));
+    }
+    let others = state.apps.values().filter(|other| other.name != *name);
+    let mut taken = others.flat_map(|other| volumes_of(other).map(move |volume| (other, volume)));
+    if let Some((other, volume)) = taken.find(|(_, volume)| volumes.clone().any(|own| own == *volume)) {
+        return Err(Error::conflict(format!("volume {volume} belongs to app {}: choose another name", other.name)));
+    }
+    Ok(AppRecord { got: Timestamp(base::env::now_millis()), ..record.clone() })
+}
+
+fn volumes_of(record: &AppRecord) -> impl Iterator<Item = &String> + Clone {
+    record.parts.iter().flat_map(|part| part.volumes.keys())
+}
+
+/// Returns the record of an app, or an error if any of its containers still exists.
+pub fn find_unused_record(cached: &CachedState, name: &Name) -> Result<Arc<AppRecord>> {
+    let state = &cached.state;
+    let record = find(state, name)?;
+    let there =
+        |part: &&AppPart| state.containers.contains_key(&part.container) || state.container_plans.contains_key(&part.container);
+    match record.parts.iter().find(there) {
+        Some(part) if state.owners.contains_key(&part.container) => {
+            Err(Error::conflict(format!("app {name} has a db {}", part.container))
+                .hint(format!("remove it first: roost db delete {}", part.container)))
+        }
+        Some(part) => Err(Error::conflict(format!("app {name} has a container {}", part.container))
+            .hint(format!("remove it first: roost rm -f {}", part.container))),
+        None => Ok(Arc::clone(record)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(text: &str) -> Name {
+        Name::parse("test", text).unwrap()
+    }
+
+    fn record(text: &str, generation: u64) -> AppRecord {
+        let part = AppPart {
+            container: name(text),
+            app: "redis".into(),
+            packages: false,
+            server: None,
+            volumes: [(format!("{text}.data"), "/data".to_owned())].into(),
+            settings: [].into(),
+            secrets: [].into(),
+        };
+        AppRecord {
+            name: name(text),
+            app: "redis".into(),
+            generation,
+            url: None,
+            parts: vec![part],
+            got: Timestamp(0),
+            making: None,
+            making_until: None,
+        }
+    }
+
+    #[test]
+    fn a_record_replaces_only_its_predecessor() {
+        let mut state = ClusterState::default();
+        let cache = name("cache");
+        assert!(admit(&state, &record("cache", 1)).is_ok());
+        assert_eq!(admit(&state, &record("cache", 2)).unwrap_err().kind, api::Kind::Conflict);
+        state.apps.insert(cache.clone(), Arc::new(record("cache", 1)));
+        assert_eq!(admit(&state, &record("cache", 1)).unwrap_err().kind, api::Kind::Conflict);
+        assert!(admit(&state, &record("cache", 2)).is_ok());
+        let mut thief = record("other", 1);
+        thief.parts[0].volumes = [("cache.data".to_owned(), "/x".to_owned())].into();
+        let refused = admit(&state, &thief).unwrap_err();
+        assert_eq!(refused.message, "volume cache.data belongs to app cache: choose another name");
+        thief.parts[0].volumes = [("../x".to_owned(), "/x".to_owned())].into();
+        assert_eq!(admit(&state, &thief).unwrap_err().kind, api::Kind::Usage);
+    }
+
+    #[test]
+    fn an_app_with_containers_cannot_be_deleted() {
+        let mut cached = CachedState::default();
+        let cache = name("cache");
+        assert_eq!(find_unused_record(&cached, &cache).unwrap_err().kind, api::Kind::NotFound);
+        cached.state.apps.insert(cache.clone(), Arc::new(record("cache", 1)));
+        assert!(find_unused_record(&cached, &cache).is_ok());
+        cached.state.container_plans.insert(cache.clone(), Arc::default());
+        let refused = find_unused_record(&cached, &cache).unwrap_err();
+        assert_eq!((refused.kind, refused.message.as_str()), (api::Kind::Conflict, "app cache has a container cache"));
+    }
+}
