@@ -13,7 +13,10 @@ use std::sync::Arc;
 /// Like [`prepare`], and also checks that the container could be placed. A transaction runs its own trial placement, so this is for
 /// checks before one starts.
 pub fn create(state: &ClusterState, spec: ContainerSpec, now: Timestamp) -> Result<ContainerSpec> {
-    let spec = prepare(state, spec, now)?;
+    check_placeable(state, prepare(state, spec, now)?, now)
+}
+
+fn check_placeable(state: &ClusterState, spec: ContainerSpec, now: Timestamp) -> Result<ContainerSpec> {
     let mut trial = state.clone();
     trial.containers.insert(spec.name.clone(), Arc::new(spec.clone()));
     place(&trial, &spec.name, now)?;
@@ -55,26 +58,33 @@ pub fn prepare(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) ->
     Ok(spec)
 }
 
-/// Like [`create`], but prefers `here`, the server that the user works on, if nothing else determines the server.
+/// Like [`prepare_near`], and also checks that the container could be placed.
+pub fn create_near(state: &ClusterState, spec: &ContainerSpec, here: Option<&Name>, now: Timestamp) -> Result<ContainerSpec> {
+    check_placeable(state, prepare_near(state, spec, here, now)?, now)
+}
+
+/// Like [`prepare`], but prefers `here`, the server that the user works on, if nothing else determines the server.
 ///
 /// Bind mounts and host addresses refer to that server, so a container that has them must run there. The user also expects
 /// published ports there (`curl localhost:8080`), so a container that publishes ports runs there if it can.
-pub fn create_near(state: &ClusterState, spec: &ContainerSpec, here: Option<&Name>, now: Timestamp) -> Result<ContainerSpec> {
+pub fn prepare_near(state: &ClusterState, spec: &ContainerSpec, here: Option<&Name>, now: Timestamp) -> Result<ContainerSpec> {
     references::check_no_rendered_files(&spec.template)?;
     let is_held = |volume: &str| !plan::storage::locality::holders(state, volume).is_empty();
     let open = spec.server.is_none() && spec.address.is_none() && !spec.template.volumes().any(is_held);
     let Some(here) = here.filter(|_| open) else {
-        return create(state, spec.clone(), now);
+        return prepare(state, spec.clone(), now);
     };
-    let near = || create(state, ContainerSpec { server: Some(here.clone()), ..spec.clone() }, now);
+    let near = || prepare(state, ContainerSpec { server: Some(here.clone()), ..spec.clone() }, now);
     let ports = &spec.template.publish;
     let mounts = spec.template.containers.iter().flat_map(|container| &container.mounts);
     let is_bound =
         ports.iter().any(|port| port.address.is_some()) || mounts.into_iter().any(|mount| mount.source.starts_with('/'));
     match (is_bound, ports.is_empty()) {
         (true, _) => near(),
-        (false, false) => near().or_else(|_| create(state, spec.clone(), now)),
-        (false, true) => create(state, spec.clone(), now),
+        (false, false) => {
+            near().and_then(|near| check_placeable(state, near, now)).or_else(|_| prepare(state, spec.clone(), now))
+        }
+        (false, true) => prepare(state, spec.clone(), now),
     }
 }
 

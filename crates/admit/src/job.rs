@@ -1,22 +1,40 @@
 //! Admission of requests that create, scale, upgrade or roll back a job.
 
-use super::{container, image, network_attach, place, references};
+use super::{Trial, container, image, network_attach, references};
 use crate::committed_image;
 use api::{
     ClusterState, Error, Name, Result, Span, Target, Timestamp,
     cluster::server::Liveness,
     image::{ImageRecord, normalise},
-    plan::{Home, JobPlan, Owner},
+    plan::{Home, Owner},
     spec::{ContainerSpec, EmptiedSlot, JobRevision, JobSpec, Offers, PodTemplate, ProjectedFile, validate},
     view::{JobRequest, ScaleRequest, UpgradeRequest},
 };
 use std::sync::Arc;
 
-/// Validates a new job and fills in its defaults.
+/// A job that has passed validation, and still needs a trial placement.
+pub struct NewJob {
+    pub spec: JobSpec,
+    /// The servers that slots (numbered replicas) must run on, because their volumes are already there.
+    pub homes: Vec<Home>,
+}
+
+/// Like [`prepare`], and also checks that every instance could be placed. A transaction runs its own trial placement, so this is for
+/// checks before one starts.
 pub fn create(state: &ClusterState, request: JobRequest, now: Timestamp) -> Result<JobSpec> {
+    let NewJob { spec, homes } = prepare(state, request, now)?;
+    let (mut trial, mut state) = (Trial::default(), state.clone());
+    trial.add_new_job(&spec.name, homes);
+    state.jobs.insert(spec.name.clone(), Arc::new(spec.clone()));
+    trial.run(&state, now)?;
+    Ok(spec)
+}
+
+/// Validates a new job and fills in its defaults.
+pub fn prepare(state: &ClusterState, request: JobRequest, now: Timestamp) -> Result<NewJob> {
     let count = validate::count(request.count)?;
-    let (mut template, base_name) = template_from_base(state, &request)?;
-    let name = request.name.map_or(base_name, Ok)?;
+    let mut template = template_from_base(state, &request)?;
+    let name = name_of(&request)?;
     plan::choose_ports(state, &mut template, &name, plan::PortScope::Everywhere);
     plan::storage::locality::carry_volumes(state, None, &mut template);
     let vip = request.vip.map(|vip| plan::virtual_address(state, vip, &template)).transpose()?;
@@ -57,13 +75,9 @@ pub fn create(state: &ClusterState, request: JobRequest, now: Timestamp) -> Resu
     if let Some(copy) = spec.template.containers.iter().flat_map(|container| &container.copied_volumes).next() {
         return Err(Error::usage(format!("a job cannot use {} of {}: mount a named volume instead", copy.path, copy.from)));
     }
-    let plan = JobPlan { homes: homes(state, &spec, &request.base)?, ..JobPlan::default() };
-    check_placeable(
-        &ClusterState { job_plans: state.job_plans.update(spec.name.clone(), Arc::new(plan)), ..state.clone() },
-        &spec,
-        now,
-    )?;
-    Ok(spec)
+    let homes = homes(state, &spec, &request.base)?;
+    check_ports(state, &spec)?;
+    Ok(NewJob { spec, homes })
 }
 
 /// Returns the servers that a new job's slots (numbered replicas) must run on, because their volumes are already there. `base` is
@@ -81,9 +95,8 @@ fn check_job_name_available(state: &ClusterState, name: &Name, base: &str) -> Re
     container::check_name_available(state, name)
 }
 
-/// Builds a job's template from its base (a container or an image) and the request's changes. Also returns the job's default
-/// name.
-fn template_from_base(state: &ClusterState, request: &JobRequest) -> Result<(PodTemplate, Result<Name>)> {
+/// Builds a job's template from its base (a container or an image) and the request's changes.
+fn template_from_base(state: &ClusterState, request: &JobRequest) -> Result<PodTemplate> {
     let lone = state.containers.iter().find(|(name, _)| name.as_str() == request.base).map(|(_, spec)| spec);
     let mut template = match (&request.template, lone) {
         (Some(template), None) => template.clone(),
@@ -105,7 +118,7 @@ fn template_from_base(state: &ClusterState, request: &JobRequest) -> Result<(Pod
     image::resolve(state, &mut template).map_err(|error| unknown_base(error, &request.base))?;
     references::check_no_rendered_files(&template)?;
     references::check(state, &template)?;
-    Ok((template, job_name(&request.base)))
+    Ok(template)
 }
 
 /// Adapts a standalone container's template for a job. Removes static addresses and the restart limit, because a job's instances
@@ -144,24 +157,30 @@ fn unknown_base(error: Error, base: &str) -> Error {
     }
 }
 
+/// Returns the name of the job that a request creates.
+pub fn name_of(request: &JobRequest) -> Result<Name> {
+    request.name.clone().map_or_else(|| job_name(&request.base), Ok)
+}
+
 /// Derives a job's name from its base: `registry:5000/team/web:1.2` gives `web`.
 fn job_name(base: &str) -> Result<Name> {
     let last = base.split('@').next().unwrap_or(base).rsplit('/').next().unwrap_or(base);
     Name::parse("job", last.split(':').next().unwrap_or(last))
 }
 
-/// Checks that the job's ports are free and that every instance can be placed.
-fn check_placeable(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> Result<()> {
-    if let Some(first) = plan::port_conflicts(state, &spec.template, &spec.name, plan::PortScope::Everywhere).into_iter().next() {
-        return Err(Error::conflict(first));
-    }
-    let mut trial = state.clone();
-    trial.jobs.insert(spec.name.clone(), Arc::new(spec.clone()));
-    place(&trial, &spec.name, now).map(drop)
+/// Checks that nothing else publishes the job's ports.
+fn check_ports(state: &ClusterState, spec: &JobSpec) -> Result<()> {
+    let conflicts = plan::port_conflicts(state, &spec.template, &spec.name, plan::PortScope::Everywhere);
+    conflicts.into_iter().next().map_or(Ok(()), |first| Err(Error::conflict(first)))
 }
 
-/// Validates a scale request and returns the job's spec with the new instance count.
-pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest, now: Timestamp) -> Result<JobSpec> {
+/// Whether a scaled job needs a trial placement: it has more instances than before, or other placement rules.
+pub fn needs_placement(before: &JobSpec, after: &JobSpec) -> bool {
+    after.count > before.count || after.placement != before.placement
+}
+
+/// Validates a scale request and returns the job's spec with the new instance count. See also [`needs_placement`].
+pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest) -> Result<JobSpec> {
     let wanted = if request.relative { i64::from(spec.count) + request.count } else { request.count };
     let count = validate::count(wanted)?;
     let mut fresh = JobSpec { count, ..spec.clone() };
@@ -176,8 +195,8 @@ pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest, now: 
     if !state.job_plans.contains_key(&spec.name) {
         plan::storage::locality::initial_homes(state, &fresh, None)?;
     }
-    if count > spec.count || fresh.placement != spec.placement {
-        check_placeable(state, &fresh, now)?;
+    if needs_placement(spec, &fresh) {
+        check_ports(state, &fresh)?;
     }
     Ok(fresh)
 }
@@ -212,10 +231,7 @@ pub fn upgrade(state: &ClusterState, spec: &JobSpec, request: &UpgradeRequest, n
     fresh.revision += 1;
     fresh.template = Arc::new(template);
     validate::check(validate::job(&fresh))?;
-    if let Some(first) = plan::port_conflicts(state, &fresh.template, &fresh.name, plan::PortScope::Everywhere).into_iter().next()
-    {
-        return Err(Error::conflict(first));
-    }
+    check_ports(state, &fresh)?;
     Ok(fresh)
 }
 

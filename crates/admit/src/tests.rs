@@ -303,8 +303,13 @@ fn upgrades_after_a_rollback_start_from_the_effective_revision() {
 #[test]
 fn jobs_are_scaled_by_number_or_difference() {
     let (state, spec) = cluster_with_job();
-    let scale = |count, relative| {
-        job::scale(&state, &spec, &ScaleRequest { count, relative, group: None, per_server: None, dry_run: false }, NOW)
+    let scale = |count, relative| -> Result<JobSpec> {
+        let fresh = job::scale(&state, &spec, &ScaleRequest { count, relative, group: None, per_server: None, dry_run: false })?;
+        if job::needs_placement(&spec, &fresh) {
+            let jobs = state.jobs.update(fresh.name.clone(), Arc::new(fresh.clone()));
+            crate::place(&ClusterState { jobs, ..state.clone() }, &fresh.name, NOW)?;
+        }
+        Ok(fresh)
     };
     assert_eq!(scale(5, false).unwrap().count, 5);
     assert_eq!(scale(2, true).unwrap().count, 4);

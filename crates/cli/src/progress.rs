@@ -4,10 +4,9 @@ use api::{
     Error, Kind, Name, Result,
     image::ImageProgress,
     path,
-    plan::{Rollout, RolloutState, Waiting, Wanted},
     report::{Health, Phase},
     view::InstanceState,
-    view::{ContainerView, JobView, PropagationStatus},
+    view::{ContainerView, JobChange, JobView, PropagationStatus},
 };
 use base::supervise::Scope;
 use futures_util::{Stream, StreamExt as _};
@@ -127,8 +126,22 @@ pub struct WaitOptions<'a> {
 /// Returns the object's last state (`None` if it was deleted) and the elapsed time.
 pub async fn wait_until<T>(
     client: &Client,
+    options: WaitOptions<'_>,
+    evaluate: impl Fn(&T) -> WaitState,
+) -> Result<(Option<T>, Duration)>
+where
+    T: serde::de::DeserializeOwned,
+{
+    wait_for_verdict(client, options, evaluate, std::future::pending()).await
+}
+
+/// Like [`wait_until`], but the wait also ends with the result of `verdict`. An operation can then decide when a change has ended,
+/// while the object's watch shows the progress.
+pub async fn wait_for_verdict<T>(
+    client: &Client,
     WaitOptions { name, path, timeout }: WaitOptions<'_>,
     evaluate: impl Fn(&T) -> WaitState,
+    verdict: impl Future<Output = Result<T>>,
 ) -> Result<(Option<T>, Duration)>
 where
     T: serde::de::DeserializeOwned,
@@ -158,6 +171,7 @@ where
     };
     let outcome = tokio::select! {
         outcome = tokio::time::timeout(timeout, watched) => outcome.unwrap_or_else(|_| Err(timeout_error(name, timeout, last.take()))),
+        outcome = verdict => outcome.map(Some),
         _ = tokio::signal::ctrl_c() => Err(interrupted_error(name)),
         never = print_status_once(name, &last) => match never {},
     };
@@ -267,101 +281,19 @@ fn timeout_error(name: &str, timeout: Duration, last: String) -> Error {
     error.hint(format!("see: roost why {name}"))
 }
 
-/// The change to a job that a command waits for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum JobChange {
-    /// Wait until the desired number of instances is ready, at whichever revision is active.
-    Count,
-    /// Wait until the job's newest revision is rolled out.
-    Revision,
-}
-
-/// Returns the job's active revision: the newest, or the previous one if the upgrade is being or has been rolled back.
-pub fn active_revision(view: &JobView) -> u32 {
-    let failed = |rollout: &&Rollout| matches!(rollout.state, RolloutState::RollingBack | RolloutState::RolledBack);
-    let rollout = view.rollout.as_ref().filter(|rollout| rollout.to == view.spec.revision);
-    rollout.filter(failed).map_or(view.spec.revision, |rollout| rollout.from)
-}
-
 /// Evaluates whether a job has completed the requested change.
 pub fn job_state(view: &JobView, change: JobChange) -> WaitState {
-    let (count, revision) = (view.spec.count, active_revision(view));
-    let rollout = view.rollout.as_ref().filter(|rollout| rollout.to == view.spec.revision);
-    let state = rollout.map(|rollout| rollout.state);
-    if let (Some(rollout), Some(RolloutState::RolledBack), JobChange::Revision) = (rollout, state, change) {
-        let why = rollout.message.clone().unwrap_or_else(|| "new instances were not healthy".to_owned());
-        return WaitState::Failed(rolled_back_error(view, rollout.from, &why));
-    }
-    if state == Some(RolloutState::RollingBack) {
-        return WaitState::Pending { done: view.running, total: count, message: "rolling back".to_owned() };
-    }
-    let current = |v: &&ContainerView| v.wanted == Some(Wanted::Run) && v.revision == revision;
-    let ready = view.instances.iter().filter(current).filter(|v| is_ready(v)).count();
-    let ready = u32::try_from(ready).unwrap_or(u32::MAX).saturating_add(view.completed);
-    // Do not wait for old instances that are still stopping after an upgrade, because they no longer receive traffic.
-    let settled = match state {
-        Some(state) => state != RolloutState::Running,
-        // An instance that ran to completion may already be removed, so there can be fewer instances than `count`.
-        None => view.spec.revision == 1 && view.instances.len() <= count as usize,
-    };
-    if ready == count && settled {
-        return WaitState::Reached;
-    }
-    // While an upgrade is running or about to start, do not report failed instances here: the planner decides whether the upgrade
-    // has failed.
-    let judged = settled || (state.is_none() && view.spec.revision == 1);
-    match fatal_error(view).filter(|_| judged) {
-        Some(error) => WaitState::Failed(error),
-        None => {
-            let ready = ready.min(count);
-            let watched =
-                rollout.is_some_and(|rollout| rollout.state == RolloutState::Running && rollout.healthy_since.is_some());
-            let of = if watched { " with the new revision, which is being monitored" } else { "" };
-            WaitState::Pending { done: ready, total: count, message: format!("{ready}/{count} healthy{of}") }
-        }
+    match view.outcome(change) {
+        Some(Ok(())) => WaitState::Reached,
+        Some(Err(error)) => WaitState::Failed(error),
+        None => job_progress(view),
     }
 }
 
-/// Returns an error if the job cannot reach its desired state, because an instance cannot be placed or has failed.
-fn fatal_error(view: &JobView) -> Option<Error> {
-    // An instance that waits for a dependency (`--after`) is not an error, unless the job is stuck, meaning that the dependency
-    // will not become ready by itself.
-    let waiting = view.waiting.iter().filter(|waiting| waiting.after.is_none() || view.stuck);
-    let (paused, waiting): (Vec<_>, Vec<_>) = waiting.partition(|waiting| waiting.paused);
-    let (name, count) = (&view.spec.name, view.spec.count);
-    if let Some(first) = waiting.first() {
-        let mut error = Error::not_placed(format!("cannot place {} of {count} instances of {name}", waiting.len()));
-        error.details.clone_from(&first.reasons);
-        return Some(error.hint(format!("see: roost why {name}/{}", first.slot)));
-    }
-    let failed = view.instances.iter().find(|v| v.phase == Some(Phase::Failed) && v.wanted == Some(Wanted::Run));
-    failed.map(ContainerView::failure).or_else(|| paused.first().map(|first| instance_failed_error(view, first)))
-}
-
-/// Builds the error for an instance that failed and was already removed, from the last failure recorded in the job.
-fn instance_failed_error(view: &JobView, slot: &Waiting) -> Error {
-    let name = &view.spec.name;
-    let mut lines = view.last_failure.iter().flat_map(|failure| failure.lines());
-    let what = lines.next().map_or_else(|| format!("{name}/{} is unhealthy", slot.slot), str::to_owned);
-    let mut error = Error::not_placed(format!("an instance of {name} failed: {what}"));
-    error.details = lines.map(|line| format!("  {line}")).collect();
-    if !error.details.is_empty() {
-        error.details.insert(0, "last lines:".to_owned());
-    }
-    error.detail("the job still exists, and retries with increasing delays").hint(format!("see: roost why {name}"))
-}
-
-fn rolled_back_error(view: &JobView, from: u32, why: &str) -> Error {
-    let name = &view.spec.name;
-    let mut error =
-        Error::new(Kind::RolledBack, format!("{name} revision {}: {}", view.spec.revision, why.lines().next().unwrap_or(why)));
-    error.details = why.lines().skip(1).map(str::to_owned).collect();
-    error.details.push(format!("rolled back to revision {from}, {}/{} healthy", view.running, view.spec.count));
-    error
-}
-
-fn is_ready(view: &ContainerView) -> bool {
-    view.phase == Some(Phase::Running) && view.health == Some(Health::Healthy) && !view.is_server_lost()
+/// Returns the progress of a change to a job, without judging whether it has ended.
+pub fn job_progress(view: &JobView) -> WaitState {
+    let (done, message) = view.progress();
+    WaitState::Pending { done, total: view.spec.count, message }
 }
 
 /// Evaluates whether a container has started successfully: it is running and healthy, or has exited with code 0.

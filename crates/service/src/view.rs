@@ -3,6 +3,7 @@
 use api::{
     ClusterState, Name,
     cluster::server::{Liveness, ServerSpec},
+    object::{ObjectKind, ObjectRef},
     plan::{JobPlan, Owner, Placement, Wanted},
     primitives::quantity::Bytes,
     report::{Health, InstanceReport, Phase},
@@ -55,6 +56,15 @@ pub fn from_ref(state: &ClusterState, reference: &ContainerRef) -> Option<Contai
     }
 }
 
+/// Returns the view of the container or instance that has this placement.
+pub fn of_placement(state: &ClusterState, owner: Owner<'_>, placement: &Placement) -> Option<ContainerView> {
+    match owner {
+        Owner::Container(name) if state.containers.contains_key(name) => from_ref(state, &ContainerRef::Standalone(name.clone())),
+        Owner::Container(name) => from_ref(state, &ContainerRef::Removing(name.clone())),
+        Owner::Job(name) => Some(instance(state, name, state.jobs.get(name), placement)),
+    }
+}
+
 /// Returns the views of all containers and instances.
 pub fn containers(state: &ClusterState) -> Vec<ContainerView> {
     container_refs(state).iter().filter_map(|(_, seen)| from_ref(state, seen)).collect()
@@ -67,6 +77,7 @@ pub fn container(state: &ClusterState, spec: &ContainerSpec) -> ContainerView {
     let mut view = view_from_template(spec.name.to_string(), &spec.template);
     view.created = Some(spec.created);
     view.server = spec.server.clone();
+    view.metadata = state.metadata_of(&ObjectRef::new(ObjectKind::Container, &spec.name));
     match placement {
         Some(placement) => {
             apply_placement(state, &mut view, placement);
@@ -165,6 +176,7 @@ fn instance(state: &ClusterState, job: &Name, spec: Option<&Arc<JobSpec>>, place
     view.slot = placement.slot;
     view.revision = placement.revision;
     view.created = Some(placement.placed);
+    view.metadata = state.instance_metadata(Owner::Job(job), placement);
     apply_placement(state, &mut view, placement);
     view.address = template.map_or(view.address, |template| plan::address(state, template, placement));
     view.ipv6 = template.map(|template| plan::ipv6_addresses(state, placement, template.network)).unwrap_or_default();
@@ -202,6 +214,7 @@ fn empty_view() -> ContainerView {
         limits_in_force: None,
         leases: Vec::new(),
         ipv6: Default::default(),
+        metadata: None,
     }
 }
 
@@ -295,6 +308,7 @@ pub fn job(state: &ClusterState, name: &Name) -> Option<JobView> {
         rollout: plan.and_then(|plan| plan.rollout.clone()),
         instances,
         deleting,
+        metadata: state.metadata_of(&ObjectRef::new(ObjectKind::Job, name)),
     })
 }
 
@@ -308,6 +322,7 @@ pub fn server(state: &ClusterState, spec: &ServerSpec) -> ServerView {
         reserved_cpu: 0,
         usage: Default::default(),
         problems: Vec::new(),
+        metadata: state.metadata_of(&ObjectRef::new(ObjectKind::Server, &spec.name)),
     };
     if let Some(report) = state.reports.get(&spec.name) {
         view.usage = report.usage.clone();

@@ -1,7 +1,7 @@
 //! Processor architectures of images and servers, matched by the rules of containerd's `platforms` package (`Normalize` and `Only`).
 
-use super::ImageConfig;
-use crate::cluster::server::ServerFacts;
+use super::{ImageConfig, ImageRecord};
+use crate::{Error, cluster::server::ServerFacts};
 use std::fmt;
 
 /// The oldest 32-bit ARM variant that newer processors run.
@@ -108,6 +108,23 @@ impl fmt::Display for Platform {
             "" => f.write_str(&self.architecture),
             variant => write!(f, "{}/{variant}", self.architecture),
         }
+    }
+}
+
+impl ImageRecord {
+    /// Fails unless the image is for `platform`, which is written as `linux/amd64` or `arm64`.
+    pub fn check_platform(&self, platform: &str) -> Result<(), Error> {
+        let mut parts = platform.split('/');
+        let wanted = match (parts.next(), parts.next()) {
+            (Some("linux"), Some(architecture)) => architecture,
+            (Some("linux"), None) => return Ok(()),
+            (Some(architecture), None) => architecture,
+            _ => return Err(Error::usage(format!("containers run on Linux, not on {platform}: use linux/amd64 or linux/arm64"))),
+        };
+        let (wanted, own) = (Platform::new(wanted, ""), Platform::from_image(&self.config));
+        let Some(own) = own.filter(|own| own.architecture() != wanted.architecture()) else { return Ok(()) };
+        let (wanted, own) = (wanted.architecture(), own.architecture());
+        Err(Error::usage(format!("image {} is for {own}, not for {wanted}: leave --platform out", self.name)))
     }
 }
 

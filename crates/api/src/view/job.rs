@@ -100,6 +100,16 @@ impl UpgradeRequest {
     }
 }
 
+/// The `value` in the result of a `rollout` operation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutResult {
+    /// The revision that the operation rolled out.
+    pub revision: u32,
+    /// The id of the operation that took over, if the job was upgraded again before this rollout had ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub superseded_by: Option<String>,
+}
+
 /// The response to creating a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "JobMade")]

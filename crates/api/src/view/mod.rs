@@ -3,6 +3,8 @@
 mod image;
 mod instance_state;
 mod job;
+mod job_outcome;
+mod launch;
 mod service;
 mod start_outcome;
 mod whoami;
@@ -12,7 +14,9 @@ pub use image::{
     PushRequest, SnapshotRequest,
 };
 pub use instance_state::InstanceState;
-pub use job::{JobCreated, JobRequest, ScaleRequest, UpgradeRequest};
+pub use job::{JobCreated, JobRequest, RolloutResult, ScaleRequest, UpgradeRequest};
+pub use job_outcome::JobChange;
+pub use launch::{LaunchRequest, LaunchResponse, LaunchResult, LaunchWorkload, PullPolicy};
 pub use service::{ExternalCheck, ExternalCheckOptions, PublishRequest, ServiceKind, ServiceView};
 pub use whoami::Whoami;
 

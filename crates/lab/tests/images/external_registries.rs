@@ -1,6 +1,8 @@
-//! Tests external registries: private CAs in every command that contacts a registry, and outages during `roost get`.
+//! Tests external registries: private CAs in every command that contacts a registry, and outages during `roost run` and `roost get`.
 
+use api::operation::{OperationState, OperationView};
 use lab::{Background, Lab, OUTSIDE, TestCommand, binary, eventually};
+use nix::sys::signal::Signal;
 use std::{fs, process::Command, time::Duration};
 
 /// A generous timeout for any step on a loaded machine.
@@ -50,6 +52,28 @@ fn a_trusted_registry_certificate_works_for_every_command() {
     lab.ok(&["create", "c1", &image, "--", "/bin/true"]);
     lab.ok(&["image", "push", "built", &image]);
     assert_eq!(lab.json(&["image", "outdated"])[0]["state"], "outdated");
+}
+
+#[test]
+fn a_command_that_gives_up_during_its_pull_creates_nothing() {
+    let lab = Lab::with_tiny(1);
+    let (registry, image) = (start_registry(&lab, ""), format!("{ADDRESS}/web:1"));
+    lab.ok(&["registry", "add", ADDRESS, "--insecure"]);
+    lab.ok(&["image", "push", "tiny", &image]);
+    let states = || lab.get::<Vec<OperationView>>(&["operation", "list"]).iter().map(|view| view.state).collect::<Vec<_>>();
+
+    registry.signal(Signal::SIGSTOP);
+    let running = lab.command(&["run", "-d", "--name", "c1", &image, "/bin/true"]).start();
+    eventually(TIMEOUT, "the launch runs", || states() == [OperationState::Running]);
+    running.signal(Signal::SIGTERM);
+    running.wait(TIMEOUT).assert_code(143);
+    let late = lab.fails(&["create", "--timeout", "200ms", "--name", "c2", &image, "/bin/true"], 6);
+    assert!(late.stderr.contains("was not available after"), "{late}");
+    eventually(TIMEOUT, "both are cancelled", || states() == [OperationState::Cancelled; 2]);
+
+    registry.signal(Signal::SIGCONT);
+    lab.ok(&["create", "--pull", "always", "--name", "c3", &image, "/bin/true"]);
+    assert_eq!(lab.containers().into_iter().map(|view| view.name).collect::<Vec<_>>(), ["c3"]);
 }
 
 /// Builds a `roost get` command for a custom app that is available both as a registry image and as packages. An overlay on `/etc`

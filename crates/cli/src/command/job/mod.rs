@@ -7,19 +7,27 @@ mod set;
 pub use args::JobCommand;
 
 use crate::{
-    client::change::{Route, print_dry_run, send_dry_run},
-    command::image,
+    client::{
+        change::{Route, print_dry_run, send_dry_run},
+        operation,
+    },
+    launch::Launcher,
     output::{self, Column, Format, ListArgs, column, message, or_dash, wide},
     parser::{flags::ChangeArgs, values::PairArg},
     pod_flags::TemplateArgs,
-    progress::{self, JobChange, WaitOptions},
+    progress::{self, WaitOptions},
     resource::{self, batch::Batch},
 };
 use api::{
-    Error, Name, Reason, Result, path,
+    Error, Name, Reason, Result,
+    operation::OperationView,
+    path,
     plan::{RolloutState, Wanted},
     spec::{Limits, PlacementRules, PodTemplate, Restart, Strategy, UpdateRules},
-    view::{ChangeSummary, ContainerDetail, ContainerView, JobCreated, JobRequest, JobView, ScaleRequest, UpgradeRequest},
+    view::{
+        ChangeSummary, ContainerDetail, ContainerView, JobChange, JobCreated, JobRequest, JobView, LaunchRequest, LaunchWorkload,
+        RolloutResult, ScaleRequest, UpgradeRequest,
+    },
 };
 use args::{AddArgs, DeleteArgs, RollbackArgs, ScaleArgs, ShowArgs, StartEmptyArgs, StrategyArg, UpgradeArgs};
 use http::Method;
@@ -28,7 +36,7 @@ use wire::client::Client;
 
 /// Returns the image of the job's active revision. After a rolled-back upgrade, that is the previous image.
 fn active_image(job: &JobView) -> String {
-    let in_force = progress::active_revision(job);
+    let in_force = job.active_revision();
     let past = job.spec.history.iter().rev().find(|past| past.revision == in_force).filter(|_| in_force != job.spec.revision);
     past.map_or(&job.spec.template, |past| &past.template)
         .containers
@@ -55,7 +63,7 @@ const COLUMNS: &[Column<JobView>] = &[
     column("IMAGE", active_image),
     column("HEALTHY", |job| format!("{}/{}", job.running, job.spec.count)),
     column("STATE", state),
-    column("REVISION", |job| progress::active_revision(job).to_string()),
+    column("REVISION", |job| job.active_revision().to_string()),
     wide("STRATEGY", |job| format!("{:?}", job.spec.placement.strategy).to_lowercase()),
     wide("GROUP", |job| or_dash(job.spec.placement.group.as_ref())),
     wide("PER-SERVER", |job| or_dash(job.spec.placement.per_server)),
@@ -111,11 +119,23 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     };
     // Use the longer timeout, because the manager may first have to save the container that the job copies as an image.
     let patient = client.clone().with_timeout(args.change.timeout.duration());
-    let name = match create_job(&patient, &request).await? {
-        CreateOutcome::Job(name) => name,
-        CreateOutcome::DryRun(changed) => return print_dry_run(&changed),
+    let launcher = Launcher::new(client);
+    let added = async {
+        let JobCreated { name, changed } = match patient.post(path::JOBS, &request).await {
+            Err(error) if error.reason == Some(Reason::NoImage) => {
+                let made = launcher.launch(LaunchRequest::new(LaunchWorkload::Job(Box::new(request.clone()))), None).await?;
+                JobCreated { name: made.name, changed: made.changed }
+            }
+            other => other?,
+        };
+        if dry_run {
+            return print_dry_run(&changed);
+        }
+        message::warnings(&changed);
+        wait_and_report(client, WaitTarget { name: &name, change: Awaited::Count, format: args.places.output }, &args.change)
+            .await
     };
-    wait_and_report(client, WaitTarget { name: &name, change: JobChange::Count, format: args.places.output }, &args.change).await
+    launcher.cancel_on_signal(added).await
 }
 
 fn template_from_flags(args: &AddArgs) -> Result<PodTemplate> {
@@ -146,36 +166,19 @@ fn job_template(args: &AddArgs) -> Result<PodTemplate> {
     Ok(template)
 }
 
-enum CreateOutcome {
-    Job(Name),
-    /// The changes that a dry run would make.
-    DryRun(ChangeSummary),
-}
-
-async fn create_job(client: &Client, request: &JobRequest) -> Result<CreateOutcome> {
-    let send = || client.send::<_, JobCreated>(Method::POST, path::JOBS, request);
-    let made = match send().await {
-        Err(error) if error.reason == Some(Reason::NoImage) => {
-            if request.dry_run {
-                let then = format!("create a job of {} instances", request.count);
-                return Ok(CreateOutcome::DryRun(image::dry_run_with_missing_image(&request.base, then)));
-            }
-            image::fetch_missing(client, &request.base, None, error).await?;
-            send().await?
-        }
-        other => other?,
-    };
-    if request.dry_run {
-        return Ok(CreateOutcome::DryRun(made.changed));
-    }
-    message::warnings(&made.changed);
-    Ok(CreateOutcome::Job(made.name))
+/// The change to a job that a command waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Awaited<'a> {
+    /// The desired number of instances is ready.
+    Count,
+    /// The rollout with this operation id has ended. A manager of an older release starts no operation.
+    Rollout(Option<&'a str>),
 }
 
 /// The job to wait for, the kind of change to wait for, and the output format of the result.
 struct WaitTarget<'a> {
     name: &'a Name,
-    change: JobChange,
+    change: Awaited<'a>,
     format: Format,
 }
 
@@ -189,27 +192,45 @@ async fn wait_and_report(
         return Ok(0);
     }
     let watch = format!("{}?watch=true", job_path(name));
-    let judge = |view: &JobView| progress::job_state(view, asked);
-    let (job, took) = progress::wait_until(
-        client,
-        WaitOptions { name: name.as_str(), path: &watch, timeout: change.timeout.duration() },
-        judge,
-    )
-    .await?;
+    let options = WaitOptions { name: name.as_str(), path: &watch, timeout: change.timeout.duration() };
+    let (job, took) = match asked {
+        Awaited::Count => progress::wait_until(client, options, |job| progress::job_state(job, JobChange::Count)).await?,
+        Awaited::Rollout(Some(id)) => {
+            progress::wait_for_verdict(client, options, progress::job_progress, rolled_out(client, name, id)).await?
+        }
+        Awaited::Rollout(None) => {
+            progress::wait_until(client, options, |job| progress::job_state(job, JobChange::Revision)).await?
+        }
+    };
     let job = job.ok_or_else(|| Error::conflict(format!("job {name} was deleted meanwhile")))?;
     progress::wait_for_routes(client).await;
-    let revision = progress::active_revision(&job);
+    let revision = job.active_revision();
     let revision = if revision > 1 { format!("revision {revision}   ") } else { String::new() };
     let completed = if job.completed > 0 { format!(", {} completed", job.completed) } else { String::new() };
     let (running, count) = (job.running, job.spec.count);
     message::done(&format!("{name}   {revision}{running}/{count} healthy{completed}   {:.1} s", took.as_secs_f32()));
     placement_lines(&job, format == Format::Wide).iter().for_each(|line| message::note(&format!("  {line}")));
-    if asked == JobChange::Revision {
+    if asked != Awaited::Count {
         message::note(&format!("  to roll back: roost job rollback {name}"));
     } else if let Ok(version) = client.get::<api::view::Version>(path::VERSION).await {
         message::note(&format!("  name  {name}.{}", version.domain));
     }
     Ok(0)
+}
+
+/// Waits for the verdict of a rollout, and returns the job if it has succeeded. If the job is upgraded again meanwhile, the verdict is
+/// that of the newer rollout.
+async fn rolled_out(client: &Client, name: &Name, id: &str) -> Result<JobView> {
+    let mut view = operation::follow(client, id, |_| {}).await?;
+    while let Some(successor) = successor_of(&view) {
+        view = operation::follow(client, &successor, |_| {}).await?;
+    }
+    operation::result_of(&view)?;
+    client.get(&job_path(name)).await
+}
+
+fn successor_of(rollout: &OperationView) -> Option<String> {
+    serde_json::from_value::<RolloutResult>(rollout.result.as_ref()?.value.clone()?).ok()?.superseded_by
 }
 
 /// The maximum number of instances, and of servers, that are listed individually without `-o wide`.
@@ -255,7 +276,9 @@ async fn show(client: &Client, args: ShowArgs) -> Result<()> {
     }
     output::print_object(job.clone(), COLUMNS, args.output)?;
     output::print("\n")?;
-    print_instances(job, args.output)
+    let metadata = job.metadata.clone();
+    print_instances(job, args.output)?;
+    output::metadata::print_below(metadata.as_ref(), args.output)
 }
 
 /// Prints the table of a job's instances, the reasons why any missing instances are waiting, and how the last upgrade ended.
@@ -279,7 +302,7 @@ async fn scale(client: &Client, args: ScaleArgs) -> Result<u8> {
         return print_dry_run(&changed);
     }
     message::warnings(&changed);
-    wait_and_report(client, WaitTarget { name: &args.name, change: JobChange::Count, format: args.places.output }, &args.change)
+    wait_and_report(client, WaitTarget { name: &args.name, change: Awaited::Count, format: args.places.output }, &args.change)
         .await
 }
 
@@ -302,27 +325,23 @@ async fn upgrade(client: &Client, args: UpgradeArgs) -> Result<u8> {
     let target = format!("{}/upgrade", job_path(&args.name));
     // Use the longer timeout, because the manager may first have to save the container that the job copies as an image.
     let patient = client.clone().with_timeout(args.change.timeout.duration());
-    let send = || patient.send::<_, ChangeSummary>(Method::POST, &target, &request);
-    let changed = match (send().await, &args.image) {
-        (Err(error), Some(image)) if error.reason == Some(Reason::NoImage) => {
-            if args.change.dry_run {
-                return print_dry_run(&image::dry_run_with_missing_image(image, format!("upgrade job {}", args.name)));
+    let launcher = Launcher::new(client);
+    let upgraded = async {
+        let changed = match patient.post::<_, ChangeSummary>(&target, &request).await {
+            Err(error) if error.reason == Some(Reason::NoImage) && args.image.is_some() => {
+                let workload = LaunchWorkload::Upgrade { job: args.name.clone(), request: Box::new(request.clone()) };
+                launcher.launch(LaunchRequest::new(workload), None).await?.changed
             }
-            image::fetch_missing(client, image, None, error).await?;
-            send().await?
+            other => other?,
+        };
+        if args.change.dry_run {
+            return print_dry_run(&changed);
         }
-        (other, _) => other?,
+        message::warnings(&changed);
+        let change = Awaited::Rollout(changed.operation.as_deref());
+        wait_and_report(client, WaitTarget { name: &args.name, change, format: args.places.output }, &args.change).await
     };
-    if args.change.dry_run {
-        return print_dry_run(&changed);
-    }
-    message::warnings(&changed);
-    wait_and_report(
-        client,
-        WaitTarget { name: &args.name, change: JobChange::Revision, format: args.places.output },
-        &args.change,
-    )
-    .await
+    launcher.cancel_on_signal(upgraded).await
 }
 
 async fn rollback(client: &Client, args: RollbackArgs) -> Result<u8> {
@@ -333,12 +352,8 @@ async fn rollback(client: &Client, args: RollbackArgs) -> Result<u8> {
         return print_dry_run(&changed);
     }
     message::warnings(&changed);
-    wait_and_report(
-        client,
-        WaitTarget { name: &args.name, change: JobChange::Revision, format: args.places.output },
-        &args.change,
-    )
-    .await
+    let change = Awaited::Rollout(changed.operation.as_deref());
+    wait_and_report(client, WaitTarget { name: &args.name, change, format: args.places.output }, &args.change).await
 }
 
 async fn start_empty(client: &Client, args: StartEmptyArgs) -> Result<u8> {
@@ -349,7 +364,7 @@ async fn start_empty(client: &Client, args: StartEmptyArgs) -> Result<u8> {
         return send_dry_run(client, Route::post(&target), &()).await;
     }
     client.send::<(), ChangeSummary>(Method::POST, &target, &()).await?;
-    wait_and_report(client, WaitTarget { name, change: JobChange::Count, format: Format::Table }, &args.change).await
+    wait_and_report(client, WaitTarget { name, change: Awaited::Count, format: Format::Table }, &args.change).await
 }
 
 /// Deletes jobs. Sends all requests before waiting for any job's instances to be removed.

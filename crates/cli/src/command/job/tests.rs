@@ -1,8 +1,8 @@
 //! Tests how a job's instances are listed, and when waiting for a job ends.
 
 use super::{active_image, placement_lines};
-use crate::progress::{JobChange, WaitState, active_revision, job_state};
-use api::view::{ContainerView, JobView};
+use crate::progress::{WaitState, job_state};
+use api::view::{ContainerView, JobChange, JobView};
 use serde_json::json;
 
 /// Returns the API view of a running, healthy instance.
@@ -46,7 +46,7 @@ fn few_instances_are_named_and_many_are_counted() {
 #[test]
 fn a_rollback_is_an_error_only_when_waiting_for_the_upgrade() {
     let (back, done) = (web_job(3, 2, Some("rolled_back")), web_job(3, 2, Some("done")));
-    assert_eq!((active_revision(&back), active_revision(&done)), (1, 2));
+    assert_eq!((back.active_revision(), done.active_revision()), (1, 2));
     assert_eq!((active_image(&back).as_str(), active_image(&done).as_str()), ("web:1", "web:2"));
     assert!(matches!(job_state(&back, JobChange::Revision), WaitState::Failed(_)));
     for view in [&back, &done, &web_job(3, 2, None)] {

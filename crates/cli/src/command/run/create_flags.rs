@@ -1,10 +1,13 @@
 //! The Docker flags that only `run` and `create` have: pulling the image, publishing exposed ports, `--link`, `--volumes-from`
 //! and `--cidfile`.
 
-use crate::{command::image, input::read_error, output::message, parser::values::ExposedArg};
-use api::{Error, Kind, Name, Result, image::ImageRecord, path, spec::PublishedPort, view::ContainerRequest};
+use crate::{input::read_error, launch::Launcher, output::message, parser::values::ExposedArg};
+use api::{
+    Error, Name, Reason, Result, Span, path,
+    view::{ChangeSummary, ContainerRequest, LaunchRequest, LaunchWorkload, PullPolicy},
+};
 use clap::{Args, ValueEnum};
-use std::{path::PathBuf, sync::Arc};
+use std::path::PathBuf;
 use wire::client::Client;
 
 /// The flags of `run` and `create` that a job does not have.
@@ -48,8 +51,7 @@ pub enum PullArg {
 }
 
 impl CreateFlags {
-    /// Applies the flags that depend on other containers or on the image, such as `--link` and `--publish-all`, to a create
-    /// request. Pulls the image first if a flag requires it.
+    /// Applies the flags that depend on other containers, such as `--link`, to a create request.
     pub async fn complete_request(&self, client: &Client, mut request: ContainerRequest) -> Result<ContainerRequest> {
         for link in &self.link {
             crate::command::run::links::link(client, link, &mut request.spec).await?;
@@ -61,39 +63,53 @@ impl CreateFlags {
         if mounts.any(|mount| mount.source.ends_with("/docker.sock") && !std::path::Path::new(&mount.source).exists()) {
             message::note("there is no docker here: programs that use its socket cannot connect");
         }
-        if request.dry_run {
-            return Ok(request);
-        }
-        let Some(image) = request.spec.template.containers.first().map(|container| container.image.name.clone()) else {
-            return Ok(request);
-        };
-        let server = request.spec.server.as_ref();
-        let missing = || Error::not_found(format!("no image {image} in this cluster"));
-        if self.pull == Some(PullArg::Always) && !image::is_base_system(&image) {
-            image::pull(client, &image::pull_request(&image)).await?;
-        }
-        if self.pull.is_none() && !self.publish_all && self.platform.is_none() {
-            return Ok(request);
-        }
-        let record = match find_image(client, &image).await? {
-            Some(record) => record,
-            None if self.pull == Some(PullArg::Never) => {
-                return Err(missing().hint("leave --pull never out, or see: roost image list"));
-            }
-            None => {
-                image::fetch_missing(client, &image, server, missing()).await?;
-                find_image(client, &image).await?.ok_or_else(missing)?
-            }
-        };
-        if let Some(platform) = &self.platform {
-            image::check_platform(&record, platform)?;
-        }
-        if self.publish_all {
-            let template = Arc::make_mut(&mut request.spec.template);
-            template.publish.extend(unpublished_ports(&record, &self.expose, &template.publish));
-            template.publish = api::spec::normalize_ports(std::mem::take(&mut template.publish));
-        }
         Ok(request)
+    }
+
+    /// Creates the container, and prints the manager's warnings. `timeout` limits the wait for an image that has to be fetched.
+    pub async fn create(
+        &self,
+        launcher: &Launcher<'_>,
+        request: &ContainerRequest,
+        timeout: Option<Span>,
+    ) -> Result<ChangeSummary> {
+        let launch = self.launch_request(request);
+        let unfetched = match launch.pull {
+            PullPolicy::Always => None,
+            _ if launch.platform.is_none() && launch.publish_exposed.is_none() => {
+                Some(launcher.client.post::<_, ChangeSummary>(path::CONTAINERS, request).await)
+            }
+            _ => Some(
+                launcher.client.post(LaunchRequest::PATH, &LaunchRequest { pull: PullPolicy::Never, ..launch.clone() }).await,
+            ),
+        };
+        let changed = match unfetched {
+            Some(Ok(changed)) => changed,
+            Some(Err(error)) if error.reason != Some(Reason::NoImage) => return Err(error),
+            Some(Err(error)) if launch.pull == PullPolicy::Never => {
+                return Err(error.hint("leave --pull never out, or see: roost image list"));
+            }
+            _ => launcher.launch(launch, timeout).await?.changed,
+        };
+        if !request.dry_run {
+            message::warnings(&changed);
+        }
+        Ok(changed)
+    }
+
+    /// Returns the launch with the flags that depend on the image. A dry run ignores them.
+    fn launch_request(&self, request: &ContainerRequest) -> LaunchRequest {
+        let plain = LaunchRequest::new(LaunchWorkload::Container(Box::new(request.clone())));
+        if request.dry_run {
+            return plain;
+        }
+        let pull = match self.pull {
+            Some(PullArg::Always) => PullPolicy::Always,
+            Some(PullArg::Missing) | None => PullPolicy::Missing,
+            Some(PullArg::Never) => PullPolicy::Never,
+        };
+        let publish_exposed = self.publish_all.then(|| self.expose.iter().map(|ExposedArg(ports)| *ports).collect());
+        LaunchRequest { pull, platform: self.platform.clone(), publish_exposed, ..plain }
     }
 
     /// Writes the container's name to `--cidfile`, if that is set. Called before the container is created.
@@ -106,22 +122,4 @@ impl CreateFlags {
             _ => read_error(&shown, &error),
         })
     }
-}
-
-async fn find_image(client: &Client, image: &str) -> Result<Option<ImageRecord>> {
-    match client.get(&format!("{}/{}", path::IMAGES, path::segment(image))).await {
-        Ok(record) => Ok(Some(record)),
-        Err(error) if error.kind == Kind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// Returns the ports from the image and `--expose` that are not published yet. The cluster chooses their host port numbers.
-fn unpublished_ports(image: &ImageRecord, more: &[ExposedArg], published: &[PublishedPort]) -> Vec<PublishedPort> {
-    let named = image.config.exposed.iter().filter_map(|port| port.parse::<ExposedArg>().ok());
-    let mut all: Vec<_> = named.chain(more.iter().copied()).flat_map(|ExposedArg(ports)| ports.singles()).collect();
-    all.retain(|port| !published.iter().any(|other| other.container_ports().contains(port.container, port.protocol)));
-    all.sort_unstable();
-    all.dedup();
-    all
 }

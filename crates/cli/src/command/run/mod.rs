@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     client::change::print_dry_run,
-    command::image,
+    launch::{Launcher, signal_exit_code},
     output::{self, message},
     pod_flags::TemplateArgs,
     progress::{self, WaitOptions, WaitState},
@@ -23,14 +23,13 @@ use crate::{
     },
 };
 use api::{
-    Error, Name, Reason, Result, Span, Timestamp, path,
+    Error, Name, Result, Span, Timestamp, path,
     report::Phase,
     spec::{ContainerSpec, NetworkMode, Offers, PodTemplate, Power},
     view::{ChangeSummary, ContainerRequest, ContainerView},
 };
 use clap::Args;
-use http::Method;
-use std::{cell::Cell, net::Ipv4Addr, sync::Arc, time::Duration};
+use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 use wire::client::Client;
 
 /// Create and start a container
@@ -142,13 +141,17 @@ pub async fn create(client: &Client, args: CreateArgs) -> Result<u8> {
     let spec = default_spec(name.clone(), template, Power::Off);
     let spec = with_address(ContainerSpec { server, remove_on_exit: args.rm, ..spec }, args.place.ip);
     let request = args.making.complete_request(client, ContainerRequest { spec, dry_run: args.dry_run }).await?;
-    let changed = create_container(client, CreateRequest { request, timeout: args.timeout }, &Cell::default()).await?;
-    if args.dry_run {
-        return print_dry_run(&changed);
-    }
-    args.making.write_cidfile(&name)?;
-    message::done(&format!("{name} created; start it: roost start {name}"));
-    output::print(&format!("{name}\n")).map(|()| 0)
+    let launcher = Launcher::new(client);
+    let created = async {
+        let changed = args.making.create(&launcher, &request, args.timeout).await?;
+        if args.dry_run {
+            return print_dry_run(&changed);
+        }
+        args.making.write_cidfile(&name)?;
+        message::done(&format!("{name} created; start it: roost start {name}"));
+        output::print(&format!("{name}\n")).map(|()| 0)
+    };
+    launcher.cancel_on_signal(created).await
 }
 
 /// Rebuilds the command line so that it can be parsed again, moving any flags that followed the image in front of the image.
@@ -188,51 +191,6 @@ fn with_address(mut spec: ContainerSpec, ip: Option<Ipv4Addr>) -> ContainerSpec 
     spec
 }
 
-/// A request to create a container, with the timeout for fetching its image.
-struct CreateRequest {
-    request: ContainerRequest,
-    /// The maximum time to wait for the image. `None` means no limit.
-    timeout: Option<Span>,
-}
-
-/// Creates the container. If the cluster lacks its image, first pulls the image or builds it from packages.
-///
-/// `fetching` is true while the image is being fetched.
-async fn create_container(
-    client: &Client,
-    CreateRequest { request, timeout }: CreateRequest,
-    fetching: &Cell<bool>,
-) -> Result<ChangeSummary> {
-    let first = client.send(Method::POST, path::CONTAINERS, &request).await;
-    let image = request.spec.template.containers.first().map(|c| c.image.name.clone()).unwrap_or_default();
-    let made = match first {
-        Err(error) if error.reason == Some(Reason::NoImage) => {
-            if request.dry_run {
-                return Ok(image::dry_run_with_missing_image(&image, format!("create container {}", request.spec.name)));
-            }
-            fetching.set(true);
-            let obtained = image::fetch_missing(client, &image, request.spec.server.as_ref(), error);
-            match timeout {
-                Some(timeout) => tokio::time::timeout(timeout.duration(), obtained)
-                    .await
-                    .map_err(|_| image_timeout_error(&image, timeout))??,
-                None => obtained.await?,
-            }
-            fetching.set(false);
-            client.send(Method::POST, path::CONTAINERS, &request).await
-        }
-        other => other,
-    };
-    if let (Ok(changed), false) = (&made, request.dry_run) {
-        message::warnings(changed);
-    }
-    made
-}
-
-fn image_timeout_error(image: &str, timeout: Span) -> Error {
-    Error::not_placed(format!("image {image} was not available after {timeout}"))
-}
-
 /// Runs `roost run`.
 pub async fn run(client: &Client, args: RunArgs) -> Result<u8> {
     if !args.detach && !args.dry_run {
@@ -252,17 +210,18 @@ pub async fn run(client: &Client, args: RunArgs) -> Result<u8> {
     let spec = default_spec(name.clone(), template, Power::On);
     let spec = with_address(ContainerSpec { server, remove_on_exit: args.rm, ..spec }, args.place.ip);
     let request = args.making.complete_request(client, ContainerRequest { spec, dry_run: args.dry_run }).await?;
-    let wanted = CreateRequest { request, timeout: args.timeout };
+    let launcher = Launcher::new(client);
+    let making = args.making.create(&launcher, &request, args.timeout);
     if args.dry_run {
-        return print_dry_run(&create_container(client, wanted, &Cell::default()).await?);
+        return print_dry_run(&making.await?);
     }
     args.making.write_cidfile(&name)?;
     let watch =
         StartWatch { name, remove: args.rm, timeout: args.timeout.map_or(DEFAULT_START_TIMEOUT, |timeout| timeout.duration()) };
     if args.detach {
-        run_detached(client, wanted, watch).await
+        launcher.cancel_on_signal(run_detached(client, making, watch)).await
     } else {
-        run_in_foreground(client, wanted, watch, args.console).await
+        run_in_foreground(&launcher, making, watch, args.console).await
     }
 }
 
@@ -295,8 +254,8 @@ impl StartWatch {
     }
 }
 
-async fn run_detached(client: &Client, wanted: CreateRequest, watch: StartWatch) -> Result<u8> {
-    create_container(client, wanted, &Cell::default()).await?;
+async fn run_detached(client: &Client, making: impl Future<Output = Result<ChangeSummary>>, watch: StartWatch) -> Result<u8> {
+    making.await?;
     // As in Docker, a container that exits immediately still counts as started.
     let view = match watch.until(client, progress::started_state).await {
         Ok(view) => view,
@@ -316,21 +275,21 @@ async fn run_detached(client: &Client, wanted: CreateRequest, watch: StartWatch)
 }
 
 /// Runs a container in the foreground. A signal at any stage, even during creation, also stops or removes the container.
-async fn run_in_foreground(client: &Client, wanted: CreateRequest, watch: StartWatch, console: ConsoleArgs) -> Result<u8> {
+async fn run_in_foreground(
+    launcher: &Launcher<'_>,
+    making: impl Future<Output = Result<ChangeSummary>>,
+    watch: StartWatch,
+    console: ConsoleArgs,
+) -> Result<u8> {
     let mut interrupt = Interrupt::listen()?;
-    let (name, fetching) = (&watch.name, Cell::default());
-    let making = create_container(client, wanted, &fetching);
+    let (client, name) = (launcher.client, &watch.name);
     tokio::pin!(making);
     let left = tokio::select! {
         made = &mut making => made.map(|_| None)?,
         signal = interrupt.next() => Some(signal),
     };
     if let Some(signal) = left {
-        // The create request cannot be cancelled, so wait for it and then clean up. That is unnecessary while the image is being
-        // fetched, because no container exists yet.
-        if !fetching.get() && making.await.is_ok() {
-            foreground::abort_run(client, name, watch.remove).await;
-        }
+        abort_creation(launcher, making, &watch).await;
         return Ok(signal_exit_code(signal));
     }
     let begun = tokio::select! {
@@ -374,13 +333,21 @@ async fn run_in_foreground(client: &Client, wanted: CreateRequest, watch: StartW
     Ok(came.code)
 }
 
+/// Cancels the launch of a container whose image is still being fetched. Once the creation has begun it cannot be cancelled, so this
+/// waits for it and then stops or removes the container.
+async fn abort_creation(launcher: &Launcher<'_>, making: impl Future<Output = Result<ChangeSummary>>, watch: &StartWatch) {
+    let is_created = tokio::select! {
+        biased;
+        true = launcher.cancel() => false,
+        made = making => made.is_ok(),
+    };
+    if is_created {
+        foreground::abort_run(launcher.client, &watch.name, watch.remove).await;
+    }
+}
+
 /// The default for the maximum time to wait for a container to run.
 const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// Returns the conventional exit code of a process that was ended by `signal`.
-fn signal_exit_code(signal: i32) -> u8 {
-    u8::try_from(128 + signal).unwrap_or(1)
-}
 
 /// The maximum time to wait for the cluster to report that a container has exited.
 const EXIT_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
