@@ -3,8 +3,8 @@
 use crate::{
     command::{
         apps, build, certificates, commit, context, cp, diff_export, events, exec_attach, get, hosts, image, inspect, ip, job,
-        lifecycle, login, logs, ls, prune, ps, publish, registry, run, server, service, set, show, site, start, stats, token,
-        transfer, volume, wait,
+        lifecycle, login, logs, ls, object, operation, prune, ps, publish, registry, run, server, service, set, show, site,
+        start, stats, token, transfer, volume, wait,
     },
     parser::{flags::Global, lazy_subcommands::Deferred},
     resource,
@@ -111,6 +111,12 @@ pub enum Command {
     /// Create and revoke tokens for the API, the registry and new servers
     #[command(subcommand)]
     Token(Deferred<token::TokenCommand>),
+    /// List, wait for and cancel long-running work, such as moves and backups
+    #[command(subcommand)]
+    Operation(Deferred<operation::OperationCommand>),
+    /// List, label and watch objects of any kind
+    #[command(subcommand)]
+    Object(Deferred<object::ObjectCommand>),
     Events(events::EventsArgs),
     Why(events::WhyArgs),
     /// Show metrics in the Prometheus format

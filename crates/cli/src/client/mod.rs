@@ -1,6 +1,7 @@
 //! The client's connections and credentials, and the requests that several commands share.
 
 pub mod change;
+pub mod changes;
 pub mod connect;
 pub mod contexts;
 pub mod operation;

@@ -28,8 +28,8 @@ pub struct EventsArgs {
     /// Show only events of one kind or object, such as type=container or container=web
     #[arg(long, value_name = "KIND=NAME")]
     pub filter: Vec<PairArg>,
-    /// Output format
-    #[arg(short, long, value_parser = output::format_parser(output::STREAM_FORMATS), default_value = "table")]
+    /// Output format; wide adds the reason and the actor
+    #[arg(short, long, value_parser = output::format_parser(&["table", "wide", "json"]), default_value = "table")]
     pub output: Format,
 }
 
@@ -54,7 +54,15 @@ fn print_event(event: &Event, format: Format) -> Result<()> {
         let text = serde_json::to_string(event).map_err(|error| Error::failed(format!("cannot be written as JSON: {error}")))?;
         return output::print(&(text + "\n"));
     }
-    output::print(&format!("{}  {:<9} {:<9} {}\n", event.at, event.noun.as_str(), event.name, event.message))
+    output::print(&format_event(event, format))
+}
+
+fn format_event(event: &Event, format: Format) -> String {
+    let cause = (format == Format::Wide).then(|| {
+        let reason = serde_json::to_value(event.reason).unwrap_or_default();
+        format!("{:<20} {:<18} ", reason.as_str().unwrap_or_default(), output::or_dash(event.actor.as_ref()))
+    });
+    format!("{}  {:<9} {:<9} {}{}\n", event.at, event.noun.as_str(), event.name, cause.unwrap_or_default(), event.message)
 }
 
 impl EventsArgs {
@@ -133,4 +141,20 @@ fn print_explanation(why: Explanation, args: &WhyArgs) -> Result<()> {
     let facts: String = why.facts.iter().map(|fact| format!("  {fact}\n")).collect();
     let fix = why.fix.as_ref().map(|fix| format!("  fix: {fix}\n")).unwrap_or_default();
     output::print(&format!("{}\n{facts}{fix}", why.answer))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_wide_format_has_the_reason_and_the_actor() {
+        let event = serde_json::json!({
+            "sequence": 1, "at": 0, "noun": "server", "name": "s2", "message": "lost", "reason": "agent_away", "actor": "root",
+        });
+        let event: Event = serde_json::from_value(event).unwrap();
+        assert_eq!(format_event(&event, Format::Table), format!("{}  server    s2        lost\n", event.at));
+        let wide = format_event(&event, Format::Wide);
+        assert!(wide.ends_with("  server    s2        agent_away           root               lost\n"), "{wide}");
+    }
 }

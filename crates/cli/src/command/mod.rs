@@ -25,6 +25,8 @@ pub mod login;
 pub mod logs;
 pub mod ls;
 pub mod network;
+pub mod object;
+pub mod operation;
 pub mod pool;
 pub mod prune;
 pub mod ps;

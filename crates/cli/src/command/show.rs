@@ -1,6 +1,6 @@
 //! `roost show`: finds an object of any kind by its name and prints it.
 
-use super::{apps, job, volume};
+use super::{apps, job, object, volume};
 use crate::{
     output::{self, Format, request_chain},
     resource::{self, shared_storage},
@@ -8,6 +8,8 @@ use crate::{
 use api::{
     Error, Kind, Name, Result,
     image::ImageRecord,
+    network::request_chain::Chain,
+    object::{ObjectKind, WithMetadata},
     path,
     resource::{Kind as RecordKind, RecordView},
     spec::PodTemplate,
@@ -41,7 +43,7 @@ pub struct ShowArgs {
 /// Runs `roost show`. If objects of several kinds have the name, the first kind tried wins, so add new kinds at the end.
 pub async fn show(client: &Client, ShowArgs { name, output: format }: ShowArgs) -> Result<()> {
     if let Some(chain) = request_chain::find(client, &name).await? {
-        return request_chain::print(&chain, format);
+        return show_chain(client, &name, chain, format).await;
     }
     let segment = path::segment(&name);
     let error = match client.get::<ContainerDetail>(&format!("{}/{segment}/detail", path::CONTAINERS)).await {
@@ -58,7 +60,7 @@ pub async fn show(client: &Client, ShowArgs { name, output: format }: ShowArgs) 
     if let Ok(server) = client.get::<ServerView>(&format!("{}/{segment}", path::SERVERS)).await {
         return output::print_object(server, &[], format);
     }
-    if let Ok(image) = client.get::<ImageRecord>(&format!("{}/{segment}", path::IMAGES)).await {
+    if let Ok(image) = client.get::<WithMetadata<ImageRecord>>(&format!("{}/{segment}", path::IMAGES)).await {
         return output::print_object(image, &[], format);
     }
     if let Some(app) = apps::find_view(&name) {
@@ -68,6 +70,17 @@ pub async fn show(client: &Client, ShowArgs { name, output: format }: ShowArgs) 
         return Ok(());
     }
     Err(if error.kind == Kind::NotFound { Error { message: format!("nothing here is named {name}"), ..error } } else { error })
+}
+
+/// Prints the request chain of a managed service with the service's metadata, which an older manager does not have.
+async fn show_chain(client: &Client, name: &str, chain: Chain, format: Format) -> Result<()> {
+    let services = object::fetch(client, &RecordKind::MANAGED.map(ObjectKind::from), "").await.ok();
+    let metadata = services.and_then(|list| list.objects.into_iter().find(|metadata| metadata.name == name));
+    if format != Format::Table {
+        return output::print_object(WithMetadata { object: chain, metadata }, &[], format);
+    }
+    request_chain::print(&chain, format)?;
+    output::metadata::print_below(metadata.as_ref(), format)
 }
 
 fn show_container(container: ContainerDetail, format: Format) -> Result<()> {

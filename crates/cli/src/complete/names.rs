@@ -1,6 +1,7 @@
 //! Completes the names of cluster objects: maps an argument to its API lists, and fetches their names.
 
 use api::{
+    operation,
     path::{self, APPS, CONTAINERS, IMAGES, JOBS, SERVERS, TOKENS, VOLUMES},
     resource::Kind,
 };
@@ -35,6 +36,7 @@ fn list_path(kind_name: &str) -> Option<String> {
         "volume" => VOLUMES,
         "token" => TOKENS,
         "apps" => APPS,
+        "operation" => operation::PATH,
         _ => return Kind::ALL.iter().find(|kind| kind.as_str() == kind_name).map(|kind| path::resources(*kind)),
     };
     Some(list.to_owned())
@@ -62,7 +64,7 @@ async fn names(client: &Client, list: &str, start: &str) -> Vec<String> {
     let rows: Vec<Row> = client.get(&format!("{list}{query}")).await.unwrap_or_default();
     let name = |row: Row| match row.server.filter(|_| on_server.is_some()) {
         Some(server) => Some(format!("{server}:{}", row.name?)),
-        None if list == TOKENS => Some(row.id?.as_str()?.to_owned()),
+        None if list == TOKENS || list == operation::PATH => Some(row.id?.as_str()?.to_owned()),
         None => row.name,
     };
     rows.into_iter().filter_map(name).collect()

@@ -7,8 +7,8 @@ use crate::{
     client::connect,
     command::{
         apps, build, certificates, commit, context, cp, diff_export, events, exec_attach, get, hosts, image, inspect, ip, job,
-        lifecycle, login, logs, ls, prune, ps, publish, registry, run, server, service, set, show, site, start, stats, token,
-        transfer, volume, wait,
+        lifecycle, login, logs, ls, object, operation, prune, ps, publish, registry, run, server, service, set, show, site,
+        start, stats, token, transfer, volume, wait,
     },
     parser::{flags::Global, lazy_subcommands::Deferred},
     resource,
@@ -66,6 +66,8 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Why(args) => events::why(client, args).await,
         Command::Service(Deferred(args)) => service::run(client, args).await,
         Command::Check(Deferred(args)) => service::run_check(client, args).await,
+        Command::Operation(Deferred(args)) => operation::run(client, args).await,
+        Command::Object(Deferred(args)) => object::run(client, args).await,
         shows => run_without_exit_code(client, shows).await.map(|()| 0),
     }
 }

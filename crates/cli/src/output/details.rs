@@ -2,7 +2,7 @@
 //!
 //! The text follows the object's `Serialize` implementation, so a new field appears here without further code.
 
-use api::{Bytes, Cpu, Error, Result, Span, Timestamp};
+use api::{Bytes, Cpu, Error, Result, Span, Timestamp, object::ObjectMeta};
 use serde::Serialize;
 use serde_content::{Data, Deserializer, Number, Serializer, Value};
 use std::fmt::Write as _;
@@ -30,12 +30,23 @@ pub fn render<T: Serialize>(object: &T, omitted: &[&str]) -> Result<String> {
     match to_node(value) {
         Some(Node::Fields(mut fields)) => {
             fields.retain(|(label, _)| !omitted.contains(&label.as_str()));
+            if let Some(metadata) = metadata_of(object) {
+                // The labels in the metadata include those of the spec.
+                fields.retain(|(label, _)| label != "metadata" && label != "labels");
+                let shown = super::metadata::fields(&metadata).into_iter();
+                fields.extend(shown.map(|(label, value)| (label.to_owned(), Node::Text(value))));
+            }
             write_section(&mut text, "", &fields, 0);
         }
         Some(other) => write_section(&mut text, "", &[("value".to_owned(), other)], 0),
         None => text.push_str("nothing is set\n"),
     }
     Ok(text)
+}
+
+/// Returns the `metadata` field of an API response, if it has one.
+fn metadata_of<T: Serialize>(object: &T) -> Option<ObjectMeta> {
+    serde_json::from_value(serde_json::to_value(object).ok()?.get_mut("metadata")?.take()).ok()
 }
 
 /// Converts a serialised value to a display node. Returns `None` if the value is absent, empty or false.

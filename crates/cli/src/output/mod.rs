@@ -4,6 +4,7 @@ pub mod archive;
 pub mod details;
 pub mod go_template;
 pub mod message;
+pub mod metadata;
 pub mod request_chain;
 
 use api::{Error, Result};

@@ -16,7 +16,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
     ("Sites and load balancers", &["webserver", "site", "certificates", "hosts", "lb", "vip"]),
     ("Networks and discovery", &["publish", "unpublish", "port", "network", "rule", "ip", "service", "check", "endpoint"]),
     ("Data and configuration", &["db", "volume", "share", "pool", "backup", "restore", "config", "secret"]),
-    ("Monitoring", &["ps", "inspect", "stats", "top", "events", "metrics", "webhook"]),
+    ("Monitoring", &["ps", "inspect", "stats", "top", "events", "operation", "object", "metrics", "webhook"]),
     ("Servers and access", &["server", "join", "leave", "down", "token", "context"]),
     ("Tools", &["sandbox", "doctor", "completion", "version"]),
 ];

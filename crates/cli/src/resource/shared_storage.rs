@@ -113,6 +113,7 @@ pub fn print(view: RecordView, format: Format) -> Result<()> {
         Some(Source::Share(share)) => line("clients", join_or_dash(share.clients.keys())),
         _ => line("to heal", pending.to_string()),
     };
+    text += &output::metadata::lines(view.metadata.as_ref(), 12);
     text.extend(problems.into_iter().map(|problem| line("problem", problem)).chain(fix.map(|fix| line("fix", fix))));
     output::print(&format!("{text}\n"))?;
     output::list(parts, PART_COLUMNS, &ListArgs::default())

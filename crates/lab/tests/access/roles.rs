@@ -41,7 +41,8 @@ fn api_calls(document: &Value) -> Vec<Call> {
                     method: method.to_uppercase(),
                     url: format!("{API}{}?{query}", real.join("/")),
                     verb: operation["x-roost-verb"].as_str().unwrap().to_owned(),
-                    is_own: !has_name || *name == "web",
+                    // An operation's id does not name a job. The operations of other jobs are not found instead of refused.
+                    is_own: !has_name || *name == "web" || path.starts_with("/v1/operations/"),
                 });
             }
         }

@@ -48,17 +48,17 @@ fn write_errors_do_not_panic_and_a_closed_pipe_is_ignored() {
 fn every_list_is_json_with_the_fields_of_the_contract() {
     let lab = populated_lab();
     lab.ok(&["token", "create"]);
-    let container = "address checked created digest exit_code health id image job kind labels limits limits_in_force message name phase pid publish restarts revision server slot started state wanted";
+    let container = "address checked created digest exit_code health id image job kind labels limits limits_in_force message metadata name phase pid publish restarts revision server slot started state wanted";
     let table = [
         ("ls", format!("{container} cpu_seconds memory")),
-        ("listjobs", "completed count created deleting healthy history instances name placement revision rollout running template update waiting".to_owned()),
-        ("image list", "config created digest name size".to_owned()),
+        ("listjobs", "completed count created deleting healthy history instances metadata name placement revision rollout running template update waiting".to_owned()),
+        ("image list", "config created digest metadata name size".to_owned()),
         (
             "server list",
-            "address draining facts instances joined key_fingerprint labels liveness manager mesh name number problems reserved_cpu reserved_memory subnet usage"
+            "address draining facts instances joined key_fingerprint labels liveness manager mesh metadata name number problems reserved_cpu reserved_memory subnet usage"
                 .to_owned(),
         ),
-        ("token list", "expires id uses_left".to_owned()),
+        ("token list", "expires id metadata uses_left".to_owned()),
         ("publish --list", "container port protocol server to".to_owned()),
         ("stats", "at cpu_micros cpu_percent memory memory_limit name pids received sent server starved".to_owned()),
     ];

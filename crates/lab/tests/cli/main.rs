@@ -9,3 +9,4 @@ mod file_encodings;
 mod first_commands;
 mod invalid_input;
 mod missing_names;
+mod objects;

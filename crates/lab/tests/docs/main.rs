@@ -50,6 +50,8 @@ pages! {
     monitoring: "docs/monitoring.md", Start::Cluster(1);
     moving: "docs/moving.md", Start::Cluster(3);
     networks: "docs/networks.md", Start::Cluster(2);
+    objects: "docs/objects.md", Start::Cluster(1);
+    operations: "docs/operations.md", Start::Cluster(1);
     ports: "docs/ports.md", Start::Cluster(1);
     registry: "docs/registry.md", Start::Cluster(1);
     secrets: "docs/secrets.md", Start::Cluster(1);

@@ -1,0 +1,39 @@
+//! The route that creates or updates several objects in one transaction.
+
+use super::{
+    ApiState, JsonResult,
+    openapi::operation::{Operation, post},
+    query::DryRun,
+};
+use admit::Actor;
+use api::{
+    object::{APPLY_PATH, ApplyRequest},
+    view::ChangeSummary,
+};
+use axum::{
+    Extension, Json, Router,
+    extract::{Query, State},
+    routing,
+};
+use service::apply::Apply;
+use wire::server::Body;
+
+/// The OpenAPI operation of this route.
+pub const OPERATIONS: &[Operation] =
+    &[post(APPLY_PATH, "apply_objects", "Create or update several objects, or none if one is invalid")
+        .query::<DryRun>()
+        .request_body::<ApplyRequest>()
+        .json_response::<ChangeSummary>()];
+
+pub fn routes() -> Router<ApiState> {
+    Router::new().route(APPLY_PATH, routing::post(apply))
+}
+
+async fn apply(
+    State(service): State<Apply>,
+    Extension(actor): Extension<Actor>,
+    Query(query): Query<DryRun>,
+    Body(request): Body<ApplyRequest>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(service.apply(&actor, request, query.dry_run).await?))
+}

@@ -1,0 +1,69 @@
+//! Objects of any kind, seen through their metadata: lists, labels and annotations, and the change feed.
+
+mod changes;
+pub(crate) mod edit;
+#[cfg(test)]
+pub(crate) mod tests;
+pub(crate) mod visibility;
+
+use admit::{Actor, access::Verb};
+use api::{
+    ClusterState, Error, Result,
+    object::{MetadataPatch, ObjectKind, ObjectList, ObjectMeta, ObjectRef, Selector},
+    view::ChangeSummary,
+};
+use cluster::Cluster;
+use visibility::Filter;
+
+/// The metadata of the cluster's objects. Cheap to clone.
+#[derive(Clone)]
+pub struct Objects {
+    cluster: Cluster,
+}
+
+impl Objects {
+    pub fn new(cluster: &Cluster) -> Self {
+        Self { cluster: cluster.clone() }
+    }
+
+    /// Lists the stored objects of these kinds that match a selector. Without any kind, lists all that the actor may see.
+    pub fn list(&self, actor: &Actor, kinds: &[ObjectKind], selector: &Selector) -> Result<ObjectList> {
+        let (filter, cached) = (Filter::new(actor, kinds)?, self.cluster.cached());
+        let visible = cached.state.metadata.values().filter(|stored| filter.accepts(&cached, stored));
+        let objects = visible.filter_map(|stored| cached.state.metadata_of(&stored.reference()));
+        let objects = objects.filter(|metadata| selector.matches(&metadata.labels)).collect();
+        Ok(ObjectList { revision: cached.state.revision, objects })
+    }
+
+    /// Returns the metadata of one object, which may be one that is not stored, such as a job's instance.
+    pub fn get(&self, actor: &Actor, object: &ObjectRef) -> Result<ObjectMeta> {
+        let (filter, cached) = (Filter::new(actor, &[object.kind])?, self.cluster.cached());
+        let found = cached.state.find_metadata(&with_full_name(&cached.state, object));
+        match found {
+            Ok(metadata) if filter.accepts(&cached, &metadata) => Ok(metadata),
+            Err(error) if object.kind != ObjectKind::Operation => Err(error),
+            // A hidden operation looks like a missing one, and suggestions would name hidden ones.
+            _ => Err(Error::not_found(format!("no {object}")).hint("see: roost operation list")),
+        }
+    }
+
+    /// Changes an object's labels and annotations.
+    pub async fn patch(&self, actor: &Actor, object: &ObjectRef, patch: &MetadataPatch, dry_run: bool) -> Result<ChangeSummary> {
+        actor.may(Verb::Administer)?;
+        let changed = self.cluster.transact(actor, dry_run, |txn| {
+            let object = with_full_name(&txn.state(), object);
+            edit::stage_patch(txn, &object, patch)?;
+            let line =
+                if txn.has_writes() { format!("change the metadata of {object}") } else { format!("{object} needs no change") };
+            txn.note(line);
+            Ok(())
+        });
+        changed.await
+    }
+}
+
+/// Completes an image's name, which users may write without its tag. Returns any other reference unchanged.
+fn with_full_name(state: &ClusterState, object: &ObjectRef) -> ObjectRef {
+    let image = (object.kind == ObjectKind::Image).then(|| admit::image::find(state, &object.name).ok()).flatten();
+    image.map_or_else(|| object.clone(), |image| ObjectRef::new(ObjectKind::Image, &image.name))
+}
