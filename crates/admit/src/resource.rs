@@ -1,7 +1,7 @@
 //! Admission of resources, such as databases and load balancers: checks that the containers, jobs and port forwards that a
 //! resource needs can be created.
 
-use super::{container, place};
+use super::{Trial, container, place};
 use api::{
     Bytes, ClusterState, Error, Name, Result, Timestamp,
     cluster::state::Forward,
@@ -37,6 +37,19 @@ const SMALL_RECORD_BYTES: u64 = 1 << 10;
 
 /// Rejects a resource whose containers, jobs or port forwards could not be created as specified.
 pub fn check(state: &ClusterState, record: &Record, now: Timestamp) -> Result<()> {
+    let (with_new, names) = add_workloads(state, record, now)?;
+    let mut trial = Trial::default();
+    names.iter().for_each(|name| trial.add(name));
+    if trial.is_empty() { Ok(()) } else { trial.run(&with_new, now).map(drop) }
+}
+
+/// Like [`check`], but leaves the trial placement of the resource's new containers and jobs to the caller, and returns their names.
+pub fn check_without_trial(state: &ClusterState, record: &Record, now: Timestamp) -> Result<Vec<Name>> {
+    Ok(add_workloads(state, record, now)?.1)
+}
+
+/// Validates what a resource runs. Returns the cluster state with the resource's new containers and jobs, and their names.
+fn add_workloads(state: &ClusterState, record: &Record, now: Timestamp) -> Result<(ClusterState, Vec<Name>)> {
     let (own, before) = ((record.spec.kind(), record.name.clone()), state.records.get(record.spec.kind(), &record.name));
     let state = &plan::with_renames(state, record)?;
     let expansion = plan::expand_record(state, record);
@@ -47,14 +60,26 @@ pub fn check(state: &ClusterState, record: &Record, now: Timestamp) -> Result<()
             .chain(expansion.forward.iter().flat_map(|own| &own.servers))
             .try_for_each(|server| container::check_server_alive(state, server))?;
     }
+    let (mut with_new, mut names) = (ClusterState::clone(state), Vec::new());
     for spec in expansion.containers {
         match state.containers.get(&spec.name).filter(|_| state.owners.get(&spec.name) == Some(&own)) {
             Some(known) => check_changed_container(state, known, spec, now)?,
-            None => drop(container::create(state, spec, now)?),
+            None => {
+                let spec = container::prepare(state, spec, now)?;
+                names.push(spec.name.clone());
+                with_new.containers.insert(spec.name.clone(), Arc::new(spec));
+            }
         }
     }
-    expansion.jobs.into_iter().try_for_each(|spec| check_job(state, spec, now))?;
-    expansion.forward.iter().try_for_each(|wanted| check_forward(state, &record.name, wanted))
+    for spec in expansion.jobs {
+        check_job(state, &spec)?;
+        if !state.jobs.contains_key(&spec.name) {
+            names.push(spec.name.clone());
+            with_new.jobs.insert(spec.name.clone(), Arc::new(spec));
+        }
+    }
+    expansion.forward.iter().try_for_each(|wanted| check_forward(state, &record.name, wanted))?;
+    Ok((with_new, names))
 }
 
 fn check_changed_container(state: &ClusterState, known: &ContainerSpec, spec: ContainerSpec, now: Timestamp) -> Result<()> {
@@ -81,17 +106,12 @@ fn check_changed_container(state: &ClusterState, known: &ContainerSpec, spec: Co
     place(&trial, &name, now).map(drop)
 }
 
-fn check_job(state: &ClusterState, spec: JobSpec, now: Timestamp) -> Result<()> {
-    validate::check(validate::job(&spec))?;
+fn check_job(state: &ClusterState, spec: &JobSpec) -> Result<()> {
+    validate::check(validate::job(spec))?;
     let (name, known) = (spec.name.clone(), state.jobs.get(&spec.name));
     let new = spec.template.publish.iter().filter(|port| known.is_none_or(|known| !known.template.publish.contains(port)));
     check_ports_free(state, &new.copied().collect::<Vec<_>>(), &name, PortScope::Everywhere)?;
-    if known.is_some() {
-        return plan::check_platform(state, &spec.template, &spec.placement.servers);
-    }
-    let mut trial = state.clone();
-    trial.jobs.insert(name.clone(), Arc::new(spec));
-    place(&trial, &name, now).map(drop)
+    if known.is_some() { plan::check_platform(state, &spec.template, &spec.placement.servers) } else { Ok(()) }
 }
 
 fn check_forward(state: &ClusterState, name: &Name, wanted: &Forward) -> Result<()> {

@@ -1,142 +1,154 @@
-//! Admission of a database's settings and certificates, which needs the running engine and the cluster's keys.
+//! Database instances: the checks of their settings, their passwords, and the operations that promote, upgrade, dump and restore
+//! them.
 
-use crate::{Control, admit::secret_values::decrypt_secret, clock, keyring, managed_services, view};
-use api::{
-    ClusterState, Error, Name, Result, Span, Timestamp,
-    resource::{Db, Kind, Record, Secret, Spec, Tls, db::DbTls, frontend::https::CertificateView},
+mod dump;
+mod handover;
+mod promotion;
+mod restore;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod upgrade;
+
+pub use dump::Dump;
+pub use restore::RestoreOptions;
+pub(crate) use settings::Restart;
+pub(crate) use upgrade::stage_upgrade_operation;
+
+use crate::{
+    agents::{Agents, with_server_name},
+    managed_services::{self, ManagedServices, certificates::renewal_time},
+    records::{self, stored_db},
 };
-use base64::Engine as _;
-use std::time::Duration;
-use tokio::time::timeout;
-use wire::certificates::{database_ca, site};
+use admit::{Actor, references::no_resource, secret_values::decrypt_secret};
+use api::{
+    ClusterState, Error, Name, Result, Timestamp,
+    cluster::{event::EventReason, server::Liveness},
+    object::ObjectRef,
+    resource::{Db, Kind},
+};
+use cluster::Cluster;
+use handover::Handover;
+use operation::{Operations, Runner};
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::{io::DuplexStream, sync::Semaphore};
+use wire::Upgraded;
 
-/// The timeout for a trial start of the engine.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
-/// The exit code with which the check script rejects settings (`EX_CONFIG` of sysexits.h).
-const EXIT_BAD_CONFIG: i32 = 78;
-/// An issued certificate is renewed this long before it expires.
-const RENEW_BEFORE: Span = Span::seconds(120 * 86_400);
+/// The size of each buffer between a client and an instance, in bytes.
+const BUFFER_BYTES: usize = 256 << 10;
 
-/// Returns the record's database spec, or `None` for another kind of resource.
-pub fn db_spec(record: &Record) -> Option<&Db> {
-    if let Spec::Db(db) = &record.spec { Some(db) } else { None }
+/// The handle on the cluster's database instances. Cheap to clone.
+#[derive(Clone)]
+pub struct Databases {
+    cluster: Cluster,
+    agents: Agents,
+    managed: ManagedServices,
+    operations: Operations,
+    /// The pipes to the clients of dumps that have not started yet.
+    downloads: Handover<DuplexStream>,
+    /// The dumps of restores that have not started yet.
+    uploads: Handover<restore::Upload>,
+    /// Limits the number of dumps that are converted at once.
+    conversions: Arc<Semaphore>,
 }
 
-fn stored_db<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Db> {
-    db_spec(state.records.get(Kind::Db, name)?)
-}
-
-/// Whether a change takes effect only with a restart of the engine.
-#[derive(Clone, Copy)]
-pub struct Restart(bool);
-
-impl Restart {
-    /// Returns the record with its restart counter incremented, if a restart is needed.
-    pub fn applied_to(self, mut record: Record) -> Record {
-        if let Spec::Db(db) = &mut record.spec {
-            db.history.restarts += u32::from(self.0);
+impl Databases {
+    pub fn new(cluster: &Cluster, agents: &Agents, operations: &Operations) -> Self {
+        Self {
+            cluster: cluster.clone(),
+            agents: agents.clone(),
+            managed: ManagedServices::new(cluster, agents),
+            operations: operations.clone(),
+            downloads: Handover::default(),
+            uploads: Handover::default(),
+            conversions: Arc::new(Semaphore::new(restore::MAX_CONVERSIONS)),
         }
-        record
     }
-}
 
-/// Whether a change to a database needs a trial start, because the engine may reject it. An upgrade and a replica's promotion
-/// check the settings themselves.
-fn needs_check(before: &Db, next: &Db) -> bool {
-    let has_less_memory = next.limits.memory.is_some_and(|new| before.limits.memory.is_none_or(|old| new.0 < old.0));
-    let has_other_tls = (before.tls.mode, &before.tls.custom) != (next.tls.mode, &next.tls.custom);
-    let is_same_engine = before.image == next.image && before.server == next.server;
-    is_same_engine && (has_less_memory || has_other_tls || before.settings != next.settings)
-}
-
-/// Checks changed settings by starting the engine on scratch data inside a running instance. Containers that are not running
-/// check their settings when they start.
-pub async fn check(
-    control: &Control,
-    kind: Kind,
-    admitted: &(impl Fn(&ClusterState) -> Result<Record> + Sync),
-) -> Result<Restart> {
-    if kind != Kind::Db {
-        return Ok(Restart(false));
+    /// Adds the procedures of the four operations on databases to a runner.
+    pub fn add_procedures(&self, runner: Runner) -> Runner {
+        runner
+            .with(promotion::Promoting(self.clone()))
+            .with(upgrade::Upgrading(self.clone()))
+            .with(dump::Dumping(self.clone()))
+            .with(restore::Restoring(self.clone()))
     }
-    let state = control.cache.current().state;
-    let record = admitted(&state)?;
-    let name = &record.name;
-    let Some(next) = db_spec(&record).filter(|next| stored_db(&state, name).is_some_and(|before| needs_check(before, next)))
-    else {
-        return Ok(Restart(false));
-    };
-    let runs = view::record_containers(&state, &record);
-    let is_stuck = !next.stopped && !runs.iter().any(|runs| runs.name == *name && runs.serves);
-    let Some(running) = runs.iter().find(|runs| runs.serves) else { return Ok(Restart(is_stuck)) };
-    let files = managed_services::archive(control, plan::database_validation_files(next))?;
-    let unchecked = || Error::failed(format!("{name} cannot check its new settings, so nothing was changed"));
-    let checked = timeout(CHECK_TIMEOUT, managed_services::run(control, &running.name, "check", &files)).await;
-    let (ended, output) = checked.map_err(|_| unchecked())?.map_err(|error| unchecked().detail(error.message))?;
-    let refused = Error::usage(format!("{name} refuses these settings, so nothing was changed"));
-    let error = if ended.code == EXIT_BAD_CONFIG { refused } else { unchecked() };
-    ended.success_or(error)?;
-    Ok(Restart(is_stuck || output.starts_with(b"restart")))
-}
 
-/// Returns when the manager will renew the certificate that it issued for a database, or `None` if the database does not use one.
-pub fn renewal_time(tls: &DbTls) -> Option<Timestamp> {
-    let expires = site::expiry(&tls.issued.as_ref().filter(|_| tls.uses_authority())?.certificate)?;
-    Some(Timestamp(expires.0.saturating_sub(RENEW_BEFORE.0)))
-}
-
-fn domain(state: &ClusterState) -> &str {
-    state.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str())
-}
-
-/// Validates the user's certificate. Fills in the database's own CA and a current certificate issued by it.
-pub fn with_certificate(control: &Control, state: &ClusterState, mut record: Record) -> Result<Record> {
-    let Spec::Db(Db { tls, .. }) = &mut record.spec else { return Ok(record) };
-    let before = stored_db(state, &record.name).map(|db| db.tls.clone()).unwrap_or_default();
-    if let Some(custom) = tls.custom.as_ref().filter(|_| tls.custom != before.custom) {
-        validate_custom(control, custom)?;
+    /// Returns the generated passwords that have not been shown yet, by user. If two requests race, only one receives them.
+    pub async fn take_passwords(&self, actor: &Actor, name: &Name, only: Option<&str>) -> Result<BTreeMap<String, String>> {
+        let taken = self.cluster.transact_with(actor, false, |txn| {
+            let (mut db, mut all) = (find_db(&txn.state(), name)?.clone(), BTreeMap::new());
+            for (user, account) in &mut db.users {
+                if account.unseen && only.is_none_or(|only| only == user) {
+                    account.unseen = false;
+                    all.insert(user.clone(), decrypt_secret(&account.password, self.cluster.keys())?);
+                }
+            }
+            if all.is_empty() {
+                let whose = only.map(|user| format!(" of {user}")).unwrap_or_default();
+                let error = Error::not_found(format!("{name} has no generated password{whose} that was not shown yet"));
+                return Err(error.hint(format!("make a new one: roost db password {name} <user>")));
+            }
+            records::stage_upsert(txn, &self.cluster, name, db.into())?;
+            Ok(all)
+        });
+        Ok(taken.await?.0)
     }
-    (tls.authority, tls.issued) = (before.authority, before.issued.filter(|_| tls.names == before.names));
-    let is_requested = std::mem::take(&mut tls.renew);
-    if !tls.uses_authority() || !is_requested && renewal_time(tls).is_some_and(|due| due > clock::now()) {
-        return Ok(record);
+
+    /// Returns the instances whose certificates are due for renewal.
+    pub fn due_for_renewal(&self) -> Vec<Name> {
+        let (state, now) = (self.cluster.state(), cluster::clock::now());
+        let due = state.records.of_kind(Kind::Db).filter(|record| records::db_spec(record).is_some_and(|db| is_due(db, now)));
+        due.map(|record| record.name.clone()).collect()
     }
-    let authority = match &tls.authority {
-        Some(Tls { certificate, key }) => {
-            database_ca::CertifiedKey { certificate: certificate.to_string(), key: decrypt_secret(key, &control.secrets)? }
+
+    /// Renews an instance's certificate if it is due.
+    pub async fn renew_certificate(&self, actor: &Actor, name: &Name) -> Result<()> {
+        let renewed = self.cluster.transact(actor, false, |txn| {
+            let state = txn.state();
+            let Some(db) = stored_db(&state, name).filter(|db| is_due(db, txn.now())) else { return Ok(()) };
+            txn.event(db_ref(name), EventReason::CertificateIssued, "certificate renewed");
+            // Storing the unchanged spec renews the certificate, because admission replaces one that is due.
+            records::stage_upsert(txn, &self.cluster, name, db.clone().into())
+        });
+        renewed.await.map(drop)
+    }
+
+    /// Starts the control script in a container of an instance. Fails at once if the container's server is lost.
+    async fn open_script(&self, container: &Name, arguments: &[&str]) -> Result<Upgraded> {
+        let state = self.cluster.state();
+        let server = &managed_services::placement(&state, container)?.server;
+        if state.liveness(server) == Liveness::Lost {
+            return Err(Error::unreachable(format!("server {server} does not answer, and {container} is on it")));
         }
-        None => database_ca::create()?,
-    };
-    tls.issued = Some(unsealed(database_ca::issue(&authority, &tls.hosts(&record.name, domain(state)))?));
-    tls.authority.get_or_insert_with(|| unsealed(authority));
-    Ok(Record { spec: keyring::encrypt_secrets(control, record.spec)?, ..record })
-}
-
-fn unsealed(pair: database_ca::CertifiedKey) -> Tls {
-    let value = Some(base64::engine::general_purpose::STANDARD.encode(pair.key));
-    Tls { certificate: pair.certificate.into(), key: Secret { value, sealed: None } }
-}
-
-fn validate_custom(control: &Control, custom: &Tls) -> Result<()> {
-    if custom.certificate.contains("PRIVATE KEY") {
-        return Err(Error::usage("the certificate contains a private key, which every user could read: send the key separately"));
+        self.managed.open(container, arguments).await.map_err(|error| with_server_name(server, error))
     }
-    if custom.key.sealed.is_none() {
-        return Err(Error::usage("the key of the certificate is missing: name its file with --key"));
-    }
-    site::check_pair(&custom.certificate, &decrypt_secret(&custom.key, &control.secrets)?)
 }
 
-/// Lists the TLS certificates that databases present to their clients.
-pub fn certificates(state: &ClusterState) -> impl Iterator<Item = CertificateView> {
-    state.records.of_kind(Kind::Db).filter_map(move |record| {
-        let tls = &db_spec(record)?.tls;
-        Some(CertificateView {
-            host: format!("{}.{}", record.name, domain(state)),
-            served_by: record.name.clone(),
-            expires: site::expiry(&tls.active_certificate()?.certificate),
-            renews: renewal_time(tls),
-            error: None,
-        })
-    })
+fn is_due(db: &Db, now: Timestamp) -> bool {
+    renewal_time(&db.tls).is_some_and(|at| at <= now)
+}
+
+fn db_ref(name: &Name) -> ObjectRef {
+    ObjectRef::new(Kind::Db, name)
+}
+
+fn find_db<'a>(state: &'a ClusterState, name: &Name) -> Result<&'a Db> {
+    stored_db(state, name).ok_or_else(|| no_resource(state, Kind::Db, name))
+}
+
+/// Returns the name of the requested database of a running instance, or else that of its only database.
+fn choose_database(state: &ClusterState, instance: &Name, requested: Option<&str>) -> Result<String> {
+    let db = find_db(state, instance)?;
+    if db.stopped {
+        return Err(Error::conflict(format!("{instance} is stopped")).hint(format!("start it: roost db start {instance}")));
+    }
+    let names: Vec<&str> = db.databases.iter().map(String::as_str).collect();
+    let known = if names.is_empty() { "-".to_owned() } else { names.join(",") };
+    match (requested, names.as_slice()) {
+        (Some(name), _) if names.contains(&name) => Ok(name.to_owned()),
+        (Some(name), _) => Err(Error::not_found(format!("{instance} has no database {name}: it has {known}"))),
+        (None, [only]) => Ok((*only).to_owned()),
+        (None, _) => Err(Error::usage(format!("specify which database of {instance}: {known}"))),
+    }
 }

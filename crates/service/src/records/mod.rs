@@ -1,14 +1,32 @@
 //! Builds the next version of a resource's record, for the API, the reconcilers and restores.
 
+mod db_certificate;
 pub mod promotion;
 
-use crate::{Control, admit, clock, http::write::Decision, keyring, state_cache::CachedState};
+use admit::references::no_resource;
 use api::{
     ClusterState, Error, Name, Timestamp,
-    cluster::store_key,
-    resource::{Kind, Record, Spec},
+    resource::{Db, Kind, Record, Spec},
     spec::validate,
 };
+use cluster::{Cluster, Transaction, clock, keyring};
+use std::sync::Arc;
+
+/// Finds a stored or built-in resource by kind and name.
+pub fn find(state: &ClusterState, kind: Kind, name: &Name) -> api::Result<Arc<Record>> {
+    let builtin = || plan::builtin(state, kind).filter(|record| record.name == *name).map(Arc::new);
+    state.records.get(kind, name).cloned().or_else(builtin).ok_or_else(|| no_resource(state, kind, name))
+}
+
+/// Returns the record's database spec, or `None` for another kind of resource.
+pub fn db_spec(record: &Record) -> Option<&Db> {
+    if let Spec::Db(db) = &record.spec { Some(db) } else { None }
+}
+
+/// Returns the spec of the database instance with this name.
+pub fn stored_db<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Db> {
+    db_spec(state.records.get(Kind::Db, name)?)
+}
 
 /// Fills in the digests of a resource's images. An image that the stored resource already had keeps its digest even if its tag
 /// has moved, because only an upgrade changes an image.
@@ -24,27 +42,39 @@ pub fn with_digests(state: &ClusterState, mut spec: Spec, before: Option<&Record
     Ok(spec)
 }
 
-/// Runs admission on a record, and returns the record as it is to be stored.
-pub fn admit_record(control: &Control, state: &ClusterState, record: Record) -> api::Result<Record> {
-    let before = state.records.get(record.spec.kind(), &record.name).map(AsRef::as_ref);
-    let record = crate::database::with_certificate(control, state, record)?;
-    let mut fresh = admit::secret_values::check(plan::admit_record(state, record, before)?, before, &control.secrets)?;
-    // A version whose encryption key was abandoned cannot be restored.
-    fresh.history.retain_mut(|old| old.sealed_values().iter().all(|value| control.secrets.open(value).is_ok()));
-    admit::resource::check_total_size(state, &fresh)?;
+/// Runs admission on a record, including a trial placement of its own, and returns the record as it is to be stored.
+pub fn admit_record(cluster: &Cluster, state: &ClusterState, record: Record) -> api::Result<Record> {
+    let fresh = admit_content(cluster, state, record)?;
     admit::resource::check(state, &fresh, clock::now())?;
     Ok(fresh)
 }
 
-/// Returns the store writes that create or update the named resource with this spec.
-pub fn upsert(control: &Control, cached: &CachedState, name: &Name, spec: Spec) -> api::Result<Decision> {
-    let kind = spec.kind();
+/// Runs the part of admission that does not concern the containers, jobs and ports of the resource.
+pub(crate) fn admit_content(cluster: &Cluster, state: &ClusterState, record: Record) -> api::Result<Record> {
+    let before = state.records.get(record.spec.kind(), &record.name).map(AsRef::as_ref);
+    let record = plan::admit_record(state, db_certificate::with_certificate(cluster, state, record)?, before)?;
+    let mut fresh = admit::secret_values::check(record, before, cluster.keys(), clock::now())?;
+    // A version whose encryption key was abandoned cannot be restored.
+    fresh.history.retain_mut(|old| old.sealed_values().iter().all(|value| cluster.keys().open(value).is_ok()));
+    admit::resource::check_total_size(state, &fresh)?;
+    Ok(fresh)
+}
+
+/// Returns the admitted record that creates or updates the named resource with this spec.
+pub fn upserted(cluster: &Cluster, state: &ClusterState, name: &Name, spec: Spec) -> api::Result<Record> {
     validate::check(spec.validate())?;
-    let before = cached.state.records.get(kind, name).map(AsRef::as_ref);
-    let spec = with_digests(&cached.state, keyring::encrypt_secrets(control, spec)?, before)?;
-    let next = admit_record(control, &cached.state, next_version(before, name, spec, None)?)?;
-    promotion::require_checked(&cached.state, &next, None)?;
-    Decision::default().put(cached, store_key::for_resource(kind, name), &next)
+    let before = state.records.get(spec.kind(), name).map(AsRef::as_ref);
+    let spec = with_digests(state, keyring::encrypt_secrets(cluster, spec)?, before)?;
+    let next = admit_record(cluster, state, next_version(before, name, spec, None)?)?;
+    promotion::require_checked(state, &next, None)?;
+    Ok(next)
+}
+
+/// Stages the creation or update of the named resource with this spec. Stages nothing if it fails, so the caller may try another
+/// spec.
+pub fn stage_upsert(txn: &mut Transaction, cluster: &Cluster, name: &Name, spec: Spec) -> api::Result<()> {
+    let next = upserted(cluster, &txn.state(), name, spec)?;
+    txn.put(&next)
 }
 
 /// Builds the next version of a record. Fails if `generation` is set and does not match the stored one.
@@ -86,7 +116,7 @@ fn history(before: &Record, next: &Spec) -> Vec<Record> {
         return Vec::new();
     }
     let mut all: Vec<_> = before.history.iter().cloned().chain([before.without_history()]).collect();
-    let fits = |all: &[Record]| crate::store_codec::encode(&(all, next)).is_ok_and(|text| text.len() < store::MAX_VALUE / 8 * 7);
+    let fits = |all: &[Record]| cluster::codec::encode(&(all, next)).is_ok_and(|text| text.len() < store::MAX_VALUE / 8 * 7);
     while all.len() > HISTORY_MAX || !all.is_empty() && !fits(&all) {
         all.remove(0);
     }

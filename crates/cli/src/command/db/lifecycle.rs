@@ -1,26 +1,25 @@
 //! `roost db stop`, `start`, `replica` and `promote`: the lifecycle of a database instance.
 
-use super::db_ref;
+use super::{action_path, cancel, db_ref};
 use crate::{
-    client::change::{Route, apply_change, print_planned_action},
-    command::exec_attach,
+    client::{change::print_planned_action, operation},
     managed_service::{self, join_cell},
     output::{message, request_chain},
     parser::flags::DryRunArgs,
     progress::{self, WaitOptions},
     resource,
+    terminal::interrupt::Interrupt,
 };
 use api::{
     Error, Name, Result,
-    network::request_chain::{Part, control_command},
+    network::request_chain::Part,
     path,
     resource::{Db, Kind},
     view::{ChangeSummary, ServerView},
 };
 use clap::{Args, Subcommand};
 use std::time::Duration;
-use tokio::io;
-use wire::{client::Client, framing::exec};
+use wire::client::Client;
 
 /// The maximum time to wait for an instance to stop. It exceeds the two minutes after which a database that does not stop is
 /// killed.
@@ -142,34 +141,23 @@ impl InstanceArgs {
     }
 
     async fn promote(&self, client: &Client, force: bool) -> Result<u8> {
-        let name = &self.name;
-        let (version, mut spec): (_, Db) = resource::get(client, Kind::Db, name).await?;
-        let to = spec.replica.take().ok_or_else(|| Error::conflict(format!("{name} has no replica to promote")))?;
-        let from = std::mem::replace(&mut spec.server, to.clone());
-        spec.stopped = false;
-        let url = |force: bool| format!("{}?generation={version}&force={force}", resource::resource_path(Kind::Db, name));
-        // The manager checks that the replica is up to date. Before a real promotion, `force` skips that check in this dry run,
-        // because the replica catches up only below.
-        let trial = format!("{}&dry_run=true", url(force || !self.change.dry_run));
-        let tried: ChangeSummary = client.send(http::Method::PUT, &trial, &spec).await?;
-        let lag = request_chain::find(client, name.as_str())
-            .await?
-            .and_then(|chain| chain.lag)
-            .map_or("unknown".to_owned(), |lag| lag.to_string());
-        message::note(&format!(
-            "  replica on {to}: lag {lag} behind what it has received. It lacks any changes that {from} never sent"
-        ));
-        tried.summary.iter().skip(1).for_each(|warning| message::note(warning));
-        if self.change.dry_run {
-            return print_planned_action(&format!("promote the replica of {name} on {to}"));
+        let (name, dry_run) = (&self.name, self.change.dry_run);
+        let path = format!("{}?force={force}&dry_run={dry_run}", action_path(name, "promote"));
+        let ChangeSummary { summary, operation: id, .. } = client.post(&path, &()).await?;
+        for line in summary.iter().skip(1) {
+            message::note(&format!("{}{line}", if line.starts_with("warning: ") { "" } else { "  " }));
         }
-        // Let the replica catch up first, because one that is far behind may need longer than the manager would wait for it.
-        let stream =
-            exec_attach::open_exec_stream(client, &format!("{name}-replica").parse()?, control_command(&["catch_up"])).await?;
-        exec::run(stream, io::empty(), io::sink())
-            .await?
-            .success_or(Error::failed("the replica cannot apply what it has received"))?;
-        apply_change(client, Route::put(&url(force)), &spec, false).await?;
+        let Some(id) = id else { return print_planned_action(summary.first().map_or("", String::as_str)) };
+        let mut interrupt = Interrupt::listen()?;
+        tokio::select! {
+            ended = operation::outcome(client, &id) => ended?,
+            () = interrupt.wait() => {
+                cancel(client, &id).await?;
+                return Err(Error::new(api::Kind::Interrupted, "the promotion was cancelled, and nothing was changed"));
+            }
+        };
+        drop(interrupt);
+        progress::wait_for_routes(client).await;
         wait_until_ready(client, name).await?;
         message::note(&format!("  {name} has no replica now; for a new one: roost db replica {name} <server>"));
         Ok(0)

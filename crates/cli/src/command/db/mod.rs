@@ -23,7 +23,7 @@ use api::{
         Db, Kind, Spec,
         db::{DbTls, Engine, TlsMode},
     },
-    view::{ServerView, VolumeView},
+    view::{ChangeSummary, ServerView, VolumeView},
 };
 use clap::{Args, Subcommand, ValueEnum};
 use http::Method;
@@ -165,6 +165,16 @@ fn state(row: &Row) -> String {
 
 const fn db_ref(name: &Name) -> ResourceRef<'_> {
     ResourceRef { kind: Kind::Db, name }
+}
+
+/// Returns the API path that starts an operation on an instance.
+fn action_path(name: &Name, action: &str) -> String {
+    format!("{}/{action}", resource::resource_path(Kind::Db, name))
+}
+
+/// Asks the manager to cancel an operation, which it then undoes.
+async fn cancel(client: &Client, id: &str) -> Result<()> {
+    client.delete::<_, ChangeSummary>(&crate::client::operation::path_of(id), &()).await.map(drop)
 }
 
 /// Runs a `roost db` subcommand.

@@ -1,23 +1,24 @@
 //! `roost db upgrade`. The manager performs the upgrade; this command writes the backups and shows the progress.
 
-use super::{data::Database, db_ref, lifecycle, settings::rolled_back_error};
+use super::{action_path, cancel, data::Database, db_ref, lifecycle, settings::rolled_back_error};
 use crate::{
-    client::change::print_planned_action,
+    client::{change::print_planned_action, operation},
     command::login,
     managed_service,
     output::message,
     parser::flags::DryRunArgs,
-    progress::{self, RECONNECT_TIMEOUT},
-    resource,
+    progress, resource,
     terminal::{self, interrupt::Interrupt},
 };
 use api::{
     Error, Name, Result,
+    operation::{OperationState, OperationView},
     primitives::name::database_volume,
     resource::{
         Db, Kind, RecordView,
         db::{Engine, Upgrade, UpgradeAction, UpgradePhase},
     },
+    view::ChangeSummary,
 };
 use clap::{ArgGroup, Args};
 use wire::client::Client;
@@ -115,45 +116,36 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> Result<u8> {
         }
     }
     let mut interrupt = Interrupt::listen()?;
-    let edit = |spec: &mut Db| {
-        spec.image = image.clone();
-        Ok(())
-    };
-    resource::edit(client, db_ref(name), edit, &args.change).await?;
-    let ended = tokio::select! {
-        ended = follow(client, name) => ended?,
-        () = interrupt.wait() => return cancel_after_interrupt(client, name).await,
-    };
-    drop(interrupt);
-    let is_new = |upgrade: &Upgrade| before.upgrades.active().is_some() || before.upgrades.latest.as_ref() != Some(upgrade);
-    report(client, name, ended.filter(is_new)).await
-}
-
-/// Prints the steps of the running upgrade, and returns the upgrade once it has finished.
-async fn follow(client: &Client, name: &Name) -> Result<Option<Upgrade>> {
-    let (mut shown, mut heard) = (String::new(), base::env::timer());
-    loop {
-        match fetch_spec(client, name).await {
-            Ok(spec) => {
-                let Some(Upgrade { message, .. }) = spec.upgrades.active() else { return Ok(spec.upgrades.latest) };
-                if *message != shown && !message.is_empty() {
-                    message::note(&format!("  {message}"));
-                    shown.clone_from(message);
-                }
-                heard = base::env::timer();
-            }
-            // The manager may be restarting. It continues the upgrade afterwards, so keep trying.
-            Err(error) if error.kind == api::Kind::Unreachable && heard.elapsed() < RECONNECT_TIMEOUT => {}
-            Err(error) => return Err(error.detail("the manager continues the upgrade, or returns to the old version")),
-        }
-        tokio::time::sleep(managed_service::POLL_INTERVAL).await;
-    }
-}
-
-async fn report(client: &Client, name: &Name, ended: Option<Upgrade>) -> Result<u8> {
-    let Some(upgrade) = ended else {
+    let started: ChangeSummary = client.post(&action_path(name, "upgrade"), &serde_json::json!({"image": image.name})).await?;
+    let Some(id) = started.operation else {
         message::done(&format!("{name} has this image already"));
         return Ok(0);
+    };
+    let ended = tokio::select! {
+        ended = follow(client, &id) => ended?,
+        () = interrupt.wait() => return cancel_after_interrupt(client, name, &id).await,
+    };
+    drop(interrupt);
+    report(client, name, &ended).await
+}
+
+/// Prints the steps of an upgrade, and returns its operation once it has ended.
+async fn follow(client: &Client, id: &str) -> Result<OperationView> {
+    let mut shown = String::new();
+    let print = |view: &OperationView| {
+        if let Some(progress) = view.progress.as_ref().filter(|progress| progress.message != shown) {
+            message::note(&format!("  {}", progress.message));
+            shown.clone_from(&progress.message);
+        }
+    };
+    let ended = operation::follow(client, id, print).await;
+    ended.map_err(|error| error.detail("the manager continues the upgrade, or returns to the old version"))
+}
+
+async fn report(client: &Client, name: &Name, ended: &OperationView) -> Result<u8> {
+    let value = ended.result.as_ref().and_then(|result| result.value.clone());
+    let Some(upgrade) = value.and_then(|value| serde_json::from_value::<Upgrade>(value).ok()) else {
+        return operation::result_of(ended).map(|_| 0);
     };
     progress::wait_for_routes(client).await;
     if upgrade.phase == UpgradePhase::Failed {
@@ -189,14 +181,18 @@ async fn request(client: &Client, name: &Name, action: UpgradeAction, change: &D
     resource::edit(client, db_ref(name), edit, change).await
 }
 
-async fn cancel_after_interrupt(client: &Client, name: &Name) -> Result<u8> {
+async fn cancel_after_interrupt(client: &Client, name: &Name, id: &str) -> Result<u8> {
     message::note("  cancelling the upgrade");
-    let cancelled = request(client, name, UpgradeAction::Cancel, &DryRunArgs { dry_run: false }).await;
-    if let Err(error) = cancelled {
-        // The upgrade may have ended just now.
-        let spec = fetch_spec(client, name).await?;
-        return if spec.upgrades.active().is_some() { Err(error) } else { report(client, name, spec.upgrades.latest).await };
+    // A conflict means that the upgrade has just ended.
+    cancel(client, id).await.or_else(|error| if error.kind == api::Kind::Conflict { Ok(()) } else { Err(error) })?;
+    let ended = operation::follow(client, id, |_| {}).await?;
+    if ended.state != OperationState::Cancelled {
+        return report(client, name, &ended).await;
     }
+    if let Some(error) = ended.error.filter(|error| !error.details.is_empty()) {
+        return Err(error);
+    }
+    progress::wait_for_routes(client).await;
     lifecycle::wait_until_ready(client, name).await?;
     Err(Error::new(api::Kind::Interrupted, format!("the upgrade was cancelled: {name} keeps its old version and data")))
 }

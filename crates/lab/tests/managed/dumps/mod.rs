@@ -1,7 +1,7 @@
 //! Tests restoring dumps written by other tools, with their locales, and using databases that an administrator created manually.
 
 use crate::{Login, TIMEOUT, cluster, file, ok, words};
-use lab::{Lab, Output, eventually};
+use lab::{Lab, OUTSIDE, Output, eventually};
 use std::fs;
 
 const MYSQL_9: &[u8] = include_bytes!("mysql-9.sql.gz");
@@ -69,6 +69,30 @@ impl<'a> Instance<'a> {
         send("restore", &backup[..backup.len() / 2]).assert_code(1);
     }
 
+    /// Copies a database with curl alone, and checks that an upload that is cut off changes nothing.
+    fn copy_with_curl(&self, from: &str, to: &str) {
+        let curl = |route: &str, more: &str| {
+            let line = format!("curl -sS --unix-socket {} http://roost/v1/{route} {more}", self.lab.socket("s1").display());
+            self.lab.exec_on(OUTSIDE, &words(line.trim())).timeout(TIMEOUT * 3).run()
+        };
+        let (backup, restore) = (file(self.lab, "curl-backup"), format!("dbs/db/restore?database={to}"));
+        let headers = curl(&format!("dbs/db/dump?database={from}"), &format!("-f -X POST -D - -o {backup}")).assert_code(0);
+        let id = headers.stdout.lines().find_map(|line| line.strip_prefix("roost-operation: ")).unwrap().trim();
+        assert!(curl(&format!("operations/{id}"), "").stdout.contains(r#""state":"succeeded""#));
+
+        // The announced length is never reached, so curl gives up after sending a dump that is complete in itself.
+        let before = self.query(to, "SHOW TABLES");
+        let cut = curl(&restore, &format!("-N -m 5 -H Content-Length:99999999 --data-binary @{backup}")).assert_code(28);
+        let started: api::operation::OperationView = serde_json::from_str(cut.stdout.lines().next().unwrap()).unwrap();
+        let ended = curl(&format!("operations/{}?wait=true", started.id), "");
+        assert!(ended.stdout.contains("the upload broke off"), "{ended}");
+        assert_eq!(self.query(to, "SHOW TABLES"), before);
+
+        let restored = curl(&restore, &format!("-f --data-binary @{backup}")).assert_code(0);
+        assert!(restored.stdout.lines().last().unwrap().contains(r#""state":"succeeded""#), "{restored}");
+        assert_eq!(self.query(to, "SHOW TABLES"), self.query(from, "SHOW TABLES"));
+    }
+
     fn copy(&self, from: &str, to: &str) {
         let backup = file(self.lab, "backup");
         ok(self.lab, &format!("db backup db {from} -f {backup}"));
@@ -110,6 +134,8 @@ fn mariadb_restores_a_dump_of_mysql() {
     assert_eq!(db.query("other", "INSERT INTO t (id2) VALUES (3); SELECT f('a'), (SELECT count(*) FROM v)"), "ax\t3");
     ok(lab, "db grant db ann western --locale latin1_german2_ci");
     db.copy("western", "my_app");
+    db.query("western", "CREATE TABLE through_curl (n INT)");
+    db.copy_with_curl("western", "other");
     db.restore("my_app", "CREATE TABLE t (n INT);").assert_code(0);
     assert_eq!(db.query("my_app", "SELECT @@character_set_database, @@collation_database"), "latin1\tlatin1_german2_ci");
 }

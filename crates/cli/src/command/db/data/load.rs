@@ -1,73 +1,61 @@
-//! Converts a dump on this machine, and streams the resulting script into its instance.
+//! Sends a dump to the manager, which loads it into its instance. Also queries an instance for `roost db grant`.
 
-use super::Database;
-use crate::{command::exec_attach, input::read_error, output::message, resource};
-use api::{
-    Bytes, Error, Result,
-    network::request_chain::control_command,
-    resource::{Db, Kind, db::Engine},
+use super::{Database, RestoreArgs};
+use crate::{
+    client::operation,
+    command::{
+        db::{action_path, cancel},
+        exec_attach,
+    },
+    input::read_error,
+    output::message,
+    terminal::interrupt::Interrupt,
 };
-use base::supervise::Scope;
-use sqldump::{InstanceFacts, Options, Target};
+use api::{
+    Bytes, Error, Kind, Result,
+    network::request_chain::control_command,
+    operation::{OperationResult, OperationView},
+    path,
+    resource::db::Engine,
+};
+use http::Method;
+use sqldump::InstanceFacts;
 use std::{
     convert::Infallible,
-    fs::File,
-    io::{BufWriter, Read},
     sync::{
-        Arc,
+        OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
-use tokio::io;
-use tokio_util::io::SyncIoBridge;
-use wire::framing::exec::{self, CommandExit};
+use tokio::{fs::File, io::AsyncRead};
+use wire::framing::exec;
 
-/// The size of the buffer between the dump conversion and the connection.
-const BUFFER_BYTES: usize = 256 << 10;
 /// The time between two progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
-/// Fragments of engine errors which mean that the dump needs privileges beyond its own database.
-const PERMISSION_ERRORS: [&str; 5] =
-    ["permission denied", "must be superuser", "Access denied", "command denied", "only superuser"];
 
 /// A dump that is being read.
-pub struct Input {
-    reader: Box<dyn Read + Send>,
-    /// The number of bytes that have been read.
-    count: Arc<AtomicU64>,
+pub type Input = Box<dyn AsyncRead + Send + Unpin>;
+
+/// Opens a file, or standard input for `-`.
+pub fn open(file: &str) -> Result<Input> {
+    if file == "-" {
+        return Ok(Box::new(tokio::io::stdin()));
+    }
+    if std::path::Path::new(file).is_dir() {
+        return Err(Error::usage(format!("{file} is a directory"))
+            .hint("turn a directory of pg_dump into SQL with pg_restore --create --file dump.sql, and restore that file"));
+    }
+    Ok(Box::new(File::from_std(std::fs::File::open(file).map_err(|error| read_error(file, &error))?)))
 }
 
-impl Input {
-    fn new(reader: impl Read + Send + 'static) -> Self {
-        Self { reader: Box::new(reader), count: Arc::default() }
-    }
-
-    /// Opens a file, or standard input for `-`.
-    pub fn open(file: &str) -> Result<Self> {
-        if file == "-" {
-            return Ok(Self::new(std::io::stdin()));
-        }
-        if std::path::Path::new(file).is_dir() {
-            return Err(Error::usage(format!("{file} is a directory"))
-                .hint("turn a directory of pg_dump into SQL with pg_restore --create --file dump.sql, and restore that file"));
-        }
-        File::open(file).map(Self::new).map_err(|error| read_error(file, &error))
-    }
-}
-
-impl Read for Input {
-    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let length = self.reader.read(buffer)?;
-        self.count.fetch_add(length as u64, Ordering::Relaxed);
-        Ok(length)
-    }
-}
-
-/// The exit status of a load in the instance, and the conversion's notes for the user.
-struct LoadResult {
-    ended: CommandExit,
-    notes: Vec<String>,
+/// What the manager has said about a load so far.
+#[derive(Default)]
+struct Seen {
+    /// The id of the operation.
+    id: OnceLock<String>,
+    /// The number of bytes that the manager has read.
+    count: AtomicU64,
 }
 
 impl Database<'_> {
@@ -88,18 +76,14 @@ impl Database<'_> {
         Ok(InstanceFacts::parse(&self.query(&InstanceFacts::query(self.engine, &self.name), &failure).await?))
     }
 
-    pub(super) async fn restore(&self, input: Input, options: Options) -> Result<()> {
+    pub(super) async fn restore(&self, input: Input, args: &RestoreArgs) -> Result<()> {
         message::note("  loading the backup into a scratch database first");
-        let is_trusted = options.trusted;
-        let LoadResult { ended, notes } = self.load("restore", input, options).await?;
-        let mut failure = Error::failed("the backup cannot be restored");
-        if !is_trusted && PERMISSION_ERRORS.iter().any(|words| ended.stderr.contains(words)) {
-            failure = failure.hint(format!("a dump has rights only in {}; if you trust the file, add --trusted", self.name));
-        }
-        let warnings = ended.stderr.clone();
-        ended.success_or(failure)?;
-        notes.iter().for_each(|note| message::note(&format!("  {note}")));
-        warnings.lines().for_each(message::note);
+        let RestoreArgs { from, keep_locale, allow_incomplete, trusted } = args;
+        let from = from.as_ref().map(|from| format!("&from={}", path::segment(from))).unwrap_or_default();
+        let options = format!("keep_locale={keep_locale}&allow_incomplete={allow_incomplete}&trusted={trusted}{from}");
+        let OperationResult { summary, warnings, .. } = self.load(input, &options).await?;
+        summary.iter().for_each(|note| message::note(&format!("  {note}")));
+        warnings.iter().for_each(|warning| message::note(warning));
         message::done(&format!("{} of {} is restored", self.name, self.instance));
         Ok(())
     }
@@ -107,56 +91,45 @@ impl Database<'_> {
     /// Verifies a backup that was just created by loading it into a scratch database.
     pub(super) async fn verify(&self, backup: File) -> Result<()> {
         let unusable = Error::failed("the backup could not be restored, and was not kept").hint("--no-check keeps it anyway");
-        match self.load("verify", Input::new(backup), Options { trusted: true, ..Options::default() }).await {
-            Ok(loaded) => loaded.ended.success_or(unusable),
-            Err(error) if error.kind == api::Kind::Failed => Err(unusable.detail(error.message)),
-            Err(error) => Err(error),
+        match self.load(Box::new(backup), "verify_only=true&trusted=true").await {
+            Ok(_) => Ok(()),
+            Err(error) if error.kind != Kind::Failed => Err(error),
+            Err(error) if error.details.is_empty() => Err(unusable.detail(error.message)),
+            Err(error) => Err(Error { details: error.details, ..unusable }),
         }
     }
 
-    async fn target(&self, options: Options) -> Result<Target> {
-        let (_, spec): (_, Db) = resource::get(self.client, Kind::Db, self.instance).await?;
-        let users = spec.users.into_iter().filter(|(_, account)| account.databases.contains(&self.name));
-        Ok(Target {
-            engine: self.engine,
-            database: self.name.clone(),
-            users: users.map(|(user, _)| user).collect(),
-            facts: self.facts().await?,
-            nonce: hex::encode(base::env::random_bytes::<12>()),
-            options,
-        })
+    /// Has the manager load a dump with these query parameters, and shows the progress. Ctrl-C cancels the operation.
+    async fn load(&self, input: Input, options: &str) -> Result<OperationResult> {
+        let path = format!("{}?database={}&{options}", action_path(self.instance, "restore"), path::segment(&self.name));
+        let (seen, mut interrupt) = (Seen::default(), Interrupt::listen()?);
+        tokio::select! {
+            ended = self.upload(&path, input, &seen) => return operation::result_of(&ended?),
+            never = show_progress(&seen.count) => match never {},
+            () = interrupt.wait() => {}
+        }
+        if let Some(id) = seen.id.get() {
+            // The operation may have ended already, because its upload has stopped.
+            let _ = cancel(self.client, id).await;
+        }
+        Err(Error::new(Kind::Interrupted, "interrupted"))
     }
 
-    /// Converts a dump to an SQL script and loads it into the instance. The instance receives the whole script before it runs any
-    /// of it, so a conversion error changes nothing.
-    async fn load(&self, verb: &str, input: Input, options: Options) -> Result<LoadResult> {
-        let target = self.target(options).await?;
-        let stream =
-            exec_attach::open_exec_stream(self.client, self.instance, control_command(&[verb, &self.name, &target.nonce]))
-                .await?;
-        let ((reader, writer), count) = (io::duplex(BUFFER_BYTES), Arc::clone(&input.count));
-        let mut script = BufWriter::with_capacity(BUFFER_BYTES, SyncIoBridge::new(writer));
-        let converting = Scope::blocking(move || sqldump::convert(input, &mut script, &target));
-        let running = exec::run(stream, reader, io::sink());
-        let progress = show_progress(&count);
-        tokio::pin!(converting, running, progress);
-        let mut notes = None;
-        loop {
-            tokio::select! {
-                converted = &mut converting, if notes.is_none() => notes = Some(converted.map_err(Error::failed)??),
-                ended = &mut running => {
-                    let unknown = "the restore may be unfinished: repeat it, especially after a promotion";
-                    let ended = ended.map_err(|error| if verb == "restore" { error.detail(unknown) } else { error })?;
-                    // A failed conversion truncates the script, and the instance may reject it before the conversion's error
-                    // arrives here.
-                    if notes.is_none() && ended.stderr.contains("did not arrive whole") {
-                        (&mut converting).await.map_err(Error::failed)??;
-                    }
-                    return Ok(LoadResult { ended, notes: notes.unwrap_or_default() });
-                }
-                never = &mut progress => match never {},
+    /// Sends a dump, and returns its operation once that has ended.
+    async fn upload(&self, path: &str, input: Input, seen: &Seen) -> Result<OperationView> {
+        let mut lines = self.client.upload::<OperationView>(Method::POST, path, input).await?;
+        while let Some(Ok(view)) = lines.next().await {
+            if view.state.is_finished() {
+                return Ok(view);
             }
+            if let Some(done) = view.progress.and_then(|progress| progress.done) {
+                seen.count.store(done.0, Ordering::Relaxed);
+            }
+            seen.id.get_or_init(|| view.id);
         }
+        drop(lines);
+        let broken = || Error::unreachable("the connection to the manager broke off").hint("see: roost operation list");
+        operation::follow(self.client, seen.id.get().ok_or_else(broken)?, |_| {}).await
     }
 }
 

@@ -1,5 +1,6 @@
 //! `roost db backup`, `restore` and `drop`: commands for the data of one database.
 
+mod dump;
 mod load;
 
 use super::db_ref;
@@ -22,10 +23,7 @@ use std::{
     io::IsTerminal as _,
     path::{Path, PathBuf},
 };
-use tokio::{
-    fs::File,
-    io::{self, AsyncRead, AsyncWrite},
-};
+use tokio::{fs::File, io};
 use wire::{client::Client, framing::exec};
 
 #[derive(Subcommand)]
@@ -116,7 +114,7 @@ impl ConfirmArgs {
         if !self.yes && !matches!(login::prompt(&format!("{what}? [y/N] "), false).await?.trim(), "y" | "yes") {
             return Err(Error::failed("nothing was changed"));
         }
-        interruptible(work).await.map(|()| 0)
+        work.await.map(|()| 0)
     }
 }
 
@@ -153,16 +151,15 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         }
         Command::Restore { name, database, file, options, consent } => {
             let database = Database::find(client, &name, database).await?;
-            let input = load::Input::open(&file)?;
-            let RestoreArgs { from: source, keep_locale, allow_incomplete, trusted } = options;
-            let options = sqldump::Options { source, trusted, allow_incomplete, keep_locale };
-            consent
-                .confirm_and_run(&format!("replace all data in {} of {name}", database.name), database.restore(input, options))
-                .await
+            let input = load::open(&file)?;
+            let what = format!("replace all data in {} of {name}", database.name);
+            consent.confirm_and_run(&what, database.restore(input, &options)).await
         }
         Command::Drop { name, database, consent } => {
             let database = Database::find(client, &name, Some(database)).await?;
-            consent.confirm_and_run(&format!("delete all data in {} of {name}", database.name), database.delete()).await
+            consent
+                .confirm_and_run(&format!("delete all data in {} of {name}", database.name), interruptible(database.delete()))
+                .await
         }
     }
 }
@@ -187,19 +184,6 @@ impl<'a> Database<'a> {
         }
     }
 
-    async fn run(&self, verb: &str, input: impl AsyncRead + Unpin, output: impl AsyncWrite + Unpin) -> Result<exec::CommandExit> {
-        exec::run(
-            exec_attach::open_exec_stream(self.client, self.instance, control_command(&[verb, &self.name])).await?,
-            input,
-            output,
-        )
-        .await
-    }
-
-    async fn dump(&self, to: impl AsyncWrite + Unpin) -> Result<()> {
-        self.run("dump", io::empty(), to).await?.success_or(Error::failed(format!("the backup of {} failed", self.name)))
-    }
-
     /// Writes a backup. The file gets its final name only after it is complete, synced to disk and, with `check`, verified.
     pub async fn back_up(&self, file: Option<PathBuf>, check: bool) -> Result<()> {
         let file = file.unwrap_or_else(|| self.default_file_name());
@@ -214,7 +198,7 @@ impl<'a> Database<'a> {
         let size = Bytes(partial.as_file().sync_all().and_then(|()| partial.as_file().metadata()).map_err(failed)?.len());
         if check {
             message::note(&format!("  restoring {size} into a scratch database"));
-            interruptible(self.verify(partial.reopen().map_err(failed)?)).await?;
+            self.verify(open()?).await?;
         }
         partial.persist(&file).map_err(|refused| failed(refused.error))?;
         message::done(&format!("{} · {size}{}", file.display(), if check { " · checked by restoring it" } else { "" }));
@@ -230,7 +214,10 @@ impl<'a> Database<'a> {
     /// Drops the database in the engine first, and then removes it from the instance's spec. If this is interrupted, the database
     /// is still listed and the command can be repeated.
     async fn delete(&self) -> Result<()> {
-        self.run("drop", io::empty(), io::sink()).await?.success_or(Error::failed(format!("{} cannot be dropped", self.name)))?;
+        let stream = exec_attach::open_exec_stream(self.client, self.instance, control_command(&["drop", &self.name])).await?;
+        exec::run(stream, io::empty(), io::sink())
+            .await?
+            .success_or(Error::failed(format!("{} cannot be dropped", self.name)))?;
         let forget = |spec: &mut Db| {
             for databases in spec.users.values_mut().map(|own| &mut own.databases).chain([&mut spec.databases]) {
                 databases.remove(&self.name);

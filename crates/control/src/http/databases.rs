@@ -1,0 +1,131 @@
+//! The routes that start operations on a database instance: promotion, upgrade, dump and restore.
+
+use super::{
+    Acting, ApiState, JsonResult,
+    openapi::operation::{Operation, post},
+};
+use admit::Actor;
+use api::{
+    Name,
+    operation::{HEADER, OperationView},
+    view::ChangeSummary,
+};
+use axum::{
+    Extension, Json, Router,
+    extract::{Path, Query, Request, State},
+    http::header::CONTENT_TYPE,
+    response::{IntoResponse as _, Response},
+    routing,
+};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use service::databases::{Databases, RestoreOptions};
+use wire::server::{ApiError, Body};
+
+const PROMOTE: &str = "/v1/dbs/{name}/promote";
+const UPGRADE: &str = "/v1/dbs/{name}/upgrade";
+const DUMP: &str = "/v1/dbs/{name}/dump";
+const RESTORE: &str = "/v1/dbs/{name}/restore";
+
+/// The OpenAPI operations of these routes.
+pub const OPERATIONS: &[Operation] = &[
+    post(PROMOTE, "promote_db", "Start to make the replica of a database instance its primary")
+        .query::<PromoteQuery>()
+        .json_response::<ChangeSummary>(),
+    post(UPGRADE, "upgrade_db", "Start to upgrade a database instance to another image")
+        .request_body::<UpgradeRequest>()
+        .json_response::<ChangeSummary>(),
+    post(DUMP, "dump_db", "Stream a dump of one database; the connection is aborted if the dump fails")
+        .query::<DumpQuery>()
+        .answers_bytes(),
+    post(RESTORE, "restore_db", "Load a dump into one database, and follow the operation; an error ends the lines if it fails")
+        .query::<RestoreOptions>()
+        .takes_bytes()
+        .lines::<OperationView>(),
+];
+
+pub fn routes() -> Router<ApiState> {
+    Router::new()
+        .route(PROMOTE, routing::post(promote))
+        .route(UPGRADE, routing::post(upgrade))
+        .route(DUMP, routing::post(dump))
+        .route(RESTORE, routing::post(restore))
+}
+
+/// The query parameters for promoting a replica.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "DbPromoteQuery")]
+struct PromoteQuery {
+    /// Promote the replica even if it lacks transactions of the stopped primary. Those transactions are lost.
+    #[serde(default)]
+    force: bool,
+    /// Report what would be done, without changing anything.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+async fn promote(
+    State(databases): State<Databases>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<Name>,
+    Query(query): Query<PromoteQuery>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(databases.promote(&actor, &name, query.force, query.dry_run).await?))
+}
+
+/// A request to upgrade a database instance.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "DbUpgradeRequest")]
+struct UpgradeRequest {
+    /// The new image, which must be in the cluster.
+    image: String,
+    /// Report what would be done, without changing anything.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+async fn upgrade(
+    State(databases): State<Databases>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<Name>,
+    Body(request): Body<UpgradeRequest>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(databases.upgrade(&actor, &name, &request.image, request.dry_run).await?))
+}
+
+/// The query parameters for a dump.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "DbDumpQuery")]
+struct DumpQuery {
+    /// The database to dump. Default: the instance's only database.
+    #[serde(default)]
+    database: Option<String>,
+}
+
+async fn dump(
+    State(databases): State<Databases>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<Name>,
+    Query(query): Query<DumpQuery>,
+) -> Result<Response, ApiError> {
+    let dump = databases.dump(&actor, &name, query.database.as_deref()).await?;
+    let body = axum::body::Body::from_stream(dump.content);
+    Ok(([(HEADER, dump.operation)], [(CONTENT_TYPE, "application/octet-stream")], body).into_response())
+}
+
+async fn restore(
+    Acting { subject: databases, actor }: Acting<Databases>,
+    Path(name): Path<Name>,
+    Query(options): Query<RestoreOptions>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let dump = request.into_body().into_data_stream().map_err(|_| std::io::Error::other("the upload broke off")).boxed();
+    let (id, updates) = databases.restore(&actor, &name, options, dump).await?;
+    let lines = updates.flat_map(|view| {
+        let failure = view.outcome().and_then(Result::err);
+        stream::iter([Ok(view)].into_iter().chain(failure.map(Err)))
+    });
+    Ok(([(HEADER, id)], wire::server::ndjson_results(lines)).into_response())
+}

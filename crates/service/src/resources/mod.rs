@@ -1,0 +1,108 @@
+//! Lists, shows, stores and deletes every kind of resource in [`api::resource`].
+
+mod put;
+#[cfg(test)]
+mod tests;
+mod versions;
+
+pub use put::{Prepared, PutOptions, PutRequest};
+
+use crate::{
+    backups::Backups,
+    databases::Databases,
+    discovery::Discovery,
+    images::Images,
+    managed_services::ManagedServices,
+    records,
+    volumes::{SharedStorage, shared_storage},
+};
+use admit::Actor;
+use api::{
+    ClusterState, Error, Name, Result,
+    cluster::{event::EventReason, store_key},
+    object::ObjectRef,
+    resource::{Kind, Record, RecordView},
+    view::ChangeSummary,
+};
+use cluster::{Cluster, Transaction};
+use std::sync::Arc;
+
+/// The handle on the cluster's resources. Cheap to clone.
+#[derive(Clone)]
+pub struct Resources {
+    pub(crate) cluster: Cluster,
+    pub(crate) managed: ManagedServices,
+    pub(crate) databases: Databases,
+    pub(crate) storage: SharedStorage,
+    pub(crate) images: Images,
+    pub(crate) backups: Backups,
+    pub(crate) discovery: Discovery,
+}
+
+/// Identifies a resource by kind and name.
+#[derive(Clone, Debug)]
+pub struct ResourceId {
+    pub kind: Kind,
+    pub name: Name,
+}
+
+impl ResourceId {
+    fn object(&self) -> ObjectRef {
+        ObjectRef::new(self.kind, &self.name)
+    }
+
+    fn stored<'a>(&self, state: &'a ClusterState) -> Option<&'a Record> {
+        state.records.get(self.kind, &self.name).map(AsRef::as_ref)
+    }
+}
+
+/// Returns the built-in and the stored resources of one kind, each with its name.
+pub fn all(state: &ClusterState, kind: Kind) -> Vec<(String, Arc<Record>)> {
+    let (builtin, stored) = (plan::builtin(state, kind).map(Arc::new), state.records.of_kind(kind).cloned());
+    builtin.into_iter().chain(stored).map(|record| (record.name.to_string(), record)).collect()
+}
+
+/// Returns a resource as the API shows it, without its secrets.
+pub fn view(state: &ClusterState, record: &Record) -> RecordView {
+    let (kind, name) = (record.spec.kind(), &record.name);
+    let used_by = plan::resource_users(state, kind, name);
+    let given = used_by.iter().filter(|_| matches!(kind, Kind::Config | Kind::Secret));
+    RecordView {
+        record: record.redacted(),
+        undelivered: given.flat_map(|user| crate::view::undelivered(state, user)).collect(),
+        used_by,
+        runs: crate::view::record_containers(state, record),
+        health: plan::storage::shared::health(state, record),
+        metadata: state.metadata_of(&ObjectRef::new(kind, name)),
+    }
+}
+
+impl Resources {
+    /// Returns the stored or built-in resource with this kind and name.
+    pub fn show(&self, id: &ResourceId) -> Result<RecordView> {
+        let state = self.cluster.state();
+        Ok(view(&state, records::find(&state, id.kind, &id.name)?.as_ref()))
+    }
+
+    /// Deletes a resource that nothing uses. With `force`, a share or pool loses the records of its volumes too.
+    pub async fn remove(&self, actor: &Actor, id: &ResourceId, force: bool, dry_run: bool) -> Result<ChangeSummary> {
+        self.cluster.transact(actor, dry_run, |txn| stage_remove(txn, id, force)).await
+    }
+}
+
+/// Stages what [`Resources::remove`] commits.
+pub fn stage_remove(txn: &mut Transaction, id: &ResourceId, force: bool) -> Result<()> {
+    let (state, kind, name, word) = (txn.state(), id.kind, &id.name, id.kind.as_str());
+    records::find(&state, kind, name)?;
+    if id.stored(&state).is_none() {
+        return Err(Error::usage(format!("{word} {name} comes with the cluster, and stays as long as it")));
+    }
+    if let Some(user) = plan::resource_users(&state, kind, name).first() {
+        let error = Error::conflict(format!("{word} {name} is used by {user}"));
+        return Err(error.hint(format!("see: {}", kind.command("show", name))));
+    }
+    shared_storage::stage_delete_volume_records(txn, kind, name, force)?;
+    txn.note(format!("delete {word} {name}"));
+    txn.event(id.object(), EventReason::Deleted, "deleted");
+    txn.delete(store_key::for_resource(kind, name))
+}

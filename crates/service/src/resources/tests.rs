@@ -1,0 +1,52 @@
+//! Tests of storing, showing and deleting resources on the sample cluster.
+
+use super::{PutOptions, PutRequest, ResourceId};
+use crate::Services;
+use admit::Actor;
+use api::resource::Kind;
+use serde_json::{Value, json};
+
+static ROOT: Actor = Actor::ROOT;
+
+fn id(kind: Kind, name: &str) -> ResourceId {
+    ResourceId { kind, name: name.parse().unwrap() }
+}
+
+fn request(id: &ResourceId, spec: Value) -> PutRequest {
+    PutRequest { id: id.clone(), spec, options: PutOptions::default() }
+}
+
+#[tokio::test]
+async fn a_resource_keeps_its_uid_until_it_is_deleted() {
+    let (resources, config) = (Services::sample().await.resources(), id(Kind::Config, "site"));
+    let uid = || resources.show(&config).unwrap().metadata.unwrap().uid;
+    let made = resources.put(&ROOT, request(&config, json!({"text": "a"}))).await.unwrap();
+    assert_eq!(made.summary, ["make config site"]);
+    let first = uid();
+    resources.put(&ROOT, request(&config, json!({"text": "b"}))).await.unwrap();
+    let rolled_back = resources.rollback(&ROOT, &config, None, false).await.unwrap();
+    assert_eq!(rolled_back.summary, ["restore version 1 of config site as version 3"]);
+    assert_eq!((uid(), resources.versions(&config).unwrap().len()), (first, 3));
+    resources.remove(&ROOT, &config, false, false).await.unwrap();
+    resources.put(&ROOT, request(&config, json!({"text": "a"}))).await.unwrap();
+    assert_ne!(uid(), first);
+}
+
+#[tokio::test]
+async fn the_default_network_has_metadata_and_cannot_be_deleted() {
+    let (resources, network) = (Services::sample().await.resources(), id(Kind::Network, api::resource::network::DEFAULT));
+    assert!(resources.show(&network).unwrap().metadata.is_some());
+    assert_eq!(resources.remove(&ROOT, &network, false, false).await.unwrap_err().kind, api::Kind::Usage);
+}
+
+#[tokio::test]
+async fn prepared_resources_are_admitted_against_each_other() {
+    let services = Services::sample().await;
+    let (resources, config) = (services.resources(), id(Kind::Config, "site"));
+    let options = PutOptions { generation: Some(0), ..PutOptions::default() };
+    let prepared =
+        resources.prepare(&ROOT, PutRequest { options, ..request(&config, json!({"text": "a"})) }, None).await.unwrap();
+    let twice = services.cluster.transact(&ROOT, false, |txn| (0..2).try_for_each(|_| resources.stage(txn, &prepared))).await;
+    assert_eq!(twice.unwrap_err().kind, api::Kind::Conflict);
+    assert_eq!(resources.show(&config).unwrap_err().kind, api::Kind::NotFound);
+}
