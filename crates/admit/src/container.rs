@@ -10,8 +10,8 @@ use api::{
 };
 use std::sync::Arc;
 
-/// Like [`prepare`], and also checks that the container could be placed. A transaction runs its own trial placement, so this is for
-/// checks before one starts.
+/// Like [`prepare`], and also checks that the container could be placed. A transaction runs its own trial placement, so this is
+/// for checks before one starts.
 pub fn create(state: &ClusterState, spec: ContainerSpec, now: Timestamp) -> Result<ContainerSpec> {
     check_placeable(state, prepare(state, spec, now)?, now)
 }

@@ -19,8 +19,8 @@ pub struct NewJob {
     pub homes: Vec<Home>,
 }
 
-/// Like [`prepare`], and also checks that every instance could be placed. A transaction runs its own trial placement, so this is for
-/// checks before one starts.
+/// Like [`prepare`], and also checks that every instance could be placed. A transaction runs its own trial placement, so this is
+/// for checks before one starts.
 pub fn create(state: &ClusterState, request: JobRequest, now: Timestamp) -> Result<JobSpec> {
     let NewJob { spec, homes } = prepare(state, request, now)?;
     let (mut trial, mut state) = (Trial::default(), state.clone());

@@ -1,7 +1,7 @@
 //! Follows the manager's `launch` operation, which fetches a workload's image and then creates or upgrades the workload.
 //!
-//! Commands first send their change without a registry login, and launch only if the manager reports a missing image. Reading a login
-//! can run a credential helper, which may be slow or may prompt the user.
+//! Commands first send their change without a registry login, and launch only if the manager reports a missing image. Reading a
+//! login can run a credential helper, which may be slow or may prompt the user.
 
 use crate::{
     client::{operation, registry_credentials},
@@ -85,8 +85,8 @@ impl<'a> Launcher<'a> {
         followed.await
     }
 
-    /// Waits until the launch has started, and cancels it. Returns whether that has prevented the change. Never returns if the command
-    /// needs no launch.
+    /// Waits until the launch has started, and cancels it. Returns whether that has prevented the change. Never returns if the
+    /// command needs no launch.
     pub async fn cancel(&self) -> bool {
         let Stage::Running(id) = self.wait_for(|stage| matches!(stage, Stage::Running(_) | Stage::Ended)).await else {
             return false;
@@ -101,8 +101,8 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// Runs a command that may launch. From the start of the launch, a termination signal cancels it and ends the command, so that the
-    /// manager does not create the workload after the user has given up.
+    /// Runs a command that may launch. From the start of the launch, a termination signal cancels it and ends the command, so
+    /// that the manager does not create the workload after the user has given up.
     pub async fn cancel_on_signal(&self, command: impl Future<Output = Result<u8>>) -> Result<u8> {
         let mut command = Box::pin(command);
         let signalled = async {

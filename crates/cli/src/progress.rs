@@ -135,8 +135,8 @@ where
     wait_for_verdict(client, options, evaluate, std::future::pending()).await
 }
 
-/// Like [`wait_until`], but the wait also ends with the result of `verdict`. An operation can then decide when a change has ended,
-/// while the object's watch shows the progress.
+/// Like [`wait_until`], but the wait also ends with the result of `verdict`. An operation can then decide when a change has
+/// ended, while the object's watch shows the progress.
 pub async fn wait_for_verdict<T>(
     client: &Client,
     WaitOptions { name, path, timeout }: WaitOptions<'_>,

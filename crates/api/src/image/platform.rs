@@ -1,4 +1,5 @@
-//! Processor architectures of images and servers, matched by the rules of containerd's `platforms` package (`Normalize` and `Only`).
+//! Processor architectures of images and servers, matched by the rules of containerd's `platforms` package (`Normalize` and
+//! `Only`).
 
 use super::{ImageConfig, ImageRecord};
 use crate::{Error, cluster::server::ServerFacts};

@@ -1,4 +1,5 @@
-//! Tests external registries: private CAs in every command that contacts a registry, and outages during `roost run` and `roost get`.
+//! Tests external registries: private CAs in every command that contacts a registry, and outages during `roost run` and `roost
+//! get`.
 
 use api::operation::{OperationState, OperationView};
 use lab::{Background, Lab, OUTSIDE, TestCommand, binary, eventually};

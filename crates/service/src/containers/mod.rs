@@ -107,8 +107,8 @@ impl Containers {
         Ok(changed)
     }
 
-    /// Sends SIGKILL for a forced removal, so that the user does not wait for a program that ignores the stop signal. If the agent is
-    /// unreachable now, it stops the container with the usual grace period once it learns of the removal.
+    /// Sends SIGKILL for a forced removal, so that the user does not wait for a program that ignores the stop signal. If the
+    /// agent is unreachable now, it stops the container with the usual grace period once it learns of the removal.
     async fn kill(&self, view: &ContainerView) {
         let (Some(id), Some(server)) = (view.id, view.server.as_ref()) else { return };
         let Ok(client) = self.agents.of(&self.cluster.state(), server) else { return };

@@ -58,8 +58,8 @@ pub fn redacted_view(actor: &Actor, state: &ClusterState, name: &Name) -> Option
     Some(job)
 }
 
-/// Validates a new job against the staged state, stages it, and adds it to the transaction's trial placement. Returns its spec. Call
-/// [`Jobs::prepare_create`] before the transaction.
+/// Validates a new job against the staged state, stages it, and adds it to the transaction's trial placement. Returns its spec.
+/// Call [`Jobs::prepare_create`] before the transaction.
 ///
 /// The base must be an image, because a transaction cannot read a container's files. [`Jobs::create`] accepts both.
 pub fn stage_create(txn: &mut Transaction, request: &JobRequest) -> Result<JobSpec> {

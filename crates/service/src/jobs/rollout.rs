@@ -1,7 +1,7 @@
 //! The `rollout` operation, which gives the verdict on a job's upgrade or rollback.
 //!
-//! The planner replaces the instances, and restores the previous revision if the new ones fail. The operation only observes that, so
-//! it can be resumed at any point. Cancelling it rolls the job back.
+//! The planner replaces the instances, and restores the previous revision if the new ones fail. The operation only observes that,
+//! so it can be resumed at any point. Cancelling it rolls the job back.
 
 use crate::view;
 use admit::Actor;
@@ -18,8 +18,8 @@ use operation::{Context, Procedure, Start};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The shortest and the longest pause between two evaluations of a job. The pause grows with the age of the rollout, because building
-/// the view of a large job uses CPU time that its starting instances need.
+/// The shortest and the longest pause between two evaluations of a job. The pause grows with the age of the rollout, because
+/// building the view of a large job uses CPU time that its starting instances need.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
 /// The procedure of the `rollout` operation.

@@ -54,8 +54,8 @@ impl Jobs {
         let template = plan::template_of(spec, in_force).unwrap_or(&spec.template);
         let Some(base) = admit::committed_image::base_of(&state, template) else { return Ok(None) };
         let other = !request.env.is_empty() || request.command.is_some() || request.limits.is_some() || request.changes_files();
-        // Check that the base container still exists. A name without an instance number could otherwise resolve to the job that was
-        // created from it.
+        // Check that the base container still exists. A name without an instance number could otherwise resolve to the job that
+        // was created from it.
         let subject = match base.slot.is_some() || state.containers.contains_key(&base.name) {
             true => resolve_subject(&state, &base),
             false => Err(Error::not_found(format!("no container {base}"))),

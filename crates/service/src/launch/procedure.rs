@@ -1,7 +1,7 @@
 //! The steps of the `launch` operation.
 //!
-//! Nothing has to be undone. A fetched image stays in the cluster, and a fetch that has begun runs to its end after a cancellation, so
-//! that the next attempt finds the image. The change itself is a single commit.
+//! Nothing has to be undone. A fetched image stays in the cluster, and a fetch that has begun runs to its end after a
+//! cancellation, so that the next attempt finds the image. The change itself is a single commit.
 
 use super::{Launch, image_options};
 use crate::{containers, images::ProgressLines, jobs};
@@ -16,8 +16,8 @@ use operation::{Context, Procedure};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The wait before a fetch that ended without a result fails the operation. A manager that is stopping drops its fetches, and the next
-/// one must still find the operation running.
+/// The wait before a fetch that ended without a result fails the operation. A manager that is stopping drops its fetches, and the
+/// next one must still find the operation running.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,7 +148,8 @@ fn stage_change(txn: &mut Transaction, data: &mut Data) -> Result<()> {
     Ok(())
 }
 
-/// Shows the progress of a fetch until it ends. The amount done is absent only while the fetch waits for its turn or for a response.
+/// Shows the progress of a fetch until it ends. The amount done is absent only while the fetch waits for its turn or for a
+/// response.
 async fn receive(ctx: &Context<Data>, mut lines: ProgressLines) -> Result<ImageRecord> {
     while let Some(line) = lines.recv().await {
         let (message, done, total) = match line {

@@ -218,8 +218,8 @@ async fn wait_and_report(
     Ok(0)
 }
 
-/// Waits for the verdict of a rollout, and returns the job if it has succeeded. If the job is upgraded again meanwhile, the verdict is
-/// that of the newer rollout.
+/// Waits for the verdict of a rollout, and returns the job if it has succeeded. If the job is upgraded again meanwhile, the
+/// verdict is that of the newer rollout.
 async fn rolled_out(client: &Client, name: &Name, id: &str) -> Result<JobView> {
     let mut view = operation::follow(client, id, |_| {}).await?;
     while let Some(successor) = successor_of(&view) {

@@ -333,8 +333,8 @@ async fn run_in_foreground(
     Ok(came.code)
 }
 
-/// Cancels the launch of a container whose image is still being fetched. Once the creation has begun it cannot be cancelled, so this
-/// waits for it and then stops or removes the container.
+/// Cancels the launch of a container whose image is still being fetched. Once the creation has begun it cannot be cancelled, so
+/// this waits for it and then stops or removes the container.
 async fn abort_creation(launcher: &Launcher<'_>, making: impl Future<Output = Result<ChangeSummary>>, watch: &StartWatch) {
     let is_created = tokio::select! {
         biased;
