@@ -2,13 +2,12 @@
 
 use super::Feed;
 use api::{Result, cluster::store_key};
-use cluster::{Cluster, codec::encode};
+use cluster::{Cluster, MAX_COMMIT_BYTES, MAX_WRITES, Write, codec::encode};
 use discovery::{Batch, Change, Command, Entry, IndexedAnswer, Outcome, State};
 use std::collections::BTreeSet;
-use store::{MAX_WRITES, Write};
 
 /// The maximum total size of the values in one commit. This is half of the store's limit, because keys count too.
-const BYTES_MAX: usize = store::MAX_COMMIT_BYTES / 2;
+const BYTES_MAX: usize = MAX_COMMIT_BYTES / 2;
 
 /// The discovery state and the changes accumulated while one batch of commands is applied.
 pub struct Round {

@@ -17,9 +17,8 @@ use api::{
     view::ChangeSummary,
     volume::{Departure, Volume, agent_request::Epochs, lease::TakeoverTimer, request::FailOver},
 };
-use cluster::{clock, codec::encode};
+use cluster::{Write, clock, codec::encode};
 use plan::storage::volume::{Candidate, Group};
-use store::Write;
 
 /// The maximum number of attempts at a renewal when volume records change concurrently.
 const MAX_ATTEMPTS: usize = 3;
