@@ -35,8 +35,8 @@ impl Commits {
         Ok(changed)
     }
 
-    /// Stops a container and restores its volumes. The container stays stopped, because its root file system has not been restored
-    /// yet.
+    /// Stops a container and restores its volumes. The container stays stopped, because its root file system has not been
+    /// restored yet.
     async fn restore_volumes(&self, actor: &Actor, spec: &ContainerSpec, order: &Snapshots) -> Result<()> {
         let state = self.cluster.state();
         let server = resolve_subject(&state, &spec.name.as_str().parse()?)?.server;

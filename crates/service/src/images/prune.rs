@@ -40,7 +40,8 @@ impl Images {
         Arc::clone(&self.prune_lock).try_write_owned().ok()
     }
 
-    /// Takes the prune lock at a moment when no image is arriving. It polls, so that images that arrive meanwhile are not blocked.
+    /// Takes the prune lock at a moment when no image is arriving. It polls, so that images that arrive meanwhile are not
+    /// blocked.
     pub async fn lock_for_pruning(&self) -> Result<PruneLock> {
         let gap = async {
             loop {
@@ -64,8 +65,8 @@ impl Images {
         receiver.await.map_err(|_| Error::unreachable("the manager is being stopped; the servers continue pruning"))
     }
 
-    /// Asks all servers concurrently to remove unused content, and returns the bytes freed. Releases the lock once each server has
-    /// moved that content out of its store.
+    /// Asks all servers concurrently to remove unused content, and returns the bytes freed. Releases the lock once each server
+    /// has moved that content out of its store.
     async fn prune_all_servers(&self, lock: PruneLock) -> Bytes {
         let cached = self.cluster.cached();
         let keep: Vec<String> = needed_digests(&cached).into_iter().collect();
@@ -78,8 +79,8 @@ impl Images {
         });
         let swept: Vec<(_, Result<Lines<u64>>)> = join_all(sweeping).await;
         drop(lock);
-        // An agent starts its response once the unused content is out of its content store. The response's only line is the number of
-        // bytes deleted.
+        // An agent starts its response once the unused content is out of its content store. The response's only line is the
+        // number of bytes deleted.
         let leaving = swept.into_iter().map(|(server, left)| async move {
             let freed = match left {
                 Ok(mut left) => {

@@ -39,7 +39,7 @@ fn has_c2(prune: &Prune) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn data_is_removed_only_with_force() {
-    let prune = Services::sample().await.prune;
+    let prune = Services::sample().await.prune();
     let error = prune.start(ROOT, &containers(false), false).await.unwrap_err();
     assert_eq!(error.message, "this removes c2 with their files");
     let expected = prune.start(ROOT, &containers(false), true).await.unwrap().expected.unwrap();
@@ -53,7 +53,7 @@ async fn data_is_removed_only_with_force() {
 
 #[tokio::test(start_paused = true)]
 async fn no_operation_is_started_if_the_labels_select_nothing() {
-    let prune = Services::sample().await.prune;
+    let prune = Services::sample().await.prune();
     let labelled = |label: &str| PruneRequest { labels: vec![label.to_owned()], ..containers(true) };
     let change = prune.start(ROOT, &labelled("team=b"), false).await.unwrap().change;
     assert!(change.unchanged && change.operation.is_none());
@@ -63,7 +63,7 @@ async fn no_operation_is_started_if_the_labels_select_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_step_that_runs_again_counts_a_missing_container_as_removed() {
-    let prune = Services::sample().await.prune;
+    let prune = Services::sample().await.prune();
     let id = start(&prune, &containers(true)).await;
     prune.containers.remove(ROOT, &"c2".parse().unwrap(), false, false).await.unwrap();
     let report = report(&prune, &id).await;
@@ -72,7 +72,7 @@ async fn a_step_that_runs_again_counts_a_missing_container_as_removed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_container_of_a_selected_name_is_kept() {
-    let prune = Services::sample().await.prune;
+    let prune = Services::sample().await.prune();
     let id = start(&prune, &containers(true)).await;
     let spec = ContainerSpec::clone(prune.cluster.state().containers.get("c2").unwrap());
     prune.cluster.transact(ROOT, false, |txn| txn.remove(&spec)).await.unwrap();
@@ -83,7 +83,7 @@ async fn a_new_container_of_a_selected_name_is_kept() {
 
 #[tokio::test(start_paused = true)]
 async fn a_prune_that_waits_for_images_can_be_cancelled() {
-    let (prune, scope) = (Services::sample().await.prune, Scope::new());
+    let (prune, scope) = (Services::sample().await.prune(), Scope::new());
     let _blocker = prune.images.block_pruning().await;
     let id = start(&prune, &PruneRequest { images: Some(ImagePrune::All), ..containers(true) }).await;
     let runner = run(&prune, &scope);
@@ -99,7 +99,7 @@ async fn a_prune_that_waits_for_images_can_be_cancelled() {
 
 #[tokio::test(start_paused = true)]
 async fn the_image_route_fails_while_images_keep_arriving() {
-    let (prune, scope) = (Services::sample().await.prune, Scope::new());
+    let (prune, scope) = (Services::sample().await.prune(), Scope::new());
     let _blocker = prune.images.block_pruning().await;
     run(&prune, &scope);
     assert_eq!(prune.prune_images(ROOT, true, false).await.unwrap_err().message, TRANSFERS_IN_PROGRESS);

@@ -1,7 +1,7 @@
 //! Authorises registry requests, which come with a registry token, an API token or neither.
 //!
-//! All repositories share one content store, so a digest alone would give access to any blob. An API token that is limited to some
-//! repositories therefore sees only the blobs that it has uploaded, and those that manifests in these repositories refer to.
+//! All repositories share one content store, so a digest alone would give access to any blob. An API token that is limited to
+//! some repositories therefore sees only the blobs that it has uploaded, and those that manifests in these repositories refer to.
 
 use super::{Registry, referenced_digests, registry_error, unknown_blob};
 use crate::tokens::{self, usage::Bearer};

@@ -1,8 +1,8 @@
 //! The built-in registry: version 1.1 of the OCI distribution specification, serving the cluster's images.
 //!
-//! [`Registry`] holds the rules and the records. This module speaks the protocol, and forwards blob requests unchanged to an agent.
-//! The registry has its own port, because its clients use neither Roost's paths nor its client certificates. It uses TLS with the
-//! cluster's CA at the server's address, and plain HTTP on loopback only.
+//! [`Registry`] holds the rules and the records. This module speaks the protocol, and forwards blob requests unchanged to an
+//! agent. The registry has its own port, because its clients use neither Roost's paths nor its client certificates. It uses TLS
+//! with the cluster's CA at the server's address, and plain HTTP on loopback only.
 
 mod blobs;
 mod lists;

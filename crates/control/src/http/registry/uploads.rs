@@ -44,8 +44,8 @@ impl Upload<'_> {
 /// blob is already on this server.
 pub async fn start(registry: &Registry, caller: &RegistryCaller, name: &str, incoming: Request) -> Reply {
     let query = Query::<StartQuery>::try_from_uri(incoming.uri()).map(|Query(query)| query).unwrap_or_default();
-    // A forbidden mount is ignored with the rest of its query. The request then starts an upload, as the OCI specification requires
-    // when a mount fails.
+    // A forbidden mount is ignored with the rest of its query. The request then starts an upload, as the OCI specification
+    // requires when a mount fails.
     let is_allowed = query.mount.as_ref().is_none_or(|digest| registry.may_use_blob(caller, digest));
     let query = if is_allowed { query } else { StartQuery::default() };
     if let Some(mount) = query.mount {
