@@ -2,7 +2,7 @@
 
 use service::metrics::Meters;
 use std::sync::Arc;
-use store::{BoxFuture, Commit, Entry, Result, Revision, Store, Watch};
+use store::{BoxFuture, Commit, Entry, Result, Revision, Store, StoreError, Watch};
 
 /// Wraps a store so that its commits are recorded in `meters`.
 pub fn instrument(store: Arc<dyn Store>, meters: &Arc<Meters>) -> Arc<dyn Store> {
@@ -31,7 +31,12 @@ impl Store for Metered {
         Box::pin(async {
             let begun = base::env::instant();
             let done = self.store.commit(commit).await;
-            self.meters.record_commit(&done, begun.elapsed());
+            let result = match &done {
+                Ok(_) => "ok",
+                Err(StoreError::Refused { .. }) => "conflict",
+                Err(_) => "error",
+            };
+            self.meters.record_commit(result, begun.elapsed());
             done
         })
     }

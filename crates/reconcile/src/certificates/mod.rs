@@ -24,7 +24,7 @@ use wire::certificates::acme::{Account, Failure, RenewalInfo};
 /// The delay after a failed write to the store. Without it, the next certificate would be ordered at once, and could not be
 /// stored either.
 const STORE_FAILURE_DELAY: Duration = Duration::from_secs(600);
-const ACTOR: Actor = Actor::system("certificates");
+static ACTOR: Actor = Actor::system("certificates");
 
 pub fn start(scope: &Scope, cluster: &Cluster, agents: &Agents) {
     let (cluster, agents) = (cluster.clone(), agents.clone());

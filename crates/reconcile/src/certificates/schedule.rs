@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn failures_keep_the_certificate_and_are_tried_ever_more_rarely() {
-        let (mut issued, now) = (Issued::default(), crate::clock::now());
+        let (mut issued, now) = (Issued::default(), cluster::clock::now());
         record_certificate(&mut issued, &tls(), now);
         assert_eq!(issued.due.since(now).0, issued.expires.unwrap().since(now).0 * 2 / 3);
         let mut fail = |_| {
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_ca_that_always_wants_a_renewal_gets_few_orders() {
-        let (mut issued, tls, began) = (Issued::default(), tls(), crate::clock::now());
+        let (mut issued, tls, began) = (Issued::default(), tls(), cluster::clock::now());
         let (past, mut now, mut orders) = (RenewalWindow { start: Timestamp(0), end: Timestamp(1) }, began, 0);
         while now < began.after(DAY) && orders < 100 {
             record_certificate(&mut issued, &tls, now);

@@ -24,8 +24,8 @@ use wire::encryption::{Keys, SealKey, recovery};
 /// The longest time between two passes. A change in the store triggers one earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
 /// The number of store entries that are re-encrypted per commit, chosen so that they fit even if each has the maximum size.
-const BATCH: usize = store::MAX_COMMIT_BYTES / store::MAX_VALUE - 1;
-const ACTOR: Actor = Actor::system("keyring");
+const BATCH: usize = cluster::MAX_COMMIT_BYTES / cluster::MAX_VALUE - 1;
+static ACTOR: Actor = Actor::system("keyring");
 
 pub fn start(scope: &Scope, cluster: &Cluster) {
     if keyring::is_locked(cluster) {

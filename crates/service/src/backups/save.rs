@@ -88,7 +88,7 @@ pub(super) async fn export_store(Backups { cluster, authority, .. }: &Backups) -
     let keys = || cluster.keys().export(&cluster.keys().ids());
     let (before, mut entries) = (keys(), cluster.read("").await?);
     entries.retain(|entry| !is_operation(&entry.key));
-    let text = |entry: store::Entry| String::from_utf8(entry.value.into()).map(|value| (entry.key, value));
+    let text = |entry: cluster::Entry| String::from_utf8(entry.value.into()).map(|value| (entry.key, value));
     let store =
         entries.into_iter().map(text).collect::<Result<_, _>>().map_err(|_| Error::failed("a stored value is not JSON"))?;
     Ok(ManagerState {

@@ -2,7 +2,6 @@
 
 use prometheus_client::metrics::{counter::Counter, family::Family, histogram::Histogram};
 use std::{path::PathBuf, time::Duration};
-use store::{Result, Revision, StoreError};
 use wire::metrics::{Page, seconds};
 
 type Label = [(&'static str, &'static str); 1];
@@ -56,13 +55,8 @@ impl Meters {
         self.plan_duration.observe(took.as_secs_f64());
     }
 
-    /// Records one commit to the store.
-    pub fn record_commit(&self, done: &Result<Revision>, took: Duration) {
-        let result = match done {
-            Ok(_) => "ok",
-            Err(StoreError::Refused { .. }) => "conflict",
-            Err(_) => "error",
-        };
+    /// Records one commit to the store. `result` is `ok`, `conflict` or `error`.
+    pub fn record_commit(&self, result: &'static str, took: Duration) {
         self.commits.get_or_create(&[("result", result)]).inc();
         self.commit_duration.observe(took.as_secs_f64());
     }

@@ -9,10 +9,9 @@ use api::{
     cluster::{event::Event, store_key},
     resource::{Kind, Record, Spec, webhook::Deliveries},
 };
-use cluster::{CachedState, codec::encode};
+use cluster::{CachedState, Write, codec::encode};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use store::Write;
 
 /// The cursor is stored at every multiple of this many events, even if the webhook's filter skips them, so that it stays within
 /// the retained log.
