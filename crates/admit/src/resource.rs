@@ -43,7 +43,8 @@ pub fn check(state: &ClusterState, record: &Record, now: Timestamp) -> Result<()
     if trial.is_empty() { Ok(()) } else { trial.run(&with_new, now).map(drop) }
 }
 
-/// Like [`check`], but leaves the trial placement of the resource's new containers and jobs to the caller, and returns their names.
+/// Like [`check`], but leaves the trial placement of the resource's new containers and jobs to the caller, and returns their
+/// names.
 pub fn check_without_trial(state: &ClusterState, record: &Record, now: Timestamp) -> Result<Vec<Name>> {
     Ok(add_workloads(state, record, now)?.1)
 }

@@ -150,9 +150,11 @@ impl Databases {
 }
 
 fn replica_behind_error(name: &Name) -> Error {
-    Error::conflict(format!("the replica of {name} lacks the primary's last transactions, or the primary did not stop cleanly")).hint(
-        format!("let it catch up and stop the primary again, or accept the loss with --force (in the API, force=true): roost db start {name}"),
-    )
+    let error = format!("the replica of {name} lacks the primary's last transactions, or the primary did not stop cleanly");
+    Error::conflict(error).hint(format!(
+        "let it catch up and stop the primary again, or accept the loss with --force (in the API, force=true): \
+         roost db start {name}"
+    ))
 }
 
 fn replica_name(name: &Name) -> Result<Name> {

@@ -1,4 +1,5 @@
-//! Tests of the operations on databases. The sample cluster has no planner, so an instance has no containers and no agent is called.
+//! Tests of the operations on databases. The sample cluster has no planner, so an instance has no containers and no agent is
+//! called.
 
 use super::{RestoreOptions, dump, find_db};
 use crate::{Services, records};

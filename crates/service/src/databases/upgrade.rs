@@ -1,7 +1,8 @@
 //! The operation that upgrades a database instance to another image.
 //!
-//! The phase of an upgrade is in the instance's record, because the containers are generated from it. Each step polls the upgrade's
-//! helper container and stores the next phase, as [`plan::advance_upgrade`] decides. The undo returns to the old image and data.
+//! The phase of an upgrade is in the instance's record, because the containers are generated from it. Each step polls the
+//! upgrade's helper container and stores the next phase, as [`plan::advance_upgrade`] decides. The undo returns to the old image
+//! and data.
 
 use super::{Databases, db_ref, find_db};
 use crate::records::{self, stored_db};

@@ -34,8 +34,8 @@ impl ManagedServices {
         self.check_configuration(state, record).await
     }
 
-    /// Rejects a floating IP outside the server's subnets. Unless `is_ours`, also rejects one that another machine already answers
-    /// for.
+    /// Rejects a floating IP outside the server's subnets. Unless `is_ours`, also rejects one that another machine already
+    /// answers for.
     async fn check_floating_ip(&self, vip: &Vip, server: &Name, is_ours: bool) -> Result<()> {
         let address = vip.address;
         match self.run_probes(server, vec![ConnectivityProbe { from: None, what: ProbeKind::Neighbour(address) }]).await?.pop() {
@@ -47,8 +47,8 @@ impl ManagedServices {
         }
     }
 
-    /// Asks a managed service's running program to validate its new configuration. The check is skipped if no container is running,
-    /// because there is then no working configuration to break.
+    /// Asks a managed service's running program to validate its new configuration. The check is skipped if no container is
+    /// running, because there is then no working configuration to break.
     async fn check_configuration(&self, state: &ClusterState, record: &Record) -> Result<()> {
         let (runs, files, name) =
             (view::record_containers(state, record), plan::expand_record(state, record).checked, &record.name);
@@ -80,8 +80,8 @@ impl ManagedServices {
         Ok(bytes)
     }
 
-    /// Runs the configuration check on `files` in the first of these containers that can be reached. Returns `None` if there is no
-    /// container.
+    /// Runs the configuration check on `files` in the first of these containers that can be reached. Returns `None` if there is
+    /// no container.
     async fn check_on_any(&self, running: &[&ResourceContainer], files: &[u8]) -> Option<Result<CommandExit>> {
         let mut outcome = None;
         for runs in running {
@@ -95,7 +95,9 @@ impl ManagedServices {
             let checked = tokio::select! {
                 biased;
                 true = gone => Err(silent()),
-                checked = timeout(CHECK_TIMEOUT, self.run(&runs.name, "check", files)) => checked.unwrap_or_else(|_| Err(silent())),
+                checked = timeout(CHECK_TIMEOUT, self.run(&runs.name, "check", files)) => {
+                    checked.unwrap_or_else(|_| Err(silent()))
+                }
             };
             match checked {
                 Ok((ended, _)) => return Some(Ok(ended)),

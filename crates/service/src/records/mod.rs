@@ -116,7 +116,7 @@ fn history(before: &Record, next: &Spec) -> Vec<Record> {
         return Vec::new();
     }
     let mut all: Vec<_> = before.history.iter().cloned().chain([before.without_history()]).collect();
-    let fits = |all: &[Record]| cluster::codec::encode(&(all, next)).is_ok_and(|text| text.len() < store::MAX_VALUE / 8 * 7);
+    let fits = |all: &[Record]| cluster::codec::encode(&(all, next)).is_ok_and(|text| text.len() < cluster::MAX_VALUE / 8 * 7);
     while all.len() > HISTORY_MAX || !all.is_empty() && !fits(&all) {
         all.remove(0);
     }

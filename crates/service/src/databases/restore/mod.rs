@@ -1,8 +1,8 @@
 //! The operation that loads a client's dump into one database, or only into a scratch database to verify it.
 //!
 //! The manager converts the dump into a script while it arrives. The instance runs nothing until it has the script's last line,
-//! which is written only after the whole dump has been read. An upload that is cut off therefore changes nothing. Once the instance
-//! has verified a script and begun to replace the data, it finishes by itself, even if the manager has gone.
+//! which is written only after the whole dump has been read. An upload that is cut off therefore changes nothing. Once the
+//! instance has verified a script and begun to replace the data, it finishes by itself, even if the manager has gone.
 
 mod convert;
 
@@ -24,8 +24,8 @@ use sqldump::{InstanceFacts, Options, Target};
 use tokio::io;
 use wire::framing::exec::{self, CommandExit};
 
-/// The maximum number of dumps that are converted at once; further restores wait. Each conversion holds a thread, and one statement
-/// in memory.
+/// The maximum number of dumps that are converted at once; further restores wait. Each conversion holds a thread, and one
+/// statement in memory.
 pub const MAX_CONVERSIONS: usize = 4;
 /// The maximum number of notes that a restore stores. A dump can cause one for each of its objects.
 const MAX_NOTES: usize = 500;
@@ -75,7 +75,8 @@ pub struct Data {
 
 impl Databases {
     /// Starts to load a dump in any format that [`sqldump`] reads. `dump` must end with an error if it is cut off. Returns the
-    /// operation's id and a stream that follows the operation. The dump is abandoned if that stream is dropped before the load starts.
+    /// operation's id and a stream that follows the operation. The dump is abandoned if that stream is dropped before the load
+    /// starts.
     pub async fn restore(
         &self,
         actor: &Actor,
