@@ -204,8 +204,8 @@ mod tests {
 
     fn view(state: &str, copy: &str, more: (&str, Value)) -> OperationView {
         let mut view = json!({
-            "id": "3fa9c1d207be", "kind": "transfer", "target": {"kind": "container", "name": "c1"}, "description": "move c1 to s2",
-            "actor": "root", "state": state, "started": 0,
+            "id": "3fa9c1d207be", "kind": "transfer", "target": {"kind": "container", "name": "c1"},
+            "description": "move c1 to s2", "actor": "root", "state": state, "started": 0,
             "steps": [{"name": "prepare", "state": "done"}, {"name": "copy", "state": copy}],
         });
         view[more.0] = more.1;

@@ -35,11 +35,6 @@ pub(super) fn parse_all(objects: Vec<ApplyObject>) -> Result<Vec<Item>> {
     if objects.len() > MAX_OBJECTS {
         return Err(Error::usage(format!("the request has {} objects, and the limit is {MAX_OBJECTS}", objects.len())));
     }
-    // Servers claim ports and directories for a share or pool before the commit, so only one can be prepared at a time.
-    let is_storage = |object: &&ApplyObject| matches!(object.kind, ObjectKind::Other(kind) if Kind::SHARED.contains(&kind));
-    if let Some(second) = objects.iter().filter(is_storage).nth(1) {
-        return Err(Error::usage(format!("{} {}: a request can have only one share or pool", second.kind, second.name)));
-    }
     let (mut items, mut seen) = (Vec::new(), BTreeSet::new());
     for requested in objects {
         let object = ObjectRef::new(requested.kind, &requested.name);
@@ -65,6 +60,10 @@ impl Item {
         edit::validate(&patch)?;
         let object = ObjectRef::new(kind, &name);
         let spec = match kind {
+            ObjectKind::Other(Kind::Pool | Kind::Share) => {
+                // Servers claim the directories before the commit, which a later object could still prevent.
+                return Err(Error::usage("shares and pools cannot be applied").hint("create it first, with its own PUT route"));
+            }
             ObjectKind::Other(kind) => ItemSpec::Resource(ResourceId { kind, name }, spec),
             ObjectKind::Job => ItemSpec::Job(parse_workload(&name, spec)?),
             ObjectKind::Container => ItemSpec::Container(parse_workload(&name, spec)?),

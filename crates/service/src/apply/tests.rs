@@ -92,6 +92,7 @@ async fn nothing_is_created_if_the_last_object_is_rejected() {
         (job("front", &[]), Kind::Usage, "job front is in the request twice"),
         (json!({"kind": "config", "name": "c", "spec": {"txt": ""}}), Kind::Usage, "config c: this is no config"),
         (json!({"kind": "config", "name": "c", "spec": {"text": ""}, "labels": {"a b": ""}}), Kind::Usage, "config c: \"a b\""),
+        (json!({"kind": "share", "name": "media", "spec": {}}), Kind::Usage, "share media: shares and pools cannot be applied"),
         (json!({"kind": "server", "name": "s3", "spec": {}}), Kind::Usage, "server s3: only jobs, containers and resources"),
     ] {
         let error = apply(&services, &[stack(), vec![last]].concat(), false).await.unwrap_err();
@@ -120,7 +121,5 @@ async fn only_administrators_apply_and_only_up_to_the_limit() {
     assert_eq!(refused.unwrap_err().kind, Kind::NotAllowed);
     let many: Vec<_> = (0..=MAX_OBJECTS).map(|number| job(&format!("j{number}"), &[])).collect();
     assert_eq!(apply(&services, &many, false).await.unwrap_err().message, "the request has 101 objects, and the limit is 100");
-    let shares = ["a", "b"].map(|name| json!({"kind": "share", "name": name, "spec": {}}));
-    assert_eq!(apply(&services, &shares, false).await.unwrap_err().message, "share b: a request can have only one share or pool");
     assert!(apply(&services, &[], false).await.unwrap().unchanged);
 }

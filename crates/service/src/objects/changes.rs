@@ -11,8 +11,8 @@ use futures_util::{Stream, StreamExt as _, stream};
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
-/// The delay between a commit that a watcher does not see and the line that reports its revision. Without such lines, the revision
-/// that the watcher resumes from would become too old although it has missed nothing.
+/// The delay between a commit that a watcher does not see and the line that reports its revision. Without such lines, the
+/// revision that the watcher resumes from would become too old although it has missed nothing.
 const PROGRESS_DELAY: Duration = Duration::from_secs(1);
 
 impl Objects {
