@@ -41,8 +41,8 @@ impl Volumes {
         self.create_volume(actor, asked, None, dry_run).await
     }
 
-    /// Creates a volume that must not exist yet, either empty or as a clone of `from`. The data is created before the record, so a
-    /// record never names a server that has no data.
+    /// Creates a volume that must not exist yet, either empty or as a clone of `from`. The data is created before the record, so
+    /// a record never names a server that has no data.
     pub async fn create_volume(
         &self,
         actor: &Actor,

@@ -125,8 +125,8 @@ impl Volumes {
         changed.await.map(Outcome::Done)
     }
 
-    /// Returns when `server` may first take over these volumes: a server with a copy can extend the writer's lease by promising not
-    /// to take over. Returns `None` if the server does not respond or lacks one of the copies.
+    /// Returns when `server` may first take over these volumes: a server with a copy can extend the writer's lease by promising
+    /// not to take over. Returns `None` if the server does not respond or lacks one of the copies.
     async fn promise_expiry(&self, members: &[&Volume], server: &Name) -> Option<Timestamp> {
         let mut end = Timestamp(0);
         for member in members {

@@ -1,4 +1,5 @@
-//! One attempt at a move: it copies the data while the containers run, stops them for the last changes, and reassigns the volumes.
+//! One attempt at a move. It copies the data while the containers run, stops them for the last changes, and reassigns the
+//! volumes.
 
 use super::MoveData;
 use crate::volumes::{Volumes, records::stage_state, snapshots::snapshot_order, volume_ref};
