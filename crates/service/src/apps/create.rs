@@ -61,8 +61,8 @@ impl<'a> Creation<'a> {
         self.ctx.update(|data| data.obtained = Some(obtained.clone())).await
     }
 
-    /// Obtains the image for each of the app's containers that does not exist yet. A container that was installed before keeps its
-    /// image source: upstream or packages.
+    /// Obtains the image for each of the app's containers that does not exist yet. A container that was installed before keeps
+    /// its image source: upstream or packages.
     async fn obtain(&self) -> Result<Obtained> {
         let state = self.apps.cluster.state();
         let order = self.wanted.order(&state);

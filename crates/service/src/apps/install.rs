@@ -57,8 +57,8 @@ impl Apps {
         self.begin(actor, &parse(name, request)?, None).await
     }
 
-    /// Starts an installation or resumes the stream of one, and returns its progress. Until something is created, the installation
-    /// fails if the stream is dropped.
+    /// Starts an installation or resumes the stream of one, and returns its progress. Until something is created, the
+    /// installation fails if the stream is dropped.
     pub async fn stream_install(&self, actor: &Actor, name: &Name, request: GetRequest) -> Result<InstallStream> {
         let (wanted, state) = (parse(name, request)?, self.cluster.state());
         let resumed = state.apps.get(name).filter(|record| wanted.request.resume == Some(record.generation));

@@ -1,8 +1,8 @@
 //! Transfers: moves and copies of containers to another server.
 //!
 //! A transfer has two records, which are created in one commit. The [`Transfer`] holds its state, which the planner and admission
-//! read. The operation runs it. The next action depends only on these records, so a new manager can finish or undo a transfer that
-//! another one started.
+//! read. The operation runs it. The next action depends only on these records, so a new manager can finish or undo a transfer
+//! that another one started.
 
 mod cleanup;
 mod copy;

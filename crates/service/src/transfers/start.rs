@@ -37,8 +37,9 @@ impl Task<'_> {
             let details = state.instance_report(to, self.id).and_then(|report| report.message.clone()).into_iter().collect();
             Error { details, ..Error::not_placed(format!("{name} was not healthy on {to} within {deadline}")) }
         };
+        let outcome = self.wait_for_value(|now| steps::target_outcome(now, transfer));
         tokio::select! {
-            verdict = timeout(deadline.duration(), self.wait_for_value(|now| steps::target_outcome(now, transfer))) => verdict.map_err(late)?,
+            verdict = timeout(deadline.duration(), outcome) => verdict.map_err(late)?,
             error = self.wait_for_silence(to) => Err(error),
         }
     }

@@ -24,7 +24,8 @@ async fn sample() -> Services {
     let spec = json!({"name": "c3", "template": template, "power": "off", "created": 4});
     let spec: ContainerSpec = serde_json::from_value(spec).unwrap();
     let plan = json!({"placement": {
-        "id": "ae", "slot": 0, "server": "s1", "address": "10.0.1.5", "revision": 0, "wanted": "run", "placed": 1000, "reason": "test",
+        "id": "ae", "slot": 0, "server": "s1", "address": "10.0.1.5", "revision": 0, "wanted": "run", "placed": 1000,
+        "reason": "test",
     }});
     let stored = services.cluster.transact(ROOT, false, |txn| {
         txn.put(&spec)?;
