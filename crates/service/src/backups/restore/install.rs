@@ -1,6 +1,6 @@
 //! Carries out the restore of a volume, database, container or job. Nothing is replaced before all data is fetched and verified.
 //!
-//! The fetched data lives as long as the backup sessions, which end with the manager. A new manager fetches what is still missing.
+//! The fetched data lives as long as the backup sessions, which end with the manager. A new manager fetches the rest again.
 
 use super::{
     Delivery, check, images,

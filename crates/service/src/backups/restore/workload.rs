@@ -245,8 +245,8 @@ impl WorkloadRestore {
         Ok(spec)
     }
 
-    /// Stages the job as a new object together with the server of each slot (numbered replica), so that no instance is placed away
-    /// from its restored volumes. The placements of a replaced job are kept, so that the planner stops those instances.
+    /// Stages the job as a new object together with the server of each slot (numbered replica), so that no instance is placed
+    /// away from its restored volumes. The placements of a replaced job are kept, so that the planner stops them.
     pub fn stage_job(&self, txn: &mut Transaction, job: &SavedJob) -> Result<()> {
         let (state, name, now) = (txn.state(), &job.spec.name, txn.now());
         let (object, mut plan) = (ObjectRef::new(ObjectKind::Job, name), job.plan.clone());
