@@ -15,6 +15,7 @@ pub mod operation;
 pub mod path;
 pub mod plan;
 pub mod primitives;
+pub mod prune;
 pub mod report;
 pub mod resource;
 pub mod spec;

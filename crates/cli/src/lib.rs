@@ -12,6 +12,7 @@ mod consistency;
 mod dispatch;
 mod docker;
 mod input;
+mod launch;
 pub mod managed_service;
 mod output;
 mod parser;

@@ -24,6 +24,7 @@ pub use cache::{CachedState, StateCache};
 pub use codec::DecodeError;
 pub use events::Events;
 pub use plans::PlansCommitted;
+pub use store::{Entry, MAX_COMMIT_BYTES, MAX_VALUE, MAX_WRITES, Write};
 pub use transaction::{Stored, Transaction};
 
 use admit::Actor;
@@ -37,7 +38,7 @@ use codec::store_error;
 use feed::Feed;
 use leader::Leader;
 use std::{path::PathBuf, sync::Arc};
-use store::{Commit, Entry, Revision, Store, StoreError, Write};
+use store::{Commit, Revision, Store, StoreError};
 use tokio::sync::{Mutex, watch};
 use wire::encryption::Keys;
 

@@ -1,10 +1,10 @@
 //! Opens the store and the assignment in `compat/format-1`, and checks that no stored field is lost when a record is read and written again.
 
-use crate::{
-    state_cache::CachedState,
-    tokens::record::{BearerRecord, JoinRecord, RegistryToken},
-};
 use api::{cluster::store_key, resource::Kind};
+use cluster::{
+    CachedState,
+    token_record::{BearerRecord, JoinRecord, RegistryToken},
+};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{fs, path::Path, process::Command};
@@ -23,7 +23,7 @@ const RECORDS: &[(&str, RoundTrip)] = &[
     (store_key::FORMAT, round_trip::<u32>),
     (store_key::NEXT_INSTANCE, round_trip::<u64>),
     (store_key::NEXT_SERVER, round_trip::<u16>),
-    (store_key::LEADER, round_trip::<crate::leader::Record>),
+    (store_key::LEADER, round_trip::<cluster::leader::Record>),
     (store_key::SERVERS, round_trip::<api::cluster::server::ServerSpec>),
     (store_key::JOBS, round_trip::<api::spec::JobSpec>),
     (store_key::CONTAINERS, round_trip::<api::spec::ContainerSpec>),
@@ -39,7 +39,7 @@ const RECORDS: &[(&str, RoundTrip)] = &[
     (store_key::RESOURCES, round_trip::<api::resource::Record>),
     (store_key::ISSUED, round_trip::<api::resource::frontend::https::Issued>),
     (store_key::ACME_ACCOUNTS, round_trip::<String>),
-    (store_key::WEBHOOKS, round_trip::<crate::webhooks::Cursor>),
+    (store_key::WEBHOOKS, round_trip::<service::webhooks::Cursor>),
     (store_key::KEYRING, round_trip::<api::cluster::keyring::Keyring>),
     (store_key::TOKENS, round_trip::<JoinRecord>),
     (store_key::API_TOKENS, round_trip::<BearerRecord>),

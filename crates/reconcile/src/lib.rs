@@ -1,6 +1,11 @@
 //! The reconcilers. Each takes no input: it reads the cached state and brings one aspect of the cluster in line with it.
+//!
+//! *Invariant:* a reconciler gets only the handles that it uses, and changes the cluster through a transaction or the service
+//! layer. Only the planner commits plans.
 
+mod announce_address;
 mod apps;
+mod backups;
 mod certificates;
 mod committed_images;
 mod databases;
@@ -13,27 +18,29 @@ mod service_backends;
 mod services;
 mod snapshots;
 mod tokens;
-mod transfers;
 mod volumes;
 mod wireguard_keys;
 
-use crate::Control;
+use service::Services;
 
-pub fn start(control: &Control) {
-    placements::start(control);
-    draining::start(control);
-    apps::start(control);
-    committed_images::start(control);
-    image_replication::start(control);
-    databases::start(control);
-    transfers::start(control);
-    volumes::start(control);
-    snapshots::start(control);
-    image_updates::start(control);
-    wireguard_keys::start(control);
-    tokens::start(control);
-    keyring::start(control);
-    services::start(control);
-    service_backends::start(control);
-    certificates::start(control);
+/// Starts every reconciler in the manager's scope.
+pub fn start(all: &Services) {
+    let Services { scope, cluster, agents, discovery, images, .. } = all;
+    placements::start(scope, cluster, &all.meters);
+    announce_address::start(scope, cluster, agents, &all.servers);
+    draining::start(scope, cluster, agents, discovery);
+    apps::start(scope, cluster);
+    committed_images::start(scope, cluster, images);
+    image_replication::start(scope, cluster, images);
+    databases::start(scope, cluster, &all.databases);
+    volumes::start(scope, cluster, &all.volumes);
+    snapshots::start(scope, cluster, &all.commits);
+    image_updates::start(scope, cluster, &all.image_updates());
+    wireguard_keys::start(scope, cluster);
+    tokens::start(scope, cluster, &all.tokens);
+    keyring::start(scope, cluster);
+    services::start(scope, cluster, discovery);
+    service_backends::start(scope, cluster, discovery);
+    certificates::start(scope, cluster, agents);
+    backups::start(scope, cluster, &all.backups);
 }

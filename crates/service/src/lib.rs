@@ -6,22 +6,35 @@
 //! *Invariant:* nothing here knows how a request arrived. The HTTP API and the reconcilers are callers like any other.
 
 pub mod agents;
+pub mod apply;
 pub mod apps;
 pub mod backups;
 pub mod commits;
 pub mod containers;
 pub mod databases;
 pub mod discovery;
+pub mod explain;
+pub mod image_updates;
 pub mod images;
+pub mod instances;
 pub mod jobs;
+pub mod launch;
 pub mod managed_services;
 pub mod metrics;
+pub mod objects;
+pub mod operations;
+pub mod prune;
 pub mod records;
+pub mod registry;
 pub mod resources;
 pub mod secret_keys;
 pub mod servers;
+pub mod service_catalogue;
+mod services;
 pub mod tokens;
 pub mod transfers;
 pub mod view;
 pub mod volumes;
 pub mod webhooks;
+
+pub use services::{Assembly, Services};

@@ -2,10 +2,10 @@
 //!
 //! The table is below the heading `## The import table` and has rows of the form `| crate | purpose | may import |`. The first
 //! cell is the crate's name in backticks. The last cell lists the crates that it may import in backticks, or `–` for none.
-//! Dev-dependencies are not restricted.
+//! The entry `HTTP` stands for the libraries in [`http`]. Dev-dependencies are not restricted.
 
 use super::{
-    Finding,
+    Finding, http,
     workspace::{Package, Workspace},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,12 +30,36 @@ pub fn check(workspace: &Workspace) -> Vec<Finding> {
     let (rows, mut findings) = parse_table(document);
     let names: BTreeSet<&str> = workspace.packages.iter().map(|package| package.name.as_str()).collect();
     for (name, row) in &rows {
-        for unknown in std::iter::once(name).chain(&row.allowed).filter(|name| !names.contains(name.as_str())) {
+        for unknown in
+            std::iter::once(name).chain(&row.allowed).filter(|name| *name != http::ENTRY && !names.contains(name.as_str()))
+        {
             let says = format!("the import table names `{unknown}`, but there is no such crate");
             findings.push(Finding::new(DOCUMENT, row.line, format!("import-table/{unknown}"), says));
         }
     }
     findings.extend(workspace.packages.iter().flat_map(|package| check_package(package, rows.get(&package.name), &names)));
+    for package in &workspace.packages {
+        if rows.get(&package.name).is_some_and(|row| !row.allowed.contains(http::ENTRY)) {
+            findings.extend(check_no_http(workspace, package));
+        }
+    }
+    findings
+}
+
+/// Returns a finding for each use of an HTTP library, or of the HTTP server in `wire`, by a crate that may not import HTTP.
+fn check_no_http(workspace: &Workspace, package: &Package) -> Vec<Finding> {
+    let says =
+        |what: &str| format!("`{}` may not import `{what}`: its row of the import table has no `{}`", package.name, http::ENTRY);
+    let libraries = imports(&package.manifest).into_iter().filter(|(_, name)| http::LIBRARIES.contains(&name.as_str()));
+    let mut findings: Vec<_> = libraries
+        .map(|(key, name)| {
+            Finding::new(&package.manifest_path, line_of(&package.manifest_text, &key), "import/http", says(&name))
+        })
+        .collect();
+    for (path, source) in workspace.sources_of(package).filter(|(_, source)| !source.test) {
+        let lines = http::uses_of_server(&source.syntax).into_iter();
+        findings.extend(lines.map(|line| Finding::new(path, line, "import/http", says("wire::server"))));
+    }
     findings
 }
 

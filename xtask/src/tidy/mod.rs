@@ -8,6 +8,7 @@ mod banned;
 mod cycles;
 mod dependencies;
 mod finding;
+mod http;
 mod imports;
 mod licences;
 mod modules;

@@ -60,6 +60,25 @@ fn an_edge_that_is_not_in_the_table() {
 }
 
 #[test]
+fn http_needs_an_entry_in_the_table() {
+    let manifest = ("crates/base/Cargo.toml", "[package]\nname = \"base\"\n[dependencies]\naxum = \"0.8\"\n");
+    let text = "//! Base.\nuse wire::{client::Client, server::Body};\nuse wire::client;\ntype E = wire::server::ApiError;\n";
+    let source = ("crates/base/src/lib.rs", text);
+    let of_http =
+        |changes: &[(&str, &str)]| -> Vec<String> { findings(changes).into_iter().filter(|one| one.contains("HTTP")).collect() };
+    let says =
+        |place: &str, what: &str| format!("{place}: `base` may not import `{what}`: its row of the import table has no `HTTP`");
+    let expected = [
+        says("crates/base/Cargo.toml:4", "axum"),
+        says("crates/base/src/lib.rs:2", "wire::server"),
+        says("crates/base/src/lib.rs:4", "wire::server"),
+    ];
+    assert_eq!(of_http(&[manifest, source]), expected);
+    let table = TABLE.replace("| loops | – |", "| loops | `HTTP` |");
+    assert_eq!(of_http(&[manifest, source, ("ARCHITECTURE.md", &table)]), NONE);
+}
+
+#[test]
 fn a_crate_without_a_row_and_a_row_without_a_crate() {
     let changed = [("crates/new/Cargo.toml", "[package]\nname = \"new\"\n"), ("crates/new/src/lib.rs", "//! New.\n")];
     assert_eq!(

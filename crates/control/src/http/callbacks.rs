@@ -22,7 +22,7 @@ pub fn routes() -> Router<ApiState> {
 }
 
 async fn listen(State(api): State<ApiState>, who: Principal) -> Result<Response, ApiError> {
-    Ok(ndjson(api.agents.calls.listen(&api.sessions.caller(&who)?.name)))
+    Ok(ndjson(api.agents.calls.listen(&api.sessions().caller(&who)?.name)))
 }
 
 async fn accept_callback(
@@ -31,7 +31,7 @@ async fn accept_callback(
     Path(call): Path<u64>,
     parts: Parts,
 ) -> Result<Response, ApiError> {
-    let caller = api.agents.calls.take_pending(&api.sessions.caller(&who)?.name, call);
+    let caller = api.agents.calls.take_pending(&api.sessions().caller(&who)?.name, call);
     let caller = caller.ok_or_else(|| Error::not_found(format!("call {call} is not pending")))?;
     let (response, stream) = upgrade(parts);
     api.scope.job(async move {
@@ -43,7 +43,7 @@ async fn accept_callback(
 }
 
 async fn relay(State(api): State<ApiState>, who: Principal, Path(name): Path<Name>, parts: Parts) -> Result<Response, ApiError> {
-    let onward = api.sessions.relay(&who, &name).await?;
+    let onward = api.sessions().relay(&who, &name).await?;
     let (response, stream) = upgrade(parts);
     api.scope.job(async move {
         if let Ok(stream) = stream.await {

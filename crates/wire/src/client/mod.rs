@@ -6,6 +6,7 @@ mod link;
 pub mod outage;
 mod pool;
 mod streaming;
+mod verbs;
 
 pub use crate::connection::io::Upgraded;
 pub use streaming::{Download, LINE_MAX, Lines};

@@ -5,18 +5,33 @@ pub(super) mod operation;
 mod schemas;
 mod table;
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;
 
-use super::{resources, volumes};
+use super::{apply, apps, backups, databases, launch, objects, operations, prune, resources, volumes};
 use api::path;
 use axum::Json;
 use operation::{Operation, PathParameter};
 use serde_json::{Map, Value, json};
 use table::{OLD_PATHS, OPERATIONS, PATH_PARAMETERS};
 
-/// Returns every operation, including those of volumes, resources and backups.
+/// The tables of operations: the main one, and those that stand beside their handlers.
+const TABLES: &[&[Operation]] = &[
+    OPERATIONS,
+    volumes::OPERATIONS,
+    resources::OPERATIONS,
+    backups::OPERATIONS,
+    databases::OPERATIONS,
+    apps::OPERATIONS,
+    launch::OPERATIONS,
+    prune::OPERATIONS,
+    objects::OPERATIONS,
+    operations::OPERATIONS,
+    apply::OPERATIONS,
+];
+
+/// Returns every operation.
 fn operations() -> impl Iterator<Item = &'static Operation> {
-    OPERATIONS.iter().chain(volumes::OPERATIONS).chain(resources::OPERATIONS).chain(super::backups::OPERATIONS)
+    TABLES.iter().copied().flatten()
 }
 
 /// Returns the id of the operation that matches a request.
@@ -32,7 +47,7 @@ pub fn operation_id(method: &str, path: &str) -> Option<&'static str> {
 }
 
 fn path_parameters() -> impl Iterator<Item = &'static PathParameter> {
-    PATH_PARAMETERS.iter().chain(resources::PATH_PARAMETERS)
+    PATH_PARAMETERS.iter().chain(resources::PATH_PARAMETERS).chain(objects::PATH_PARAMETERS).chain(operations::PATH_PARAMETERS)
 }
 
 /// `GET /v1/openapi.json`.

@@ -15,6 +15,7 @@ enum Body {
     Json(Type),
     Optional(Type),
     Tar,
+    Bytes,
 }
 
 /// The format of a successful response.
@@ -78,6 +79,10 @@ impl Operation {
     pub const fn takes_tar(self) -> Self {
         Self { body: Some(Body::Tar), ..self }
     }
+    /// Declares a stream of bytes as the request body.
+    pub const fn takes_bytes(self) -> Self {
+        Self { body: Some(Body::Bytes), ..self }
+    }
     /// Declares a JSON response.
     pub const fn json_response<T: JsonSchema>(self) -> Self {
         Self { answer: Some(ResponseBody::Json(type_of::<T>())), ..self }
@@ -139,6 +144,7 @@ impl Operation {
                 Body::Json(body) => (true, json_of(body, generator)),
                 Body::Optional(body) => (false, json_of(body, generator)),
                 Body::Tar => (true, archive()),
+                Body::Bytes => (true, ("application/octet-stream", archive().1)),
             };
             out["requestBody"] = json!({"required": required, "content": {(media): content}});
         }
@@ -146,7 +152,7 @@ impl Operation {
         if self.path == path::JOIN {
             out["security"] = json!([]);
         } else {
-            out["x-roost-verb"] = crate::access::route(&self.method.to_ascii_uppercase(), self.path).0.word().into();
+            out["x-roost-verb"] = admit::access::route(&self.method.to_ascii_uppercase(), self.path).0.word().into();
         }
         out
     }

@@ -1,26 +1,23 @@
-//! The table of API operations and path parameters. Volumes, resources and backups have tables beside their handlers.
+//! The table of API operations and path parameters. Several subjects have tables of their own beside their handlers.
 
 use super::operation::{Operation, PathParameter, delete, get, patch, post, put};
 use crate::http::{
     agent::AddressQuery,
     apps::DeleteAppQuery,
     containers::{RenameContainerRequest, StopQuery},
+    diagnostics::StatsQuery,
     discovery::FollowDiscoveryQuery,
     events::EventsQuery,
-    images::{ImportQuery, build::BuildQuery, export::ExportQuery, prune::PruneQuery, tag::TagImageRequest},
+    images::{BuildQuery, ExportQuery, ImportQuery, PruneQuery, TagImageRequest},
     keyring::RotateKeyringQuery,
-    metrics::TargetGroup,
     network_attach::{NetworkAttachRequest, SetAddressRequest},
     published_ports::PublishPortRequest,
-    registry::RegistryChange,
-    servers::{ServerSettingsRequest, SettingsQuery},
+    query::{DryRun, RemoveQuery},
+    servers::SettingsQuery,
     services::WithdrawQuery,
-    stats::StatsQuery,
     streams::KillQuery,
     versions::RollbackQuery,
-    write::{DryRun, RemoveQuery},
 };
-use crate::tokens::Grant;
 use api::{
     Name, Target,
     assignment::Assignment,
@@ -41,6 +38,7 @@ use api::{
         mesh::RotateRequest,
         request_chain::{Chain, ChainQuery},
     },
+    object::WithMetadata,
     report::Report,
     resource::{
         frontend::https::CertificateView,
@@ -58,6 +56,7 @@ use api::{
 };
 use discovery::{Batch, Command, Outcome};
 use serde_json::{Map, Value};
+use service::{metrics::TargetGroup, registry::RegistryChange, servers::ServerSettingsRequest, tokens::Grant};
 
 /// The table of operations. Each has a method, a path, an id for generated clients, a summary, and its request and response
 /// types.
@@ -179,7 +178,7 @@ pub const OPERATIONS: &[Operation] = &[
         .request_body::<ContainerSchedule>()
         .json_response::<ChangeSummary>(),
     get("/v1/containers/{target}/snapshots", "list_snapshots", "List a container's snapshots")
-        .json_response::<Vec<ImageRecord>>(),
+        .json_response::<Vec<WithMetadata<ImageRecord>>>(),
     post("/v1/containers/{target}/snapshots", "take_snapshot", "Take a snapshot of a container")
         .request_body::<SnapshotRequest>()
         .json_response::<ChangeSummary>()
@@ -217,8 +216,8 @@ pub const OPERATIONS: &[Operation] = &[
     post("/v1/images:outdated", "outdated_images", "Compare the images in use with their tags")
         .request_body::<OutdatedRequest>()
         .json_response::<Vec<ImageUse>>(),
-    get("/v1/images", "list_images", "List images").json_response::<Vec<ImageRecord>>(),
-    get("/v1/images/{name}", "show_image", "Show an image").json_response::<ImageRecord>(),
+    get("/v1/images", "list_images", "List images").json_response::<Vec<WithMetadata<ImageRecord>>>(),
+    get("/v1/images/{name}", "show_image", "Show an image").json_response::<WithMetadata<ImageRecord>>(),
     delete("/v1/images/{name}", "delete_image", "Delete an image").query::<DryRun>().json_response::<ChangeSummary>(),
     post("/v1/images/{name}/tag", "tag_image", "Give an image another name")
         .query::<DryRun>()
@@ -247,8 +246,8 @@ pub const OPERATIONS: &[Operation] = &[
     post("/v1/images:prune", "prune_images", "Remove unused image content").query::<PruneQuery>().json_response::<Pruned>(),
     get("/v1/images/{name}/history", "image_history", "Show the steps that built an image").json_response::<Vec<HistoryEntry>>(),
     get("/v1/images/{name}/export", "export_image", "Export an image as an archive").query::<ExportQuery>().answers_tar(),
-    get("/v1/apps", "list_apps", "List installed apps, without their secrets").json_response::<Vec<AppRecord>>(),
-    get("/v1/apps/{name}", "show_app", "Show an installed app, with its secrets").json_response::<AppRecord>(),
+    get("/v1/apps", "list_apps", "List installed apps, without their secrets").json_response::<Vec<WithMetadata<AppRecord>>>(),
+    get("/v1/apps/{name}", "show_app", "Show an installed app, with its secrets").json_response::<WithMetadata<AppRecord>>(),
     post("/v1/images:app", "get_app_image", "Pull an app's image, or build it from packages")
         .request_body::<AppImageRequest>()
         .lines::<GetProgress>(),

@@ -2,9 +2,9 @@
 
 mod compatibility;
 mod responses;
-pub mod sample;
 
 use super::{describe, operation::Operation};
+use crate::http::ApiState;
 use axum::{Router, body::Body, http::Request};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -179,7 +179,7 @@ async fn methods(router: &Router, path: &str) -> BTreeSet<String> {
 
 #[tokio::test]
 async fn the_table_and_the_routers_list_the_same() {
-    let router = super::super::router(sample::control().await);
+    let router = super::super::router(ApiState::sample().await);
     let mut served = BTreeSet::new();
     for path in paths(&router) {
         served.extend(methods(&router, &path).await.into_iter().map(|method| format!("{method} {path}")));
@@ -227,7 +227,7 @@ async fn reads_query_field(router: &Router, operation: &Operation, field: &str) 
 
 #[tokio::test]
 async fn the_table_and_the_handlers_know_the_same_queries() {
-    let router = super::super::router(sample::control().await);
+    let router = super::super::router(ApiState::sample().await);
     let document = describe();
     // Skip the routes that are forwarded to agents, which parse the query themselves. Also skip `stats` and `settled`, which wait
     // for agents, and `discovery`, whose stream never ends.

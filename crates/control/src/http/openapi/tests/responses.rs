@@ -1,7 +1,8 @@
 //! Validates values against their schemas: real responses of the routers, real requests of agents and clients, and values that
 //! must be rejected.
 
-use super::{super::describe, sample};
+use super::super::describe;
+use crate::http::ApiState;
 use api::{
     Name, Target,
     assignment::Assignment,
@@ -13,6 +14,7 @@ use api::{
 };
 use axum::{Router, body::Body, http::Request};
 use boon::{Compiler, Schemas};
+use cluster::sample;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
@@ -85,7 +87,7 @@ fn escaped(path: &str) -> String {
 
 #[tokio::test]
 async fn responses_match_their_schemas() {
-    let router = crate::http::router(sample::control().await);
+    let router = crate::http::router(ApiState::sample().await);
     let mut described = Validator::closed();
     let template = sample::template();
     let plain = json!({"containers": [{"name": "main", "image": {"name": "web"}}]});
@@ -162,8 +164,7 @@ fn assert_round_trip<T: Serialize + DeserializeOwned>(described: &mut Validator,
 #[tokio::test]
 async fn messages_of_agents_and_clients_match_their_schemas() {
     let mut described = Validator::closed();
-    let control = sample::control().await;
-    let cached = control.cache.current();
+    let cached = sample::cluster().await.cached();
     let assignment: Assignment = plan::assignment(&cached.state, &Name::parse("test", "s1").unwrap(), &cached.names()).unwrap();
     assert!(!assignment.pods.is_empty() && !assignment.network.peers.is_empty());
     described.assert_matches_component("Assignment", &assignment);

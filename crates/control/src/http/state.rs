@@ -1,0 +1,95 @@
+//! The router's state, from which each handler extracts the one subject that it calls.
+
+use admit::Actor;
+use api::Error;
+use axum::{
+    extract::{FromRef, FromRequestParts},
+    http::request::Parts,
+};
+use service::Services;
+use std::{ops::Deref, sync::Arc};
+use wire::server::ApiError;
+
+/// The subjects of the service layer. Cheap to clone.
+#[derive(Clone)]
+pub struct ApiState(Arc<Services>);
+
+impl ApiState {
+    pub fn new(services: &Services) -> Self {
+        Self(Arc::new(services.clone()))
+    }
+
+    #[cfg(test)]
+    pub async fn sample() -> Self {
+        Self::new(&Services::sample().await)
+    }
+}
+
+impl Deref for ApiState {
+    type Target = Services;
+
+    fn deref(&self) -> &Services {
+        &self.0
+    }
+}
+
+macro_rules! subjects {
+    ($($type:ty: |$services:ident| $subject:expr;)*) => {$(
+        impl FromRef<ApiState> for $type {
+            fn from_ref($services: &ApiState) -> Self {
+                $subject
+            }
+        }
+    )*};
+}
+
+subjects! {
+    base::supervise::Scope: |all| all.scope.clone();
+    cluster::Cluster: |all| all.cluster.clone();
+    operation::Operations: |all| all.operations.clone();
+    service::agents::Agents: |all| all.agents.clone();
+    service::apply::Apply: |all| all.apply();
+    service::apps::Apps: |all| all.apps.clone();
+    service::backups::Backups: |all| all.backups.clone();
+    service::commits::Commits: |all| all.commits.clone();
+    service::containers::Containers: |all| all.containers.clone();
+    service::databases::Databases: |all| all.databases.clone();
+    service::discovery::Discovery: |all| all.discovery.clone();
+    service::explain::Explainer: |all| all.explainer();
+    service::image_updates::ImageUpdates: |all| all.image_updates();
+    service::images::Images: |all| all.images.clone();
+    service::instances::Instances: |all| all.instances();
+    service::jobs::Jobs: |all| all.jobs.clone();
+    service::launch::Launch: |all| all.launch();
+    service::managed_services::ManagedServices: |all| all.managed_services();
+    service::metrics::Metrics: |all| all.metrics();
+    service::objects::Objects: |all| all.objects();
+    service::operations::OperationAccess: |all| all.operation_access();
+    service::prune::Prune: |all| all.prune();
+    service::registry::Registry: |all| all.registry();
+    service::resources::Resources: |all| all.resources();
+    service::secret_keys::SecretKeys: |all| all.secret_keys.clone();
+    service::servers::Servers: |all| all.servers.clone();
+    service::servers::Sessions: |all| all.sessions();
+    service::service_catalogue::ServiceCatalogue: |all| all.service_catalogue();
+    service::tokens::Tokens: |all| all.tokens.clone();
+    service::transfers::Transfers: |all| all.transfers.clone();
+    service::volumes::SharedStorage: |all| all.shared_storage.clone();
+    service::volumes::Volumes: |all| all.volumes.clone();
+    service::webhooks::Webhooks: |all| all.webhooks.clone();
+}
+
+/// Extracts a subject together with the caller on whose behalf it acts.
+pub struct Acting<T> {
+    pub subject: T,
+    pub actor: Actor,
+}
+
+impl<T: FromRef<ApiState>> FromRequestParts<ApiState> for Acting<T> {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &ApiState) -> Result<Self, ApiError> {
+        let actor = parts.extensions.get::<Actor>().cloned().ok_or_else(|| Error::not_allowed("the caller is not known"))?;
+        Ok(Self { subject: T::from_ref(state), actor })
+    }
+}

@@ -1,0 +1,285 @@
+//! Assembles the subjects, and gives each the handles that it needs.
+
+use crate::{
+    agents::Agents,
+    apply::Apply,
+    apps::Apps,
+    backups::Backups,
+    commits::Commits,
+    containers::Containers,
+    databases::Databases,
+    discovery::Discovery,
+    explain::Explainer,
+    image_updates::ImageUpdates,
+    images::Images,
+    instances::Instances,
+    jobs::{Jobs, Rollout},
+    launch::Launch,
+    managed_services::ManagedServices,
+    metrics::{Meters, Metrics},
+    objects::Objects,
+    operations::OperationAccess,
+    prune::Prune,
+    registry::Registry,
+    resources::Resources,
+    secret_keys::SecretKeys,
+    servers::{Heartbeats, Monitor, Servers, Sessions},
+    service_catalogue::ServiceCatalogue,
+    tokens::Tokens,
+    transfers::Transfers,
+    volumes::{SharedStorage, VolumeMove, Volumes},
+    webhooks::Webhooks,
+};
+use api::Result;
+use base::supervise::Scope;
+use cluster::Cluster;
+use operation::{Operations, Runner};
+use std::{sync::Arc, time::Duration};
+use wire::identity::{Authority, Identity, Subject};
+
+/// What the subjects are built from.
+pub struct Assembly {
+    pub cluster: Cluster,
+    /// The manager's client certificate for calls to agents.
+    pub identity: Identity,
+    /// Signs the certificates of servers.
+    pub authority: Arc<Authority>,
+    /// The port of the manager's API.
+    pub port: u16,
+    pub meters: Arc<Meters>,
+    /// The scope of the manager's tasks.
+    pub scope: Scope,
+}
+
+/// The subjects of one manager. Only the code that assembles a manager uses this struct: a subject, handler or reconciler gets
+/// just the subjects that it calls.
+///
+/// The subjects that keep state in memory, or that many others use, exist once and are fields. The methods build the others from
+/// them.
+#[derive(Clone)]
+pub struct Services {
+    pub cluster: Cluster,
+    pub scope: Scope,
+    pub authority: Arc<Authority>,
+    pub meters: Arc<Meters>,
+    pub agents: Agents,
+    pub heartbeats: Heartbeats,
+    pub operations: Operations,
+    pub runner: Runner,
+    pub servers: Servers,
+    pub tokens: Tokens,
+    pub discovery: Discovery,
+    pub images: Images,
+    pub volumes: Volumes,
+    pub shared_storage: SharedStorage,
+    pub containers: Containers,
+    pub transfers: Transfers,
+    pub commits: Commits,
+    pub jobs: Jobs,
+    pub backups: Backups,
+    pub webhooks: Webhooks,
+    pub secret_keys: SecretKeys,
+    pub databases: Databases,
+    pub apps: Apps,
+}
+
+impl Services {
+    /// Builds the subjects. Nothing runs before [`Self::start`].
+    pub fn new(Assembly { cluster, identity, authority, port, meters, scope }: Assembly) -> Self {
+        let (agents, operations) = (Agents::new(&cluster, identity), Operations::new(&cluster));
+        let images = Images::new(&cluster, &agents, &scope);
+        let volumes = Volumes::new(&cluster, &agents, &images, &scope);
+        let containers = Containers::new(&cluster, &agents);
+        let transfers = Transfers::new(&cluster, &agents, &images);
+        let commits = Commits {
+            cluster: cluster.clone(),
+            agents: agents.clone(),
+            images: images.clone(),
+            volumes: volumes.clone(),
+            transfers: transfers.clone(),
+        };
+        let services = Self {
+            apps: Apps {
+                cluster: cluster.clone(),
+                operations: operations.clone(),
+                agents: agents.clone(),
+                images: images.clone(),
+                volumes: volumes.clone(),
+                containers: containers.clone(),
+                scope: scope.clone(),
+                local: Default::default(),
+            },
+            heartbeats: Heartbeats::default(),
+            runner: Runner::new(&operations),
+            servers: Servers::new(&cluster, &authority, port),
+            tokens: Tokens::new(&cluster, &authority, port),
+            discovery: Discovery::default(),
+            shared_storage: SharedStorage::new(&cluster, &agents),
+            jobs: Jobs::new(&cluster, &agents, &images, &commits),
+            backups: Backups::new(&cluster, &agents, &operations, &authority),
+            webhooks: Webhooks::new(&cluster),
+            secret_keys: SecretKeys::new(&cluster),
+            databases: Databases::new(&cluster, &agents, &operations),
+            cluster,
+            scope,
+            authority,
+            meters,
+            agents,
+            operations,
+            images,
+            volumes,
+            containers,
+            transfers,
+            commits,
+        };
+        Self { runner: services.procedures(), ..services }
+    }
+
+    /// Returns a runner that knows every kind of operation.
+    fn procedures(&self) -> Runner {
+        let runner = Runner::new(&self.operations)
+            .with(self.apps.clone())
+            .with(self.transfers.clone())
+            .with(VolumeMove::new(&self.volumes))
+            .with(self.launch())
+            .with(self.prune())
+            .with(Rollout::new(&self.cluster));
+        self.databases.add_procedures(self.backups.register(runner))
+    }
+
+    /// Starts the subjects' own tasks and the operations. Work that a manager of format 1 left unfinished gets an operation first.
+    pub async fn start(&self) -> Result<()> {
+        cluster::keyring::ensure_initialised(&self.cluster).await?;
+        self.discovery.start(&self.cluster, &self.scope).await?;
+        self.transfers.adopt().await?;
+        self.apps.adopt().await?;
+        Rollout::adopt(&self.cluster).await?;
+        self.runner.start(&self.scope);
+        self.webhooks.start(&self.scope);
+        Ok(())
+    }
+
+    pub fn monitor(&self) -> Monitor {
+        let Self { cluster, agents, heartbeats, scope, .. } = self;
+        Monitor { cluster: cluster.clone(), agents: agents.clone(), heartbeats: heartbeats.clone(), scope: scope.clone() }
+    }
+
+    pub fn sessions(&self) -> Sessions {
+        Sessions::new(&self.cluster, &self.agents, &self.heartbeats, &self.authority)
+    }
+
+    pub fn instances(&self) -> Instances {
+        Instances::new(&self.cluster, &self.agents)
+    }
+
+    pub fn explainer(&self) -> Explainer {
+        Explainer::new(&self.cluster, &self.volumes)
+    }
+
+    pub fn service_catalogue(&self) -> ServiceCatalogue {
+        ServiceCatalogue::new(&self.cluster, &self.discovery)
+    }
+
+    pub fn managed_services(&self) -> ManagedServices {
+        ManagedServices::new(&self.cluster, &self.agents)
+    }
+
+    pub fn image_updates(&self) -> ImageUpdates {
+        ImageUpdates::new(&self.cluster, &self.agents, &self.images)
+    }
+
+    pub fn objects(&self) -> Objects {
+        Objects::new(&self.cluster)
+    }
+
+    pub fn operation_access(&self) -> OperationAccess {
+        OperationAccess::new(&self.cluster, &self.operations, &self.runner)
+    }
+
+    pub fn launch(&self) -> Launch {
+        Launch {
+            cluster: self.cluster.clone(),
+            operations: self.operations.clone(),
+            images: self.images.clone(),
+            containers: self.containers.clone(),
+            jobs: self.jobs.clone(),
+        }
+    }
+
+    pub fn prune(&self) -> Prune {
+        Prune {
+            cluster: self.cluster.clone(),
+            operations: self.operations.clone(),
+            containers: self.containers.clone(),
+            images: self.images.clone(),
+            volumes: self.volumes.clone(),
+        }
+    }
+
+    pub fn registry(&self) -> Registry {
+        Registry {
+            cluster: self.cluster.clone(),
+            agents: self.agents.clone(),
+            images: self.images.clone(),
+            servers: self.servers.clone(),
+            tokens: self.tokens.clone(),
+            authority: Arc::clone(&self.authority),
+        }
+    }
+
+    pub fn resources(&self) -> Resources {
+        Resources {
+            cluster: self.cluster.clone(),
+            managed: self.managed_services(),
+            databases: self.databases.clone(),
+            storage: self.shared_storage.clone(),
+            images: self.images.clone(),
+            backups: self.backups.clone(),
+            discovery: self.discovery.clone(),
+        }
+    }
+
+    pub fn apply(&self) -> Apply {
+        Apply {
+            cluster: self.cluster.clone(),
+            resources: self.resources(),
+            jobs: self.jobs.clone(),
+            containers: self.containers.clone(),
+            images: self.images.clone(),
+        }
+    }
+
+    pub fn metrics(&self) -> Metrics {
+        Metrics {
+            cluster: self.cluster.clone(),
+            agents: self.agents.clone(),
+            servers: self.servers.clone(),
+            heartbeats: self.heartbeats.clone(),
+            authority: Arc::clone(&self.authority),
+            meters: Arc::clone(&self.meters),
+            backups: self.backups.clone(),
+            webhooks: self.webhooks.clone(),
+        }
+    }
+
+    /// A test fixture: the subjects on [`cluster::sample`]. Nothing runs, and no agent answers.
+    #[allow(clippy::unwrap_used, reason = "a test fixture")]
+    pub async fn sample() -> Self {
+        let (scope, authority) = (Scope::new(), Authority::create("home").unwrap());
+        let cluster = cluster::sample::open(cluster::sample::store().await, &scope).await;
+        let identity = authority.issue(&Subject::Server(cluster.server().clone()), Duration::from_secs(60), &[]).unwrap();
+        let meters = Arc::new(Meters::new("none".into()));
+        Self::new(Assembly { cluster, identity, authority: Arc::new(authority), port: api::path::MANAGER_PORT, meters, scope })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::operation::OperationKind;
+
+    #[tokio::test]
+    async fn every_kind_of_operation_has_a_procedure() {
+        assert_eq!(Services::sample().await.runner.kinds().collect::<Vec<_>>(), OperationKind::ALL);
+    }
+}
