@@ -24,6 +24,7 @@ mod sections;
 mod testing;
 mod volumes;
 
+pub use backup::{BackupWorker, StartBackupWorker};
 pub use disk::release_reserve_if_full;
 pub use engine::runtime_events::{ChangedReceiver, change_channel};
 pub use files::archive::worker as cp_worker;
@@ -104,6 +105,8 @@ pub struct Drivers {
     pub volumes: Vec<Arc<dyn driver::volume::Volumes>>,
     /// Builds images.
     pub builder: Arc<dyn Builder>,
+    /// Starts the worker of a backup session. [`BackupWorker::spawn`] starts the real one.
+    pub backup_worker: StartBackupWorker,
     /// Passes the assignment to the DNS server. Called at start-up and whenever the assignment's DNS records or subnet change.
     pub names: Arc<dyn Fn(&Assignment) + Send + Sync>,
 }

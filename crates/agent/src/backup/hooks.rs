@@ -1,7 +1,7 @@
 //! Runs the hook commands before and after data is captured for a backup. A before hook may lock the application, so the after
 //! hooks are recorded on disk first. They then run even if the backup fails, the manager disconnects or the agent is killed.
 
-use super::failed;
+use super::{failed, on_path};
 use crate::{engine::context::AgentContext, pod::exec};
 use api::{
     Error, InstanceId, Name, Result, Span,
@@ -10,7 +10,7 @@ use api::{
     stream::ExecRequest,
 };
 use driver::runtime::PodState;
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{fs, path::Path, sync::Arc, time::Duration};
 
 /// The file in a backup's scratch directory that records which after hooks have yet to run.
 const PENDING_HOOKS_FILE: &str = "hooks.json";
@@ -18,7 +18,8 @@ const PENDING_HOOKS_FILE: &str = "hooks.json";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub async fn run_before(ctx: &Arc<AgentContext>, directory: &Path, capture: &Capture) -> Result<()> {
-    let noted = tokio::fs::write(directory.join(PENDING_HOOKS_FILE), serde_json::to_vec(capture).map_err(failed)?).await;
+    let pending = serde_json::to_vec(capture).map_err(failed)?;
+    let noted = on_path(&directory.join(PENDING_HOOKS_FILE), |file| fs::write(file, pending)).await;
     noted.map_err(|error| Error::failed(format!("cannot write to the scratch directory: {error}")))?;
     for Writer { id, name, before, .. } in &capture.writers {
         let ran = run(ctx, *id, before.clone(), capture.limit).await;
@@ -30,12 +31,12 @@ pub async fn run_before(ctx: &Arc<AgentContext>, directory: &Path, capture: &Cap
 /// Runs all after hooks that are due, and returns the first failure.
 pub async fn run_after(ctx: &Arc<AgentContext>, directory: &Path) -> Result<()> {
     let (file, mut result) = (directory.join(PENDING_HOOKS_FILE), Ok(()));
-    let owed: Capture = serde_json::from_slice(&tokio::fs::read(&file).await.unwrap_or_default()).unwrap_or_default();
+    let owed: Capture = serde_json::from_slice(&on_path(&file, fs::read).await.unwrap_or_default()).unwrap_or_default();
     for Writer { id, name, after, .. } in owed.writers {
         let ran = run(ctx, id, after, owed.limit).await;
         result = result.and(ran.map_err(|why| Error::failed(format!("the after hook of {name} failed: {why}"))));
     }
-    let _ = tokio::fs::remove_file(file).await;
+    let _ = on_path(&file, fs::remove_file).await;
     result
 }
 

@@ -37,7 +37,7 @@ use wire::{
     framing::json_channel::{self, Incoming, Outgoing},
     server::{ApiError, Body},
 };
-use worker::Worker;
+pub use worker::{BackupWorker, StartBackupWorker};
 
 /// The directory that holds the scratch directory of each backup session, inside the state directory.
 const BACKUPS_DIR: &str = "backups";
@@ -53,7 +53,8 @@ pub async fn session(
     Body(access): Body<Access>,
 ) -> Result<Response, ApiError> {
     let directory = ctx.state_dir.join(BACKUPS_DIR).join(format!("{:016x}", base::env::seed()));
-    let worker = Worker::start(&directory, &access).await?;
+    let mut worker = (ctx.drivers.backup_worker)(&directory)?;
+    worker.send_access(&access).await?;
     let (response, stream) = wire::server::upgrade(parts);
     ctx.scope.clone().job(async move {
         // Keep the connection open until the clean-up has finished, so that the manager can wait for the clean-up.
@@ -81,7 +82,7 @@ async fn clean_up(ctx: &Arc<AgentContext>, directory: &Path) {
         tracing::warn!(%error, "after an interrupted backup");
     }
     for _ in 0..REMOVE_ATTEMPTS {
-        match tokio::fs::remove_dir_all(directory).await {
+        match on_path(directory, fs::remove_dir_all).await {
             Err(error) if error.kind() != io::ErrorKind::NotFound => tokio::time::sleep(Duration::from_secs(1)).await,
             _ => return,
         }
@@ -92,7 +93,7 @@ async fn clean_up(ctx: &Arc<AgentContext>, directory: &Path) {
 struct Session<'a> {
     ctx: &'a Arc<AgentContext>,
     directory: &'a Path,
-    worker: Worker,
+    worker: BackupWorker,
     replies: &'a mut Outgoing,
 }
 
@@ -171,6 +172,12 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T> {
     let ctx = Arc::clone(ctx);
     Scope::blocking(move || work(&ctx)).await.map_err(Error::failed)?
+}
+
+/// Runs a file system call on a path as blocking work.
+async fn on_path<T: Send + 'static>(path: &Path, call: impl FnOnce(PathBuf) -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    let path = path.to_owned();
+    Scope::blocking(move || call(path)).await.map_err(io::Error::other)?
 }
 
 /// Attaches a volume and returns the path of its data.

@@ -109,6 +109,7 @@ impl TestBed {
             images: self.images.clone(),
             content: self.images.clone(),
             builder: self.builder.clone(),
+            backup_worker: |_| Err(api::Error::failed("the test bed has no backup worker")),
             names: Arc::new(move |assignment| names.lock().unwrap().push(Arc::clone(&assignment.names))),
         }
     }

@@ -145,6 +145,26 @@ fn facts(network: &net::KernelNetwork) -> ServerFacts {
     ServerFacts { wireguard, ..machine::facts() }
 }
 
+fn options(config: &Config, identity: Identity, facts: ServerFacts) -> agent::Options {
+    agent::Options {
+        server: config.name.clone(),
+        // Reach a local manager over loopback, which works whatever happens to the network.
+        manager: if config.manager { (Ipv4Addr::LOCALHOST, config.control.port()).into() } else { config.control },
+        address: (!config.translated).then_some(config.address),
+        follow: Arc::new(|manager| config::save(&Config { control: manager, ..config::require()? })),
+        identity,
+        renewed: Arc::new(|identity| identity.save(&config::identity_path())),
+        state_dir: config::state_path("agent"),
+        run_dir: PathBuf::from(path::RUN_DIR),
+        listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, path::AGENT_PORT)),
+        parallel: parallel(),
+        facts,
+        tunnel_socket: (!config.manager).then(|| PathBuf::from(path::SOCKET)),
+        discovery_socket: Some(PathBuf::from(path::DISCOVERY_DIR).join(path::DISCOVERY_SOCKET)),
+        forget_on_refusal: true,
+    }
+}
+
 /// Runs the agent until it receives SIGTERM or SIGINT.
 pub fn run() -> Result<()> {
     let config = config::require()?;
@@ -168,23 +188,7 @@ pub fn run() -> Result<()> {
     debug_assert!(runtimes.iter().any(|runtime| runtime.info().kind == ContainerKind::App));
     let run_dir = Path::new(path::RUN_DIR);
     agent::mount_projected_tmpfs(run_dir).map_err(|error| Error::failed(format!("cannot mount a tmpfs for secrets: {error}")))?;
-    let options = agent::Options {
-        server: config.name.clone(),
-        // Reach a local manager over loopback, which works whatever happens to the network.
-        manager: if config.manager { (Ipv4Addr::LOCALHOST, config.control.port()).into() } else { config.control },
-        address: (!config.translated).then_some(config.address),
-        follow: Arc::new(|manager| config::save(&Config { control: manager, ..config::require()? })),
-        identity,
-        renewed: Arc::new(|identity| identity.save(&config::identity_path())),
-        state_dir: config::state_path("agent"),
-        run_dir: run_dir.to_owned(),
-        listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, path::AGENT_PORT)),
-        parallel: parallel(),
-        facts: facts(&network),
-        tunnel_socket: (!config.manager).then(|| PathBuf::from(path::SOCKET)),
-        discovery_socket: Some(PathBuf::from(path::DISCOVERY_DIR).join(path::DISCOVERY_SOCKET)),
-        forget_on_refusal: true,
-    };
+    let options = options(&config, identity, facts(&network));
     daemon::serve("agent", |scope: Scope| async move {
         let names = dns_server::start(config.domain, &scope);
         let content = Arc::clone(&images) as Arc<dyn driver::Content>;
@@ -193,8 +197,21 @@ pub fn run() -> Result<()> {
         let keys = Arc::new(network.keys().clone());
         let shared = shared();
         let (volumes, shared) = (storage::local().into_iter().chain(shared.drivers()).collect(), Some(Arc::new(shared) as _));
-        let drivers =
-            Drivers { runtimes, volumes, shared, inspect, network, reach, keys, ports, images, content, builder, names };
+        let drivers = Drivers {
+            runtimes,
+            volumes,
+            shared,
+            inspect,
+            network,
+            reach,
+            keys,
+            ports,
+            images,
+            content,
+            builder,
+            names,
+            backup_worker: agent::BackupWorker::spawn,
+        };
         let ended = agent::run(options, drivers, receiver, scope).await;
         ended.map_err(|error| Error::from_chain(Kind::Failed, "the agent ended", &error))
     })
