@@ -28,7 +28,7 @@ SKIP = $(if $(shell command -v dockerd),,--skip docker_pushes_and_pulls) $(if $(
 STEP := .ci/step
 
 .DEFAULT_GOAL := help
-.PHONY: help packages vm build test test-long audit conformance fuzz demo bench deb install uninstall fmt clean
+.PHONY: help packages vm build test test-long sim audit conformance fuzz demo bench deb install uninstall fmt clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -51,7 +51,7 @@ build: ## Build the static release binary
 
 # Clippy acts as the compiler, so linting needs no separate pass. Running `cargo clippy` after a build would check every
 # dependency again. Clippy skips optimisations, so the release build uses plain rustc.
-test demo conformance: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/.ci/lint
+test sim demo conformance: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/.ci/lint
 
 # The cheapest checks run first. One build produces both the tests and the binary that the black-box tests run, so that nothing is
 # compiled twice with different features.
@@ -72,6 +72,11 @@ test-long: packages vm build ## Run the long tests that make test skips (ONLY=na
 	@RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/.ci/lint ROOST_BIN=$(abspath $(RELEASE)) ROOST_LONG=1 \
 		$(STEP) "long tests" cargo nextest run $(LOCKED) --workspace --test-threads $(TESTS) \
 		--run-ignored $(if $(ALL),all,only) -- $(SKIP) $(ONLY)
+
+# The build has the same packages and compiler as `make test`, so that it reuses that build.
+sim: ## Replay a simulated run and print its trace (SEED=7), or run many and list those that fail (SEED=0..20000)
+	cargo build $(LOCKED) --workspace --bins --tests
+	@$(dir $(DEBUG))roost-sim $(or $(SEED),0..500)
 
 audit: ## Check the dependencies with cargo-deny: licences, sources, duplicates, advisories (AUDIT selects checks; advisories need the internet)
 	@cargo deny --version >/dev/null 2>&1 || { echo "make audit needs cargo-deny: cargo install --locked cargo-deny" >&2 && exit 1; }

@@ -1,0 +1,117 @@
+//! Creates a cluster's first server as `roost up` does, and adds further servers as `roost join` does.
+
+use super::{
+    daemon::Main,
+    server::{self, Layout, MANAGER_NUMBER, Server},
+    store::DurableStore,
+};
+use crate::os::{Machine, Process};
+use api::{
+    Error, Kind, Name, Result, Timestamp,
+    cluster::server::ServerSpec,
+    path,
+    spec::ClusterSpec,
+    view::{JoinRequest, JoinResponse, Token},
+};
+use http::Method;
+use serde_json::json;
+use std::{net::Ipv4Addr, rc::Rc, time::Duration};
+use wire::{
+    client::Client,
+    encryption::Keys,
+    identity::{self, Authority, Identity, Subject},
+    join_token::JoinToken,
+};
+
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
+
+fn server_name(number: u8) -> Result<Name> {
+    Name::parse("server", &format!("s{number}"))
+}
+
+/// Returns the first three bytes of the addresses of a server's pods.
+pub const fn subnet(number: u8) -> [u8; 3] {
+    [10, 0, number]
+}
+
+fn failed(error: impl ToString) -> Error {
+    Error::failed(error.to_string())
+}
+
+/// Writes a new cluster into the store, and returns the manager's server.
+pub async fn first_server(store: &Rc<DurableStore>) -> Result<Server> {
+    let (name, address) = (server_name(MANAGER_NUMBER)?, server::address(MANAGER_NUMBER).into());
+    let (authority, now) = (Authority::create("sim")?, Timestamp(base::env::now_millis()));
+    let identity = authority.issue(&Subject::Server(name.clone()), CERTIFICATE_LIFETIME, &[address])?;
+    let cluster = ClusterSpec {
+        name: Name::parse("cluster", "sim")?,
+        domain: "internal".to_owned(),
+        range: "10.0.0.0/16".parse().map_err(failed)?,
+        ipv6: None,
+        server_prefix: 24,
+        vni: 7,
+        network: Default::default(),
+        created: now,
+        key_age: None,
+        bgp: None,
+    };
+    let server = ServerSpec {
+        name: name.clone(),
+        number: MANAGER_NUMBER.into(),
+        address,
+        subnet: format!("10.0.{MANAGER_NUMBER}.0/24").parse().map_err(failed)?,
+        manager: true,
+        draining: false,
+        labels: Default::default(),
+        key_fingerprint: identity.fingerprint()?,
+        facts: server::facts(),
+        joined: now,
+        mesh: Default::default(),
+    };
+    control::bootstrap::create_cluster(&*store.open(), &cluster, &server).await?;
+    std::fs::create_dir_all(Layout::of(&name).state()).map_err(failed)?;
+    let main = manager_main(name.clone(), identity.clone(), authority, Rc::clone(store));
+    Ok(Server::new(name, MANAGER_NUMBER, identity, Some(main)))
+}
+
+fn manager_main(server: Name, identity: Identity, authority: Authority, store: Rc<DurableStore>) -> Main {
+    Box::new(move |scope| {
+        let layout = Layout::of(&server);
+        let options = Keys::load(&layout.state().join("secrets.key")).map(|secrets| control::Options {
+            server: server.clone(),
+            identity: identity.clone(),
+            authority: authority.clone(),
+            listen: (Ipv4Addr::UNSPECIFIED, path::MANAGER_PORT).into(),
+            socket: layout.socket(),
+            secrets,
+            events: layout.state().join("events"),
+            store_file: layout.state().join("store"),
+        });
+        let store = store.open();
+        Box::pin(async move {
+            let ended = control::run(options.map_err(|error| error.message)?, store, scope).await;
+            ended.map_err(|error| Error::from_chain(Kind::Failed, "the control plane ended", &error).details.join(": "))
+        })
+    })
+}
+
+/// Joins a new server to the cluster that `root` is a client of.
+pub async fn join(root: &Client, number: u8) -> Result<Server> {
+    let token: Token = root.send(Method::POST, path::TOKENS, &json!({ "uses": 1 })).await?;
+    let token: JoinToken = token.token.unwrap_or_default().parse()?;
+    let ((csr, key), name) = (identity::signing_request()?, server_name(number)?);
+    let request = JoinRequest {
+        secret: token.secret.clone(),
+        name: name.clone(),
+        address: Some(server::address(number).into()),
+        subnet: Some(format!("10.0.{number}.0/24").parse().map_err(failed)?),
+        csr,
+        facts: server::facts(),
+        labels: Default::default(),
+    };
+    // The request comes from the server's own address, or the manager would conclude that the server is behind a router.
+    let joiner = Process::new("join", &Machine::new(server::address(number)));
+    let answer: JoinResponse =
+        joiner.run(async move { Client::join(&token)?.send(Method::POST, path::JOIN, &request).await }).await?;
+    Ok(Server::new(name, number, Identity { certificate: answer.certificate, key, authority: answer.authority }, None))
+}

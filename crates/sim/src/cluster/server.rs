@@ -1,0 +1,191 @@
+//! A simulated server: a machine with fake drivers, the real `dir` volume driver and a real agent.
+
+use super::daemon::{Daemon, Main};
+use crate::os::{self, Machine, network};
+use api::{
+    Bytes, Cpu, Name,
+    cluster::server::ServerFacts,
+    path::{AGENT_PORT, MANAGER_PORT},
+    spec::ContainerKind,
+    volume::Driver,
+};
+use driver::{
+    Network as _,
+    fake::{FakeBuilder, FakeImages, FakeInspect, FakeNetwork, FakePorts, FakeRuntime},
+};
+use std::{
+    fs,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+    rc::Rc,
+    sync::Arc,
+};
+use wire::identity::Identity;
+
+/// The number of the server that runs the manager.
+pub const MANAGER_NUMBER: u8 = 1;
+
+/// Returns the address of the server with this number, from the range for documentation.
+pub const fn address(number: u8) -> Ipv4Addr {
+    Ipv4Addr::new(192, 0, 2, number)
+}
+
+/// Returns the resources and capabilities that every server has.
+pub fn facts() -> ServerFacts {
+    ServerFacts {
+        cpu: Cpu(16_000),
+        memory: Bytes(64 << 30),
+        arch: std::env::consts::ARCH.to_owned(),
+        cgroups: "v2".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        features: ["overlay", "nftables", "lxc", "bootstrap", "user namespaces"].map(str::to_owned).into(),
+        ..ServerFacts::default()
+    }
+}
+
+/// A server's fake drivers. They keep what the kernel would keep, so they outlive the agent.
+#[derive(Clone)]
+pub struct Fakes {
+    pub runtime: Arc<FakeRuntime>,
+    pub network: Arc<FakeNetwork>,
+    pub ports: Arc<FakePorts>,
+    pub images: Arc<FakeImages>,
+    pub inspect: Arc<FakeInspect>,
+    pub builder: Arc<FakeBuilder>,
+}
+
+impl Fakes {
+    fn new(directory: &Path) -> Self {
+        let (network, ports, images, builder) = Default::default();
+        let inspect = Arc::new(FakeInspect::new(&directory.join("pods")));
+        Self { runtime: Arc::new(FakeRuntime::new(ContainerKind::App)), network, ports, images, inspect, builder }
+    }
+
+    fn drivers(&self) -> agent::Drivers {
+        agent::Drivers {
+            runtimes: vec![self.runtime.clone()],
+            shared: None,
+            inspect: self.inspect.clone(),
+            network: self.network.clone(),
+            reach: self.network.clone(),
+            keys: self.network.clone(),
+            ports: self.ports.clone(),
+            images: self.images.clone(),
+            content: self.images.clone(),
+            volumes: storage::local().into_iter().filter(|driver| driver.driver() == Driver::Dir).collect(),
+            builder: self.builder.clone(),
+            backup_worker: |_| Err(api::Error::failed("this server has no backup worker")),
+            names: Arc::new(|_| {}),
+        }
+    }
+}
+
+/// The directories of one server.
+#[derive(Clone)]
+pub struct Layout(PathBuf);
+
+impl Layout {
+    pub(super) fn of(server: &Name) -> Self {
+        Self(os::directory().join(server.as_str()))
+    }
+
+    /// Returns the directory that survives a power cut.
+    pub fn state(&self) -> PathBuf {
+        self.0.join("lib")
+    }
+
+    /// Returns the directory that a power cut empties.
+    pub fn run(&self) -> PathBuf {
+        self.0.join("run")
+    }
+
+    /// Returns the path of root's API socket.
+    pub fn socket(&self) -> PathBuf {
+        self.run().join("api.sock")
+    }
+
+    pub fn volumes(&self) -> PathBuf {
+        self.agent().join(driver::volume::VOLUMES_DIR)
+    }
+
+    fn agent(&self) -> PathBuf {
+        self.state().join("agent")
+    }
+}
+
+/// One server of the cluster.
+pub struct Server {
+    pub name: Name,
+    pub machine: Rc<Machine>,
+    pub fakes: Fakes,
+    pub layout: Layout,
+    pub agent: Rc<Daemon>,
+    /// The manager, if it runs on this server.
+    pub(super) manager: Option<Rc<Daemon>>,
+}
+
+impl Server {
+    /// Creates a server that is switched off.
+    pub(super) fn new(name: Name, number: u8, identity: Identity, manager: Option<Main>) -> Self {
+        let (machine, layout) = (Machine::new(address(number)), Layout::of(&name));
+        let fakes = Fakes::new(&layout.state());
+        let manager_ip = if manager.is_some() { Ipv4Addr::LOCALHOST } else { address(MANAGER_NUMBER) };
+        let options = agent::Options {
+            server: name.clone(),
+            manager: (manager_ip, MANAGER_PORT).into(),
+            address: Some(machine.address.into()),
+            // The manager never moves, and no run lasts as long as a certificate.
+            follow: Arc::new(|_| Ok(())),
+            renewed: Arc::new(|_| Ok(())),
+            identity,
+            state_dir: layout.agent(),
+            run_dir: layout.run(),
+            listen: (Ipv4Addr::UNSPECIFIED, AGENT_PORT).into(),
+            parallel: 4,
+            facts: facts(),
+            tunnel_socket: manager.is_none().then(|| layout.socket()),
+            discovery_socket: None,
+            forget_on_refusal: true,
+        };
+        let agent = Daemon::new(format!("{name} agent"), &machine, agent_main(options, fakes.clone()));
+        let manager = manager.map(|main| Daemon::new("manager".to_owned(), &machine, main));
+        Self { name, machine, fakes, layout, agent, manager }
+    }
+
+    fn daemons(&self) -> impl Iterator<Item = &Rc<Daemon>> {
+        self.manager.iter().chain([&self.agent])
+    }
+
+    /// Cuts the power. Processes, pods and connections end without notice, and the ledger may lose what was not flushed.
+    pub fn power_off(&self) {
+        os::note(format_args!("{} loses power", self.name));
+        network::set_powered(self.machine.address, false);
+        self.daemons().for_each(|daemon| daemon.stop());
+        let runtime = &self.fakes.runtime;
+        runtime.pods().into_keys().filter(|id| runtime.pid(*id).is_some()).for_each(|id| runtime.simulate_exit(id, None));
+        self.fakes.network.clear().ok();
+        fs::remove_dir_all(self.layout.run()).ok();
+        if let Err(error) = self.machine.lose_unsynced_writes(&self.layout.agent().join("ledger")) {
+            os::fail(format!("the power cut cannot be applied to the ledger: {error}"));
+        }
+    }
+
+    /// Boots the server if it is off, and starts any of its programs that have been stopped.
+    pub fn power_on(&self) {
+        if !network::is_powered(self.machine.address) {
+            os::note(format_args!("{} boots", self.name));
+            self.machine.boot();
+            network::set_powered(self.machine.address, true);
+        }
+        self.daemons().for_each(Daemon::start);
+    }
+}
+
+fn agent_main(options: agent::Options, fakes: Fakes) -> Main {
+    Box::new(move |scope| {
+        let (callback, changed) = agent::change_channel();
+        fakes.runtime.set_changed(callback);
+        let running = agent::run(options.clone(), fakes.drivers(), changed, scope);
+        Box::pin(async move { running.await.map_err(|error| error.to_string()) })
+    })
+}

@@ -1,0 +1,93 @@
+//! A simulated machine's clocks and disk. Its files are real files below the run's directory.
+
+use super::{START_MILLIS, choose, elapsed};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    fs, io,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+    rc::Rc,
+    time::Duration,
+};
+
+/// The value of the boot clock when the first program starts, in milliseconds.
+const BOOT_MILLIS: u64 = 5_000;
+
+/// A machine with one network address.
+pub struct Machine {
+    pub address: Ipv4Addr,
+    /// How far the wall clock is ahead of the true time, in milliseconds.
+    skew: Cell<i64>,
+    booted: Cell<Duration>,
+    disk_full: Cell<bool>,
+    /// The content that each file had when it was last flushed.
+    synced: RefCell<BTreeMap<PathBuf, Vec<u8>>>,
+}
+
+impl Machine {
+    pub fn new(address: Ipv4Addr) -> Rc<Self> {
+        let booted = Cell::new(elapsed());
+        Rc::new(Self { address, skew: Cell::new(0), booted, disk_full: Cell::new(false), synced: RefCell::default() })
+    }
+
+    /// Returns the wall-clock time in milliseconds since the Unix epoch.
+    pub fn wall_millis(&self) -> u64 {
+        (START_MILLIS + elapsed().as_millis() as u64).saturating_add_signed(self.skew.get())
+    }
+
+    /// Returns the milliseconds since the machine booted.
+    pub fn boot_millis(&self) -> u64 {
+        BOOT_MILLIS + (elapsed() - self.booted.get()).as_millis() as u64
+    }
+
+    /// Sets the wall clock to the true time plus `millis`.
+    pub fn set_clock_skew(&self, millis: i64) {
+        self.skew.set(millis);
+    }
+
+    /// Restarts the boot clock.
+    pub(crate) fn boot(&self) {
+        self.booted.set(elapsed());
+    }
+
+    /// Makes the disk full, or frees it. A full disk reports no free space, and refuses the writes of the store and the ledger.
+    pub fn set_disk_full(&self, full: bool) {
+        self.disk_full.set(full);
+    }
+
+    pub fn is_disk_full(&self) -> bool {
+        self.disk_full.get()
+    }
+
+    pub(super) fn record_sync(&self, path: &Path) {
+        if let Ok(content) = fs::read(path) {
+            self.synced.borrow_mut().insert(path.to_owned(), content);
+        }
+    }
+
+    /// Does to the files below a directory what a power cut does. A file that has changed since it was last flushed keeps its
+    /// content, returns to the flushed content, or becomes empty.
+    pub(crate) fn lose_unsynced_writes(&self, directory: &Path) -> io::Result<()> {
+        let mut paths: Vec<_> = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+        paths.sort();
+        for path in paths {
+            if path.is_dir() {
+                self.lose_unsynced_writes(&path)?;
+                continue;
+            }
+            let synced = self.synced.borrow().get(&path).cloned();
+            if synced == Some(fs::read(&path)?) {
+                continue;
+            }
+            match (choose(|random| random.within(0..=2)), synced) {
+                (0, Some(content)) => fs::write(&path, content)?,
+                (0, None) => fs::remove_file(&path)?,
+                (1, _) => fs::write(&path, "")?,
+                _ => {}
+            }
+            self.record_sync(&path);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,86 @@
+//! Tests of single faults on the in-process cluster.
+
+use api::{Kind, path};
+use http::Method;
+use serde_json::{Value, json};
+use sim::{Cluster, IMAGE, KillPoint, scenario::convergence};
+use std::time::Duration;
+
+async fn add_job(cluster: &Cluster, name: &str, count: u32) -> api::Result<Value> {
+    cluster.send(Method::POST, path::JOBS, json!({ "base": IMAGE, "name": name, "count": count })).await
+}
+
+async fn converge(cluster: &Cluster) {
+    cluster.wait_until(async || convergence::check(cluster).await).await.unwrap();
+}
+
+/// Returns the process ids of the running pods of each server.
+fn pids(cluster: &Cluster) -> Vec<Vec<u32>> {
+    let running =
+        |server: &sim::cluster::Server| server.fakes.runtime.pods().values().filter_map(|(_, status)| status.pid).collect();
+    cluster.servers.iter().map(running).collect()
+}
+
+#[test]
+fn pods_keep_running_while_the_manager_and_the_agents_restart() {
+    sim::test(3, async |cluster| {
+        add_job(cluster, "web", 3).await.unwrap();
+        converge(cluster).await;
+        let before = pids(cluster);
+        cluster.manager.stop();
+        cluster.servers.iter().for_each(|server| server.agent.crash());
+        cluster.advance(Duration::from_secs(60)).await;
+        assert_eq!(cluster.get(path::JOBS).await.unwrap_err().kind, Kind::Unreachable);
+        cluster.manager.start();
+        converge(cluster).await;
+        assert_eq!((before.concat().len(), pids(cluster)), (3, before));
+    });
+}
+
+#[test]
+fn the_instances_of_a_server_without_power_move_to_the_others() {
+    sim::test(3, async |cluster| {
+        add_job(cluster, "web", 3).await.unwrap();
+        converge(cluster).await;
+        assert_eq!(pids(cluster)[2].len(), 1);
+        cluster.server(3).power_off();
+        cluster.advance(Duration::from_secs(30)).await;
+        assert_eq!(pids(cluster)[..2].concat().len(), 3);
+        cluster.server(3).power_on();
+        converge(cluster).await;
+    });
+}
+
+#[test]
+fn a_change_is_stored_only_if_the_manager_dies_after_its_commit() {
+    sim::test(1, async |cluster| {
+        for (name, point, is_stored) in [("early", KillPoint::Before, false), ("late", KillPoint::After, true)] {
+            cluster.store.kill_manager_at(1, point);
+            assert_eq!(add_job(cluster, name, 1).await.unwrap_err().kind, Kind::Unreachable);
+            converge(cluster).await;
+            assert_eq!(cluster.get(&format!("{}/{name}", path::JOBS)).await.is_ok(), is_stored, "{name}");
+        }
+    });
+}
+
+#[test]
+fn a_full_disk_refuses_changes_until_it_is_freed() {
+    sim::test(1, async |cluster| {
+        cluster.server(1).machine.set_disk_full(true);
+        assert!(add_job(cluster, "web", 1).await.is_err());
+        cluster.server(1).machine.set_disk_full(false);
+        converge(cluster).await;
+        assert_eq!(cluster.get(path::JOBS).await.unwrap(), json!([]));
+        add_job(cluster, "web", 1).await.unwrap();
+    });
+}
+
+#[test]
+fn a_token_has_the_rights_of_its_role() {
+    sim::test(1, async |cluster| {
+        let reader = cluster.client_with_token(json!({ "role": "read" })).await.unwrap();
+        assert_eq!(reader.get::<Value>(path::JOBS).await.unwrap(), json!([]));
+        let refused = reader.send::<_, Value>(Method::POST, path::JOBS, &json!({ "base": IMAGE, "count": 1 })).await;
+        assert_eq!(refused.unwrap_err().kind, Kind::NotAllowed);
+    });
+}

@@ -1,0 +1,33 @@
+//! Runs the seeded scenario through the program behind `make sim`.
+
+use std::process::Command;
+
+/// Returns whether the program succeeded, and what it printed.
+fn simulate(seeds: &str) -> (bool, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_roost-sim")).arg(seeds).output().unwrap();
+    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[test]
+fn the_same_seed_gives_the_same_trace() {
+    let mut traces = Vec::new();
+    for seed in ["1", "2", "3", "4", "5"] {
+        let ((_, first), (_, second)) = (simulate(seed), simulate(seed));
+        assert_eq!(first.lines().zip(second.lines()).find(|(a, b)| a != b), None, "seed {seed}");
+        assert!(first.contains("is acknowledged") && first.contains(" steps, digest "), "{first}");
+        assert!(!traces.contains(&first), "seed {seed} repeats another");
+        traces.push(first);
+    }
+}
+
+#[test]
+fn five_hundred_seeds_keep_the_invariants_and_converge() {
+    let (passed, output) = simulate("0..500");
+    assert!(passed && output.starts_with("0 of 500 seeds failed"), "{output}");
+}
+
+#[test]
+fn a_bad_seed_is_refused() {
+    let (passed, output) = simulate("many");
+    assert!(!passed && output.contains("give a seed such as 7"), "{output}");
+}
