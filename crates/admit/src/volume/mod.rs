@@ -6,6 +6,7 @@ pub mod settings;
 use super::{container, mounts::check_not_deleting};
 use api::{
     Bytes, ClusterState, Error, Name, Result, Timestamp,
+    assignment::sections::VOLUMES,
     cluster::server::Liveness,
     object::{ObjectKind, ObjectMeta, ObjectRef},
     view::VolumeView,
@@ -51,11 +52,13 @@ pub fn views_named(state: &ClusterState, name: &str) -> Vec<VolumeView> {
         .collect()
 }
 
-/// Derives the metadata of a volume without a record from that of its server. Agents report only the names of their volumes, so
-/// such a volume has its server's creation time, and gets the same UID if it is deleted and mounted there again.
+/// Derives the metadata of a volume without a record from that of its server, and from the creation time that the server
+/// reports for it. The server's own creation time stands in if it reports none.
 fn derived_metadata(state: &ClusterState, name: &str, server: &Name) -> Option<ObjectMeta> {
     let owner = state.metadata_of(&ObjectRef::new(ObjectKind::Server, server))?;
-    Some(owner.child(&ObjectRef::new(ObjectKind::Volume, name), owner.created, 0))
+    let reported = state.reports.get(server).and_then(|report| report.sections.get(VOLUMES)?.observed.get(name)?.as_u64());
+    let created = reported.map_or(owner.created, Timestamp);
+    Some(owner.child(&ObjectRef::new(ObjectKind::Volume, name), created, created.0))
 }
 
 /// Finds the volume with this name, optionally on one server. Fails if the name is ambiguous.

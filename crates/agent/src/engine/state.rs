@@ -20,7 +20,10 @@ use api::{
     assignment::Assignment,
     network::dataplane::{Dataplane, Segment},
     plan::{Lease, Wanted},
-    primitives::name::{InstanceId, Name},
+    primitives::{
+        name::{InstanceId, Name},
+        quantity::Timestamp,
+    },
     report::{Phase, ServerUsage},
     spec::ContainerKind,
     volume::AssignedVolume,
@@ -50,6 +53,8 @@ pub struct State {
     pub unwritten: bool,
     /// The server's latest measured resource usage.
     pub usage: ServerUsage,
+    /// When each volume in `usage` was created, if its file system records that.
+    pub volumes_created: BTreeMap<String, Timestamp>,
     /// The order in which pods start after the server has booted.
     pub boot: Vec<BootEntry>,
     /// The health checks of the services that pods register in service discovery.

@@ -29,9 +29,16 @@ pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
     let mut before = Ticks::default();
     loop {
         let state_dir = ctx.state_dir.clone();
-        let (usage, ticks) = Scope::blocking(move || read_server_usage(&state_dir, before)).await?;
+        let measure = move || {
+            let (usage, ticks) = read_server_usage(&state_dir, before);
+            (volumes::creation_times(&state_dir.join(volumes::VOLUMES_DIR), &usage.volumes), usage, ticks)
+        };
+        let (created, usage, ticks) = Scope::blocking(measure).await?;
         before = ticks;
-        ctx.lock().usage = usage;
+        {
+            let mut state = ctx.lock();
+            (state.usage, state.volumes_created) = (usage, created);
+        }
         update_oom_kills(&ctx).await?;
         ctx.dirty.wake();
         tokio::time::sleep_until(base::env::next_tick(MEASURE_INTERVAL)).await;

@@ -1,4 +1,7 @@
 //! The section for this server's role for each volume, such as holding the live data or keeping a copy.
+//!
+//! Its observed value maps the name of each volume on the server to its creation time. The manager derives the UID of a volume
+//! without a record from that time.
 
 use crate::{
     engine::{
@@ -14,6 +17,7 @@ use api::{
 };
 use base::supervise::Scope;
 use futures_util::{FutureExt as _, future::BoxFuture};
+use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -45,7 +49,8 @@ impl Section for Volumes {
         report.problems.extend(known.values().filter_map(|volume| volume.failure.clone()));
         let mut assigned = state.assignment.iter().flat_map(|assignment| &assignment.volumes);
         let is_applied = assigned.all(|(name, told)| known.get(name).is_some_and(|volume| volume.applied.as_ref() == Some(told)));
-        Status::from(if is_applied { Progress::Applied } else { Progress::Pending })
+        let observed = if state.volumes_created.is_empty() { Value::Null } else { json!(state.volumes_created) };
+        Status { progress: if is_applied { Progress::Applied } else { Progress::Pending }, observed }
     }
 }
 

@@ -22,7 +22,10 @@ use crate::{
     pod::run_spec,
 };
 use api::{
-    primitives::name::{InstanceId, Name},
+    primitives::{
+        name::{InstanceId, Name},
+        quantity::Timestamp,
+    },
     spec::{ContainerTemplate, Mount, PodTemplate},
     volume::Role,
 };
@@ -35,12 +38,13 @@ use nix::{
     fcntl::{AT_FDCWD, OFlag, RenameFlags, renameat2},
 };
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     ffi::OsString,
     fs::{self, File},
     io,
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
+    time::UNIX_EPOCH,
 };
 use store::VolumeStore;
 
@@ -56,10 +60,23 @@ pub fn names(volumes: &Path) -> BTreeSet<String> {
         .collect()
 }
 
+/// Returns the birth time of each of these volumes' directories. A file system that records none gives an empty result.
+pub fn creation_times(volumes: &Path, names: &BTreeSet<String>) -> BTreeMap<String, Timestamp> {
+    let created = |name: &String| {
+        // A shared volume is a link, and following it could block on a share that is down.
+        let born = fs::symlink_metadata(volumes.join(name)).ok()?.created().ok()?;
+        Some((name.clone(), Timestamp(u64::try_from(born.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok()?)))
+    };
+    names.iter().filter_map(created).collect()
+}
+
 /// Rescans the volumes directory and updates the list of volumes in the agent's report.
 pub fn report(ctx: &AgentContext) {
     let names = names(&ctx.volumes);
-    ctx.lock().usage.volumes = names;
+    let created = creation_times(&ctx.volumes, &names);
+    let mut state = ctx.lock();
+    (state.usage.volumes, state.volumes_created) = (names, created);
+    drop(state);
     ctx.dirty.wake();
     ctx.storage.wake();
 }
@@ -252,6 +269,23 @@ mod tests {
         let mut names: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         names.sort();
         names
+    }
+
+    #[test]
+    fn a_volume_keeps_its_creation_time_until_it_is_created_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let volume = folder.path().join("data");
+        let scan = || creation_times(folder.path(), &super::names(folder.path())).remove("data");
+        fs::create_dir(&volume).unwrap();
+        let first = scan();
+        assert_eq!(first.is_some(), volume.metadata().unwrap().created().is_ok());
+        // The kernel takes file times from a clock that advances once per tick.
+        std::thread::sleep(std::time::Duration::from_millis(25));
+        fs::write(volume.join("file"), "text").unwrap();
+        assert_eq!(scan(), first);
+        fs::remove_dir_all(&volume).unwrap();
+        fs::create_dir(&volume).unwrap();
+        assert_eq!(scan() > first, first.is_some());
     }
 
     #[test]

@@ -38,7 +38,10 @@ impl Objects {
     /// Returns the metadata of one object, which may be one that is not stored, such as a job's instance.
     pub fn get(&self, actor: &Actor, object: &ObjectRef) -> Result<ObjectMeta> {
         let (filter, cached) = (Filter::new(actor, &[object.kind])?, self.cluster.cached());
-        let found = cached.state.find_metadata(&with_full_name(&cached.state, object));
+        let found = match mounted_volume(&cached.state, object)? {
+            Some(metadata) => Ok(metadata),
+            None => cached.state.find_metadata(&with_full_name(&cached.state, object)),
+        };
         match found {
             Ok(metadata) if filter.accepts(&cached, &metadata) => Ok(metadata),
             Err(error) if object.kind != ObjectKind::Operation => Err(error),
@@ -52,6 +55,9 @@ impl Objects {
         actor.may(Verb::Administer)?;
         let changed = self.cluster.transact(actor, dry_run, |txn| {
             let object = with_full_name(&txn.state(), object);
+            if let Some(owner) = mounted_volume(&txn.state(), &object)?.and_then(|metadata| metadata.owner) {
+                return Err(Error::conflict(format!("{object} has its metadata from {owner}, and it cannot be changed")));
+            }
             edit::stage_patch(txn, &object, patch)?;
             let line =
                 if txn.has_writes() { format!("change the metadata of {object}") } else { format!("{object} needs no change") };
@@ -60,6 +66,19 @@ impl Objects {
         });
         changed.await
     }
+}
+
+/// Returns the metadata of a volume that has no record, because a mount created it. Returns `None` for any other object.
+fn mounted_volume(state: &ClusterState, object: &ObjectRef) -> Result<Option<ObjectMeta>> {
+    if object.kind != ObjectKind::Volume || state.volumes.contains_key(&object.name) {
+        return Ok(None);
+    }
+    let mut views = admit::volume::views_named(state, &object.name);
+    if views.len() > 1 {
+        return Err(Error::conflict(format!("several servers have a {object}, each with its own metadata"))
+            .hint(format!("see: roost volume show {} --server <server>", object.name)));
+    }
+    Ok(views.pop().and_then(|view| view.metadata))
 }
 
 /// Completes an image's name, which users may write without its tag. Returns any other reference unchanged.

@@ -202,3 +202,23 @@ async fn a_reader_that_falls_behind_gets_an_error_and_cannot_resume() {
     assert!(lines.next().await.is_none());
     assert_eq!(objects.changes(&Actor::ROOT, from, &[]).err().unwrap().reason, Some(Reason::RevisionTooOld));
 }
+
+#[tokio::test]
+async fn a_volume_that_a_mount_created_is_an_object_with_a_new_uid_each_time() {
+    let objects = objects().await;
+    let report = |server: &str, created: u64| {
+        objects.cluster.cache().update(|cached| {
+            let report = std::sync::Arc::make_mut(cached.state.reports.get_mut(server).unwrap());
+            report.usage.volumes.insert("mounted".to_owned());
+            report.sections.entry(api::assignment::sections::VOLUMES.to_owned()).or_default().observed =
+                json!({"mounted": created});
+        });
+        objects.get(&Actor::ROOT, &object("volume/mounted"))
+    };
+    assert_eq!(objects.get(&Actor::ROOT, &object("volume/mounted")).unwrap_err().kind, Kind::NotFound);
+    let (first, same, second) = (report("s1", 5).unwrap(), report("s1", 5).unwrap(), report("s1", 6).unwrap());
+    assert_eq!((first.created.0, second.created.0, &first), (5, 6, &same));
+    assert_ne!(first.uid, second.uid);
+    assert_eq!(patch(&objects, "volume/mounted", json!({"labels": {"a": "b"}})).await.unwrap_err().kind, Kind::Conflict);
+    assert_eq!(report("s2", 7).unwrap_err().kind, Kind::Conflict);
+}
