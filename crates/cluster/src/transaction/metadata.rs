@@ -6,6 +6,7 @@ use api::{
     Error, Name, Result,
     cluster::app::AppRecord,
     object::{ObjectKind, ObjectMeta, ObjectRef, Uid},
+    volume::Volume,
 };
 use std::sync::Arc;
 
@@ -72,6 +73,11 @@ fn own_generation(cached: &CachedState, object: &ObjectRef) -> Option<u64> {
     cached.state.records.get(kind, &object.parsed_name()?).map(|record| record.generation)
 }
 
+/// Returns a volume without the times of its copies. Every round of replication changes them, and they are not part of its version.
+fn without_copy_times(volume: &Arc<Volume>) -> Volume {
+    Volume { copies: volume.copies.keys().map(|server| (server.clone(), None)).collect(), ..Volume::clone(volume) }
+}
+
 /// Whether an object is the same in both states.
 fn is_same(before: &CachedState, after: &CachedState, object: &ObjectRef) -> bool {
     let (old, new, name) = (&before.state, &after.state, object.name.as_str());
@@ -81,7 +87,7 @@ fn is_same(before: &CachedState, after: &CachedState, object: &ObjectRef) -> boo
         ObjectKind::Job => old.jobs.get(name) == new.jobs.get(name),
         ObjectKind::Container => old.containers.get(name) == new.containers.get(name),
         ObjectKind::Image => old.images.get(name) == new.images.get(name),
-        ObjectKind::Volume => old.volumes.get(name) == new.volumes.get(name),
+        ObjectKind::Volume => old.volumes.get(name).map(without_copy_times) == new.volumes.get(name).map(without_copy_times),
         ObjectKind::App => old.apps.get(name) == new.apps.get(name),
         ObjectKind::Operation => before.operations.get(name) == after.operations.get(name),
         // What a token grants never changes. Only its uses are counted.

@@ -156,3 +156,16 @@ async fn a_volume_without_a_record_has_metadata_from_its_server() {
     assert_eq!(owners, [None, Some("s1"), Some("s2")]);
     assert_ne!(all[1].uid, all[2].uid);
 }
+
+#[tokio::test]
+async fn a_round_of_replication_is_not_a_new_version_of_the_volume() {
+    let manager = Manager::with(Volume { copies: [(name("s2"), None)].into(), ..on_s1() }).await;
+    let (cluster, taken) = (&manager.cluster, Some(api::Timestamp(7)));
+    let (metadata, from) = (|| cluster.state().metadata_of(&super::volume_ref("data")).unwrap(), cluster.state().revision);
+    let before = metadata();
+    manager.volumes.edit("data", 1, |_, volume| volume.copies.values_mut().for_each(|copy| *copy = taken)).await.unwrap();
+    assert_eq!(cluster.state().volumes["data"].copies[&name("s2")], taken);
+    assert_eq!((&metadata(), cluster.feed().after(from).unwrap().0.len()), (&before, 0));
+    manager.volumes.edit("data", 1, |_, volume| volume.copies.clear()).await.unwrap();
+    assert_eq!((metadata().generation, cluster.feed().after(from).unwrap().0.len()), (before.generation + 1, 1));
+}
