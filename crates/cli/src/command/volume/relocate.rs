@@ -4,20 +4,25 @@ pub use super::args::{MoveArgs, WaitFlags};
 
 use super::{
     args::{FailoverArgs, SetArgs},
-    fetch_details, send_change, volume_path,
+    fetch_details, send_change, send_long_request, volume_path,
 };
 use crate::{
-    client::change::Route,
+    client::{
+        change::{Route, send_dry_run},
+        operation,
+    },
     output::message,
     progress::{self, ProgressLine, WaitState},
 };
 use api::{
-    Error, Kind, Name, Result, Span, path,
+    Error, Kind, Name, Result, Span,
+    operation::{OperationView, StepState},
+    path,
     report::Phase,
-    view::{ContainerView, VolumeView},
+    view::{ChangeSummary, ContainerView, VolumeView},
     volume::request::{FailOver, MoveVolume, VolumeDetails, VolumeSettings},
 };
-use std::time::Duration;
+use std::{convert::Infallible, sync::OnceLock, time::Duration};
 use tokio::time::{sleep, timeout};
 use wire::client::Client;
 
@@ -106,6 +111,80 @@ fn pending_until_ready(now: &VolumeDetails) -> Option<String> {
     (!now.ready).then(|| "starting".to_owned())
 }
 
+/// A move that the manager has accepted.
+struct StartedMove<'a> {
+    volume: &'a str,
+    to: &'a Name,
+    /// The id of the move's operation. There is none if nothing has to be copied, or if the manager is of an earlier version.
+    operation: Option<String>,
+}
+
+impl StartedMove<'_> {
+    /// Waits for the operation's verdict, and then until the target has the volume ready. The volume is polled meanwhile, because
+    /// its details have the problems to print.
+    async fn wait(&self, client: &Client, limit: Span) -> Result<()> {
+        let verdict = OnceLock::new();
+        let pending = |now: &VolumeDetails| match verdict.get() {
+            Some(Err(_)) => None,
+            None if self.operation.is_some() => self.activity(now).or_else(|| Some("starting".to_owned())),
+            _ => self.activity(now),
+        };
+        let VolumeView { server, record, .. } = tokio::select! {
+            biased;
+            polled = poll_volume(client, self.volume, limit, pending) => polled?.view,
+            never = self.follow(client, &verdict) => match never {},
+        };
+        verdict.into_inner().unwrap_or_else(|| {
+            if server.as_ref() == Some(self.to) {
+                return Ok(());
+            }
+            let why = record.and_then(|record| record.move_error);
+            Err(self.not_moved(why.unwrap_or_else(|| Error::failed("it has failed over meanwhile"))))
+        })
+    }
+
+    /// Sets `verdict` as soon as the operation has one. Keeps trying while the manager is unreachable, and never returns.
+    async fn follow(&self, client: &Client, verdict: &OnceLock<Result<()>>) -> Infallible {
+        while let Some(id) = self.operation.as_deref().filter(|_| verdict.get().is_none()) {
+            let judge = |view: &OperationView| {
+                if let Some(outcome) = copy_outcome(view) {
+                    verdict.get_or_init(|| outcome.map_err(|why| self.not_moved(why)));
+                }
+            };
+            match operation::follow(client, id, judge).await {
+                Err(error) if error.kind == Kind::Unreachable => sleep(POLL_INTERVAL).await,
+                ended => _ = verdict.set(ended.map(drop)),
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Describes what is happening to the volume, or returns `None` if it is at rest.
+    fn activity(&self, now: &VolumeDetails) -> Option<String> {
+        match (&now.view.record.as_ref()?.moving, now.progress) {
+            (None, _) => pending_until_ready(now).filter(|_| now.view.server.as_ref() == Some(self.to)),
+            (Some(moving), _) if moving.pause.is_some() => Some("stopped for the last changes".to_owned()),
+            (_, Some(progress)) => Some(format!("round {}, {} of {}", progress.round, progress.done, progress.total)),
+            _ => Some(format!("preparing {}", self.to)),
+        }
+    }
+
+    fn not_moved(&self, why: Error) -> Error {
+        Error { kind: Kind::RolledBack, message: format!("volume {} was not moved to {}: {why}", self.volume, self.to), ..why }
+    }
+}
+
+/// Returns the outcome of a move's first step, which reassigns the volumes. The rest of the operation, and its undo, only clean up
+/// and may wait a long time for a lost server.
+fn copy_outcome(view: &OperationView) -> Option<Result<()>> {
+    match (view.steps.first()?.state, &view.error) {
+        (StepState::Done, _) => Some(Ok(())),
+        (StepState::Failed, Some(error)) => Some(Err(error.clone())),
+        (_, Some(_)) => Some(Err(Error::conflict("the move was cancelled"))),
+        (_, None) => None,
+    }
+}
+
 pub async fn run(client: &Client, MoveArgs { volume, server, bwlimit, skip_binds, adopt, waiting, .. }: MoveArgs) -> Result<u8> {
     let (path, began) = (volume_path(&volume, "/move", None), base::env::timer());
     let Some(to) = server else {
@@ -116,27 +195,16 @@ pub async fn run(client: &Client, MoveArgs { volume, server, bwlimit, skip_binds
         Ok(before) if before.view.server.as_ref() != Some(&to) => RunningContainers::fetch(client, before).await?,
         _ => RunningContainers(Vec::new()),
     };
-    let dry = send_change(
-        client,
-        Route::post(&path),
-        &MoveVolume { to: to.clone(), bandwidth: bwlimit, skip_binds, adopt },
-        &waiting.change,
-    )
-    .await?;
-    if dry.is_some() || waiting.detach {
-        return Ok(dry.unwrap_or_default());
+    let asked = MoveVolume { to: to.clone(), bandwidth: bwlimit, skip_binds, adopt };
+    if waiting.change.dry_run {
+        return send_dry_run(client, Route::post(&path), &asked).await;
     }
-    let judge = |now: &VolumeDetails| match (&now.view.record.as_ref()?.moving, now.progress) {
-        (None, _) => pending_until_ready(now).filter(|_| now.view.server.as_ref() == Some(&to)),
-        (Some(moving), _) if moving.pause.is_some() => Some("stopped for the last changes".to_owned()),
-        (_, Some(progress)) => Some(format!("round {}, {} of {}", progress.round, progress.done, progress.total)),
-        _ => Some(format!("preparing {to}")),
-    };
-    let VolumeView { server, record, .. } = poll_volume(client, &volume, waiting.timeout, judge).await?.view;
-    if server.as_ref() != Some(&to) {
-        let why = record.and_then(|record| record.move_error).unwrap_or(Error::failed("it has failed over meanwhile"));
-        return Err(Error { kind: Kind::RolledBack, message: format!("volume {volume} was not moved to {to}: {why}"), ..why });
+    let started: ChangeSummary = send_long_request(client, Route::post(&path), &asked).await?;
+    message::warnings(&started);
+    if waiting.detach {
+        return Ok(0);
     }
+    StartedMove { volume: &volume, to: &to, operation: started.operation }.wait(client, waiting.timeout).await?;
     message::done(&format!("volume {volume} is on {to}   {:.1} s", began.elapsed().as_secs_f32()));
     running.wait_for_restart(client).await
 }
@@ -187,4 +255,29 @@ pub async fn fail_over(client: &Client, FailoverArgs { volume, accept_loss, wait
         message::done(&format!("volume {volume} is on {}", crate::output::or_dash(holder)));
     }
     Ok(dry.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn outcome(step: &str, error: Option<&str>) -> Option<Result<(), String>> {
+        let view = json!({
+            "id": "0a", "kind": "volume_move", "target": {"kind": "volume", "name": "data"}, "description": "", "actor": "root",
+            "state": if error.is_some() { "undoing" } else { "running" }, "started": 1, "error": error.map(Error::failed),
+            "steps": [{"name": "copy", "state": step}, {"name": "finish", "state": "pending"}],
+        });
+        copy_outcome(&serde_json::from_value(view).unwrap()).map(|outcome| outcome.map_err(|error| error.message))
+    }
+
+    #[test]
+    fn a_move_has_its_verdict_before_it_has_cleaned_up() {
+        assert_eq!(outcome("running", None), None);
+        assert_eq!(outcome("done", None), Some(Ok(())));
+        assert_eq!(outcome("failed", Some("the disk is full")), Some(Err("the disk is full".to_owned())));
+        for step in ["running", "undone"] {
+            assert_eq!(outcome(step, Some("cancelled by root")), Some(Err("the move was cancelled".to_owned())));
+        }
+    }
 }
