@@ -116,6 +116,11 @@ async fn run_operation(client: &Client, args: &OperationArgs, verb: &str, body: 
     if args.change.dry_run {
         return send_dry_run(client, Route::post(&path), body).await;
     }
+    let before = wait::fetch_status(client, &args.name).await?;
     let started: ChangeSummary = client.send(Method::POST, &path, body).await?;
-    if args.detach { Ok(0) } else { wait::for_operation(client, &args.name, started.operation).await }
+    match started.operation {
+        _ if args.detach => Ok(0),
+        Some(id) => wait::for_operation(client, &args.name, &id).await,
+        None => wait::for_new_status(client, &args.name, &before).await,
+    }
 }

@@ -36,9 +36,8 @@ impl Progress {
 }
 
 /// Follows the operation of a backup run, test restore or restore, and prints its outcomes.
-pub async fn for_operation(client: &Client, name: &Name, id: Option<String>) -> Result<u8> {
-    let unknown = || Error::failed(format!("the manager names no operation for backup {name}")).hint("see: roost backup list");
-    let view = unless_interrupted(name, follow(client, &id.ok_or_else(unknown)?)).await?;
+pub async fn for_operation(client: &Client, name: &Name, id: &str) -> Result<u8> {
+    let view = unless_interrupted(name, follow(client, id)).await?;
     let outcomes = view.result.and_then(|result| serde_json::from_value(result.value?).ok());
     report(outcomes.unwrap_or_default())?;
     view.error.map_or(Ok(0), Err)
@@ -62,7 +61,18 @@ async fn follow(client: &Client, id: &str) -> Result<OperationView> {
 
 /// Waits until the scheduler has run a new backup for the first time, and prints the outcomes.
 pub async fn for_first_run(client: &Client, name: &Name) -> Result<u8> {
-    report(unless_interrupted(name, poll_first_run(client, name)).await?).map(|()| 0)
+    let before = Status::default();
+    report(unless_interrupted(name, poll_outcomes(client, name, &before, true)).await?).map(|()| 0)
+}
+
+/// Waits for work that a manager of an earlier version runs without an operation, and prints the outcomes that are new since the
+/// status `before`.
+pub async fn for_new_status(client: &Client, name: &Name, before: &Status) -> Result<u8> {
+    let outcomes = unless_interrupted(name, poll_outcomes(client, name, before, false)).await?;
+    if outcomes.is_empty() {
+        return Err(Error::failed(format!("backup {name} was interrupted by a restart of the manager: repeat the command")));
+    }
+    report(outcomes).map(|()| 0)
 }
 
 async fn unless_interrupted<T>(name: &Name, wait: impl Future<Output = Result<T>>) -> Result<T> {
@@ -88,23 +98,38 @@ fn report(outcomes: Vec<Outcome>) -> Result<()> {
     Ok(())
 }
 
-async fn poll_first_run(client: &Client, name: &Name) -> Result<Vec<Outcome>> {
+async fn fetch_view(client: &Client, name: &Name) -> Result<BackupView> {
+    let found = client.get::<Vec<BackupView>>(STATUS).await?.into_iter().find(|view| view.name == *name);
+    found.ok_or_else(|| Error::not_found(format!("no backup {name}")).hint("see: roost backup list"))
+}
+
+pub async fn fetch_status(client: &Client, name: &Name) -> Result<Status> {
+    Ok(fetch_view(client, name).await?.status)
+}
+
+/// Polls a backup until its work has ended, and returns the outcomes that are new since the status `before`. Set `is_scheduled` if
+/// the work may not have started yet.
+async fn poll_outcomes(client: &Client, name: &Name, before: &Status, is_scheduled: bool) -> Result<Vec<Outcome>> {
     let mut progress = Progress::new();
     loop {
-        let found = client.get::<Vec<BackupView>>(STATUS).await?.into_iter().find(|view| view.name == *name);
-        let BackupView { activity, status: Status { run, proof, expiry, .. }, every, .. } =
-            found.ok_or_else(|| Error::not_found(format!("no backup {name}")).hint("see: roost backup list"))?;
+        let BackupView { activity, status, every, .. } = fetch_view(client, name).await?;
         // If the backup's interval is short, its next run may start before a poll has seen the current run finish.
-        let is_due = run.as_ref().is_some_and(|run| run.at.after(every).0 <= base::env::now_millis());
-        let is_over = expiry.is_some();
-        let outcomes: Vec<_> = [run, proof, expiry].into_iter().flatten().collect();
+        let is_due = status.run.as_ref().is_some_and(|run| run.at.after(every).0 <= base::env::now_millis());
+        let is_over = status.expiry != before.expiry || status.restore != before.restore;
+        let outcomes = new_outcomes(status, before);
         let has_failed = outcomes.iter().any(|outcome| outcome.error.is_some());
         match activity {
-            None if !outcomes.is_empty() => return Ok(outcomes),
+            None if !is_scheduled || !outcomes.is_empty() => return Ok(outcomes),
             Some(_) if is_due && (is_over || has_failed) => return Ok(outcomes),
             Some(activity) => progress.show(&activity),
             None => {}
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+fn new_outcomes(now: Status, before: &Status) -> Vec<Outcome> {
+    let pairs =
+        [(now.run, &before.run), (now.proof, &before.proof), (now.expiry, &before.expiry), (now.restore, &before.restore)];
+    pairs.into_iter().filter(|(now, before)| now != *before).filter_map(|(now, _)| now).collect()
 }
