@@ -61,6 +61,10 @@ impl Procedure for BackupRun {
     async fn run(&self, step: Step, ctx: &Context<Work>) -> Result<()> {
         if self.is_needed(step, ctx)? {
             run_step(&self.0, step, ctx).await?;
+        } else if step == Step::Prove && ctx.is_resumed() {
+            // An interrupted proof has left its containers, even if the backup has since been changed or deleted.
+            let name = ctx.data()?.backup;
+            self.0.remove_proofs(|backup| backup == name.as_str()).await?;
         }
         // Restore points still expire after an incomplete run, or a server that stays down would make them accumulate.
         let work = ctx.data()?;
