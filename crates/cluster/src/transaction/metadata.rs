@@ -73,7 +73,7 @@ fn own_generation(cached: &CachedState, object: &ObjectRef) -> Option<u64> {
     cached.state.records.get(kind, &object.parsed_name()?).map(|record| record.generation)
 }
 
-/// Returns a volume without the times of its copies. Every round of replication changes them, and they are not part of its version.
+/// Returns a volume without the times of its copies. Every round of replication changes them, so they do not count as a change.
 fn without_copy_times(volume: &Arc<Volume>) -> Volume {
     Volume { copies: volume.copies.keys().map(|server| (server.clone(), None)).collect(), ..Volume::clone(volume) }
 }

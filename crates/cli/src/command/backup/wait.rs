@@ -107,8 +107,8 @@ pub async fn fetch_status(client: &Client, name: &Name) -> Result<Status> {
     Ok(fetch_view(client, name).await?.status)
 }
 
-/// Polls a backup until its work has ended, and returns the outcomes that are new since the status `before`. Set `is_scheduled` if
-/// the work may not have started yet.
+/// Polls a backup until its work has ended, and returns the outcomes that are new since the status `before`. Set `is_scheduled`
+/// if the work may not have started yet.
 async fn poll_outcomes(client: &Client, name: &Name, before: &Status, is_scheduled: bool) -> Result<Vec<Outcome>> {
     let mut progress = Progress::new();
     loop {

@@ -174,8 +174,8 @@ impl StartedMove<'_> {
     }
 }
 
-/// Returns the outcome of a move's first step, which reassigns the volumes. The rest of the operation, and its undo, only clean up
-/// and may wait a long time for a lost server.
+/// Returns the outcome of a move's first step, which reassigns the volumes. The rest of the operation, and its undo, only clean
+/// up and may wait a long time for a lost server.
 fn copy_outcome(view: &OperationView) -> Option<Result<()>> {
     match (view.steps.first()?.state, &view.error) {
         (StepState::Done, _) => Some(Ok(())),
