@@ -28,6 +28,12 @@ impl OperationFilter {
     }
 }
 
+/// Whether an actor may read an operation. The errors and notes of a dump or restore can quote a database's rows.
+fn may_read(actor: &Actor, view: &OperationView) -> bool {
+    let quotes_data = matches!(view.kind, OperationKind::DbDump | OperationKind::DbRestore);
+    may_see(actor, &view.target) && (!quotes_data || actor.may(Verb::Secrets).is_ok())
+}
+
 /// The callers' access to operations of all kinds. Wherever a method takes an id, a unique prefix is enough. Cheap to clone.
 #[derive(Clone)]
 pub struct OperationAccess {
@@ -48,7 +54,7 @@ impl OperationAccess {
             let known: Vec<_> = OperationKind::ALL.iter().map(|kind| kind.as_str()).collect();
             return Err(Error::usage(format!("there is no such kind of operation: use one of {}", known.join(", "))));
         }
-        Ok(self.operations.list().into_iter().filter(|view| filter.matches(view) && may_see(actor, &view.target)).collect())
+        Ok(self.operations.list().into_iter().filter(|view| filter.matches(view) && may_read(actor, view)).collect())
     }
 
     pub fn get(&self, actor: &Actor, id: &str) -> Result<OperationView> {
@@ -76,8 +82,7 @@ impl OperationAccess {
     /// Returns the id of the one operation that starts with `prefix` and that the actor may see.
     fn full_id(&self, actor: &Actor, prefix: &str) -> Result<String> {
         let all = self.cluster.cached().operations;
-        let found =
-            all.iter().filter(|(id, one)| !prefix.is_empty() && id.starts_with(prefix) && may_see(actor, &one.view.target));
+        let found = all.iter().filter(|(id, one)| !prefix.is_empty() && id.starts_with(prefix) && may_read(actor, &one.view));
         let ids: Vec<&String> = found.map(|(id, _)| id).collect();
         match ids[..] {
             [id] => Ok(id.clone()),
@@ -169,6 +174,16 @@ mod tests {
         let objects = Objects::new(&access.cluster);
         assert_eq!(objects.list(&token("read"), &[ObjectKind::Operation], &Selector::default()).unwrap().objects.len(), 3);
         assert_eq!(objects.get(&token("read"), &ObjectRef::new(ObjectKind::Operation, hidden)).unwrap_err().kind, Kind::NotFound);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_restore_of_a_database_is_hidden_from_a_role_without_secrets() {
+        let scope = Scope::new();
+        let access = access(&scope).await;
+        let view = access.get(&Actor::ROOT, &start(&access, "container/web").await).unwrap();
+        let restore = OperationView { kind: OperationKind::DbRestore, ..view.clone() };
+        assert!(may_read(&token("read"), &view) && may_read(&Actor::ROOT, &restore));
+        assert!(!may_read(&token("read"), &restore));
     }
 
     #[tokio::test(start_paused = true)]
