@@ -18,7 +18,7 @@ use api::{
     spec::ContainerKind,
 };
 use base::{
-    supervise::{Scope, Signal},
+    supervise::{Scope, Signal, block_on},
     sync::IgnorePoison as _,
 };
 use driver::{image::BlobSource, runtime::Runtime};
@@ -27,7 +27,10 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
-use tokio::sync::{RwLock, Semaphore};
+use tokio::{
+    runtime::Handle,
+    sync::{RwLock, RwLockReadGuard, Semaphore},
+};
 use wire::encryption::Keys;
 
 /// The maximum number of concurrent image fetches for pods.
@@ -159,6 +162,11 @@ impl AgentContext {
     /// Locks the agent's state. Hold the lock only briefly.
     pub fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().ignore_poison()
+    }
+
+    /// Keeps image content from being removed until the guard is dropped. It blocks, so call it within [`Scope::blocking`].
+    pub fn protect_content(&self) -> RwLockReadGuard<'_, ()> {
+        block_on(&Handle::current(), self.content.read())
     }
 
     /// Locks the instances' recent usage samples. Hold the lock only briefly.

@@ -62,7 +62,7 @@ fn fetch_images(ctx: &AgentContext, id: InstanceId) -> Result<()> {
         }
         (run_spec::digests(told.template), (ctx.sources)(assignment))
     };
-    let _content = ctx.content.blocking_read();
+    let _content = ctx.protect_content();
     let images = pull(ctx, &digests, source.as_ref()).map_err(failed)?;
     ctx.lock().images.extend(images.into_iter().map(|image| (image.digest.clone(), Arc::new(image))));
     Ok(())

@@ -154,11 +154,12 @@ pub fn body_reader(scope: &Scope, body: Body) -> impl Read + Send + use<> {
         }
         let _ = sender.send(Ok(Bytes::new())).await;
     });
-    BodyReader { receiver, chunk: Bytes::new(), ended: false }
+    BodyReader { receiver, runtime: Handle::current(), chunk: Bytes::new(), ended: false }
 }
 
 struct BodyReader {
     receiver: mpsc::Receiver<io::Result<Bytes>>,
+    runtime: Handle,
     chunk: Bytes,
     ended: bool,
 }
@@ -167,7 +168,8 @@ impl Read for BodyReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.chunk.is_empty() && !self.ended {
             // An empty chunk marks the end of the body. If the channel closes without one, the body was truncated.
-            self.chunk = self.receiver.blocking_recv().unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))?;
+            let received = base::supervise::block_on(&self.runtime, self.receiver.recv());
+            self.chunk = received.unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))?;
             self.ended = self.chunk.is_empty();
         }
         let length = buffer.len().min(self.chunk.len());
@@ -185,7 +187,7 @@ struct BodyWriter {
 impl Write for BodyWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let taken = async { tokio::time::timeout(STALL_TIMEOUT, self.to.send(Ok(Bytes::copy_from_slice(bytes)))).await };
-        match self.timers.block_on(taken) {
+        match base::supervise::block_on(&self.timers, taken) {
             Ok(Ok(())) => Ok(bytes.len()),
             Ok(Err(_)) => Err(io::ErrorKind::BrokenPipe.into()),
             Err(_) => Err(stall_error("was read")),

@@ -77,7 +77,7 @@ pub(super) fn copy_from_pod(ctx: &AgentContext, container: PodContainer<'_>, pat
 fn copy_from_image(ctx: &AgentContext, container: &ContainerTemplate, path: &str, into: &Path) -> Result<(), DriverError> {
     let source = ctx.lock().assignment.as_ref().map(|assignment| (ctx.sources)(assignment));
     let source = source.ok_or_else(|| DriverError::retryable("this server has no assignment yet"))?;
-    let _content = ctx.content.blocking_read();
+    let _content = ctx.protect_content();
     let images = pull(ctx, container.image.digest.as_slice(), source.as_ref())?;
     images.iter().try_for_each(|image| ctx.drivers.builder.copy_out(&image.layers, path, into))
 }

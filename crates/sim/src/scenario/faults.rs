@@ -52,7 +52,7 @@ pub async fn run(cluster: &Cluster, random: &Random, count: u64, period: Duratio
     let faults = (0..count).filter_map(|_| random.pick(&kinds)).map(|fault| async move {
         sleep(random.millis(0..=period.as_millis() as u64)).await;
         // Most faults are short. A long one outlasts the timeouts of connections and leases.
-        let length = if random.chance(20) { random.millis(8_000..=20_000) } else { random.millis(10..=4_000) };
+        let length = if random.chance(20) { random.millis(5_000..=13_000) } else { random.millis(10..=2_500) };
         let server = random.within(1..=cluster.servers.len() as u64) as usize;
         Injection { cluster, random, server, length }.inject(*fault).await;
     });

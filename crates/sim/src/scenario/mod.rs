@@ -11,10 +11,20 @@ use crate::{
     os::{self, Trace},
     random::Random,
 };
-use std::{io, time::Duration};
+use std::{io, ops::RangeInclusive, time::Duration};
 
-/// The time within which the requests are sent and the faults begin.
-const ACTIVE_PERIOD: Duration = Duration::from_secs(10);
+/// The size of a run.
+struct Size {
+    requests: RangeInclusive<u64>,
+    faults: RangeInclusive<u64>,
+    /// The time within which the requests are sent and the faults begin.
+    period: Duration,
+}
+
+/// Most runs are small, because a run's cost grows faster than its number of objects, and short traces are easier to read.
+const SMALL: Size = Size { requests: 4..=10, faults: 1..=4, period: Duration::from_secs(2) };
+const LARGE: Size = Size { requests: 15..=30, faults: 3..=8, period: Duration::from_secs(10) };
+const LARGE_PERCENT: u64 = 5;
 
 /// Runs the scenario of one seed. The run has passed if the trace has no failures.
 ///
@@ -29,9 +39,10 @@ async fn play(seed: u64) -> api::Result<()> {
     let seeds = Random::new(!seed);
     let (requests, faults) = (Random::new(seeds.bits()), Random::new(seeds.bits()));
     let cluster = Cluster::start(seeds.within(2..=3) as u8).await?;
+    let size = if seeds.chance(LARGE_PERCENT) { LARGE } else { SMALL };
     tokio::join!(
-        workload::run(&cluster, &requests, seeds.within(10..=30), ACTIVE_PERIOD),
-        faults::run(&cluster, &faults, seeds.within(1..=6), ACTIVE_PERIOD),
+        workload::run(&cluster, &requests, seeds.within(size.requests), size.period),
+        faults::run(&cluster, &faults, seeds.within(size.faults), size.period),
     );
     os::note("the faults have ended");
     match cluster.wait_until(async || convergence::check(&cluster).await).await {

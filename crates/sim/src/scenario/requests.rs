@@ -43,10 +43,37 @@ impl Request {
     }
 }
 
+type Choice = fn(&Chooser<'_>) -> Option<Request>;
+
+/// The kinds of request that a run concentrates on. A short run reaches deeper states if its requests concern the same objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Focus {
+    Volumes,
+    Jobs,
+    Everything,
+}
+
+/// Each kind of request, with its weight under each [`Focus`].
+const CHOICES: [([usize; 3], Choice); 12] = [
+    ([5, 2, 6], |chooser| Some(chooser.create_container())),
+    ([0, 4, 3], |chooser| Some(chooser.create_job())),
+    ([1, 0, 3], |chooser| Some(chooser.create_volume())),
+    ([0, 1, 2], |chooser| Some(chooser.put_config())),
+    ([0, 1, 2], |chooser| Some(chooser.put_secret())),
+    ([0, 1, 1], |chooser| Some(chooser.create_network())),
+    ([0, 4, 3], |chooser| chooser.scale()),
+    ([0, 4, 3], |chooser| chooser.upgrade()),
+    ([2, 0, 3], |chooser| chooser.set_power()),
+    ([5, 0, 3], |chooser| chooser.move_volume()),
+    ([1, 0, 1], |chooser| chooser.snapshot()),
+    ([4, 4, 5], |chooser| chooser.delete()),
+];
+
 /// What the choice of one request depends on.
 pub struct Chooser<'a> {
     pub random: &'a Random,
     pub known: &'a Expectations,
+    pub focus: Focus,
     pub servers: usize,
     /// A number that no other request has, for new names and values.
     pub serial: u64,
@@ -55,20 +82,12 @@ pub struct Chooser<'a> {
 impl Chooser<'_> {
     /// Returns a request, or `None` if the chosen kind needs an object that does not exist.
     pub fn choose(&self) -> Option<Request> {
-        match self.random.within(0..=99) {
-            0..=17 => Some(self.create_container()),
-            18..=27 => Some(self.create_job()),
-            28..=37 => Some(self.create_volume()),
-            38..=43 => Some(self.put_config()),
-            44..=47 => Some(self.put_secret()),
-            48..=50 => Some(self.create_network()),
-            51..=59 => self.scale(),
-            60..=67 => self.upgrade(),
-            68..=75 => self.set_power(),
-            76..=84 => self.move_volume(),
-            85..=87 => self.snapshot(),
-            _ => self.delete(),
+        if self.focus == Focus::Volumes && self.known.existing(VOLUMES).is_empty() {
+            return Some(self.create_volume());
         }
+        let weighted =
+            CHOICES.into_iter().flat_map(|(weights, choice)| std::iter::repeat_n(choice, weights[self.focus as usize]));
+        self.random.pick(weighted)?(self)
     }
 
     fn existing(&self, prefix: &str) -> Option<String> {
@@ -103,7 +122,7 @@ impl Chooser<'_> {
     }
 
     fn create_container(&self) -> Request {
-        let (name, template) = (format!("c{}", self.serial), self.template(self.sometimes(70, VOLUMES)));
+        let (name, template) = (format!("c{}", self.serial), self.template(self.sometimes(85, VOLUMES)));
         let spec = json!({ "name": name, "template": template, "power": "on", "created": 0 });
         Request::new(Method::POST, path::CONTAINERS.to_owned(), json!({ "spec": spec })).sets(CONTAINERS, &name, json!("on"))
     }
@@ -118,7 +137,7 @@ impl Chooser<'_> {
     fn create_volume(&self) -> Request {
         let name = format!("v{}", self.serial);
         let settings =
-            if self.servers > 1 && self.random.chance(40) { json!({ "copies": 2, "lease": 6_000 }) } else { json!({}) };
+            if self.servers > 1 && self.random.chance(50) { json!({ "copies": 2, "lease": 3_000 }) } else { json!({}) };
         let body = json!({ "name": name, "server": self.server(), "settings": settings });
         Request::new(Method::POST, path::VOLUMES.to_owned(), body).sets(VOLUMES, &name, json!(name))
     }

@@ -2,7 +2,7 @@
 
 use super::{
     expectations::{Expectations, Outcome},
-    requests::{Chooser, Request},
+    requests::{Chooser, Focus, Request},
 };
 use crate::{cluster::Cluster, os, random::Random};
 use api::Kind;
@@ -25,7 +25,8 @@ pub async fn run(cluster: &Cluster, random: &Random, count: u64, period: Duratio
     let observed = Rc::clone(&known);
     cluster.store.observe(Box::new(move |store, keys| keys.iter().for_each(|key| observed.borrow().check(store, key))));
     let clients = cluster.servers.iter().map(|server| Client::unix(server.layout.socket()).with_timeout(REQUEST_TIMEOUT));
-    let workload = Workload { cluster, random, known: &known, clients: clients.collect() };
+    let focus = random.pick([Focus::Volumes, Focus::Jobs, Focus::Everything]).unwrap_or(Focus::Everything);
+    let workload = Workload { cluster, random, focus, known: &known, clients: clients.collect() };
     let mut delay = Duration::ZERO;
     let delays = (0..count).map(|_| {
         if !random.chance(SIMULTANEOUS_PERCENT) {
@@ -39,6 +40,7 @@ pub async fn run(cluster: &Cluster, random: &Random, count: u64, period: Duratio
 struct Workload<'a> {
     cluster: &'a Cluster,
     random: &'a Random,
+    focus: Focus,
     known: &'a RefCell<Expectations>,
     clients: Vec<Client>,
 }
@@ -61,7 +63,8 @@ impl Workload<'_> {
 
     fn choose(&self, serial: u64) -> Option<Request> {
         const ATTEMPTS: usize = 4;
-        let chooser = Chooser { random: self.random, known: &self.known.borrow(), servers: self.clients.len(), serial };
+        let chooser =
+            Chooser { random: self.random, known: &self.known.borrow(), focus: self.focus, servers: self.clients.len(), serial };
         (0..ATTEMPTS).find_map(|_| chooser.choose())
     }
 
