@@ -8,6 +8,7 @@ use crate::{
     },
     random::Random,
 };
+use api::{cluster::store_key, volume::Volume};
 use futures_util::future::join_all;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -56,9 +57,23 @@ pub async fn run(cluster: &Cluster, random: &Random, count: u64, period: Duratio
         let server = random.within(1..=cluster.servers.len() as u64) as usize;
         Injection { cluster, random, server, length }.inject(*fault).await;
     });
-    join_all(faults).await;
+    tokio::join!(join_all(faults), lose_a_holder(cluster, random, period));
     cluster.store.cancel_kill();
     cluster.servers.iter().for_each(|server| server.power_on());
+}
+
+/// Sometimes takes away a server that holds a replicated volume, for about as long as a failover needs. Faults at random places
+/// and of random lengths rarely cause one.
+async fn lose_a_holder(cluster: &Cluster, random: &Random, period: Duration) {
+    sleep(period + random.millis(0..=1_000)).await;
+    let volumes = cluster.store.keys(store_key::VOLUMES).into_iter().filter_map(|key| cluster.store.get::<Volume>(&key));
+    let holders: Vec<_> = volumes.filter(|volume| volume.replication.is_some()).filter_map(|volume| volume.holder).collect();
+    // Nothing fails over while the manager's own server is away.
+    let server = random.pick((2..=cluster.servers.len()).filter(|number| holders.contains(&cluster.server(*number).name)));
+    let fault = random.pick([Fault::Isolation, Fault::Isolation, Fault::PowerCut]);
+    if let Some((server, fault)) = server.zip(fault).filter(|_| random.chance(70)) {
+        Injection { cluster, random, server, length: random.millis(3_000..=10_000) }.inject(fault).await;
+    }
 }
 
 /// The place and duration of one fault.

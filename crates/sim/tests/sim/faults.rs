@@ -7,7 +7,8 @@ use sim::{Cluster, IMAGE, KillPoint, scenario::convergence};
 use std::time::Duration;
 
 async fn add_job(cluster: &Cluster, name: &str, count: u32) -> api::Result<Value> {
-    cluster.send(Method::POST, path::JOBS, json!({ "base": IMAGE, "name": name, "count": count })).await
+    let template = json!({ "containers": [{ "name": "main", "image": { "name": IMAGE } }] });
+    cluster.send(Method::POST, path::JOBS, json!({ "base": IMAGE, "name": name, "count": count, "template": template })).await
 }
 
 async fn converge(cluster: &Cluster) {
@@ -47,6 +48,28 @@ fn the_instances_of_a_server_without_power_move_to_the_others() {
         cluster.advance(Duration::from_secs(30)).await;
         assert_eq!(pids(cluster)[..2].concat().len(), 3);
         cluster.server(3).power_on();
+        converge(cluster).await;
+    });
+}
+
+#[test]
+fn an_isolated_holder_stops_writing_before_its_volume_fails_over() {
+    sim::test(2, async |cluster| {
+        let volume = json!({ "name": "data", "server": "s2", "settings": { "copies": 2 } });
+        cluster.send(Method::POST, path::VOLUMES, volume).await.unwrap();
+        let mounts = json!([{ "source": "data", "target": "/data" }]);
+        let template =
+            json!({ "containers": [{ "name": "main", "image": { "name": IMAGE }, "restart": "always", "mounts": mounts }] });
+        let spec = json!({ "name": "db", "template": template, "power": "on", "created": 0 });
+        cluster.send(Method::POST, path::CONTAINERS, json!({ "spec": spec })).await.unwrap();
+        cluster.advance(Duration::from_secs(60)).await;
+        let counts = || pids(cluster).iter().map(Vec::len).collect::<Vec<_>>();
+        assert_eq!(counts(), [0, 1]);
+        cluster.set_isolated(2, true);
+        cluster.advance(Duration::from_secs(30)).await;
+        assert_eq!(counts(), [1, 0]);
+        assert_eq!(std::fs::read_to_string(cluster.server(1).layout.volumes().join("data/data")).unwrap(), "data");
+        cluster.set_isolated(2, false);
         converge(cluster).await;
     });
 }
