@@ -72,7 +72,7 @@ fn an_installation_finishes() {
 #[test]
 fn an_app_that_does_not_become_healthy_is_removed() {
     let start = async |cluster: &Cluster| install(cluster, true, 2_000).await;
-    CASE.kill_at_every_commit(assert_empty, start, async |cluster, ended| {
+    CASE.shortened().kill_at_every_commit(assert_empty, start, async |cluster, ended| {
         assert_ended(cluster, ended, OperationState::Failed).await;
         assert_empty(cluster).await;
     });

@@ -24,12 +24,14 @@ pub struct Case {
     cancelled_in: Option<&'static str>,
     cancel_delay: Duration,
     kills_from_the_start: bool,
+    points: &'static [KillPoint],
 }
 
 impl Case {
     /// Describes an operation of `kind` on a cluster of `servers` servers.
     pub const fn new(kind: OperationKind, servers: u8) -> Self {
-        Self { kind, servers, cancelled_in: None, cancel_delay: Duration::ZERO, kills_from_the_start: false }
+        let points = &[KillPoint::Before, KillPoint::After];
+        Self { kind, servers, cancelled_in: None, cancel_delay: Duration::ZERO, kills_from_the_start: false, points }
     }
 
     /// Cancels the operation as soon as `step` has started. The set-up must make that step last.
@@ -47,7 +49,13 @@ impl Case {
         Self { kills_from_the_start: true, ..self }
     }
 
-    /// Runs the operation undisturbed, and then twice for each commit, each time in a new cluster. If the undisturbed operation is
+    /// Leaves out the kills before a commit, unless `ROOST_LONG=1` is set. That halves the time, and still interrupts every step.
+    pub fn shortened(self) -> Self {
+        let is_long = std::env::var("ROOST_LONG").is_ok_and(|value| value == "1");
+        if is_long { self } else { Self { points: &[KillPoint::After], ..self } }
+    }
+
+    /// Runs the operation undisturbed, and then once for each kill, each time in a new cluster. If the undisturbed operation is
     /// undone, the kills begin at the commit that starts the undo.
     ///
     /// `start` sends the request and returns the operation's id. It is called again if the manager dies before it has stored the
@@ -85,7 +93,7 @@ impl Case {
         let last = commits.iter().rposition(|commit| commit.step.is_some()).unwrap() + 1;
         let mut spared: BTreeSet<_> = commits[first..].iter().filter_map(|commit| commit.step.clone()).collect();
         for nth in first + 1..=last + 1 {
-            for point in [KillPoint::Before, KillPoint::After] {
+            for &point in self.points {
                 let takeovers = run(Some((nth as u64, point))).into_iter().filter(|commit| commit.is_takeover);
                 spared = &spared - &takeovers.filter_map(|commit| commit.step).collect();
             }

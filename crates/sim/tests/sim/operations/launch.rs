@@ -39,7 +39,7 @@ fn a_job_is_upgraded_exactly_once() {
     let upgrade = json!({ "workload": { "upgrade": { "job": "web", "request": { "image": NEW_IMAGE, "monitor": 0 } } } });
     let start = async |cluster: &Cluster| request(cluster, Method::POST, LaunchRequest::PATH, upgrade.clone()).await;
     let set_up = async |cluster: &Cluster| add_job(cluster, "web", 1).await;
-    CASE.kill_at_every_commit(set_up, start, async |cluster, ended| {
+    CASE.shortened().kill_at_every_commit(set_up, start, async |cluster, ended| {
         assert_ended(cluster, ended, OperationState::Succeeded).await;
         let job: JobView = cluster.root.get("/v1/jobs/web").await.unwrap();
         assert_eq!((job.spec.revision, job.instances[0].image.as_str()), (2, NEW_IMAGE));

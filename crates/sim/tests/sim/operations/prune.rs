@@ -67,7 +67,7 @@ fn a_cancelled_prune_reports_what_it_has_removed() {
         set_up(cluster).await;
         cluster.server(2).agent.pause();
     };
-    let case = Case::new(OperationKind::Prune, 2).cancelled_in("images").after(Duration::from_millis(200));
+    let case = Case::new(OperationKind::Prune, 2).shortened().cancelled_in("images").after(Duration::from_millis(200));
     case.kill_at_every_commit(set_up, start, async |cluster, ended| {
         assert_eq!(ended.state, OperationState::Cancelled);
         let line = |step| format!("step {step} could not be undone: it has removed 1 of the {step}");

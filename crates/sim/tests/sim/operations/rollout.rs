@@ -47,7 +47,7 @@ fn a_rollout_finishes() {
 fn a_broken_version_is_rolled_back() {
     let start = async |cluster: &Cluster| upgrade(cluster, BROKEN_VARIABLE, 200).await;
     // The planner rolls the job back before the operation fails.
-    CASE.with_kills_from_the_start().kill_at_every_commit(set_up, start, async |cluster, ended| {
+    CASE.shortened().with_kills_from_the_start().kill_at_every_commit(set_up, start, async |cluster, ended| {
         assert_ended(cluster, ended, OperationState::Failed).await;
         assert_eq!(ended.error.as_ref().unwrap().kind, Kind::RolledBack);
         assert_pods(cluster, BROKEN_VARIABLE, false);
@@ -57,9 +57,13 @@ fn a_broken_version_is_rolled_back() {
 #[test]
 fn a_cancelled_rollout_is_rolled_back() {
     let start = async |cluster: &Cluster| upgrade(cluster, "NEW", 5_000).await;
-    CASE.cancelled_in("replace").after(Duration::from_millis(500)).kill_at_every_commit(set_up, start, async |cluster, ended| {
-        assert_ended(cluster, ended, OperationState::Cancelled).await;
-        assert_eq!(ended.error.as_ref().unwrap().kind, Kind::RolledBack);
-        assert_pods(cluster, "NEW", false);
-    });
+    CASE.shortened().cancelled_in("replace").after(Duration::from_millis(500)).kill_at_every_commit(
+        set_up,
+        start,
+        async |cluster, ended| {
+            assert_ended(cluster, ended, OperationState::Cancelled).await;
+            assert_eq!(ended.error.as_ref().unwrap().kind, Kind::RolledBack);
+            assert_pods(cluster, "NEW", false);
+        },
+    );
 }

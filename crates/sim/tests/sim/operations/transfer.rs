@@ -56,7 +56,7 @@ fn a_move_finishes() {
 
 #[test]
 fn a_copy_finishes_and_its_source_keeps_running() {
-    CASE.kill_at_every_commit(set_up, start_copy, async |cluster, ended| {
+    CASE.shortened().kill_at_every_commit(set_up, start_copy, async |cluster, ended| {
         assert_ended(cluster, ended, OperationState::Succeeded).await;
         assert_transfer(cluster, "done").await;
         assert_eq!(running_pods(cluster), ["s1:db", "s2:twin"]);
@@ -73,7 +73,7 @@ fn a_move_is_undone_if_the_container_fails_on_the_target() {
         set_up(cluster).await;
         cluster.server(2).fakes.runtime.set_immediate_exit(Some(1));
     };
-    CASE.kill_at_every_commit(set_up, start_move, async |cluster, ended| {
+    CASE.shortened().kill_at_every_commit(set_up, start_move, async |cluster, ended| {
         assert_ended(cluster, ended, OperationState::Failed).await;
         assert_undone(cluster).await;
     });
@@ -85,7 +85,7 @@ fn a_cancelled_copy_is_undone() {
         set_up(cluster).await;
         cluster.server(2).fakes.runtime.faults.fail("ensure", u32::MAX, DriverError::retryable("the runtime is busy"));
     };
-    let case = CASE.cancelled_in("start").after(Duration::from_millis(100));
+    let case = CASE.shortened().cancelled_in("start").after(Duration::from_millis(100));
     case.kill_at_every_commit(set_up, start_copy, async |cluster, ended| {
         assert_ended(cluster, ended, OperationState::Cancelled).await;
         assert_undone(cluster).await;
