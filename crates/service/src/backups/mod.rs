@@ -1,7 +1,7 @@
 //! Backups: the manager schedules them and drives each step, while agents and their workers move the data.
 //!
 //! Runs, proofs (test restores) and restores are operations. Each backup, and each repository, runs one at a time. An interrupted
-//! run leaves no restore point and is still due afterwards.
+//! run leaves a whole restore point or none, and is still due afterwards.
 
 mod definitions;
 mod expire;

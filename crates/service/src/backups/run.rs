@@ -115,7 +115,9 @@ async fn run_step(backups: &Backups, step: Step, ctx: &Context<Work>) -> Result<
     }
     if step == Step::Save && ctx.is_resumed() {
         let message = format!("backup {} was interrupted by a restart of the manager: repeat the command", work.backup);
-        return Err(Error::failed(message));
+        // The manager may have died between the last snapshot and the commit that records it.
+        let unrecorded = (!work.has_written).then(|| "if it had saved a restore point, that stays in the repository".to_owned());
+        return Err(Error { details: unrecorded.into_iter().collect(), ..Error::failed(message) });
     }
     let mut result = match backups.backup_of(ctx) {
         Ok(job) => in_turn(&job, step, &mut has_written).await,
