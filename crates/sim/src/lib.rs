@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod os;
 pub mod random;
 pub mod scenario;
+pub mod stand_ins;
 
 pub use cluster::{Cluster, IMAGE, KillPoint};
 

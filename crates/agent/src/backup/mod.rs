@@ -199,7 +199,7 @@ fn own_files(ctx: &AgentContext, id: InstanceId, name: &str) -> Result<BTreeMap<
 }
 
 fn export(ctx: &Arc<AgentContext>, digest: &str, to: &Path) -> Result<()> {
-    let _content = ctx.content.blocking_read();
+    let _content = ctx.protect_content();
     let assignment = ctx.lock().assignment.clone().ok_or_else(|| Error::conflict("this server has no assignment yet"))?;
     register_image(ctx, ctx.drivers.images.ensure(digest, (ctx.sources)(&assignment).as_ref(), &|_| {}).map_err(failed)?);
     let mut file = fs::create_dir_all(to.parent().unwrap_or(to)).and_then(|()| File::create(to)).map_err(failed)?;
@@ -208,7 +208,7 @@ fn export(ctx: &Arc<AgentContext>, digest: &str, to: &Path) -> Result<()> {
 }
 
 fn import(ctx: &Arc<AgentContext>, digest: String, from: &Path) -> Result<ImageRecord> {
-    let (_content, images) = (ctx.content.blocking_read(), &ctx.drivers.images);
+    let (_content, images) = (ctx.protect_content(), &ctx.drivers.images);
     let image = match images.find(&digest).map_err(failed)? {
         Some(image) => image,
         None => images.import(&mut File::open(from).map_err(failed)?, &digest, &|_| {}).map_err(failed)?,

@@ -1,7 +1,10 @@
 //! A simulated server: a machine with fake drivers, the real `dir` volume driver and a real agent.
 
 use super::daemon::{Daemon, Main};
-use crate::os::{self, Machine, network};
+use crate::{
+    os::{self, Machine, network},
+    stand_ins::{backup_worker, database::DatabaseRuntime},
+};
 use api::{
     Bytes, Cpu, Name,
     cluster::server::ServerFacts,
@@ -63,7 +66,7 @@ impl Fakes {
 
     fn drivers(&self) -> agent::Drivers {
         agent::Drivers {
-            runtimes: vec![self.runtime.clone()],
+            runtimes: vec![Arc::new(DatabaseRuntime::new(&self.runtime))],
             shared: None,
             inspect: self.inspect.clone(),
             network: self.network.clone(),
@@ -74,7 +77,7 @@ impl Fakes {
             content: self.images.clone(),
             volumes: storage::local().into_iter().filter(|driver| driver.driver() == Driver::Dir).collect(),
             builder: self.builder.clone(),
-            backup_worker: |_| Err(api::Error::failed("this server has no backup worker")),
+            backup_worker: backup_worker::start,
             names: Arc::new(|_| {}),
         }
     }

@@ -1,0 +1,238 @@
+//! Stands in for the backup worker and restic. A repository is in memory, and every server reaches it.
+//!
+//! A snapshot has the directories and regular files that were saved, without their owners, modes and times.
+
+use crate::os::{self, Process};
+use agent::BackupWorker;
+use api::{
+    Bytes, Error, Result,
+    backup::{
+        ResticSnapshot, VolumeStats,
+        contents::{self, Contents, STATE},
+        session::{Access, DATA, Reply, Task},
+    },
+};
+use serde::Serialize;
+use serde_json::Value;
+use std::{
+    cell::RefCell,
+    collections::BTreeMap,
+    fs,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tokio::{io::DuplexStream, sync::oneshot, time::sleep};
+use wire::framing::json_channel;
+
+/// The time that each task takes. A worker that is killed within it has changed nothing.
+const TASK_TIME: Duration = Duration::from_millis(20);
+/// The size of the pipes between the agent and the worker, in bytes.
+const PIPE_BYTES: usize = 64 << 10;
+
+/// The entries below a directory, by relative path. A directory has no content.
+pub type Tree = BTreeMap<PathBuf, Option<Vec<u8>>>;
+
+/// What one `Save` task has put into a repository.
+#[derive(Clone)]
+pub struct Snapshot {
+    pub listed: ResticSnapshot,
+    pub files: Tree,
+    contents: Contents,
+    is_damaged: bool,
+}
+
+thread_local! {
+    /// The snapshots of each repository, oldest first, by location.
+    static REPOSITORIES: RefCell<BTreeMap<String, Vec<Snapshot>>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Returns the snapshots of a repository, oldest first.
+pub fn snapshots(repository: &str) -> Result<Vec<Snapshot>> {
+    with_repository(repository, |all| all.clone())
+}
+
+/// Makes the volumes in a repository's snapshots unreadable. Everything else can still be read.
+pub fn damage(repository: &str) -> Result<()> {
+    with_repository(repository, |all| all.iter_mut().for_each(|snapshot| snapshot.is_damaged = true))
+}
+
+fn with_repository<T>(location: &str, action: impl FnOnce(&mut Vec<Snapshot>) -> T) -> Result<T> {
+    let missing = || Error::not_found(format!("there is no repository in {location}"));
+    REPOSITORIES.with_borrow_mut(|all| all.get_mut(location).map(action).ok_or_else(missing))
+}
+
+/// Starts a worker on the current machine. It is an [`agent::StartBackupWorker`].
+pub fn start(scratch: &Path) -> Result<BackupWorker> {
+    let data = scratch.join(DATA);
+    fs::create_dir_all(&data).map_err(failed)?;
+    let ((agents_end, own_end), (handle, killed)) = (tokio::io::duplex(PIPE_BYTES), oneshot::channel::<()>());
+    Process::new("backup worker", &os::current().machine).spawn(async move {
+        tokio::select! {
+            biased;
+            _ = killed => {}
+            _ = serve(own_end, data) => {}
+        }
+    });
+    Ok(BackupWorker::new(agents_end, handle))
+}
+
+async fn serve(stream: DuplexStream, data: PathBuf) -> Result<()> {
+    let (mut tasks, mut replies) = json_channel::split(stream);
+    let Access { repository, .. } = tasks.receive().await?;
+    let mut worker = Worker { repository, data, sources: BTreeMap::new(), opened: None };
+    loop {
+        let task = tasks.receive().await?;
+        sleep(TASK_TIME).await;
+        replies.send(&Reply::Done(worker.run(task))).await?;
+    }
+}
+
+struct Worker {
+    repository: String,
+    /// The directory that is saved as a snapshot, or restored from one.
+    data: PathBuf,
+    /// The directories of the last `Copy` task, by item.
+    sources: BTreeMap<String, PathBuf>,
+    /// The id of the snapshot that the last `Open` task selected.
+    opened: Option<String>,
+}
+
+impl Worker {
+    fn run(&mut self, task: Task) -> Result<Value> {
+        match task {
+            Task::Create => {
+                let existing = snapshots(&self.repository).unwrap_or_default();
+                REPOSITORIES.with_borrow_mut(|all| all.insert(self.repository.clone(), existing));
+                Ok(Value::Null)
+            }
+            Task::List => encode(snapshots(&self.repository)?.into_iter().map(|one| one.listed).collect::<Vec<_>>()),
+            Task::Copy(sources) => {
+                self.sources = sources;
+                self.copy().map_err(failed).and_then(encode)
+            }
+            Task::CatchUp => self.copy().map_err(failed).and_then(encode),
+            Task::Save { host, tags, contents, state } => {
+                if let Some(state) = state {
+                    let file = (PathBuf::from(STATE), Some(encode(state)?.to_string().into_bytes()));
+                    write_tree(&Tree::from([file]), &self.data).map_err(failed)?;
+                }
+                encode(self.save(host, tags, contents)?)
+            }
+            Task::Check => snapshots(&self.repository)?.iter().try_for_each(Snapshot::check).and_then(encode),
+            Task::Open(id) => {
+                let contents = self.find(&id)?.contents;
+                self.opened = Some(id);
+                encode(contents)
+            }
+            Task::Stats(id) => encode(self.find(&id)?.stats()),
+            Task::Fetch(only) => self.fetch(only.as_deref()).and_then(|()| encode(&self.data)),
+            Task::State => serde_json::from_slice(&fs::read(self.data.join(STATE)).map_err(failed)?).map_err(failed),
+            Task::Install { item, to, .. } => replace_tree(&self.data.join(item), &to).map_err(failed).and_then(encode),
+            Task::Forget(ids) => {
+                with_repository(&self.repository, |all| all.retain(|one| !ids.contains(&one.listed.id))).and_then(encode)
+            }
+            Task::Merge { .. } => Err(Error::usage("the simulation does not restore single files")),
+        }
+    }
+
+    fn copy(&self) -> io::Result<()> {
+        self.sources.iter().try_for_each(|(item, from)| replace_tree(from, &self.data.join(item)))
+    }
+
+    fn find(&self, id: &str) -> Result<Snapshot> {
+        let found = snapshots(&self.repository)?.into_iter().find(|one| one.listed.id == id);
+        found.ok_or_else(|| Error::not_found(format!("the repository has no snapshot {id}")))
+    }
+
+    fn save(&self, hostname: String, tags: Vec<String>, contents: Contents) -> Result<String> {
+        let files = read_tree(&self.data).map_err(failed)?;
+        if let Some(gone) = contents.volumes.iter().find(|name| !files.contains_key(Path::new(&contents::volume(name)))) {
+            return Err(Error::not_found(format!("volume {gone} has vanished")));
+        }
+        let id = format!("{:08x}", u32::from_le_bytes(base::env::random_bytes()));
+        let size = ResticSnapshot::tag("size", files.values().flatten().map(Vec::len).sum::<usize>());
+        let listed = ResticSnapshot { id: id.clone(), hostname, tags };
+        let mut snapshot = Snapshot { listed, files, contents, is_damaged: false };
+        let volumes = VolumeStats::tags(&snapshot.stats());
+        snapshot.listed.tags.extend(volumes.into_iter().chain([size]));
+        with_repository(&self.repository, |all| all.push(snapshot)).map(|()| id)
+    }
+
+    fn fetch(&self, only: Option<&[String]>) -> Result<()> {
+        let mut snapshot = self.find(self.opened.as_deref().ok_or_else(|| Error::failed("no snapshot is open"))?)?;
+        snapshot.files.retain(|path, _| only.is_none_or(|items| items.iter().any(|item| path.starts_with(item))));
+        snapshot.check()?;
+        write_tree(&snapshot.files, &self.data).map_err(failed)
+    }
+}
+
+impl Snapshot {
+    fn check(&self) -> Result<()> {
+        let has_volumes = self.files.keys().any(|path| path.starts_with(contents::volume("")));
+        if self.is_damaged && has_volumes {
+            Err(Error::failed(format!("snapshot {} is damaged", self.listed.id)))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn stats(&self) -> Vec<VolumeStats> {
+        let stats = |name: &String| {
+            let own: Vec<_> = self.files.iter().filter(|(path, _)| path.starts_with(contents::volume(name))).collect();
+            let sizes: Vec<u64> = own.iter().filter_map(|(_, content)| Some(content.as_ref()?.len() as u64)).collect();
+            VolumeStats {
+                name: name.clone(),
+                size: Bytes(sizes.iter().sum()),
+                files: Some(sizes.len() as u64),
+                digest: format!("{:016x}", BuildHasherDefault::<DefaultHasher>::default().hash_one(own)),
+                born: None,
+                record: self.contents.records.get(name).copied(),
+            }
+        };
+        self.contents.volumes.iter().map(stats).collect()
+    }
+}
+
+fn failed(error: impl std::fmt::Display) -> Error {
+    Error::failed(error.to_string())
+}
+
+fn encode(value: impl Serialize) -> Result<Value> {
+    serde_json::to_value(value).map_err(failed)
+}
+
+/// Reads everything below a directory.
+pub fn read_tree(top: &Path) -> io::Result<Tree> {
+    let (mut tree, mut pending) = (Tree::new(), vec![PathBuf::new()]);
+    while let Some(directory) = pending.pop() {
+        for entry in fs::read_dir(top.join(&directory))? {
+            let path = directory.join(entry?.file_name());
+            let content = if top.join(&path).is_dir() { None } else { Some(fs::read(top.join(&path))?) };
+            pending.extend(content.is_none().then(|| path.clone()));
+            tree.insert(path, content);
+        }
+    }
+    Ok(tree)
+}
+
+fn write_tree(tree: &Tree, top: &Path) -> io::Result<()> {
+    fs::create_dir_all(top)?;
+    tree.iter().try_for_each(|(path, content)| {
+        let path = top.join(path);
+        let Some(content) = content else { return fs::create_dir_all(path) };
+        fs::create_dir_all(path.parent().unwrap_or(top)).and_then(|()| fs::write(&path, content))
+    })
+}
+
+/// Makes `to` a copy of `from`. Like the real worker, it skips a source that does not exist.
+fn replace_tree(from: &Path, to: &Path) -> io::Result<()> {
+    if !from.exists() {
+        return Ok(());
+    }
+    if to.exists() {
+        fs::remove_dir_all(to)?;
+    }
+    write_tree(&read_tree(from)?, to)
+}

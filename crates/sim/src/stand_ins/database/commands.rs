@@ -1,0 +1,80 @@
+//! The subcommands of the stand-in's control script.
+
+use super::{Data, Instance, RECEIVED_FILE, TABLE_FILE, read_json, write_json};
+use std::{fs, io, time::Duration};
+use tokio::{
+    io::{AsyncWrite, AsyncWriteExt as _},
+    time::sleep,
+};
+
+/// The time that a dump pauses halfway, and that a restore takes to verify its script.
+pub const COMMAND_TIME: Duration = Duration::from_millis(200);
+/// The text before and after a row in a dump.
+const INSERT: (&str, &str) = ("INSERT INTO t VALUES ('", "');");
+
+/// Returns a dump of these rows in the format of `mariadb-dump`.
+pub fn dump_of(rows: &[impl AsRef<str>]) -> String {
+    let inserts: String = rows.iter().flat_map(|row| [INSERT.0, row.as_ref(), INSERT.1, "\n"]).collect();
+    format!("-- MariaDB dump 10.19\nCREATE TABLE t (v TEXT);\n{inserts}-- Dump completed\n")
+}
+
+impl Instance {
+    /// Runs a subcommand. An error makes it exit with 1.
+    pub(super) async fn run(&self, arguments: &[&str], input: &str, output: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+        match arguments {
+            ["ready"] => self.open(),
+            // The stand-in has no settings or users to apply, and tells a restore nothing about itself.
+            ["apply"] | ["shell", ..] => Ok(()),
+            ["status"] => output.write_all(b"{}").await,
+            ["catch_up"] => self.catch_up(),
+            ["is_level"] => self.check_level(input),
+            ["upgrade_state"] => output.write_all(self.upgrade_state()?.as_bytes()).await,
+            ["dump", _] => {
+                let dump = dump_of(&self.data()?.rows).into_bytes();
+                let (first, second) = dump.split_at(dump.len() / 2);
+                output.write_all(first).await?;
+                sleep(COMMAND_TIME).await;
+                output.write_all(second).await
+            }
+            ["verify", _, nonce] => verify(input, nonce).await.map(drop),
+            ["restore", _, nonce] => verify(input, nonce).await.and_then(|loaded| self.commit(|rows| *rows = loaded)),
+            _ => Err(io::Error::other(format!("the stand-in has no command {arguments:?}"))),
+        }
+    }
+
+    /// Succeeds once the instance has data. A new replica copies its primary's.
+    fn open(&self) -> io::Result<()> {
+        if self.role() == "replica" && self.data().is_err() {
+            let copy = self.peers("primary").find_map(|primary| primary.data().ok());
+            copy.iter().filter(|data| data.version == self.engine.version).try_for_each(|data| self.store(data))?;
+        }
+        self.data().map(drop)
+    }
+
+    fn store(&self, data: &Data) -> io::Result<()> {
+        write_json(&self.file(TABLE_FILE), data)
+    }
+
+    fn catch_up(&self) -> io::Result<()> {
+        let Ok(received) = read_json(&self.file(RECEIVED_FILE)) else { return Ok(()) };
+        self.store(&received).and_then(|()| fs::remove_file(self.file(RECEIVED_FILE)))
+    }
+
+    /// Fails unless the replica has reached the position in an archive of the primary's position file.
+    fn check_level(&self, archive: &str) -> io::Result<()> {
+        let position = archive.split_once("position=").and_then(|(_, rest)| rest.lines().next()?.parse::<u64>().ok());
+        match (position, self.data()?.position) {
+            (Some(primary), own) if own >= primary => Ok(()),
+            (primary, own) => Err(io::Error::other(format!("the replica is at {own}, and the primary at {primary:?}"))),
+        }
+    }
+}
+
+/// Returns the rows that a script loads, if its last line has the nonce.
+async fn verify(script: &str, nonce: &str) -> io::Result<Vec<String>> {
+    if script.lines().last().is_none_or(|line| !line.contains(nonce)) {
+        return Err(io::Error::other("the dump did not arrive whole"));
+    }
+    sleep(COMMAND_TIME).await;
+    Ok(script.lines().filter_map(|line| Some(line.strip_prefix(INSERT.0)?.strip_suffix(INSERT.1)?.to_owned())).collect())
+}

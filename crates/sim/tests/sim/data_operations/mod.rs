@@ -1,0 +1,8 @@
+//! Tests that kill the manager during the operations on backups and databases, and then look at the data.
+
+mod backups;
+mod dumps;
+mod fixtures;
+mod promotion;
+mod restores;
+mod upgrades;
