@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+mod commands;
+mod data_operations;
 mod faults;
 mod operating_system;
+mod operations;
 mod seeds;

@@ -1,0 +1,111 @@
+//! Tests that an instance runs on the server that has its volumes, or waits for that server.
+
+use super::harness::{Lab, TIMEOUT, eventually, fails, host_path, ok, with_tiny, words};
+
+/// The flags and command for an idle container that stops immediately.
+const IDLE: &str = "--stop-timeout 0 -- /bin/sleep 3000";
+
+/// Runs a container with these flags, writes a file `mark` into its directory `/v` if `mark` is given, and removes the container.
+/// Returns the standard error of `roost run` without the line that reports the start.
+#[track_caller]
+fn run_once(lab: &Lab, flags: &str, mark: Option<&str>) -> String {
+    let out = ok(lab, &format!("run -d --name once {flags} tiny /bin/true"));
+    mark.into_iter().for_each(|mark| lab.write("once", "/v/mark", mark));
+    ok(lab, "rm -f once");
+    out.stderr.split_inclusive('\n').filter(|line| !line.starts_with('✓')).collect()
+}
+
+/// Runs a command line and asserts that it exits with 0 and prints `text` to standard error.
+#[track_caller]
+fn assert_prints(lab: &Lab, line: &str, text: &str) {
+    let out = ok(lab, line);
+    assert!(out.stderr.contains(text), "{out}");
+}
+
+#[test]
+fn a_job_with_a_volume_waits_for_its_server_and_has_its_data_again() {
+    with_tiny(3, |lab| {
+        ok(lab, "addjob tiny 1 --name db --on s2 --on s3 -v data:/data -- /bin/sleep 600");
+        let home = lab.job("db").instances[0].server.clone().unwrap().to_string();
+        let other = if home == "s2" { "s3" } else { "s2" };
+        lab.write("db/1", "/data/file", "mine\n");
+        let is_kept = || lab.read("db/1", "/data/file").as_deref() == Some("mine\n");
+        let out = lab.fails(&["drain", &home, "--timeout", "1s"], 6);
+        assert!(out.stderr.contains("db/1 still there"), "{out}");
+        lab.ok(&["undrain", &home]);
+        for round in 1..=if lab::is_long() { 50 } else { 3 } {
+            lab.server(&home).power_off();
+            let why = || lab.roost(&["why", "db/1"]).stdout;
+            eventually(TIMEOUT, "the instance waits for its server", || {
+                why().contains(&format!("is waiting for {home}, which has its data"))
+            });
+            assert!(why().contains(&format!("volume data is on {home}")), "{}", why());
+            assert!(lab.instances_on("db", other).is_empty(), "round {round}: the instance was started without its data");
+            lab.server(&home).power_on();
+            eventually(TIMEOUT, "it runs with its data", is_kept);
+        }
+        // During an upgrade only one instance uses the volume at a time, and the new instance sees its data.
+        lab.ok(&["upgradejob", "db", "-e", "A=1", "--monitor", "1s"]);
+        assert!(is_kept());
+        let out = lab.fails(&["job", "start-empty", "db/1"], 4);
+        assert!(out.stderr.contains("nothing has to be given up"), "{out}");
+        lab.server(&home).power_off();
+        eventually(TIMEOUT, "it is lost", || lab.roost(&["why", "db/1"]).stdout.contains("is waiting for"));
+        lab.ok(&["job", "start-empty", "db/1"]);
+        assert_eq!(lab.instances_on("db", other).len(), 1);
+        let directory = host_path(&lab.pod("db/1").unwrap(), "/data").unwrap();
+        assert_eq!(std::fs::read_dir(directory).unwrap().count(), 0);
+    });
+}
+
+#[test]
+fn of_two_volumes_with_one_name_none_is_picked_by_chance() {
+    with_tiny(2, |lab| {
+        let run = |server: &str| run_once(lab, &format!("--server {server} -v data:/data"), None);
+        assert_eq!(run("s1"), "");
+        eventually(TIMEOUT, "it is listed", || lab.ok(&["volume", "list"]).stdout.contains("data"));
+        assert_eq!(
+            (run("s1").as_str(), run("s2").trim()),
+            ("", "the data of volume data is on s1; s2 gets a new volume of that name")
+        );
+        eventually(TIMEOUT, "both are listed", || lab.ok(&["volume", "list"]).stdout.matches("data").count() == 2);
+        assert!(lab.fails(&["run", "--rm", "-v", "data:/data", "tiny", "/bin/true"], 2).stderr.contains("each have a volume"));
+    });
+}
+
+#[test]
+fn a_job_is_placed_with_its_volumes_or_reports_why_not() {
+    with_tiny(3, |lab| {
+        for (server, volume) in [("s1", "many"), ("s2", "many"), ("s2", "left"), ("s3", "right")] {
+            run_once(lab, &format!("--server {server} -v {volume}:/v"), Some(server));
+        }
+        fails(lab, &format!("job add tiny 1 -v many:/v {IDLE}"), 2, "s1 and s2 each have a volume many");
+        for command in ["job add tiny 1", "job add tiny 3", "run -d both tiny"] {
+            fails(lab, &format!("{command} -v left:/l -v right:/r {IDLE}"), 6, "volume left is on s2; volume right is on s3");
+        }
+        // The simulation's own directory may be below /dev, where a bind mount does not count as data.
+        let directory = tempfile::tempdir().unwrap();
+        let other = directory.path().display();
+        let said = run_once(lab, &format!("-v left:/l -v {other}:/o"), None);
+        assert!(said.contains(&format!("mounts {other} of s2, not of s1")), "{said}");
+        assert_prints(
+            lab,
+            &format!("job add tiny 1 --name away --on s3 -v many:/v {IDLE}"),
+            "the data of volume many is on s1, s2",
+        );
+        ok(lab, &format!("job add tiny 1 --name pair -v many:/v -v left:/l {IDLE}"));
+        assert_eq!(["/v/mark", "/l/mark"].map(|file| lab.read("pair/1", file).unwrap()), ["s2", "s2"]);
+        // A job with a different name also takes over the data of each slot (numbered replica) of a deleted job.
+        ok(lab, &format!("job add tiny 3 --name old --per-server 1 -v own:/v {IDLE}"));
+        (1..=3).for_each(|slot| lab.write(&format!("old/{slot}"), "/v/mark", &slot.to_string()));
+        ok(lab, "job delete old");
+        ok(lab, &format!("job add tiny 1 --name new --per-server 1 -v own:/v {IDLE}"));
+        ok(lab, "job scale new 3");
+        assert_eq!([1, 2, 3].map(|slot| lab.read(&format!("new/{slot}"), "/v/mark").unwrap()), ["1", "2", "3"]);
+        ok(lab, "job scale away 0");
+        lab.server("s3").power_off();
+        eventually(TIMEOUT, "the removal is rejected because it would lose data", || {
+            lab.roost(&words("server delete s3 --no-uninstall --dry-run")).stderr.contains("server s3 has the data of away/1")
+        });
+    });
+}
