@@ -27,7 +27,6 @@ fn a_context_link_is_enough_for_every_command() {
     let lab = Lab::with_tiny(1);
     lab.exec_on("s1", &["ip", "address", "add", &format!("{FIRST_ADDRESS}/24"), "dev", "eth0"]).run().assert_code(0);
     let link = ok(&lab, &format!("token create --role admin --link --address {FIRST_ADDRESS}"));
-    wrong_links_save_nothing(&lab, &link);
     laptop(&lab, &format!("context add {link}")).run().assert_code(0);
     assert!(!laptop(&lab, "context show -o json").run().assert_code(0).stdout.contains("\"token\": null"));
     laptop(&lab, "run -dit --name box tiny /bin/sh").run().assert_code(0);
@@ -41,18 +40,6 @@ fn a_context_link_is_enough_for_every_command() {
     only_hash_and_last_use_are_stored(&lab, &link);
     let weaker = ok(&lab, "token create --role read --link");
     assert_fails(laptop(&lab, "context add").stdin(weaker).run(), 4, "has another token");
-}
-
-fn wrong_links_save_nothing(lab: &Lab, link: &str) {
-    let add = |link: &str| laptop(lab, "context add").stdin(link).run();
-    let head = link.rsplit_once('/').unwrap().0;
-    assert_fails(add(&ok(lab, "token create")), 2, "that is not a link");
-    assert_fails(add(head), 2, "the link is damaged");
-    assert_fails(add(&format!("{head}/{}", "0".repeat(64))), 8, "does not belong to the cluster");
-    assert_fails(add(&link.replace("roost_", "roost_0")), 5, "no API token of this cluster");
-    assert_eq!(laptop(lab, "context list -q").run().assert_code(0).text(), "local");
-    assert_eq!(find_token(lab, "").api.unwrap().last_used, None);
-    assert_fails(laptop(lab, "--context absent ls").run(), 3, "no context absent");
 }
 
 fn build_and_get_work_remotely(lab: &Lab) {

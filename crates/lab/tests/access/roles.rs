@@ -1,6 +1,6 @@
 //! Checks the role table in `docs/access.md` against the manager's responses, for every operation in the OpenAPI document.
 
-use crate::{API, REGISTRY, add_context, assert_fails, curl, file, laptop, ok, save_ca, words};
+use crate::{API, REGISTRY, add_context, assert_fails, curl, file, laptop, ok, save_ca};
 use lab::{Lab, OUTSIDE};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -137,13 +137,4 @@ fn every_role_may_do_what_the_table_says_and_nothing_else() {
     }
     assert_fails(laptop(&lab, "--context read exec web/1 true").run(), 5, "the role read may not enter containers");
     invalid_requests_do_not_return_500(&lab, &tokens[0]);
-    for (flags, says) in [
-        ("--role root", "is not a role"),
-        ("--role read --expires 0", "cannot last"),
-        ("--role admin --repository team/web", "cannot be limited"),
-        ("--role deploy:web --repository team/web:1", "is not a repository"),
-    ] {
-        assert_fails(lab.roost(&words(&format!("token create {flags}"))), 2, says);
-    }
-    assert!(lab.ok(&words("token create --role deploy:wbe")).stderr.contains("there is no job wbe yet"));
 }

@@ -54,6 +54,7 @@ fn a_program_reads_pages_and_changes() {
 }
 
 #[test]
+#[ignore = "long: watches an idle cluster for a minute"]
 fn an_idle_cluster_plans_nothing_and_commits_nothing() {
     let lab = Lab::with_tiny(2);
     lab.ok(&["addjob", "tiny", "4", "--", "/bin/sleep", "600"]);
@@ -62,7 +63,7 @@ fn an_idle_cluster_plans_nothing_and_commits_nothing() {
         lab.ok(&["metrics"]).stdout.lines().filter(is_counter).map(str::to_owned).collect()
     };
     assert_eq!(counters().len(), 2);
-    let quiet = Duration::from_secs(if lab::is_long() { 60 } else { 5 });
+    let quiet = Duration::from_secs(60);
     eventually(quiet * 8, "the counters stop changing", || {
         let before = counters();
         std::thread::sleep(quiet);

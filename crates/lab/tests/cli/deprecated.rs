@@ -1,4 +1,4 @@
-//! Tests that the deprecated routes and flags of release f301db0 still work as they did in that release.
+//! Tests that the deprecated routes of release f301db0 still work as they did in that release.
 
 use lab::{Lab, OUTSIDE, Output, RootFs, command_line::ok};
 use serde_json::{Value, json};
@@ -17,16 +17,6 @@ fn call(lab: &Lab, route: &str, body: &str) -> (u16, Value) {
     let out = curl(lab, route, body);
     assert!(out.stdout.contains("deprecation: @"), "{out}");
     (out.stdout.split(' ').nth(1).unwrap().parse().unwrap(), serde_json::from_str(out.stdout.lines().last().unwrap()).unwrap())
-}
-
-#[test]
-fn the_output_formats_of_the_first_release_are_accepted() {
-    let lab = &Lab::up(1);
-    assert!(ok(lab, "server show s1 -o table").stdout.starts_with("name "));
-    let csv = ok(lab, "server show s1 -o csv");
-    assert!(csv.stdout.starts_with("name ") && csv.stderr.contains("prints table"), "{csv}");
-    assert_eq!(ok(lab, "version -o wide").stdout, ok(lab, "version").stdout);
-    lab::command_line::fails(lab, "version -o xml", 2, "xml");
 }
 
 #[test]

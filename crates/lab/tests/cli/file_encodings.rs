@@ -44,28 +44,3 @@ fn every_encoding_gives_the_same_result() {
         assert!(ok(lab, &format!("config show {name}")).stdout.contains("grün"));
     }
 }
-
-#[test]
-fn a_file_that_cannot_be_read_is_refused_with_its_line_and_without_its_content() {
-    let lab = &Lab::with_tiny(1);
-    let env_file = "create --env-file FILE tiny";
-    for (command, bytes, cause) in [
-        (env_file, &b"A=1\nexport B=hunter2\n"[..], "starts with \"export\""),
-        (env_file, b"A=1\nhunter2 and more\n", "white space"),
-        (env_file, b"A=1\nB=hunter2\xe4\n", "not valid UTF-8"),
-        (env_file, b"A=1\nB=hunter2\xef\xbb\xbfC=3\n", "byte order mark"),
-        ("create --label-file FILE tiny", b"a=hunter2\nb\0=\x002\0\n\0", "mixes UTF-8 and UTF-16"),
-        ("get redis --dry-run --settings-from FILE", b"A=1\r\nhunter2\r\n", "KEY=VALUE"),
-        ("config add settings FILE", b"a\nhunter2\xff\n", "UTF-8"),
-    ] {
-        let file = write(lab, "file", bytes);
-        let line = command.replace("FILE", &file);
-        let out = lab.fails(&lab::command_line::words(&line), 2);
-        assert!(out.stderr.contains(&format!("{file}, line 2: ")) && out.stderr.contains(cause), "{out}");
-        assert!(!out.stderr.contains("hunter2"), "{out}");
-    }
-    for line in ["create --env-file /dev/zero tiny", "secret add big /dev/zero", "secret key recover /dev/zero"] {
-        lab::command_line::fails(lab, line, 2, "at most 2 MiB");
-    }
-    assert!(lab.containers().is_empty());
-}

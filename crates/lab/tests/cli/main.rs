@@ -8,5 +8,4 @@ mod deprecated;
 mod file_encodings;
 mod first_commands;
 mod invalid_input;
-mod missing_names;
 mod objects;

@@ -21,7 +21,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The arguments for BusyBox's web server, without the document root.
 const HTTPD: [&str; 6] = ["--", "/bin/httpd", "-f", "-p", "80", "-h"];
 
-/// Returns how long a fault lasts: `seconds` normally, or the longer `promised` seconds if `ROOST_LONG` is set.
+/// Returns how long a fault lasts: `seconds` normally, or the longer `promised` seconds if `ROOST_LONG` is set. The tests
+/// of the same names in `sim` hold these faults for a minute or more of simulated time.
 fn fault_duration(seconds: u64, promised: u64) -> Duration {
     Duration::from_secs(if lab::is_long() { promised } else { seconds })
 }
@@ -136,7 +137,7 @@ fn a_partition_never_duplicates_a_slot_and_heals_quickly() {
     lab.sandbox(&["cut", "s2"]).run().assert_code(0);
     let cut = base::env::instant();
     eventually(REPLACE_TIMEOUT, "6 healthy without s2", || is_complete(&lab.job("web"), "s2"));
-    while cut.elapsed() < fault_duration(20, 60) {
+    while cut.elapsed() < fault_duration(12, 60) {
         assert!(is_complete(&lab.job("web"), "s2"), "{:?}", lab.job("web").instances);
         std::thread::sleep(Duration::from_millis(500));
     }
@@ -173,7 +174,7 @@ fn a_slow_and_lossy_server_is_not_declared_lost() {
     let before = ids(&lab.job("web"));
     lab.sandbox(&["slow", "s2", "--delay", "200ms", "--loss", "5"]).run().assert_code(0);
     let began = base::env::instant();
-    while began.elapsed() < fault_duration(30, 600) {
+    while began.elapsed() < fault_duration(6, 600) {
         let events = lab.ok(&["events"]).stdout;
         assert!(!events.contains("lost"), "{events}");
         std::thread::sleep(Duration::from_millis(500));

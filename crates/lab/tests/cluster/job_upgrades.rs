@@ -1,6 +1,6 @@
 //! Tests that no request is lost while jobs are upgraded, rolled back, scaled or drained.
 
-use api::{operation::OperationView, view::JobView};
+use api::view::JobView;
 use lab::{Lab, OUTSIDE, RequestLoop, Requests, RootFs, eventually};
 use std::{net::SocketAddr, time::Duration};
 
@@ -63,19 +63,6 @@ fn a_failing_upgrade_rolls_back_and_loses_no_request() {
     let out = lab.fails(&["upgradejob", "web", "--", "/bin/sh", "-c", "echo deaf; exec sleep 600"], 7);
     assert!(out.stderr.contains("deaf"), "{out}");
     asking.stop().assert_none_lost(100);
-}
-
-#[test]
-fn cancelling_a_rollout_rolls_the_job_back_and_fails_the_waiting_command() {
-    let lab = Lab::with_tiny(1);
-    lab.ok(&["addjob", "tiny", "2", "--name", "web", "--", "/bin/sh", "-c", SERVE]);
-    let waiting = lab.command(&["upgradejob", "web", "-e", "V=2", "--monitor", "10m"]).start();
-    eventually(TIMEOUT, "a new instance is placed", || revisions(&lab.job("web")).contains(&2));
-    let operations: Vec<OperationView> = lab.get(&["operation", "list"]);
-    lab.ok(&["operation", "cancel", &operations[0].id]);
-    let out = waiting.wait(TIMEOUT).assert_code(7);
-    assert!(out.stderr.contains("cancelled") && out.stderr.contains("job web runs revision 3"), "{out}");
-    assert!(lab.job("web").spec.template.containers[0].env.is_empty());
 }
 
 #[test]

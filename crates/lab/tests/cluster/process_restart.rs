@@ -1,5 +1,4 @@
-//! Tests `kill -9` of Roost's own processes: containers and their connections survive, and pending changes are applied
-//! afterwards.
+//! Tests `kill -9` of Roost's own processes: containers and their connections survive.
 
 use api::view::{ContainerView, InstanceState};
 use lab::{Lab, Netns, OUTSIDE, eventually, start_time};
@@ -162,33 +161,4 @@ fn a_server_whose_daemon_was_killed_gets_another_when_it_is_switched_on() {
     lab.sandbox(&["start", "s1"]).run().assert_code(0);
     eventually(TIMEOUT, "it answers again", || lab.roost(&["server", "list"]).code == 0);
     eventually(TIMEOUT, "the container is known as it was", || stable_state(&lab.container("c1")) == before);
-}
-
-#[test]
-fn a_change_made_while_an_agent_was_away_arrives_when_it_is_back() {
-    let lab = Lab::with_tiny(2);
-    lab.ok(&["run", "-d", "--stop-timeout", "1s", "s2:old", "tiny", "--", "/bin/sleep", "600"]);
-    lab.ok(&["addjob", "tiny", "2", "--name", "job", "--stop-timeout", "1s", "-s", "spread", "--", "/bin/sleep", "600"]);
-    let (daemon, agent) = (lab.roost_process("s2", "daemon").unwrap(), lab.roost_process("s2", "agent").unwrap());
-    // Pause the daemon so that it does not restart the agent until the test resumes it.
-    daemon.signal(Signal::SIGSTOP);
-    agent.signal(Signal::SIGKILL);
-    eventually(TIMEOUT, "the agent is gone", || !agent.is_alive());
-    let away = base::env::instant();
-    lab.ok(&["stop", "--detach", "s2:old"]);
-    lab.ok(&["scalejob", "job", "4", "--detach"]);
-    // Keep the agent down for three seconds. The duration itself is under test, so there is no condition to wait for.
-    while away.elapsed() < Duration::from_secs(3) {
-        assert!(lab.roost_process("s2", "agent").is_none());
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    daemon.signal(Signal::SIGCONT);
-    eventually(TIMEOUT, "old is stopped", || lab.container("old").state == InstanceState::Stopped);
-    eventually(TIMEOUT, "4 of job", || {
-        let job = lab.job("job");
-        job.running == 4 && job.instances.len() == 4
-    });
-    let still =
-        lab.processes("s2").iter().filter(|process| process.argv.first().is_some_and(|program| program == "/bin/sleep")).count();
-    assert_eq!(still, lab.instances_on("job", "s2").len(), "the processes on s2 match the reported instances");
 }

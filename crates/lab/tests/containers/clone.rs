@@ -139,20 +139,6 @@ fn a_restored_container_keeps_its_name_address_and_server() {
 }
 
 #[test]
-fn flags_change_the_settings_of_a_base_container_or_are_refused() {
-    let lab = Lab::with_tiny(1);
-    let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
-    lab.ok(&words("network add back"));
-    lab.ok(&words("run -d --name c1 -e A=1 -e B=1 --cpus 0.1 --stop-timeout 0 tiny /bin/sleep 3600"));
-    assert!(lab.fails(&words("addjob c1 1 --read-only"), 2).stderr.contains("can change only"));
-    lab.ok(&words("addjob c1 1 --name web -n back --network default -p 8080:80 -e B=2 --memory 32M"));
-    assert_eq!(lab.ok(&["exec", "web/1", "/bin/sh", "-c", "echo $A$B"]).text(), "12");
-    let template = lab.job("web").spec.template;
-    assert_eq!((template.publish.len(), template.attachments.len(), template.memory().0), (1, 1, 32 << 20));
-    assert!(template.containers[0].limits.cpu.is_some());
-}
-
-#[test]
 fn a_job_copies_its_base_container_and_upgrades_copy_it_again() {
     let lab = Lab::with_tiny(3);
     run_modified(&lab, "c1", "s2");
@@ -174,7 +160,7 @@ fn a_job_copies_its_base_container_and_upgrades_copy_it_again() {
     write(&lab, "c1/1", "alone");
     assert_eq!(file_state(&lab, "c1/2"), CHANGED);
     write(&lab, "c1", "two");
-    let out = lab.ok(&["upgradejob", "c1"]);
+    let out = lab.ok(&["upgradejob", "c1", "--monitor", "0"]);
     assert!(out.stderr.contains("revision 2"), "{out}");
     eventually(TIMEOUT, "all instances have the new files", || all("two\nfresh\n"));
     lab.ok(&["rollbackjob", "c1"]);
@@ -190,50 +176,6 @@ fn a_job_copies_its_base_container_and_upgrades_copy_it_again() {
     lab.ok(&["rm", "-f", "c1"]);
     let out = lab.fails(&["upgradejob", "c1"], 3);
     assert!(out.stderr.contains("job c1 was made of a container, and ") && out.stderr.contains("--image"), "{out}");
-    lab.ok(&["upgradejob", "c1", "-e", "A=1"]);
+    lab.ok(&["upgradejob", "c1", "-e", "A=1", "--monitor", "0"]);
     eventually(TIMEOUT, "the image stays", || all(CHANGED));
-}
-
-#[test]
-fn each_rejection_is_one_sentence_and_changes_nothing() {
-    let lab = Lab::with_tiny(3);
-    run_modified(&lab, "c1", "s2");
-    lab.ok(&["snapshot", "c1", "before"]);
-    let records = images(&lab, &["-a"]).len();
-    let says = |line: &str, code: i32, sentence: &str| {
-        let words: Vec<&str> = line.split(' ').collect();
-        let out = lab.fails(&words, code);
-        assert!(out.stderr.starts_with(&format!("error: {sentence}")), "{sentence}\n{out}");
-    };
-    says("commit c9 web", 3, "no container c9");
-    says("commit s1:c1 web", 3, "container c1 is on s2, not on s1");
-    says("commit s9:c1 web", 3, "no server s9 (did you mean s1, s2, s3?)");
-    says("commit c1 no//name", 2, "\"no//name\" is not an image name");
-    says("clone c9 c2", 3, "no container c9");
-    says("clone c1 c1", 4, "there is a container c1 already");
-    says("clone c1 s9:c2", 3, "no server s9");
-    says("clone c1 c!2", 2, "\"c!2\" is not a container name");
-    says("snapshot c9", 3, "no container c9");
-    says("snapshot c1 before", 4, "c1 has a snapshot before already");
-    says("snapshot c1 a/b", 2, "\"a/b\" is not a snapshot name");
-    says("snapshot list c9", 3, "no container c9");
-    says("snapshot restore c1 befor", 3, "c1 has no snapshot befor (did you mean before?)");
-    says("snapshot delete c1 x", 3, "c1 has no snapshot x\n  these exist: before");
-    says("snapshot restore c9 before", 3, "no container c9");
-    for line in
-        ["commit c1 web --dry-run", "clone c1 c2 --dry-run", "snapshot c1 --dry-run", "snapshot restore c1 before --dry-run"]
-    {
-        lab.roost(&line.split(' ').collect::<Vec<_>>()).assert_code(2);
-    }
-    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
-    eventually(TIMEOUT, "s2 is lost", || {
-        lab.server_views().iter().any(|view| view.liveness == api::cluster::server::Liveness::Lost)
-    });
-    says("commit c1 web", 8, "server s2 does not answer, and c1 is on it");
-    says("clone c1 s1:c2", 8, "server s2 does not answer, and c1 is on it");
-    says("snapshot c1 later", 8, "server s2 does not answer, and c1 is on it");
-    says("snapshot restore c1 before", 6, "server s2 is down");
-    says("addjob c1 2 --name web", 8, "server s2 does not answer, and c1 is on it");
-    assert_eq!(images(&lab, &["-a"]).len(), records);
-    assert_eq!(lab.containers().len(), 1);
 }

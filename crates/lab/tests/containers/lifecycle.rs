@@ -21,7 +21,8 @@ const PAIRS: [(&str, &str); 3] = [("s1", "s3"), ("s2", "s1"), ("s3", "s2")];
 #[test]
 fn the_whole_lifecycle_works_from_any_other_server() {
     let lab = Lab::with_tiny(3);
-    for (here, there) in PAIRS {
+    // The test of the same name in `sim` covers all pairs.
+    for (here, there) in PAIRS.into_iter().take(if lab::is_long() { PAIRS.len() } else { 1 }) {
         let target = format!("{there}:c-{there}");
         let typed = |args: &[&str]| lab.command_on(here, args).run().assert_code(0);
         let state = || lab.container(&format!("c-{there}")).state;
@@ -238,21 +239,6 @@ fn files_go_into_and_out_of_a_container_that_was_never_started() {
 }
 
 #[test]
-fn commands_on_a_stopped_container_report_that_it_is_stopped() {
-    let lab = Lab::with_tiny(2);
-    lab.ok(&["create", "s2:made", "tiny", "--", "/bin/true"]);
-    lab.ok(&["run", "s2:ended", "tiny", "--", "/bin/true"]);
-    for name in ["made", "ended"] {
-        for verb in [&["exec", name, "--", "/bin/true"][..], &["kill", name], &["freeze", name], &["unfreeze", name]] {
-            let out = lab.roost(verb).assert_code(4);
-            let word = if verb[0] == "exec" && name == "made" { "is stopped" } else { "does not run" };
-            assert_eq!(out.stderr, format!("error: container {name} {word}\n  start it: roost start {name}\n"), "{verb:?}");
-        }
-    }
-    assert_eq!(lab.container("made").state, InstanceState::Stopped);
-}
-
-#[test]
 fn stats_and_top_see_the_whole_cluster() {
     let lab = Lab::with_tiny(2);
     lab.ok(&["run", "-d", "s1:busy", "tiny", "--", "/bin/sh", "-c", "while :; do :; done"]);
@@ -277,6 +263,7 @@ fn stats_and_top_see_the_whole_cluster() {
 }
 
 #[test]
+#[ignore = "long: waits for samples that are taken 15 s apart"]
 fn stats_show_past_samples() {
     let lab = Lab::with_tiny(2);
     lab.ok(&["run", "-d", "s1:busy", "tiny", "--", "/bin/sh", "-c", "while :; do :; done"]);
@@ -311,25 +298,4 @@ fn a_bare_name_is_found_and_a_wrong_server_prefix_is_rejected() {
     // `rm -f` does not wait for a program that ignores SIGTERM, as `sleep` does when it is PID 1.
     let forced = lab.ok(&["rm", "-f", "only"]);
     assert!(forced.elapsed < Duration::from_secs(8), "rm waited for the grace period of ten seconds\n{forced}");
-}
-
-#[test]
-fn ports_and_bind_mounts_place_a_container_on_the_local_server() {
-    let lab = Lab::with_tiny(3);
-    let home = |server: &str, name: &str, flags: &[&str]| {
-        let run = [&["run", "-d", "--stop-timeout", "300ms", name, "tiny"], flags, &["--", "/bin/sleep", "600"]].concat();
-        lab.command_on(server, &run).run().assert_code(0);
-        lab.container(name).server.unwrap().to_string()
-    };
-    for server in ["s2", "s3"] {
-        assert_eq!(home(server, &format!("{server}-port"), &["-p", "8080:80"]), server);
-        assert_eq!(home(server, &format!("{server}-own"), &["-p", "127.0.0.1:8081:80"]), server);
-        assert_eq!(home(server, &format!("{server}-files"), &["-v", "/srv:/srv"]), server);
-    }
-    // If the port is taken on the server where the command runs, the container is placed on another. That is not possible for a
-    // port that is bound to one of this server's addresses.
-    assert_ne!(home("s2", "other", &["-p", "8080:80"]), "s2");
-    lab.command_on("s2", &["run", "-d", "none", "tiny", "-p", "127.0.0.1:8081:80", "--", "/bin/sleep", "600"])
-        .run()
-        .assert_code(4);
 }

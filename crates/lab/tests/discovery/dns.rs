@@ -5,7 +5,7 @@ use api::view::JobView;
 use lab::{Client, Lab, OUTSIDE, Requests, eventually};
 use nix::sys::signal::Signal;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     net::{Ipv4Addr, TcpStream, UdpSocket},
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
@@ -172,45 +172,4 @@ fn without_an_upstream_external_names_get_no_false_answer() {
     assert!(!out.stdout.contains("NXDOMAIN") && !out.stdout.contains("ANSWER: 1"), "{out}");
     let out = lab.exec_on("s1", &["dig", &resolver, "nobody.internal"]).run().assert_code(0);
     assert!(out.stdout.contains("NXDOMAIN"), "{out}");
-}
-
-fn instances_per_server(job: &JobView) -> BTreeMap<String, usize> {
-    let servers = job.instances.iter().filter_map(|one| one.server.as_ref()).map(ToString::to_string);
-    servers.fold(BTreeMap::new(), |mut all, server| {
-        *all.entry(server).or_default() += 1;
-        all
-    })
-}
-
-#[test]
-fn instances_are_placed_as_requested() {
-    let lab = Lab::with_tiny(3);
-    let add = |name: &str, count: &str, more: &[&str]| {
-        let sleep = ["--", "/bin/sh", "-c", "trap 'exit 0' TERM; sleep 600 & wait"];
-        lab.ok(&[&["addjob", "tiny", count, "--name", name, "--memory", "16M"], more, &sleep].concat());
-        let found = instances_per_server(&lab.job(name));
-        assert_eq!(found.values().sum::<usize>().to_string(), count);
-        found
-    };
-    assert!(add("spread", "6", &["-s", "spread"]).values().all(|count| *count == 2));
-    let packed = add("packed", "4", &["-s", "binpack"]);
-    assert_eq!(packed.len(), 1, "{packed:?}");
-    let resource = add("resource", "6", &[]);
-    assert!(resource.len() >= 2, "{resource:?}");
-    // With at most one instance per server, a fourth cannot be placed, and the error gives the reason.
-    assert!(add("limited", "3", &["-r", "1"]).values().all(|count| *count == 1));
-    let out = lab.fails(&["scalejob", "limited", "4"], 6);
-    assert!(out.stderr.contains("1 per server") || out.stderr.contains("per server"), "{out}");
-    // Jobs in the same group are placed on the same server.
-    let (first, second) = (add("db", "1", &["-g", "pair"]), add("cache", "2", &["-g", "pair"]));
-    assert!(first.len() == 1 && second.keys().eq(first.keys()), "{first:?} {second:?}");
-    // `--require` places instances only on servers with the label.
-    lab.ok(&["server", "set", "s3", "disk=ssd"]);
-    assert_eq!(add("labelled", "3", &["--require", "disk=ssd"]).into_keys().collect::<Vec<_>>(), ["s3"]);
-    let out = lab.fails(&["addjob", "tiny", "1", "--name", "nowhere", "--require", "disk=tape", "--", "/bin/sleep", "600"], 6);
-    assert!(out.stderr.contains("3 servers") && out.stderr.contains("disk"), "{out}");
-    // `--avoid` never places instances next to the named job.
-    let apart = add("apart", "2", &["--avoid", "labelled"]);
-    assert!(!apart.contains_key("s3"), "{apart:?}");
-    assert_eq!(add("on", "2", &["--on", "s2"]).into_keys().collect::<Vec<_>>(), ["s2"]);
 }

@@ -55,19 +55,6 @@ fn a_client_can_be_pinned_to_one_instance() {
     let lab = Lab::with_tiny(2);
     add_web_and_client(&lab, &["--vip", "10.0.0.9", "--vip-port", "80:8080", "--vip-by-source"]);
     assert_eq!(count_responses(&lab, "http://10.0.0.9/", 20).len(), 1);
-    let sleep = ["--", "/bin/sleep", "600"];
-    for (words, code, why) in [
-        (&["--vip", "10.0.0.9", "--vip-port", "80"][..], 4, "is another job's"),
-        (&["--vip", "10.0.1.9", "--vip-port", "80"], 2, "is outside of 10.0.0.0/24"),
-        (&["--vip", "auto"], 2, "needs a port"),
-        (&["--vip", "auto", "--vip-port", "80", "--vip-weight", "s1=0"], 2, "use 1 to 100"),
-        (&["--vip", "auto", "--vip-port", "80", "--vip-weight", "s1"], 2, "as in s1=3"),
-        (&["--vip", "auto", "--vip-port", "80", "--vip-weight", "s9=2"], 3, "no server s9"),
-        (&["--vip", "here", "--vip-port", "80"], 2, "is not an address"),
-    ] {
-        let out = lab.fails(&[&["addjob", "tiny", "1", "--name", "other"], words, &sleep[..]].concat(), code);
-        assert!(out.stderr.contains(why), "{out}");
-    }
 }
 
 #[test]

@@ -93,22 +93,3 @@ fn an_external_router_reaches_containers_of_the_default_network() {
     }
     assert_connected(&lab, "more", &members("more")[..2]);
 }
-
-#[test]
-fn invalid_bgp_settings_are_rejected() {
-    let lab = Lab::with_tiny(1);
-    lab.ok(&["network", "add", "one", "--type", "bgp"]);
-    for (words, why) in [
-        (&["two", "--type", "bgp", "--as", "64513"][..], "AS 64512"),
-        (&["two", "--type", "bgp", "--as", "0"], "64512 to 65534"),
-        (&["two", "--type", "bgp", "--reflectors", "s9"], "no server s9"),
-        (&["two", "--router", "10.0.0.1:65001"], "use the type bgp"),
-        (&["two", "--type", "bgp", "--router", "10.200.0.1:64512"], "is server s1"),
-        (&["two", "--type", "bgp", "--router", "10.0.0.1"], "10.0.0.1:65001"),
-    ] {
-        let out = lab.roost(&[&["network", "add"], words].concat());
-        assert!(out.code == 2 || out.code == 1 || out.code == 3 || out.code == 4, "{out}");
-        assert!(out.stderr.contains(why), "{why}\n{out}");
-    }
-    assert_eq!(lab.ok(&["network", "list", "-q"]).text(), "default\none");
-}

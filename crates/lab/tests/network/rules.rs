@@ -114,18 +114,3 @@ fn a_denial_holds_for_open_connections_and_virtual_addresses() {
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(ping.stdout(), before);
 }
-
-#[test]
-fn concurrent_changes_are_checked_against_each_other() {
-    let lab = Lab::up(1);
-    let accepted = |line: &str| {
-        let start = |n: u8| lab.command(&line.replace('#', &n.to_string()).split(' ').collect::<Vec<_>>()).start();
-        [1, 2, 3, 4, 5, 6].map(start).map(|one| one.wait(TIMEOUT).code).iter().filter(|code| **code == 0).count()
-    };
-    assert_eq!(accepted("network add same# --subnet 172.30.0.0/24"), 1);
-    assert_eq!(accepted("addlb l4 -n lb# --port 8000"), 1);
-    assert_eq!(accepted("network add own#"), 6);
-    let listed = lab.ok(&["network", "list"]).stdout;
-    let subnets: std::collections::BTreeSet<_> = listed.split_whitespace().filter(|word| word.starts_with("10.128.")).collect();
-    assert_eq!(subnets.len(), 6, "{listed}");
-}

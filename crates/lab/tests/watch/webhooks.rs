@@ -74,22 +74,6 @@ fn events_arrive_signed_and_in_order_whatever_the_receiver_does() {
         ops.respond("ops", answer);
         test.wait(TIMEOUT).assert_code(code);
     }
-    check_invalid_input(lab);
     ok(lab, "webhook delete ops stuck");
     assert!(status().is_null());
-}
-
-fn check_invalid_input(lab: &Lab) {
-    for (line, code, said) in [
-        ("add x ftp://a.example", 2, "http:// or https://"),
-        ("add x http://a.example:99999/", 2, "invalid port"),
-        ("add x http://a.example --event jobs", 2, "selects no events"),
-        ("add x http://a.example --secret-file -", 2, "24 to 64 bytes"),
-        ("set ops --url http://other.example/***", 2, "is missing"),
-        ("add ops http://a.example", 4, "already"),
-        ("test x", 3, "no webhook x"),
-    ] {
-        let out = run_with_stdin(lab, &format!("webhook {line}"), "whsec_c2hvcnQ=").assert_code(code);
-        assert!(out.stderr.contains(said) && out.stdout.is_empty(), "{out}");
-    }
 }

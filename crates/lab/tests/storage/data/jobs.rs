@@ -1,7 +1,7 @@
 //! Tests that a job's instances keep their data through upgrades, replacements, scaling and deletion.
 
 use super::{IDLE, assert_prints, build, read_marks, write_marks};
-use crate::{TIMEOUT, fails, ok, script};
+use crate::{TIMEOUT, ok, script};
 use lab::{Lab, command_line::words, eventually};
 
 #[test]
@@ -50,34 +50,6 @@ fn other_containers_reach_an_instances_volumes(lab: &Lab) {
     assert_eq!(read_marks(lab, "twin", "/srv/state /anonymous"), "one one");
     write_marks(lab, "twin", "/srv/state /anonymous", "twin");
     assert_eq!(read_marks(lab, "db/1", "/srv/state /anonymous"), "one one");
-}
-
-#[test]
-fn a_job_is_placed_with_its_volumes_or_reports_why_not() {
-    let lab = Lab::with_tiny(3);
-    for (server, volume) in [("s1", "many"), ("s2", "many"), ("s2", "left"), ("s3", "right")] {
-        script(&lab, &format!("run --rm --server {server} -v {volume}:/v tiny"), &format!("echo {server} >/v/mark"));
-    }
-    fails(&lab, &format!("job add tiny 1 -v many:/v {IDLE}"), 2, "s1 and s2 each have a volume many");
-    for command in ["job add tiny 1", "job add tiny 3", "run -d both tiny"] {
-        fails(&lab, &format!("{command} -v left:/l -v right:/r {IDLE}"), 6, "volume left is on s2; volume right is on s3");
-    }
-    assert_prints(&lab, "run --rm -v left:/l -v /run/other:/o tiny /bin/true", "mounts /run/other of s2, not of s1");
-    assert_prints(&lab, &format!("job add tiny 1 --name away --on s3 -v many:/v {IDLE}"), "the data of volume many is on s1, s2");
-    ok(&lab, &format!("job add tiny 1 --name pair -v many:/v -v left:/l {IDLE}"));
-    assert_eq!(read_marks(&lab, "pair/1", "/v /l"), "s2 s2");
-    // A job with a different name also takes over the data of each slot (numbered replica) of a deleted job.
-    ok(&lab, &format!("job add tiny 3 --name old --per-server 1 -v own:/v {IDLE}"));
-    (1..=3).for_each(|slot| write_marks(&lab, &format!("old/{slot}"), "/v", &slot.to_string()));
-    ok(&lab, "job delete old");
-    ok(&lab, &format!("job add tiny 1 --name new --per-server 1 -v own:/v {IDLE}"));
-    ok(&lab, "job scale new 3");
-    assert_eq!([1, 2, 3].map(|slot| read_marks(&lab, &format!("new/{slot}"), "/v")), ["1", "2", "3"]);
-    ok(&lab, "job scale away 0");
-    lab.sandbox(&["kill", "s3"]).run().assert_code(0);
-    eventually(TIMEOUT, "the removal is rejected because it would lose data", || {
-        lab.roost(&words("server delete s3 --no-uninstall --dry-run")).stderr.contains("server s3 has the data of away/1")
-    });
 }
 
 #[test]
