@@ -72,6 +72,10 @@ roost snapshot schedule one --every 366d --expire 3650d
 roost job add idle 1 --name web --on s1 --stop-timeout 0 -v web:/data --vip auto --vip-port 80:80 -- /bin/idle
 roost cp volume-file web/1:/data/
 roost job upgrade web -e B=2 --monitor 1s
+roost job add idle 1 --name gone --on s1 --stop-timeout 0 -v gone:/data -- /bin/idle
+roost job delete gone
+roost object label job web team=shop
+roost object annotate secret word note=kept
 roost service add one shop 80
 roost token create --role deploy:web --description pipeline --expires 3650d >/dev/null
 roost token create --uses 2 >/dev/null

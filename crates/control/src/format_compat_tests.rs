@@ -1,14 +1,20 @@
-//! Opens the store and the assignment in `compat/format-1`, and checks that no stored field is lost when a record is read and written again.
+//! Opens the store and the assignment of each format in `compat/`, and checks that no stored object or field is lost.
 
-use api::{cluster::store_key, resource::Kind};
+use api::{
+    cluster::store_key,
+    object::{ObjectKind, ObjectMeta, ObjectRef},
+    resource::Kind,
+};
+use base::supervise::Scope;
 use cluster::{
-    CachedState,
+    CachedState, Cluster, Config,
     token_record::{BearerRecord, JoinRecord, RegistryToken},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
-use std::{fs, path::Path, process::Command};
+use std::{collections::BTreeSet, fs, path::Path, process::Command, sync::Arc};
 use store::{Store as _, embedded::Embedded};
+use wire::encryption::SealKey;
 
 /// Reads JSON as a record's type, and writes it again.
 type RoundTrip = fn(&Value) -> serde_json::Result<Value>;
@@ -50,6 +56,14 @@ const RECORDS: &[(&str, RoundTrip)] = &[
     (api::backup::KEY_PREFIX, round_trip::<api::backup::Status>),
 ];
 
+/// The kinds of record that format 2 adds.
+const RECORDS_OF_FORMAT_2: &[(&str, RoundTrip)] = &[
+    (store_key::DELETED_JOBS, round_trip::<api::plan::DeletedJob>),
+    (store_key::METADATA, round_trip::<ObjectMeta>),
+    (store_key::OPERATIONS, round_trip::<cluster::operation_record::StoredOperation>),
+    (store_key::LAST_CHANGE, round_trip::<String>),
+];
+
 /// The kinds of named resources in format 1.
 const RESOURCES: &str = "backup config db endpoint lb network pool rule secret share vip webhook webserver";
 
@@ -67,8 +81,8 @@ fn lost_fields(stored: &Value, written: Option<&Value>, path: &str) -> Vec<Strin
     }
 }
 
-fn unpack_fixture() -> tempfile::TempDir {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compat/format-1.tar.zst");
+fn unpack_fixture(format: u32) -> tempfile::TempDir {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../compat/format-{format}.tar.zst"));
     let folder = tempfile::tempdir().unwrap();
     let members = ["state/store.redb", "state/agent/ledger/assignment.json"];
     assert!(Command::new("tar").arg("-xf").arg(archive).args(members).current_dir(&folder).status().unwrap().success());
@@ -77,12 +91,21 @@ fn unpack_fixture() -> tempfile::TempDir {
 
 #[tokio::test]
 async fn every_record_of_format_1_is_read_whole() {
-    let folder = unpack_fixture();
+    assert_records_are_read_whole(1, RECORDS).await;
+}
+
+#[tokio::test]
+async fn every_record_of_format_2_is_read_whole() {
+    assert_records_are_read_whole(2, &[RECORDS, RECORDS_OF_FORMAT_2].concat()).await;
+}
+
+async fn assert_records_are_read_whole(format: u32, records: &[(&str, RoundTrip)]) {
+    let folder = unpack_fixture(format);
     let (_, entries) = Embedded::open(&folder.path().join("state/store.redb")).unwrap().read("").await.unwrap();
     let (mut cached, mut missing) = (CachedState::default(), Vec::new());
     for entry in &entries {
         cached.apply_change(&entry.key, Some((&entry.value, 1))).unwrap();
-        let (_, round_trip) = RECORDS.iter().find(|(prefix, _)| entry.key.starts_with(prefix)).expect(&entry.key);
+        let (_, round_trip) = records.iter().find(|(prefix, _)| entry.key.starts_with(prefix)).expect(&entry.key);
         let stored = serde_json::from_slice(&entry.value).unwrap();
         missing.extend(lost_fields(&stored, Some(&round_trip(&stored).expect(&entry.key)), &entry.key));
     }
@@ -91,15 +114,43 @@ async fn every_record_of_format_1_is_read_whole() {
     let resources = RESOURCES.split(' ').inspect(|word| assert!(Kind::ALL.iter().any(|kind| kind.as_str() == *word), "{word}"));
     let kinds = resources
         .map(|word| format!("{}{word}/", store_key::RESOURCES))
-        .chain(RECORDS.iter().map(|(prefix, _)| (*prefix).into()));
+        .chain(records.iter().map(|(prefix, _)| (*prefix).into()));
     let absent: Vec<String> = kinds.filter(|prefix| !entries.iter().any(|entry| entry.key.starts_with(prefix))).collect();
     assert_eq!(absent, Vec::<String>::new(), "the fixture has no record of these kinds");
 }
 
 #[test]
-fn the_assignment_of_format_1_is_read_whole() {
-    let file = fs::read(unpack_fixture().path().join("state/agent/ledger/assignment.json")).unwrap();
-    let stored = &serde_json::from_slice::<Value>(&file).unwrap()["content"];
-    let written = round_trip::<api::assignment::Assignment>(stored).unwrap();
-    assert_eq!(lost_fields(stored, Some(&written), "assignment"), Vec::<String>::new());
+fn the_assignment_of_every_format_is_read_whole() {
+    for format in 1..=api::FORMAT_VERSION {
+        let file = fs::read(unpack_fixture(format).path().join("state/agent/ledger/assignment.json")).unwrap();
+        let stored = &serde_json::from_slice::<Value>(&file).unwrap()["content"];
+        let written = round_trip::<api::assignment::Assignment>(stored).unwrap();
+        assert_eq!(lost_fields(stored, Some(&written), "assignment"), Vec::<String>::new(), "format {format}");
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_of_every_format_opens_with_all_its_objects() {
+    for format in 1..=api::FORMAT_VERSION {
+        let folder = unpack_fixture(format);
+        let store = Arc::new(Embedded::open(&folder.path().join("state/store.redb")).unwrap());
+        let (_, before) = store.read("").await.unwrap();
+        let config =
+            Config { server: "s1".parse().unwrap(), keys: SealKey::random().into(), events: folder.path().join("events") };
+        let state = Cluster::open(config, store.clone(), &Scope::new()).await.unwrap().state();
+
+        let (_, after) = store.read("").await.unwrap();
+        let changed = before.iter().filter(|entry| !after.contains(entry)).map(|entry| entry.key.as_str());
+        let expected =
+            if format < api::FORMAT_VERSION { vec![store_key::FORMAT, store_key::LEADER] } else { vec![store_key::LEADER] };
+        assert_eq!(changed.collect::<Vec<_>>(), expected, "format {format}");
+
+        let objects = before.iter().filter_map(|entry| ObjectRef::of_store_key(&entry.key));
+        let all: Vec<_> = objects.map(|object| state.find_metadata(&object).unwrap()).collect();
+        assert_eq!(all.iter().map(|metadata| metadata.uid).collect::<BTreeSet<_>>().len(), all.len());
+        let absent: Vec<_> = ObjectKind::all().filter(|kind| all.iter().all(|metadata| metadata.kind != *kind)).collect();
+        assert_eq!(absent, if format == 1 { vec![ObjectKind::Operation] } else { Vec::new() });
+        let owner = state.find_metadata(&ObjectRef::new(ObjectKind::Container, "notes")).unwrap().owner.unwrap();
+        assert_eq!(owner, state.find_metadata(&ObjectRef::new(ObjectKind::App, "notes")).unwrap().reference());
+    }
 }
