@@ -10,8 +10,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The size in bytes at which the file is rotated. Both files together hold more events than are retained in memory.
-const ROTATE_AT_BYTES: u64 = 2 << 20;
+/// The size in bytes at which the file is rotated. One file holds the 10,000 retained events, at about 300 bytes each.
+const ROTATE_AT_BYTES: u64 = 4 << 20;
 
 /// Reads the last `limit` events from both files. Skips invalid lines, because a process may have died while writing one.
 pub fn read(path: &Path, limit: usize) -> VecDeque<Event> {
@@ -83,12 +83,12 @@ mod tests {
     fn the_files_stay_small_and_hold_the_latest_without_gaps() {
         let top = tempfile::tempdir().unwrap();
         let path = top.path().join("events");
-        let mut writer = Writer { limit: 2000, ..Writer::new(path.clone()) };
+        let mut writer = Writer { limit: 4000, ..Writer::new(path.clone()) };
         for sequence in 1..=200 {
             writer.append(&[event(sequence)]).unwrap();
         }
         let size: u64 = fs::read_dir(top.path()).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum();
-        assert!(size <= 4200, "{size}");
+        assert!(size <= 8200, "{size}");
         let found = read(&path, 1000);
         assert!(found.len() > 20 && found.back() == Some(&event(200)), "{found:?}");
         assert!(found.iter().zip(found.iter().skip(1)).all(|(one, next)| one.sequence + 1 == next.sequence));
