@@ -63,7 +63,7 @@ fn server(number: u16) -> Value {
     })
 }
 
-fn placement((id, slot, at): (u64, u32, &str), revision: u32) -> Value {
+fn placement(id: u64, slot: u32, at: &str, revision: u32) -> Value {
     json!({
         "id": format!("{id:x}"), "slot": slot, "server": "s1", "address": at, "revision": revision, "wanted": "run",
         "placed": 1000, "reason": "the only one that fits",
@@ -97,7 +97,7 @@ fn store_entries() -> Vec<(String, Value)> {
         "update": {"interval": 1000, "parallel": 2},
     });
     let plan = json!({
-        "placements": [placement((0xab, 1, "10.0.1.2"), 2), placement((0xac, 2, "10.0.1.3"), 1)],
+        "placements": [placement(0xab, 1, "10.0.1.2", 2), placement(0xac, 2, "10.0.1.3", 1)],
         "waiting": [{"slot": 3, "reasons": ["1 server: full"]}],
         "rollout": {"to": 2, "from": 1, "state": "rolling_back", "started": 8, "last_batch": 9, "message": "not healthy in time"},
     });
@@ -112,7 +112,7 @@ fn store_entries() -> Vec<(String, Value)> {
         (format!("{}web", store_key::JOBS), job),
         (format!("{}web", store_key::JOB_PLANS), plan),
         (format!("{}c1", store_key::CONTAINERS), lone),
-        (format!("{}c1", store_key::CONTAINER_PLANS), json!({"placement": placement((0xad, 0, "10.0.1.4"), 0)})),
+        (format!("{}c1", store_key::CONTAINER_PLANS), json!({"placement": placement(0xad, 0, "10.0.1.4", 0)})),
         (format!("{}c2", store_key::CONTAINERS), waiting),
         (format!("{}c2", store_key::CONTAINER_PLANS), json!({"placement": null, "waiting": ["no server fits"]})),
         (format!("{}{}", store_key::TOKENS, "0f".repeat(32)), json!({"expires": 10, "uses_left": 2})),

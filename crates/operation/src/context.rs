@@ -1,6 +1,6 @@
 //! What a step can do with its own operation.
 
-use crate::{follow::Operations, record};
+use crate::{follow::Operations, stored};
 use admit::Actor;
 use api::{
     Error, Result,
@@ -55,13 +55,13 @@ impl<D: Serialize + DeserializeOwned> Context<D> {
 
     /// Returns the operation's data as it is stored now.
     pub fn data(&self) -> Result<D> {
-        record::from_value(&record::find(&self.operations.cluster.cached(), self.id())?.data)
+        stored::from_value(&stored::find(&self.operations.cluster.cached(), self.id())?.data)
     }
 
     /// Decrypts the operation's secret input, if it has any.
     pub fn secret<T: DeserializeOwned>(&self) -> Result<Option<T>> {
         let cluster = &self.operations.cluster;
-        let Some(sealed) = record::find(&cluster.cached(), self.id())?.secret else { return Ok(None) };
+        let Some(sealed) = stored::find(&cluster.cached(), self.id())?.secret else { return Ok(None) };
         let text = cluster.keys().open(&sealed)?;
         serde_json::from_slice(&text).map(Some).map_err(|_| Error::failed("the operation's secret input cannot be read"))
     }
@@ -75,9 +75,9 @@ impl<D: Serialize + DeserializeOwned> Context<D> {
     /// whether it has committed before. Fails without running `stage` if the operation has been cancelled since the step started.
     pub async fn transact<T>(&self, mut stage: impl FnMut(&mut Transaction, &mut D) -> Result<T>) -> Result<T> {
         self.transact_record(|txn, operation| {
-            let mut data = record::from_value(&operation.data)?;
+            let mut data = stored::from_value(&operation.data)?;
             let value = stage(txn, &mut data)?;
-            operation.data = record::to_value(&data)?;
+            operation.data = stored::to_value(&data)?;
             Ok(value)
         })
         .await

@@ -11,6 +11,7 @@ mod follow;
 mod procedure;
 mod record;
 mod runner;
+mod stored;
 #[cfg(test)]
 mod tests;
 

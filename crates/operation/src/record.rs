@@ -6,14 +6,16 @@
 //!    └→ Undoing ─→ Failed or Cancelled
 //! ```
 
-use crate::procedure::Procedure;
+use crate::{
+    procedure::Procedure,
+    stored::{find, from_value, to_value},
+};
 use api::{
     Error, Result,
     object::ObjectRef,
     operation::{OperationKind, OperationState, OperationStep, OperationView, StepState},
 };
 use cluster::{CachedState, Transaction, operation_record::StoredOperation};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -97,11 +99,6 @@ pub fn data_of<P: Procedure>(operation: &StoredOperation) -> Result<P::Data> {
     from_value(&operation.data)
 }
 
-pub(crate) fn find(cached: &CachedState, id: &str) -> Result<StoredOperation> {
-    let found = cached.operations.get(id).map(|operation| StoredOperation::clone(operation));
-    found.ok_or_else(|| Error::not_found(format!("no operation {id}")).hint("see: roost operation list"))
-}
-
 pub(crate) fn current_step<P: Procedure>(operation: &StoredOperation) -> Result<P::Step> {
     let step = operation.view.steps.get(operation.cursor).ok_or_else(|| Error::failed("the operation has no such step"))?;
     from_value(&Value::from(step.name.as_str()))
@@ -163,14 +160,4 @@ fn finish<P: Procedure>(txn: &mut Transaction, mut operation: StoredOperation) -
     older.sort_by_key(|one| std::cmp::Reverse(one.view.finished));
     older.iter().skip(MAX_FINISHED - 1).try_for_each(|old| txn.remove(old))?;
     txn.put(&operation)
-}
-
-pub(crate) fn to_value(value: &impl Serialize) -> Result<Value> {
-    serde_json::to_value(value).map_err(|error| Error::failed(format!("an operation cannot be written as JSON: {error}")))
-}
-
-/// The error omits the value, which may contain passwords.
-pub(crate) fn from_value<T: DeserializeOwned>(value: &Value) -> Result<T> {
-    <T as Deserialize>::deserialize(value)
-        .map_err(|_| Error::failed("the operation's record is not in the format that this version writes"))
 }

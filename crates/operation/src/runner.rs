@@ -1,6 +1,6 @@
 //! Runs the stored operations, each in a task of its own.
 
-use crate::{context::Context, follow::Operations, procedure::Procedure, record};
+use crate::{context::Context, follow::Operations, procedure::Procedure, record, stored};
 use admit::Actor;
 use api::{Error, Result, operation::OperationKind, view::ChangeSummary};
 use base::{backoff::Backoff, supervise::Scope};
@@ -93,7 +93,7 @@ impl Runner {
     /// Cancels an operation of any kind. It is undone in the background.
     pub async fn cancel(&self, actor: &Actor, id: &str, dry_run: bool) -> Result<ChangeSummary> {
         let cancelled = self.operations.cluster.transact(actor, dry_run, |txn| {
-            let view = record::find(&txn.cached(), id)?.view;
+            let view = stored::find(&txn.cached(), id)?.view;
             let unknown = || Error::conflict(format!("operation {id} is of a kind that this version does not know"));
             self.drivers.get(&view.kind).ok_or_else(unknown)?.cancel(txn, id)?;
             txn.note(match txn.has_writes() {

@@ -227,7 +227,13 @@ async fn reads_query_field(router: &Router, operation: &Operation, field: &str) 
 
 #[tokio::test]
 async fn the_table_and_the_handlers_know_the_same_queries() {
-    let router = super::super::router(ApiState::sample().await);
+    let api = ApiState::sample().await;
+    // A request without parameters or a body can be valid. Its operation must then run, and must find no agent to call.
+    api.runner.start(&api.scope);
+    for server in api.cluster.state().servers.keys() {
+        api.cluster.cache().set_liveness(server, api::cluster::server::Liveness::Lost);
+    }
+    let router = super::super::router(api);
     let document = describe();
     // Skip the routes that are forwarded to agents, which parse the query themselves. Also skip `stats` and `settled`, which wait
     // for agents, and `discovery`, whose stream never ends.
