@@ -418,21 +418,31 @@ fn io_weights_and_memory_nodes_are_applied_or_rejected() {
     }
 }
 
+/// Runs the tests of this file that `filters` select in a virtual machine with cgroups v2, and requires that all of them pass.
+fn run_on_cgroups_v2(filters: &[&str]) {
+    let own = std::env::current_exe().unwrap();
+    let options = [own.to_str().unwrap(), "--test-threads=2", "--show-output", "--color=never"];
+    let out = Vm::new().run(&[&options[..], filters].concat()).assert_code(0);
+    assert!(out.stdout.contains("in there the control groups are v2"), "{out}");
+    let here = std::process::Command::new(&own).arg("--list").args(filters).output().unwrap();
+    let listed = String::from_utf8(here.stdout).unwrap().lines().filter(|line| line.ends_with(": test")).count();
+    assert!(out.stdout.contains(&format!("test result: ok. {listed} passed; 0 failed; 0 ignored")), "{out}");
+    eprintln!("{listed} tests on cgroups v2 in {:?}", out.elapsed);
+}
+
 #[test]
-fn all_of_it_holds_on_cgroups_v2_as_well() {
+fn limits_hold_on_cgroups_v2_as_well() {
     if std::env::var_os(lab::IN_VM_ENV).is_some() {
         // Inside the virtual machine, this test prints a line that the outer run checks for.
         assert_eq!(fixture().server_views()[0].spec.facts.cgroups, "v2");
         println!("in there the control groups are v2");
         return;
     }
-    let own = std::env::current_exe().unwrap();
-    let out = Vm::new()
-        .run(&[own.as_os_str(), "--test-threads=2".as_ref(), "--show-output".as_ref(), "--color=never".as_ref()])
-        .assert_code(0);
-    assert!(out.stdout.contains("in there the control groups are v2"), "{out}");
-    let here = std::process::Command::new(own).arg("--list").output().unwrap();
-    let listed = String::from_utf8(here.stdout).unwrap().lines().filter(|line| line.ends_with(": test")).count();
-    assert!(out.stdout.contains(&format!("test result: ok. {listed} passed; 0 failed; 0 ignored")), "{out}");
-    eprintln!("{listed} tests on cgroups v2 in {:?}", out.elapsed);
+    run_on_cgroups_v2(&["limits_hold_on_cgroups_v2", "the_memory_limit_is_enforced"]);
+}
+
+#[test]
+#[ignore = "long: runs every test of this file under emulation"]
+fn all_of_it_holds_on_cgroups_v2_as_well() {
+    run_on_cgroups_v2(&["--skip=all_of_it_holds"]);
 }

@@ -30,6 +30,7 @@ fn haproxy_tracks_backends_without_a_reload_and_fails_over() {
 }
 
 #[test]
+#[ignore = "long: builds Nginx from packages, and reloads it under load"]
 fn nginx_follows_its_backends_and_loses_no_request_by_a_reload() {
     let lab = &cluster(2, &["nginx"]);
     create_balancer(lab, "nginx");

@@ -31,6 +31,7 @@ fn assert_no_bash(lab: &Lab, container: &str) {
 }
 
 #[test]
+#[ignore = "long: converts an image from packages to BusyBox"]
 fn a_web_server_reloads_and_reads_its_password_files() {
     let lab = &busybox_cluster(1, &["nginx"]);
     start_backend(lab, "run -d --name a tiny");
@@ -48,6 +49,7 @@ fn a_web_server_reloads_and_reads_its_password_files() {
 }
 
 #[test]
+#[ignore = "long: converts two images from packages to BusyBox"]
 fn a_balancer_with_a_floating_ip_changes_its_backends_and_reloads() {
     const ADDRESS: &str = "10.200.0.100";
     let lab = &busybox_cluster(2, &["haproxy", "keepalived"]);

@@ -76,6 +76,7 @@ fn check_failover(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "long: builds two images from packages, and fails over"]
 fn a_pair_of_balancers_gives_the_address_to_the_one_that_answers() {
     let lab = &cluster(3, &["keepalived", "haproxy"]);
     start_backend(lab, "run -d --name s1:a tiny");

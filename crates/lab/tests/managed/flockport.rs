@@ -27,6 +27,7 @@ fn start_example_cluster() -> Lab {
 }
 
 #[test]
+#[ignore = "long: builds five images from packages"]
 fn every_flockport_command_line_works_as_documented() {
     let lab = &start_example_cluster();
     let [cert, key] = certificate(lab, "own", "DNS:mywordpress.org,DNS:myminio.org");

@@ -78,6 +78,7 @@ fn add_site(lab: &Lab, backend: &str) {
 }
 
 #[test]
+#[ignore = "long: builds Nginx from packages, and upgrades under load"]
 fn a_job_with_volumes_is_upgraded_under_load_behind_a_site() {
     let lab = &cluster(3, &["nginx"]);
     add_job(lab, "0.15", "-v data:/data");

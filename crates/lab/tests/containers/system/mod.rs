@@ -34,6 +34,7 @@ fn wait_until_booted(lab: &Lab, name: &str) {
 }
 
 #[test]
+#[ignore = "long: downloads and boots a Debian system"]
 fn a_whole_debian_is_made_lives_and_shuts_down() {
     let lab = Lab::up(2);
     let words = ["create", "s2:c1", "debian/bookworm", "--type", "system", "--memory", "300M", "--pids", "200"];

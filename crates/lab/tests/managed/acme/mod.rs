@@ -55,6 +55,7 @@ impl Pebble {
 }
 
 #[test]
+#[ignore = "long: builds two images from packages, and waits for renewals"]
 fn certificates_are_issued_shared_and_renewed_without_downtime() {
     let lab = &cluster(3, &["nginx", "haproxy"]);
     let dns = ["pebble-challtestsrv", "-defaultIPv4=10.200.0.1", "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01="];

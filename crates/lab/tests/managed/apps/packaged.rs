@@ -8,17 +8,16 @@ const INSTALL_FORM: &str = "weblog_title=Birds+of+the+town&user_name=admin&admin
 
 /// All apps are tested in one cluster, so that their common base system is built only once.
 #[test]
+#[ignore = "long: downloads and installs the packages of every app"]
 fn apps_from_packages_are_installed_answer_and_keep_their_data() {
     let lab = Lab::up(2);
-    if !is_long() {
-        // Other tests need these images too, so they come from the shared cache. `roost get` builds the WordPress and memcached
-        // images.
-        ["mariadb", "postgresql", "nginx", "keepalived"].into_iter().for_each(|app| lab.import_app_image(app));
-    }
     wordpress_keeps_its_data(&lab);
-    for one in PACKAGED.iter().filter(|(app, ..)| lab::is_long() || DEFAULT_APPS.contains(app)) {
-        install_and_check(&lab, one);
-    }
+    PACKAGED.iter().for_each(|one| install_and_check(&lab, one));
+}
+
+#[test]
+fn a_small_app_from_packages_is_installed_and_answers() {
+    install_and_check(&Lab::up(2), PACKAGED.iter().find(|(app, ..)| *app == "memcached").unwrap());
 }
 
 fn wordpress_keeps_its_data(lab: &Lab) {
@@ -118,9 +117,6 @@ const PACKAGED: &[(&str, &[&str], SmokeTest)] = &[
         Prints(&["/usr/local/bin/state"], "MASTER"),
     ),
 ];
-
-/// The apps that are tested by default. With `ROOST_LONG=1` all apps are tested.
-const DEFAULT_APPS: [&str; 4] = ["nginx", "memcached", "postgresql", "keepalived"];
 
 fn install_and_check(lab: &Lab, (app, flags, smoke_test): &(&str, &[&str], SmokeTest)) {
     let publish: &[&str] = if matches!(smoke_test, Page(..)) { &["-u", "app.example"] } else { &[] };

@@ -10,6 +10,7 @@ use lab::{Lab, eventually, is_long};
 use std::fs;
 
 #[test]
+#[ignore = "long: runs MariaDB from packages on three servers"]
 fn mariadb_keeps_its_data() {
     check_lifecycle(&cluster(3, &["mariadb"]), "mysql");
 }
@@ -20,6 +21,7 @@ fn postgresql_keeps_its_data() {
 }
 
 #[test]
+#[ignore = "long: runs MariaDB from packages on three servers"]
 fn start_fails_at_once_if_the_primarys_server_has_left() {
     let lab = &cluster(3, &["mariadb"]);
     let leaves = |server: &str| drop(lab.command_on(server, &["leave", "-y"]).run().assert_code(0));

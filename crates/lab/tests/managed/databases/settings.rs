@@ -5,6 +5,7 @@ use lab::{Lab, Output, eventually};
 use std::fs;
 
 #[test]
+#[ignore = "long: restarts MariaDB from packages several times"]
 fn mariadb_takes_settings_limits_and_tls() {
     takes_settings_limits_and_tls(&cluster(1, &["mariadb"]), "mysql");
 }

@@ -74,6 +74,7 @@ fn upgrades_still_work(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "long: builds two images from packages"]
 fn the_final_response_arrives_after_interim_ones() {
     let lab = &cluster(1, &["nginx", "haproxy"]);
     ok(lab, "run -d --name app --network-alias alias --stop-timeout 0 tiny /bin/sleep 900");

@@ -41,6 +41,7 @@ fn start_backend(lab: &Lab, name: &str, server: &str) {
 }
 
 #[test]
+#[ignore = "long: builds Nginx from packages, and reloads it under load"]
 fn sites_are_added_and_removed_without_losing_requests() {
     let lab = Lab::with_tiny(2);
     let made = lab.command(&["addws", "s1"]).timeout(BUILD_TIMEOUT).run().assert_code(0);

@@ -27,6 +27,7 @@ fn with_backend() -> (Lab, String) {
 }
 
 #[test]
+#[ignore = "long: builds two images from packages, and fails over"]
 fn https_answers_on_the_second_server_when_the_first_is_killed() {
     let (lab, tls) = &with_backend();
     ok(lab, &format!("webserver add s2 s3 -n ws --vip {VIP}"));
@@ -58,6 +59,7 @@ fn https_answers_on_the_second_server_when_the_first_is_killed() {
 }
 
 #[test]
+#[ignore = "long: builds two images from packages, and runs under load"]
 fn servers_are_added_and_removed_without_losing_requests() {
     let (lab, tls) = &with_backend();
     ok(lab, "webserver add s2 -n ws");
