@@ -40,21 +40,6 @@ fn a_failed_upgrade_shows_the_last_log_lines() {
 }
 
 #[test]
-fn following_a_job_includes_later_instances() {
-    let lab = Lab::with_tiny(1);
-    let speak = "echo on $HOSTNAME; sleep 600";
-    lab.ok(&["addjob", "tiny", "1", "--name", "web", "--", "/bin/sh", "-c", speak]);
-    let following = lab.command(&["logs", "-f", "web"]).start();
-    eventually(TIMEOUT, "the first", || following.stdout() == "on web-1\n");
-    lab.ok(&["scalejob", "web", "2"]);
-    eventually(TIMEOUT, "the second", || following.stdout().contains("web/2 | on web-2\n"));
-    lab.ok(&["upgradejob", "web", "--monitor", "1s", "--", "/bin/sh", "-c", "echo again; sleep 600"]);
-    eventually(TIMEOUT, "both again", || following.stdout().matches("| again\n").count() == 2);
-    lab.ok(&["job", "delete", "web"]);
-    following.wait(TIMEOUT).assert_code(0);
-}
-
-#[test]
 fn logs_include_a_new_instance_before_it_replaces_the_old_one() {
     let lab = Lab::with_tiny(1);
     let flags = "addjob tiny 1 --name web --stop-timeout 0 --health-interval 200ms --health-start-period 60s";

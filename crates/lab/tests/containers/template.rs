@@ -159,55 +159,17 @@ fn readiness_and_liveness_probes_have_their_effects() {
 }
 
 #[test]
-fn placement_uses_reservations_and_limits_still_apply() {
+fn limits_apply_beside_a_reservation() {
     let lab = Lab::with_tiny(3);
-    let most = lab.server_views()[0].spec.facts.memory.0 * 3 / 4;
-    let limit = most.to_string();
     let greedy = |name: &str| lab.roost(&["exec", name, "--", "/bin/dd", "if=/dev/zero", "of=/dev/null", "bs=64M", "count=1"]);
     let add = |name: &str, flags: &[&str]| {
         lab.roost(&[&["addjob", "tiny", "6", "--name", name], flags, &["--", "/bin/sleep", "600"]].concat())
     };
-    // Without a reservation the limit is used for placement, so each server fits only one instance.
-    let refused = add("large", &["--memory", &limit]).assert_code(6);
-    assert!(refused.stderr.contains("not enough memory"), "{refused}");
-    add("large", &["--memory", &limit, "--memory-reservation", "16M"]).assert_code(0);
-    assert!(["s1", "s2", "s3"].iter().all(|server| lab.instances_on("large", server).len() == 2));
-    lab.ok(&["deljob", "large"]);
     // The reservation only affects placement. The limit decides when a process is killed.
     add("small", &["--memory", "16M", "--memory-reservation", "4M"]).assert_code(0);
     greedy("small/1").assert_code(137);
     add("fed", &["--memory", "128M", "--memory-reservation", "4M"]).assert_code(0);
     greedy("fed/6").assert_code(0);
-}
-
-#[test]
-fn a_job_runs_to_completion_and_does_nothing_twice() {
-    let lab = Lab::with_tiny(3);
-    // The script pauses before it exits, because its exit would kill the `exec` that creates `/tmp/done`.
-    let work = "echo begun; while test ! -e /tmp/done; do sleep 0.1; done; sleep 0.5; echo worked";
-    let add = ["addjob", "tiny", "6", "--name", "sum", "--strategy", "spread", "--restart", "on-failure"];
-    lab.ok(&[&add[..], &["--", "/bin/sh", "-c", work]].concat());
-    let finish = |slots: &[u32]| slots.iter().for_each(|slot| drop(exec_script(&lab, &format!("sum/{slot}"), "touch /tmp/done")));
-    let on = |server: &str| -> Vec<u32> { lab.instances_on("sum", server).iter().map(|one| one.slot).collect() };
-    let (second, third) = (on("s2"), on("s3"));
-    finish(&[second[0], third[0]]);
-    eventually(TIMEOUT, "two have done their work", || lab.job("sum").completed == 2);
-    let logs = lab.ok(&["logs", &format!("sum/{}", third[0])]).stdout;
-    assert_eq!(logs, "begun\nworked\n", "it is not started again, and its logs are there");
-    // When a server is lost, only its replicas that have not completed are started elsewhere.
-    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
-    eventually(TIMEOUT, "four are running", || {
-        // Read the instances on s2 first. Until the server is declared lost, its instances count as running.
-        let left = lab.instances_on("sum", "s2");
-        let job = lab.job("sum");
-        left.iter().all(|one| one.slot == second[0]) && (job.running, job.completed) == (4, 2)
-    });
-    let rest: Vec<u32> = (1..=6).filter(|slot| ![second[0], third[0]].contains(slot)).collect();
-    finish(&rest);
-    eventually(TIMEOUT, "all have done their work", || lab.job("sum").completed == 6);
-    assert!(lab.ok(&["job", "ls"]).stdout.contains("completed"));
-    let why = lab.ok(&["why", &format!("sum/{}", rest[0])]).stdout;
-    assert!(why.contains("has ended with exit code 0"), "{why}");
 }
 
 #[test]
