@@ -106,7 +106,7 @@ fn every_kind_shows_its_uid_labels_and_owner(lab: &Lab) {
 
 fn labels_are_changed_and_a_new_object_has_a_new_uid(lab: &Lab) {
     let before = metadata(lab, "container one");
-    lab.fails(&words("object label container one checked= --dry-run"), 2);
+    lab.roost(&words("object label container one checked= --dry-run")).assert_code(2);
     ok(lab, "object label container one checked=yes --dry-run");
     ok(lab, "object annotate container one note=kept");
     assert_eq!(field(&ok(lab, "show one").stdout, "annotations"), "note=kept");
@@ -184,7 +184,7 @@ fn operations_are_listed_awaited_and_cancelled() {
     assert_eq!([field(&shown, "id"), field(&shown, "target"), field(&shown, "actor")], [id.as_str(), "job web", "root"]);
     assert_eq!(field(&shown, "uid"), metadata(&lab, &format!("operation {id}")).uid.to_string());
     fails(&lab, &format!("operation wait {prefix} --timeout 100ms"), 6, "the operation itself goes on");
-    lab.fails(&["operation", "cancel", prefix, "--dry-run"], 2);
+    lab.roost(&["operation", "cancel", prefix, "--dry-run"]).assert_code(2);
     let followed = curl(&lab, &format!("{path}?watch=true"), &[]).start();
     eventually(TIMEOUT, "the first line", || followed.stdout().contains(r#""state":"running""#));
     assert!(ok(&lab, &format!("operation cancel {prefix}")).stderr.contains("was cancelled"));
