@@ -132,6 +132,17 @@ unsafe extern "C" fn statvfs(path: *const c_char, found: *mut libc::statvfs) -> 
     result
 }
 
+/// Hides the real machine's load, which the agent would put into its reports. The function is variadic in C, like `syscall`.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: c_uint) -> c_int {
+    // SAFETY: the caller provides a C string.
+    if ACTIVE.get() && [c"/proc/stat", c"/proc/meminfo"].contains(&unsafe { CStr::from_ptr(path) }) {
+        return fail_with(libc::ENOENT) as c_int;
+    }
+    // SAFETY: the caller's arguments are passed on. The kernel ignores the mode unless the flags create a file.
+    unsafe { kernel(libc::SYS_openat, [libc::AT_FDCWD as usize, path as usize, flags as usize, mode as usize, 0, 0]) as c_int }
+}
+
 /// Skips plain allocations, so that each agent's reserve of disk space takes no real memory.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fallocate(file: c_int, mode: c_int, offset: libc::off_t, length: libc::off_t) -> c_int {

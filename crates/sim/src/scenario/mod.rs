@@ -25,6 +25,8 @@ struct Size {
 const SMALL: Size = Size { requests: 4..=10, faults: 1..=4, period: Duration::from_secs(2) };
 const LARGE: Size = Size { requests: 15..=30, faults: 3..=8, period: Duration::from_secs(10) };
 const LARGE_PERCENT: u64 = 5;
+/// How long after the faults an upgrade to a broken version has to be rolled back, before the workload replaces that version.
+const ROLLBACK_TIME: Duration = Duration::from_secs(40);
 
 /// Runs the scenario of one seed. The run has passed if the trace has no failures.
 ///
@@ -45,7 +47,14 @@ async fn play(seed: u64) -> api::Result<()> {
         faults::run(&cluster, &faults, seeds.within(size.faults), size.period),
     );
     os::note("the faults have ended");
-    match cluster.wait_until(async || convergence::check(&cluster).await).await {
+    let repairs_from = os::elapsed() + ROLLBACK_TIME;
+    let converged = cluster.wait_until(async || {
+        if os::elapsed() >= repairs_from {
+            workload::repair_broken_jobs(&cluster).await?;
+        }
+        convergence::check(&cluster).await
+    });
+    match converged.await {
         Ok(()) => cluster.check_volume_data(),
         Err(_) if os::has_failed() => {}
         Err(error) => os::fail(format!("the cluster does not converge: {}", error.message)),

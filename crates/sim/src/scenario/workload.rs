@@ -4,10 +4,15 @@ use super::{
     expectations::{Expectations, Outcome},
     requests::{Chooser, Focus, Request},
 };
-use crate::{cluster::Cluster, os, random::Random};
-use api::Kind;
+use crate::{
+    cluster::{BROKEN_VARIABLE, Cluster},
+    os,
+    random::Random,
+};
+use api::{Kind, cluster::store_key, spec::JobSpec};
 use futures_util::future::join_all;
-use serde_json::Value;
+use http::Method;
+use serde_json::{Value, json};
 use std::{cell::RefCell, rc::Rc, time::Duration};
 use wire::client::Client;
 
@@ -35,6 +40,20 @@ pub async fn run(cluster: &Cluster, random: &Random, count: u64, period: Duratio
         delay
     });
     join_all(delays.zip(1..).map(|(delay, serial)| workload.send_after(delay, serial))).await;
+}
+
+/// Upgrades the jobs that are left with a broken version, as their owner would. Such a version takes effect without a rollback if
+/// the job has no instances at that moment.
+pub async fn repair_broken_jobs(cluster: &Cluster) -> api::Result<()> {
+    for key in cluster.store.keys(store_key::JOBS) {
+        let Some(job) = cluster.store.get::<JobSpec>(&key) else { continue };
+        if job.template.containers.iter().any(|container| container.env.get(BROKEN_VARIABLE).is_some_and(|value| value == "1")) {
+            os::note(format_args!("job {} is repaired", job.name));
+            let body = json!({ "env": { BROKEN_VARIABLE: "0" }, "interval": 0, "monitor": 1_000 });
+            cluster.send(Method::POST, &format!("{}/{}/upgrade", api::path::JOBS, job.name), body).await?;
+        }
+    }
+    Ok(())
 }
 
 struct Workload<'a> {
@@ -71,9 +90,14 @@ impl Workload<'_> {
     async fn send(&self, Request { method, path, body, .. }: &Request, serial: u64) -> Outcome {
         let via = if self.random.chance(70) { 0 } else { self.random.within(0..=self.clients.len() as u64 - 1) as usize };
         os::note(format_args!("request {serial} on s{}: {method} {path} {body}", via + 1));
-        let Err(error) = self.clients[via].send::<_, Value>(method.clone(), path, body).await else {
-            os::note(format_args!("request {serial} is acknowledged"));
-            return Outcome::Acknowledged;
+        let error = match self.clients[via].send::<_, Value>(method.clone(), path, body).await {
+            Ok(answer) => {
+                os::note(format_args!("request {serial} is acknowledged"));
+                // A failed creation can leave a plain volume without a record, and a second attempt then finds that it exists.
+                let may_lack_record = path == api::path::VOLUMES && answer["unchanged"] == true;
+                return if may_lack_record { Outcome::Unknown } else { Outcome::Acknowledged };
+            }
+            Err(error) => error,
         };
         os::note(format_args!("request {serial} fails: {:?}: {} {:?}", error.kind, error.message, error.details));
         match error.kind {

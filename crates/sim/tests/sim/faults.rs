@@ -90,7 +90,8 @@ fn a_change_is_stored_only_if_the_manager_dies_after_its_commit() {
 fn a_full_disk_refuses_changes_until_it_is_freed() {
     sim::test(1, async |cluster| {
         cluster.server(1).machine.set_disk_full(true);
-        assert!(add_job(cluster, "web", 1).await.is_err());
+        assert_eq!(add_job(cluster, "web", 1).await.unwrap_err().message, "the cluster's store failed");
+        cluster.advance(Duration::from_secs(2)).await;
         cluster.server(1).machine.set_disk_full(false);
         converge(cluster).await;
         assert_eq!(cluster.get(path::JOBS).await.unwrap(), json!([]));
