@@ -4,15 +4,16 @@ use super::{Objects, visibility::Filter};
 use admit::Actor;
 use api::{
     Error, Result,
+    cluster::store_key,
     object::{ChangeSet, ObjectKind},
 };
 use cluster::Cluster;
 use futures_util::{Stream, StreamExt as _, stream};
 use std::{collections::VecDeque, sync::Arc, time::Duration};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout_at;
 
-/// The delay between a commit that a watcher does not see and the line that reports its revision. Without such lines, the
-/// revision that the watcher resumes from would become too old although it has missed nothing.
+/// The longest delay between a transaction that a watcher does not see and the line that reports its revision. Without such
+/// lines, the revision that the watcher resumes from would become too old although it has missed nothing.
 const PROGRESS_DELAY: Duration = Duration::from_secs(1);
 
 impl Objects {
@@ -27,7 +28,7 @@ impl Objects {
     ) -> Result<impl Stream<Item = Result<ChangeSet>> + Send + use<>> {
         let filter = Filter::new(actor, kinds)?;
         let (commits, head) = self.cluster.feed().after(from)?;
-        let watcher = Watcher { cluster: self.cluster.clone(), filter, unread: commits.into(), head, progress_due: None };
+        let watcher = Watcher { cluster: self.cluster.clone(), filter, unread: commits.into(), head, reported: from };
         let lines = stream::unfold(Some(watcher), |watcher| async move {
             let mut watcher = watcher?;
             let line = watcher.next_line().await;
@@ -46,29 +47,36 @@ struct Watcher {
     unread: VecDeque<Arc<ChangeSet>>,
     /// The revision up to which commits have been taken from the feed.
     head: u64,
-    /// When to report `head`, if a commit has been skipped since the last line.
-    progress_due: Option<Instant>,
+    /// The revision of the last line.
+    reported: u64,
 }
 
 impl Watcher {
     async fn next_line(&mut self) -> Result<ChangeSet> {
-        loop {
+        let mut due = base::env::timer() + PROGRESS_DELAY;
+        let line = loop {
             if let Some(line) = self.next_visible() {
-                return Ok(line);
+                break line;
             }
-            let news = self.cluster.feed().wait(self.head);
-            match self.progress_due {
-                Some(due) => {
-                    if base::env::timer() >= due || timeout_at(due, news).await.is_err() {
-                        self.progress_due = None;
-                        return Ok(without_changes(self.head));
-                    }
+            if base::env::timer() >= due {
+                if self.has_unreported_transaction() {
+                    break without_changes(self.head);
                 }
-                None => news.await,
+                due = base::env::timer() + PROGRESS_DELAY;
             }
+            // The feed does not wake its watchers for a transaction that changes no object.
+            let _ = timeout_at(due, self.cluster.feed().wait(self.head)).await;
             let (commits, head) = self.cluster.feed().after(self.head).map_err(fell_behind)?;
             (self.unread, self.head) = (commits.into(), head);
-        }
+        };
+        self.reported = line.revision;
+        Ok(line)
+    }
+
+    /// Whether a transaction has been committed since the last line. The next manager would then refuse to resume from that line,
+    /// even if the transaction changed no object.
+    fn has_unreported_transaction(&self) -> bool {
+        self.cluster.cached().revisions.get(store_key::LAST_CHANGE).is_some_and(|revision| *revision > self.reported)
     }
 
     /// Takes unread commits until one has a change that passes the filter.
@@ -78,10 +86,8 @@ impl Watcher {
             let changes: Vec<_> =
                 commit.changes.iter().filter(|change| self.filter.accepts(&cached, &change.metadata)).cloned().collect();
             if !changes.is_empty() {
-                self.progress_due = None;
                 return Some(ChangeSet { revision: commit.revision, actor: commit.actor.clone(), changes });
             }
-            self.progress_due = self.progress_due.or_else(|| Some(base::env::timer() + PROGRESS_DELAY));
         }
         None
     }
