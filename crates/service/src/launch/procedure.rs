@@ -11,7 +11,7 @@ use api::{
     operation::{OperationKind, OperationProgress, OperationResult},
     view::{BootstrapRequest, LaunchRequest, LaunchResult, LaunchWorkload, Login, PullRequest},
 };
-use cluster::Transaction;
+use cluster::{CachedState, Transaction};
 use operation::{Context, Procedure};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -127,7 +127,7 @@ impl Launch {
             LaunchWorkload::Job(job) => Some(self.jobs.prepare_create(job).await),
             LaunchWorkload::Upgrade { .. } => Some(self.images.block_pruning().await),
         };
-        ctx.transact(stage_change).await?;
+        ctx.transact(|txn, data| stage_change(txn, data, ctx.id())).await?;
         if let LaunchWorkload::Container(container) = &workload {
             self.cluster.wait_until_planned(&container.spec.name).await;
         }
@@ -135,16 +135,28 @@ impl Launch {
     }
 }
 
-fn stage_change(txn: &mut Transaction, data: &mut Data) -> Result<()> {
+fn stage_change(txn: &mut Transaction, data: &mut Data, id: &str) -> Result<()> {
     if data.result.applied {
         return Ok(());
     }
     match image_options::apply(&txn.state(), &data.request)? {
         LaunchWorkload::Container(container) => drop(containers::stage_create(txn, &container.spec)?),
         LaunchWorkload::Job(job) => drop(jobs::stage_create(txn, &job)?),
-        LaunchWorkload::Upgrade { job, request } => data.result.rollout = Some(jobs::stage_upgrade(txn, &job, &request)?),
+        LaunchWorkload::Upgrade { job, request } => {
+            check_same_target(&txn.cached(), id)?;
+            data.result.rollout = Some(jobs::stage_upgrade(txn, &job, &request)?);
+        }
     }
     (data.result.applied, data.summary) = (true, txn.summary().to_vec());
+    Ok(())
+}
+
+/// Fails if the target of the operation `id` has been deleted during the fetch, even if another object now has its name.
+fn check_same_target(cached: &CachedState, id: &str) -> Result<()> {
+    let Some(target) = cached.operations.get(id).map(|operation| &operation.view.target) else { return Ok(()) };
+    if target.uid.is_some() && target.uid != cached.state.metadata_of(target).map(|metadata| metadata.uid) {
+        return Err(Error::conflict(format!("{target} was deleted meanwhile")));
+    }
     Ok(())
 }
 
