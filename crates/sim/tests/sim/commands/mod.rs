@@ -9,6 +9,7 @@ mod invalid_input;
 mod jobs;
 mod missing_names;
 mod networks;
+mod objects;
 mod projected_files;
 mod servers;
 mod services;

@@ -9,7 +9,7 @@ mod wait;
 
 pub use command::TestCommand;
 pub use lab::{Output, command_line::words};
-pub use wait::{advance, eventually};
+pub use wait::{advance, block_on, eventually};
 
 use api::{
     Timestamp,
@@ -27,7 +27,6 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-use wait::block_on;
 
 /// The simulated time that any step may take.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
