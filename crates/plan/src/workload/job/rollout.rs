@@ -73,7 +73,9 @@ impl Draft<'_> {
     pub(super) fn check_rollout(&mut self, view: &ClusterView<'_>) {
         let Some(rollout) = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running) else { return };
         let new = |placement: &&Placement| {
-            let heard = view.server(&placement.server).is_some_and(|server| server.liveness == Liveness::Alive);
+            // After the manager's start, a server is alive before its first report arrives. Its instances would look overdue.
+            let server = view.server(&placement.server);
+            let heard = server.is_some_and(|server| server.liveness == Liveness::Alive && server.report.is_some());
             let counts = placement.revision == rollout.to && placement.slot <= self.spec.count;
             placement.wanted == Wanted::Run && counts && heard
         };

@@ -120,7 +120,7 @@ fn a_watch_and_a_wait_end_when_their_token_is_revoked() {
 #[test]
 fn a_wait_outlasts_lost_connections_and_restarts_of_the_manager() {
     with_tiny(1, |lab| {
-        ok(lab, "job add tiny 2 --name web --healthy-deadline 10m -- /bin/sleep 600");
+        ok(lab, "job add tiny 2 --name web -- /bin/sleep 600");
         let link = ok(lab, "token create --role read --link").stdout;
         lab.laptop("context add --name reader").stdin(link).run().assert_code(0);
         let id = start_rollout(lab, "-e V=2 --monitor 40s");
