@@ -150,7 +150,7 @@ async fn settle(ctx: &Context<Data>, created: &Created) {
     }
 }
 
-/// Hides an app's passwords in an error, which may quote a container's output. Callers who may not read secrets can see the
+/// Hides an app's passwords in an error, which may quote a container's output. A role that may not read secrets can see the
 /// errors of operations.
 pub fn without_secrets(mut error: Error, record: Option<&AppRecord>) -> Error {
     let secrets = record.iter().flat_map(|record| &record.parts).flat_map(|part| part.secrets.values());
