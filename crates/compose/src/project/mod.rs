@@ -1,0 +1,145 @@
+//! Assembles a project from its files.
+
+mod assemble;
+mod check;
+mod defaults;
+mod discover;
+mod extends;
+mod merge;
+mod select;
+mod service_files;
+mod source;
+
+use crate::{
+    Files, Format, Options, Position, Warning,
+    context::Context,
+    model::{Field, Model, MountKind, Service},
+    output::Output,
+    syntax,
+    yaml::Node,
+};
+use api::Result;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The values of the variables that secrets and configs name, by section and key.
+type ResourceVariables = BTreeMap<(&'static str, String), String>;
+
+/// A loaded and checked project.
+pub struct Project {
+    /// The selected services, and the resources that they use.
+    pub model: Model,
+    /// The services that no active profile enables, or that were not selected. Their references are not checked.
+    pub disabled_services: BTreeMap<String, Service>,
+    /// The absolute path that relative paths start at.
+    pub directory: String,
+    /// The merged tree, which has the same paths as the model and holds the positions.
+    tree: Node,
+    resource_variables: ResourceVariables,
+}
+
+/// A kind of name that can be listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listing {
+    Services,
+    Volumes,
+    Networks,
+    Images,
+    Profiles,
+}
+
+/// Loads a project. Warnings are added to `warnings` even if the load fails, because they often explain the error.
+pub fn load(options: &Options, files: &dyn Files, warnings: &mut Vec<Warning>) -> Result<Project> {
+    let context = &mut Context::new(options, files, warnings);
+    let mut inputs = discover::discover(context)?;
+    let (mut tree, resource_variables) = assemble::assemble(&mut inputs, context)?;
+    syntax::coerce(&mut tree, context)?;
+    let model = Model::decode(&tree, "a Compose file")?;
+    let mut project =
+        Project { model, disabled_services: BTreeMap::new(), directory: inputs.directory, tree, resource_variables };
+    select::apply_profiles(&mut project, options, &inputs.variables)?;
+    check::check(&project)?;
+    select::keep_named_services(&mut project, &options.services);
+    check::container_names(&project)?;
+    select::drop_unused_resources(&mut project.model);
+    service_files::read(&mut project, &inputs.variables, context)?;
+    for service in project.model.services.values_mut() {
+        if let (Some(deploy), Some(scale)) = (&mut service.deploy, service.scale) {
+            deploy.replicas = Some(scale);
+        }
+    }
+    Ok(project)
+}
+
+impl Project {
+    /// The position of a key, such as `["services", "web", "ports", "0", "published"]`. A key that no file spells out has the
+    /// position of what implies it, or of its nearest parent.
+    pub fn position(&self, path: &[&str]) -> &Position {
+        self.tree.position(path)
+    }
+
+    /// The value of the variable that an entry of `secrets` or `configs` names with `environment`, if the variable is set.
+    pub fn variable_of(&self, section: &'static str, key: &str) -> Option<&str> {
+        self.resource_variables.get(&(section, key.to_owned())).map(String::as_str)
+    }
+
+    /// Lists names. Services come after their dependencies, and images are in the order of their services' names.
+    pub fn list(&self, listing: Listing) -> Vec<String> {
+        let model = &self.model;
+        match listing {
+            Listing::Services => select::dependency_order(&model.services).into_iter().map(str::to_owned).collect(),
+            Listing::Volumes => model.volumes.keys().cloned().collect(),
+            Listing::Networks => model.networks.keys().cloned().collect(),
+            Listing::Images => model.services.iter().flat_map(|(name, service)| images(&model.name, name, service)).collect(),
+            Listing::Profiles => profiles(&self.tree),
+        }
+    }
+}
+
+fn images(project: &str, name: &str, service: &Service) -> Vec<String> {
+    let own = if service.image.is_empty() { format!("{project}-{name}") } else { service.image.clone() };
+    let mounted = service.volumes.iter().filter(|mount| mount.kind == MountKind::Image).map(|mount| &mount.source);
+    let others =
+        service.pre_start.iter().map(|hook| &hook.image).chain(mounted).filter(|image| !image.is_empty() && **image != own);
+    std::iter::once(&own).chain(others).cloned().collect()
+}
+
+fn profiles(tree: &Node) -> Vec<String> {
+    let services = tree.get("services").into_iter().flat_map(Node::entries);
+    let names = services.filter_map(|(_, service)| service.get("profiles")).flat_map(Node::items).filter_map(Node::scalar_text);
+    names.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// A merged project whose variables are not substituted. Only its keys are checked, and it has every service.
+pub struct Template(Node);
+
+/// Loads a project without substituting variables.
+pub fn load_template(options: &Options, files: &dyn Files, warnings: &mut Vec<Warning>) -> Result<Template> {
+    let context = &mut Context::new(options, files, warnings);
+    context.interpolate = false;
+    let (tree, _) = assemble::assemble(&mut discover::discover(context)?, context)?;
+    Model::check_keys(&tree)?;
+    Ok(Template(tree))
+}
+
+impl Template {
+    pub fn render(&self, format: Format) -> String {
+        Output::from(&self.0).render(format)
+    }
+
+    /// Lists names, in the order of their keys.
+    pub fn list(&self, listing: Listing) -> Vec<String> {
+        let section = |key| self.0.get(key).into_iter().flat_map(Node::entries);
+        let keys = |key| section(key).map(|(name, _)| name.clone()).collect();
+        let image = |(name, service): (&String, &Node)| match service.get_text("image") {
+            Some(image) => image.to_owned(),
+            None => format!("{}-{name}", self.0.get_text("name").unwrap_or_default()),
+        };
+        match listing {
+            Listing::Services => keys("services"),
+            Listing::Volumes => keys("volumes"),
+            Listing::Networks => keys("networks"),
+            Listing::Images => section("services").map(image).collect(),
+            Listing::Profiles => profiles(&self.0),
+        }
+    }
+}

@@ -1,0 +1,2 @@
+services:
+  app: {image: "app:${A}-${B}-${C:-unread}"}

@@ -1,0 +1,2 @@
+services:
+  root: {user: "${FROM_SHELL}", volumes: ["./files:/files"]}

@@ -1,0 +1,2 @@
+services:
+  app: {image: "${IMAGE}", volumes: ["./two:/two"]}

@@ -1,0 +1,3 @@
+services:
+  # An override file that changes an included service.
+  shared: {image: overridden}

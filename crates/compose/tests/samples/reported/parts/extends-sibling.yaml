@@ -1,0 +1,2 @@
+services:
+  extends-in-an-include: {extends: {file: ./base.yaml, service: base}}

@@ -1,0 +1,1 @@
+include: [{path: [open.yaml, closed.yaml]}]

@@ -1,0 +1,2 @@
+services:
+  nested-override: {image: a, ports: ["81:81"]}
