@@ -2,9 +2,9 @@
 
 use crate::{
     command::{
-        apps, build, certificates, commit, context, cp, diff_export, events, exec_attach, get, hosts, image, inspect, ip, job,
-        lifecycle, login, logs, ls, object, operation, prune, ps, publish, registry, run, server, service, set, show, site,
-        start, stats, token, transfer, volume, wait,
+        apps, build, certificates, commit, compose, context, cp, diff_export, events, exec_attach, get, hosts, image, inspect,
+        ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, registry, run, server, service, set, show,
+        site, start, stats, token, transfer, volume, wait,
     },
     parser::{flags::Global, lazy_subcommands::Deferred},
     resource,
@@ -68,6 +68,7 @@ pub enum Command {
     Apps(apps::AppsArgs),
     Search(apps::SearchArgs),
     Get(get::GetArgs),
+    Compose(compose::ComposeArgs),
     Publish(publish::PublishArgs),
     Unpublish(publish::UnpublishArgs),
     /// Run several instances of an image, and scale, upgrade or roll them back

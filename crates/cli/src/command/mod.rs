@@ -5,6 +5,7 @@ pub mod backup;
 pub mod build;
 pub mod certificates;
 pub mod commit;
+pub mod compose;
 pub mod config;
 pub mod context;
 pub mod cp;

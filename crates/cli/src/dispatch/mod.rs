@@ -6,9 +6,9 @@ use crate::{
     args::Command,
     client::connect,
     command::{
-        apps, build, certificates, commit, context, cp, diff_export, events, exec_attach, get, hosts, image, inspect, ip, job,
-        lifecycle, login, logs, ls, object, operation, prune, ps, publish, registry, run, server, service, set, show, site,
-        start, stats, token, transfer, volume, wait,
+        apps, build, certificates, commit, compose, context, cp, diff_export, events, exec_attach, get, hosts, image, inspect,
+        ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, registry, run, server, service, set, show,
+        site, start, stats, token, transfer, volume, wait,
     },
     parser::{flags::Global, lazy_subcommands::Deferred},
     resource,
@@ -18,10 +18,11 @@ use wire::client::Client;
 
 /// Runs a command and returns its exit code.
 pub async fn run(command: Command, global: &Global) -> Result<u8> {
-    // The app catalogue, logins, the hosts file and contexts work without a cluster.
+    // The app catalogue, Compose files, logins, the hosts file and contexts work without a cluster.
     let mut command = match command {
         Command::Apps(args) => return apps::run(global, args).await,
         Command::Search(args) => return apps::search(&args),
+        Command::Compose(args) => return compose::run(&args).map(|()| 0),
         Command::Logout(args) => return login::logout(&args).map(|()| 0),
         Command::Hosts(Deferred(command)) => return hosts::run(command),
         Command::Context(Deferred(command)) => return context::run(global, command).await,

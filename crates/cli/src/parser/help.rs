@@ -18,7 +18,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
     ("Data and configuration", &["db", "volume", "share", "pool", "backup", "restore", "config", "secret"]),
     ("Monitoring", &["ps", "inspect", "stats", "top", "events", "operation", "object", "metrics", "webhook"]),
     ("Servers and access", &["server", "join", "leave", "down", "token", "context"]),
-    ("Tools", &["sandbox", "doctor", "completion", "version"]),
+    ("Tools", &["compose", "sandbox", "doctor", "completion", "version"]),
 ];
 
 /// Replaces the single command list in the help of `root` with [`GROUPS`]. `root` must already be built, so that its commands

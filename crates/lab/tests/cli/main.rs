@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 mod api_lists;
+mod compose;
 mod contract;
 mod deprecated;
 mod file_encodings;

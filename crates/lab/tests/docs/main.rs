@@ -38,6 +38,7 @@ pages! {
     balancers: "docs/balancers.md", Start::Packaged(2, &["haproxy", "nginx", "keepalived"]);
     #[ignore = "long: makes images from packages"]
     databases: "docs/databases.md", Start::Packaged(2, &["mariadb"]);
+    compose: "docs/compose.md", Start::Cluster(1);
     dumps: "docs/dumps.md", Start::Packaged(1, &["mariadb"]);
     discovery: "docs/discovery.md", Start::Cluster(1);
     encryption: "docs/encryption.md", Start::Cluster(2);

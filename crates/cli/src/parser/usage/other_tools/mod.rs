@@ -31,7 +31,7 @@ const PUBLISH: &str = "to publish a port: roost publish <name> 8080:80";
 const ADD_SERVER: &str = "to add a server: roost token create, then on that server: roost join <token>";
 const CONTEXTS: &str = "to list clusters: roost context list; to choose one: roost context use <name>";
 const LIMITS: &str = "to change the limits of a container: roost set <container> --memory 512M";
-const NO_FILES: &str = "Roost reads no Compose, Kubernetes or Nomad files; for each service: roost job add <image> <count>";
+const NO_FILES: &str = "Roost runs no Compose, Kubernetes or Nomad files; for each service: roost job add <image> <count>";
 
 /// Command patterns with their hints. The first pattern that matches is used.
 ///
@@ -174,6 +174,10 @@ const HINTS: &[(&str, &str)] = &[
 pub fn hint(words: &[String]) -> Option<&'static str> {
     let own = words.iter().map(String::as_str).take_while(|word| *word != "--");
     let (flags, operands): (Vec<&str>, Vec<&str>) = own.partition(|word| word.starts_with('-'));
+    // The values of flags count as operands here, so `config` can be anywhere after `compose`.
+    if operands.first() == Some(&"compose") && operands.contains(&"config") {
+        return None;
+    }
     HINTS.iter().find(|(pattern, _)| matches(pattern, &operands, &flags)).map(|(_, hint)| *hint)
 }
 

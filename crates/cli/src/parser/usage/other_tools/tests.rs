@@ -32,6 +32,7 @@ const SWARM: &[(&str, Outcome)] = &[
     ("stack ls", Refused("job list")),
     ("stack rm shop", Refused("job delete")),
     ("compose up -d", Refused("job add")),
+    ("compose -f shop.yaml config", Works),
     ("compose ps", Refused("ls")),
     ("swarm init", Refused("up")),
     ("swarm join-token worker", Refused("token create")),
@@ -168,4 +169,9 @@ fn ordinary_commands_get_no_hint() {
     {
         assert_eq!(super::hint(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()), None, "{line}");
     }
+}
+
+#[test]
+fn compose_config_gets_no_hint() {
+    assert_eq!(super::hint(&["compose", "-f", "shop.yaml", "config"].map(str::to_owned)), None);
 }

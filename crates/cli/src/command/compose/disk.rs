@@ -1,0 +1,35 @@
+//! Gives the loader of Compose files this machine's files, working directory and variables.
+
+use api::{Error, Result};
+use compose::{Files, Options, limits::FILE_BYTES_MAX};
+use std::{
+    env, fs,
+    io::{self, Read},
+    path::PathBuf,
+};
+
+pub struct Disk;
+
+impl Files for Disk {
+    fn read(&self, path: &str) -> io::Result<Vec<u8>> {
+        let source: Box<dyn Read> = if path == "-" { Box::new(io::stdin()) } else { Box::new(fs::File::open(path)?) };
+        let mut bytes = Vec::new();
+        source.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    fn is_file(&self, path: &str) -> bool {
+        fs::metadata(path).is_ok_and(|metadata| !metadata.is_dir())
+    }
+}
+
+/// Returns options with the working directory and the variables of this process. Variables that are not UTF-8 are left out.
+pub fn shell() -> Result<Options> {
+    let physical = env::current_dir().map_err(|error| Error::failed(format!("cannot find the current directory: {error}")))?;
+    // The shell's spelling keeps symbolic links, and so the directory name that names the project.
+    let is_current = |path: &PathBuf| path.is_absolute() && fs::canonicalize(path).is_ok_and(|resolved| resolved == physical);
+    let directory = env::var_os("PWD").map(PathBuf::from).filter(is_current).unwrap_or(physical);
+    let directory = directory.to_str().ok_or_else(|| Error::failed("the path of the current directory is not UTF-8"))?;
+    let environment = env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    Ok(Options { working_directory: directory.to_owned(), environment: environment.collect(), ..Options::default() })
+}
