@@ -6,9 +6,11 @@
 
 pub mod archive;
 pub mod catalogue;
+pub mod compose;
 pub mod discovery;
 pub mod dockerfile;
 pub mod dockerignore;
+pub mod env_file;
 pub mod layer;
 pub mod manifest;
 pub mod recipe;
