@@ -59,8 +59,6 @@ pub enum EventReason {
     AddressConflict,
     /// The planner chose a server for an instance.
     Placed,
-    /// No server can run an instance.
-    Unplaceable,
     /// The planner replaces an instance.
     Replaced,
     /// The planner removes an instance or a job.
@@ -131,10 +129,6 @@ pub enum EventReason {
     PassphraseChanged,
     /// An API token was created.
     TokenCreated,
-    /// Roost applied settings to a database.
-    Configured,
-    /// Roost could not apply settings to a database.
-    ConfigurationFailed,
     /// A user requested a test delivery to a webhook.
     Test,
     /// The event is from another release, and has no reason that this one knows.
