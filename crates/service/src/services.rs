@@ -210,7 +210,6 @@ impl Services {
         Prune {
             cluster: self.cluster.clone(),
             operations: self.operations.clone(),
-            containers: self.containers.clone(),
             images: self.images.clone(),
             volumes: self.volumes.clone(),
         }

@@ -16,6 +16,16 @@ struct Requirement {
 }
 
 impl Selector {
+    /// Returns the selector for label filters in Docker's form, each `key` or `key=value`. Commas, spaces and `!` have no special
+    /// meaning in them.
+    pub fn of_filters(filters: &[String]) -> Self {
+        let requirement = |filter: &String| {
+            let (key, value) = filter.split_once('=').map_or((filter.as_str(), None), |(key, value)| (key, Some(value)));
+            Requirement { key: key.to_owned(), value: value.map(str::to_owned), is_negated: false }
+        };
+        Self(filters.iter().map(requirement).collect())
+    }
+
     /// Whether these labels meet every requirement. As in Kubernetes, `key!=value` also matches if there is no such label.
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
         self.0.iter().all(|Requirement { key, value, is_negated }| {
@@ -65,6 +75,16 @@ mod tests {
         }
         for text in ["team=b", "team!=a", "tier=db", "canary", "!backup", "team=a,canary"] {
             assert!(!matches(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_filter_is_taken_literally() {
+        let labels = BTreeMap::from([("hosts".to_owned(), "a, b=c".to_owned())]);
+        let matches = |filter: &str| Selector::of_filters(&[filter.to_owned()]).matches(&labels);
+        assert!(matches("hosts") && matches("hosts=a, b=c"));
+        for filter in ["", "hosts=a", "hosts==a, b=c", "hosts!=x", "!other"] {
+            assert!(!matches(filter), "{filter}");
         }
     }
 

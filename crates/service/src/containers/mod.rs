@@ -45,6 +45,20 @@ pub fn stage_create(txn: &mut Transaction, requested: &ContainerSpec) -> Result<
     Ok(spec)
 }
 
+/// Stages the removal of a standalone container. Without `force`, a running one is refused.
+pub fn stage_remove(txn: &mut Transaction, target: &Target, force: bool) -> Result<()> {
+    let cached = txn.cached();
+    let spec = find_standalone(&cached, target)?;
+    if !force && find_view(&cached.state, target).is_ok_and(|view| view.phase == Some(Phase::Running)) {
+        return Err(
+            Error::conflict(format!("container {target} is running")).hint(format!("stop it first, or: roost rm -f {target}"))
+        );
+    }
+    txn.note(format!("remove container {target}"));
+    txn.notes(warnings::remove_container(&cached.state, &spec));
+    txn.remove(&spec)
+}
+
 impl Containers {
     pub fn new(cluster: &Cluster, agents: &Agents) -> Self {
         Self { cluster: cluster.clone(), agents: agents.clone() }
@@ -89,18 +103,7 @@ impl Containers {
     /// Removes a container. A running one is rejected, unless `force` is set, which kills it.
     pub async fn remove(&self, actor: &Actor, target: &Target, force: bool, dry_run: bool) -> Result<ChangeSummary> {
         let before = find_view(&self.cluster.state(), target).ok();
-        let changed = self.cluster.transact(actor, dry_run, |txn| {
-            let cached = txn.cached();
-            let spec = find_standalone(&cached, target)?;
-            if !force && find_view(&cached.state, target).is_ok_and(|view| view.phase == Some(Phase::Running)) {
-                return Err(Error::conflict(format!("container {target} is running"))
-                    .hint(format!("stop it first, or: roost rm -f {target}")));
-            }
-            txn.note(format!("remove container {target}"));
-            txn.notes(warnings::remove_container(&cached.state, &spec));
-            txn.remove(&spec)
-        });
-        let changed = changed.await?;
+        let changed = self.cluster.transact(actor, dry_run, |txn| stage_remove(txn, target, force)).await?;
         if let Some(view) = before.filter(|_| force && !dry_run) {
             self.kill(&view).await;
         }

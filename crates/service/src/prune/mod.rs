@@ -9,9 +9,9 @@ mod selection;
 mod tests;
 
 use crate::{
-    containers::Containers,
+    containers,
     images::{Images, stage_unused_names},
-    volumes::Volumes,
+    volumes::{self, Volumes},
 };
 use admit::Actor;
 use api::{
@@ -34,7 +34,6 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3600);
 pub struct Prune {
     pub(crate) cluster: Cluster,
     pub(crate) operations: Operations,
-    pub(crate) containers: Containers,
     pub(crate) images: Images,
     pub(crate) volumes: Volumes,
 }
@@ -108,23 +107,32 @@ impl Prune {
     /// Removes one selected object, unless it has changed since. An object that is gone counts as removed, so that a step can run
     /// again.
     async fn remove(&self, actor: &Actor, candidate: &Candidate, dry_run: bool) -> PrunedObject {
-        let is_present = candidate.is_present(&self.cluster.state());
-        match is_present {
-            Ok(true) => candidate.outcome(self.remove_present(actor, candidate, dry_run).await.map(|change| change.summary)),
-            Ok(false) => candidate.gone(),
-            Err(error) => candidate.outcome(Err(error)),
+        match self.remove_unchanged(actor, candidate, dry_run).await {
+            Err(error) if error.kind == api::Kind::NotFound && candidate.is_present(&self.cluster.state()) == Ok(false) => {
+                candidate.gone()
+            }
+            removal => candidate.outcome(removal.map(|change| change.summary)),
         }
     }
 
-    async fn remove_present(&self, actor: &Actor, candidate: &Candidate, dry_run: bool) -> Result<ChangeSummary> {
+    /// Removes an object in a transaction that first checks that it is still the selected one.
+    async fn remove_unchanged(&self, actor: &Actor, candidate: &Candidate, dry_run: bool) -> Result<ChangeSummary> {
         match candidate.kind {
-            Kind::Container => self.containers.remove(actor, &candidate.name.parse()?, false, dry_run).await,
+            Kind::Container => {
+                let removed = self.cluster.transact(actor, dry_run, |txn| {
+                    candidate.require_present(&txn.state())?;
+                    containers::stage_remove(txn, &candidate.name.parse()?, false)
+                });
+                removed.await
+            }
             Kind::Volume => {
+                let (volumes, actor, candidate) = (self.volumes.clone(), actor.clone(), candidate.clone());
+                let volume = volumes::Selector { name: candidate.name.clone(), server: candidate.server.clone() };
+                let deletion = async move {
+                    volumes.delete_volume_if(&actor, &volume, dry_run, |state| candidate.require_present(state)).await
+                };
                 // A cancellation must not leave a volume half deleted.
-                let (volumes, actor, Candidate { name, server, .. }) = (self.volumes.clone(), actor.clone(), candidate.clone());
-                self.volumes
-                    .run_detached(async move { volumes.delete_volume(&actor, &name, server.as_ref(), dry_run).await })
-                    .await
+                self.volumes.run_detached(deletion).await
             }
         }
     }

@@ -115,6 +115,8 @@ impl Procedure for Prune {
 
 impl Prune {
     async fn remove_pending(&self, kind: Kind, ctx: &Context<Data>) -> Result<()> {
+        // After a manager's start, a volume without a record would appear gone until its server has reported.
+        self.cluster.wait_for_reports().await;
         let pending = ctx.data()?.pending_of(kind);
         for batch in pending.chunks(BATCH_SIZE) {
             let mut outcomes = Vec::new();

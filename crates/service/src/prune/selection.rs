@@ -3,13 +3,12 @@
 use crate::view;
 use api::{
     ClusterState, Error, Name, Result,
-    object::{ObjectKind, ObjectRef, Uid},
+    object::{Selector, Uid},
     prune::{PruneReport, PruneRequest, PrunedObject},
     report::Phase,
     view::{ContainerView, InstanceState, VolumeView},
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// The kind of a selected object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,53 +34,43 @@ pub struct Candidate {
     pub kind: Kind,
     pub name: String,
     pub server: Option<Name>,
-    /// Tells the object from a later one of the same name. A volume that was created by its first mount has none.
+    /// Tells the object from a later one of the same name.
     pub uid: Option<Uid>,
+    /// Whether the object is in the store. A volume that was created by its first mount is not.
+    #[serde(default)]
+    pub has_record: bool,
 }
 
 /// Returns the containers and then the volumes that a request selects.
 pub fn select(state: &ClusterState, request: &PruneRequest) -> Vec<Candidate> {
-    let mut all = Vec::new();
+    let (mut all, selector) = (Vec::new(), Selector::of_filters(&request.labels));
     if request.containers {
         let views = state.containers.values().map(|spec| view::container(state, spec));
-        let stopped = views.filter(|view| view.job.is_none() && is_stopped(view) && has_labels(&view.labels, &request.labels));
-        all.extend(stopped.map(|view| container(state, view)));
+        let stopped = views.filter(|view| view.job.is_none() && is_stopped(view) && selector.matches(&view.labels));
+        all.extend(stopped.map(container));
     }
     if request.volumes {
-        let is_labelled = |view: &VolumeView| {
-            view.record.as_ref().map_or(request.labels.is_empty(), |record| has_labels(&record.labels, &request.labels))
-        };
+        let is_labelled =
+            |view: &VolumeView| view.record.as_ref().map_or(request.labels.is_empty(), |record| selector.matches(&record.labels));
         let views = admit::volume::views(state).into_iter();
         let unused = views.filter(|view| view.used_by.is_empty() && !view.is_whole_share() && is_labelled(view));
-        all.extend(unused.map(|view| volume(state, view)));
+        all.extend(unused.map(volume));
     }
     all
 }
 
-fn container(state: &ClusterState, view: ContainerView) -> Candidate {
-    let uid = uid_of(state, ObjectKind::Container, &view.name);
-    Candidate { kind: Kind::Container, name: view.name, server: view.server, uid }
+fn container(view: ContainerView) -> Candidate {
+    let uid = view.metadata.map(|metadata| metadata.uid);
+    Candidate { kind: Kind::Container, name: view.name, server: view.server, uid, has_record: true }
 }
 
-fn volume(state: &ClusterState, view: VolumeView) -> Candidate {
-    let uid = view.record.as_ref().and_then(|record| uid_of(state, ObjectKind::Volume, &record.name));
-    Candidate { kind: Kind::Volume, name: view.name, server: view.server, uid }
-}
-
-fn uid_of(state: &ClusterState, kind: ObjectKind, name: &str) -> Option<Uid> {
-    state.metadata_of(&ObjectRef::new(kind, name)).map(|metadata| metadata.uid)
+fn volume(view: VolumeView) -> Candidate {
+    let uid = view.metadata.map(|metadata| metadata.uid);
+    Candidate { kind: Kind::Volume, name: view.name, server: view.server, uid, has_record: view.record.is_some() }
 }
 
 fn is_stopped(view: &ContainerView) -> bool {
     view.phase.map_or(view.state == InstanceState::Stopped, |phase| matches!(phase, Phase::Exited | Phase::Failed))
-}
-
-/// Whether `labels` contains every `key` and `key=value` in `wanted`.
-fn has_labels(labels: &BTreeMap<String, String>, wanted: &[String]) -> bool {
-    wanted.iter().all(|label| match label.split_once('=') {
-        Some((key, value)) => labels.get(key).is_some_and(|has| has == value),
-        None => labels.contains_key(label),
-    })
 }
 
 /// Rejects a prune that has selected containers or volumes, and names them.
@@ -106,13 +95,18 @@ impl Candidate {
     /// started.
     pub fn is_present(&self, state: &ClusterState) -> Result<bool> {
         let (name, now) = (&self.name, self.current(state)?);
-        match now.map(|now| now.uid) {
+        match now {
             None => Ok(false),
-            Some(uid) if uid == self.uid => Ok(true),
+            Some(now) if now.uid == self.uid => Ok(true),
             // A server may report a volume's data for a moment after the volume has been deleted.
-            Some(None) => Ok(false),
-            Some(Some(_)) => Err(Error::conflict(format!("{name} was created again after the prune had started, so it is kept"))),
+            Some(now) if self.has_record && !now.has_record => Ok(false),
+            Some(_) => Err(Error::conflict(format!("{name} was created again after the prune had started, so it is kept"))),
         }
+    }
+
+    /// Like [`Self::is_present`], but also fails if the object is gone.
+    pub fn require_present(&self, state: &ClusterState) -> Result<()> {
+        if self.is_present(state)? { Ok(()) } else { Err(Error::not_found(format!("{} no longer exists", self.name))) }
     }
 
     /// Returns the object that has this one's name now.
@@ -120,13 +114,13 @@ impl Candidate {
         match self.kind {
             Kind::Container => match state.containers.get(self.name.as_str()).map(|spec| view::container(state, spec)) {
                 Some(view) if !is_stopped(&view) => Err(Error::conflict(format!("container {} is no longer stopped", self.name))),
-                view => Ok(view.map(|view| container(state, view))),
+                view => Ok(view.map(container)),
             },
             Kind::Volume => {
                 let mut views = admit::volume::views_named(state, &self.name).into_iter();
                 // Without a record, volumes of one name on different servers are unrelated.
-                let is_same = |view: &VolumeView| view.server == self.server || (self.uid.is_some() && view.record.is_some());
-                Ok(views.find(is_same).map(|view| volume(state, view)))
+                let is_same = |view: &VolumeView| view.server == self.server || (self.has_record && view.record.is_some());
+                Ok(views.find(is_same).map(volume))
             }
         }
     }

@@ -6,6 +6,7 @@ use api::{
     image::TRANSFERS_IN_PROGRESS,
     operation::{OperationState, StepState},
     spec::ContainerSpec,
+    volume::Volume,
 };
 use base::supervise::Scope;
 use operation::Runner;
@@ -65,7 +66,7 @@ async fn no_operation_is_started_if_the_labels_select_nothing() {
 async fn a_step_that_runs_again_counts_a_missing_container_as_removed() {
     let prune = Services::sample().await.prune();
     let id = start(&prune, &containers(true)).await;
-    prune.containers.remove(ROOT, &"c2".parse().unwrap(), false, false).await.unwrap();
+    prune.cluster.transact(ROOT, false, |txn| containers::stage_remove(txn, &"c2".parse()?, false)).await.unwrap();
     let report = report(&prune, &id).await;
     assert_eq!((report.containers.len(), &report.containers[0].error), (1, &None));
 }
@@ -79,6 +80,30 @@ async fn a_new_container_of_a_selected_name_is_kept() {
     prune.cluster.transact(ROOT, false, |txn| txn.put(&spec)).await.unwrap();
     let error = report(&prune, &id).await.containers.remove(0).error.unwrap();
     assert!(error.message.contains("created again") && has_c2(&prune), "{error}");
+}
+
+/// Removes the selected object of this name while a transaction that replaces it is under way, and checks that it is kept.
+async fn assert_kept_during(prune: &Prune, name: &str, replace: impl Fn(&mut cluster::Transaction) -> Result<()> + Send + Sync) {
+    let before = prune.cluster.state();
+    let selected = selection::select(&before, &PruneRequest { volumes: true, ..containers(true) });
+    let candidate = selected.iter().find(|candidate| candidate.name == name).unwrap();
+    let removal = async {
+        assert_eq!(prune.cluster.state().revision, before.revision, "the removal must begin before the change is visible");
+        prune.remove(ROOT, candidate, false).await
+    };
+    let (replaced, outcome) = futures_util::future::join(prune.cluster.transact(ROOT, false, replace), removal).await;
+    assert!(outcome.error.as_ref().is_some_and(|error| error.message.contains("after the prune had started")), "{outcome:?}");
+    assert_eq!(prune.cluster.state().revision, replaced.unwrap().revision);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_object_that_is_replaced_just_before_its_removal_is_kept() {
+    let prune = Services::sample().await.prune();
+    let spec = ContainerSpec::clone(prune.cluster.state().containers.get("c2").unwrap());
+    assert_kept_during(&prune, "c2", |txn| txn.remove(&spec).and_then(|()| txn.put(&spec))).await;
+    let volume = Volume { name: "spare".to_owned(), ..Volume::default() };
+    prune.cluster.transact(ROOT, false, |txn| txn.put(&volume)).await.unwrap();
+    assert_kept_during(&prune, "spare", |txn| txn.remove(&volume).and_then(|()| txn.put(&volume))).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,6 +10,7 @@ use admit::{Actor, volume as admission};
 use api::{
     ClusterState, Error, Name, Result,
     cluster::event::EventReason,
+    object::Uid,
     view::{ChangeSummary, VolumeView},
     volume::{
         Storage, Volume,
@@ -17,7 +18,7 @@ use api::{
         request::{NewVolume, VolumeSettings},
     },
 };
-use cluster::{CachedState, clock};
+use cluster::{CachedState, Transaction, clock};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -127,8 +128,20 @@ impl Volumes {
 
     /// Deletes a volume with its copies and snapshots. The record is deleted last, so an interrupted deletion can be repeated.
     pub async fn delete_volume(&self, actor: &Actor, name: &str, server: Option<&Name>, dry_run: bool) -> Result<ChangeSummary> {
+        self.delete_volume_if(actor, &Selector { name: name.to_owned(), server: server.cloned() }, dry_run, |_| Ok(())).await
+    }
+
+    /// Like [`Self::delete_volume`], but changes nothing unless `condition` holds in the transaction that begins the deletion.
+    pub async fn delete_volume_if(
+        &self,
+        actor: &Actor,
+        Selector { name, server }: &Selector,
+        dry_run: bool,
+        condition: impl Fn(&ClusterState) -> Result<()> + Send + Sync,
+    ) -> Result<ChangeSummary> {
+        let find = |state: &ClusterState| condition(state).and_then(|()| find_deletable(state, name, server.as_ref()));
         let state = self.state_with_reports().await;
-        let view = find_deletable(&state, name, server)?;
+        let view = find(&state)?;
         let on = view.server.as_ref().map(|server| format!(" on {server}")).unwrap_or_default();
         let said = summary_only(format!("delete volume {name}{on}"));
         if dry_run {
@@ -137,17 +150,26 @@ impl Volumes {
         let volume = view.record.clone().unwrap_or(Volume { name: name.to_owned(), ..Volume::default() });
         let is_shared = volume.capabilities().shared;
         let places = if is_shared { Vec::from_iter(admission::data_server(&state, &volume)?) } else { servers(&state, &view) };
+        let marked = self.cluster.transact(actor, false, |txn| {
+            let current = find(&txn.state())?;
+            if uid_of(&current) != uid_of(&view) {
+                return Err(Error::conflict(format!("volume {name} was created again meanwhile, so it is kept")));
+            }
+            current
+                .record
+                .filter(|record| !record.deleting)
+                .map_or(Ok(()), |record| txn.put(&Volume { deleting: true, ..record }))
+        });
+        marked.await?;
         if view.record.is_some() {
-            let marked = self.cluster.transact(actor, false, |txn| {
-                let current = find_deletable(&txn.state(), name, server)?.record.unwrap_or(volume.clone());
-                if current.deleting { Ok(()) } else { txn.put(&Volume { deleting: true, ..current }) }
-            });
-            marked.await?;
             self.agents.wait_until_applied().await;
         }
         self.destroy_data(&volume, &places).await?;
         if view.record.is_some() {
-            self.cluster.transact(actor, false, |txn| txn.delete(volume_key(name))).await?;
+            // Another deletion may have finished first, and the name may belong to a new volume.
+            let is_same = |state: &ClusterState| state.metadata_of(&volume_ref(name)).map(|now| now.uid) == uid_of(&view);
+            let delete = |txn: &mut Transaction| if is_same(&txn.state()) { txn.delete(volume_key(name)) } else { Ok(()) };
+            self.cluster.transact(actor, false, delete).await?;
         }
         if is_shared {
             // Servers remove their links to a shared volume when its record is gone.
@@ -173,6 +195,10 @@ impl Volumes {
         }
         Ok(())
     }
+}
+
+fn uid_of(view: &VolumeView) -> Option<Uid> {
+    view.metadata.as_ref().map(|metadata| metadata.uid)
 }
 
 /// Finds a volume and checks that it may be deleted.
