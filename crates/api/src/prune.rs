@@ -15,6 +15,7 @@ pub const WAITING_FOR_TRANSFERS: &str = "waiting for image transfers to finish";
 
 /// A request to remove unused objects. It must name at least one kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub struct PruneRequest {
     /// Removes the stopped containers that belong to no job, with their files.
     #[serde(default)]

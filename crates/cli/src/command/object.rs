@@ -7,6 +7,7 @@ use crate::{
     },
     output::{self, Column, Format, ListArgs, column, message, metadata::pairs, or_dash, wide},
     parser::{flags::DryRunArgs, values::PairArg},
+    resource::filter_names::check_word_filter,
 };
 use api::{
     Error, Result, Timestamp,
@@ -110,8 +111,14 @@ pub struct EditArgs {
 }
 
 impl EditArgs {
-    fn to_patch(&self) -> BTreeMap<String, Option<String>> {
-        self.entries.iter().map(|PairArg(key, value)| (key.clone(), (!value.is_empty()).then(|| value.clone()))).collect()
+    fn to_patch(&self) -> Result<BTreeMap<String, Option<String>>> {
+        let mut edits = BTreeMap::new();
+        for PairArg(key, value) in &self.entries {
+            if edits.insert(key.clone(), (!value.is_empty()).then(|| value.clone())).is_some() {
+                return Err(Error::usage(format!("the key {key:?} is given twice")));
+            }
+        }
+        Ok(edits)
     }
 }
 
@@ -141,10 +148,10 @@ pub async fn run(client: &Client, command: ObjectCommand) -> Result<u8> {
         }
         ObjectCommand::Show { which, output: format } => show(client, &which, format).await?,
         ObjectCommand::Label(args) => {
-            return edit(client, &args, MetadataPatch { labels: args.to_patch(), ..MetadataPatch::default() }).await;
+            return edit(client, &args, MetadataPatch { labels: args.to_patch()?, ..MetadataPatch::default() }).await;
         }
         ObjectCommand::Annotate(args) => {
-            return edit(client, &args, MetadataPatch { annotations: args.to_patch(), ..MetadataPatch::default() }).await;
+            return edit(client, &args, MetadataPatch { annotations: args.to_patch()?, ..MetadataPatch::default() }).await;
         }
         ObjectCommand::Watch { kinds, from, output: format } => tokio::select! {
             watched = watch(client, &kinds, from, format) => watched?,
@@ -160,6 +167,7 @@ pub async fn fetch(client: &Client, kinds: &[ObjectKind], selector: &str) -> Res
 }
 
 async fn list(client: &Client, kinds: &[ObjectKind], selector: &str, args: &ListArgs) -> Result<()> {
+    check_word_filter(args, "kind", &ObjectKind::all().map(ObjectKind::as_str).collect::<Vec<_>>())?;
     let mut shown = fetch(client, kinds, selector).await?;
     output::list(shown.objects.clone(), COLUMNS, args)?;
     if !args.watch {

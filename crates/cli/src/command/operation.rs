@@ -8,12 +8,12 @@ use crate::{
     output::{self, Column, Format, ListArgs, column, message, or_dash, wide},
     parser::flags::ChangeArgs,
     progress::{ProgressLine, print_status_once},
-    resource,
+    resource::{self, filter_names::check_word_filter},
 };
 use api::{
     Error, Kind, Result, Span, Timestamp,
     error::printable,
-    operation::{self, OperationState, OperationView, StepState},
+    operation::{self, OperationKind, OperationState, OperationView, StepState},
     view::ChangeSummary,
 };
 use clap::{Args, Subcommand};
@@ -84,7 +84,7 @@ const LABEL_WIDTH: usize = "description  ".len();
 /// Runs a `roost operation` subcommand.
 pub async fn run(client: &Client, command: OperationCommand) -> Result<u8> {
     match command {
-        OperationCommand::List(args) => resource::print_list(client, operation::PATH, COLUMNS, &args).await?,
+        OperationCommand::List(args) => list(client, &args).await?,
         OperationCommand::Show(ShowArgs { id, output: format }) => {
             let view: OperationView = client.get(&path_of(&id)).await?;
             if format == Format::Table { output::print(&describe(&view))? } else { output::print_object(view, &[], format)? }
@@ -96,6 +96,13 @@ pub async fn run(client: &Client, command: OperationCommand) -> Result<u8> {
         OperationCommand::Cancel { id, change } => cancel(client, &id, &change).await?,
     }
     Ok(0)
+}
+
+async fn list(client: &Client, args: &ListArgs) -> Result<()> {
+    use OperationState::{Cancelled, Failed, Running, Succeeded, Undoing};
+    check_word_filter(args, "kind", &OperationKind::ALL.iter().map(|kind| kind.as_str()).collect::<Vec<_>>())?;
+    check_word_filter(args, "state", &[Running, Undoing, Succeeded, Failed, Cancelled].map(OperationState::as_str))?;
+    resource::print_list(client, operation::PATH, COLUMNS, args).await
 }
 
 /// Returns the name of the step that is running, or of the one that failed or was interrupted.

@@ -20,6 +20,15 @@ pub async fn check_server_filter(client: &Client, args: &ListArgs) -> Result<()>
     Ok(())
 }
 
+/// Rejects `--filter COLUMN=TEXT` if none of the words that the column can have contains the text.
+pub fn check_word_filter(args: &ListArgs, column: &str, words: &[&str]) -> Result<()> {
+    let mut filters = args.filter.iter().filter(|PairArg(name, _)| name.eq_ignore_ascii_case(column));
+    match filters.find(|PairArg(_, text)| !words.iter().any(|word| word.contains(text.as_str()))) {
+        Some(PairArg(_, text)) => Err(Error::usage(format!("there is no {column} {text:?}: use one of {}", words.join(", ")))),
+        None => Ok(()),
+    }
+}
+
 /// Resolves `[server:]name[/slot]` to the names of the jobs and containers that it covers. Fails unless it names a container, a
 /// job, an instance or a managed service.
 pub async fn resolve_workload(client: &Client, text: &str) -> Result<BTreeSet<String>> {

@@ -3,7 +3,7 @@
 use super::{
     ApiState, JsonResult,
     openapi::operation::{Operation, post},
-    query::DryRun,
+    query::StrictDryRun,
 };
 use admit::Actor;
 use api::{
@@ -21,7 +21,7 @@ use wire::server::Body;
 /// The OpenAPI operation of this route.
 pub const OPERATIONS: &[Operation] =
     &[post(APPLY_PATH, "apply_objects", "Create or update several objects, or none if one is invalid")
-        .query::<DryRun>()
+        .query::<StrictDryRun>()
         .request_body::<ApplyRequest>()
         .json_response::<ChangeSummary>()];
 
@@ -32,7 +32,7 @@ pub fn routes() -> Router<ApiState> {
 async fn apply(
     State(service): State<Apply>,
     Extension(actor): Extension<Actor>,
-    Query(query): Query<DryRun>,
+    Query(query): Query<StrictDryRun>,
     Body(request): Body<ApplyRequest>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(service.apply(&actor, request, query.dry_run).await?))

@@ -3,7 +3,7 @@
 use super::{
     Acting, ApiState, JsonResult,
     openapi::operation::{self, Operation, PathParameter},
-    query::DryRun,
+    query::StrictDryRun,
 };
 use api::{
     Reason,
@@ -31,7 +31,7 @@ pub const OPERATIONS: &[Operation] = &[
         .json_response::<ObjectList>(),
     operation::get(ONE, "show_object", "Show an object's metadata").json_response::<ObjectMeta>(),
     operation::patch(ONE, "patch_object", "Change an object's labels and annotations")
-        .query::<DryRun>()
+        .query::<StrictDryRun>()
         .request_body::<MetadataPatch>()
         .json_response::<ChangeSummary>(),
     operation::get(CHANGES_PATH, "watch_changes", "Stream the changes to objects after a revision")
@@ -51,6 +51,7 @@ pub fn routes() -> Router<ApiState> {
 
 /// The query parameters of the list of objects.
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 struct ObjectQuery {
     /// Return only objects of these kinds, separated by commas. Default: all kinds that the caller may list.
     #[serde(default)]
@@ -62,6 +63,7 @@ struct ObjectQuery {
 
 /// The query parameters of the change feed.
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 struct ChangesQuery {
     /// The revision of a list of objects, or of the last line that was received. The status is 410 if it is too old.
     from: u64,
@@ -93,7 +95,7 @@ async fn show(
 async fn patch(
     Acting { subject: objects, actor }: Acting<Objects>,
     Path((kind, name)): Path<(String, String)>,
-    Query(query): Query<DryRun>,
+    Query(query): Query<StrictDryRun>,
     Body(patch): Body<MetadataPatch>,
 ) -> JsonResult<ChangeSummary> {
     let object = parse_object(&kind, &name)?;

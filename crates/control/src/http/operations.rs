@@ -3,7 +3,7 @@
 use super::{
     ApiState, JsonResult,
     openapi::operation::{Operation, PathParameter, delete, get},
-    query::DryRun,
+    query::StrictDryRun,
     watch::watch,
 };
 use admit::Actor;
@@ -36,7 +36,7 @@ pub const OPERATIONS: &[Operation] = &[
         .json_response::<OperationView>()
         .lines::<OperationView>(),
     delete(ONE, "cancel_operation", "Cancel an operation, which is then undone")
-        .query::<DryRun>()
+        .query::<StrictDryRun>()
         .json_response::<ChangeSummary>(),
 ];
 
@@ -50,6 +50,7 @@ pub fn routes() -> Router<ApiState> {
 
 /// The query parameters of the list of operations.
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 struct OperationListQuery {
     /// Return only operations of this kind.
     #[serde(default)]
@@ -67,6 +68,7 @@ struct OperationListQuery {
 
 /// The query parameters for reading one operation.
 #[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 struct OperationQuery {
     /// Stream NDJSON with one line now and after each change. The last line has the ended operation.
     #[serde(default)]
@@ -104,7 +106,7 @@ async fn cancel(
     State(operations): State<OperationAccess>,
     Extension(actor): Extension<Actor>,
     Path(id): Path<String>,
-    Query(query): Query<DryRun>,
+    Query(query): Query<StrictDryRun>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(operations.cancel(&actor, &id, query.dry_run).await?))
 }

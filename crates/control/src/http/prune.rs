@@ -3,7 +3,7 @@
 use super::{
     ApiState, JsonResult,
     openapi::operation::{Operation, post},
-    query::DryRun,
+    query::StrictDryRun,
 };
 use admit::Actor;
 use api::prune::{PATH, PruneRequest, PruneResponse};
@@ -17,7 +17,7 @@ use wire::server::Body;
 
 /// The OpenAPI operations of these routes.
 pub const OPERATIONS: &[Operation] = &[post(PATH, "prune", "Start removing stopped containers, unused volumes or unused images")
-    .query::<DryRun>()
+    .query::<StrictDryRun>()
     .request_body::<PruneRequest>()
     .json_response::<PruneResponse>()];
 
@@ -28,7 +28,7 @@ pub fn routes() -> Router<ApiState> {
 async fn start(
     State(prune): State<Prune>,
     Extension(actor): Extension<Actor>,
-    Query(query): Query<DryRun>,
+    Query(query): Query<StrictDryRun>,
     Body(request): Body<PruneRequest>,
 ) -> JsonResult<PruneResponse> {
     Ok(Json(prune.start(&actor, &request, query.dry_run).await?))

@@ -12,6 +12,16 @@ pub struct DryRun {
     pub dry_run: bool,
 }
 
+/// Like [`DryRun`], but rejects other parameters, so that a misspelt dry run does not make the change. Released routes must keep
+/// ignoring them.
+#[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StrictDryRun {
+    /// Report what would be done, without changing anything.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
 /// The query parameters of a removal that is rejected while the object is in use.
 #[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
 #[schemars(rename = "Removal")]

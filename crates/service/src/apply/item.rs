@@ -1,5 +1,6 @@
 //! Parses the objects of a request, and orders them so that each comes after those that it uses.
 
+use super::unknown_fields;
 use crate::{objects::edit, resources::ResourceId};
 use api::{
     Error, Name, Result,
@@ -8,7 +9,7 @@ use api::{
     spec::{ContainerSpec, PodTemplate},
     view::JobRequest,
 };
-use serde::de::DeserializeOwned;
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,8 +66,8 @@ impl Item {
                 return Err(Error::usage("shares and pools cannot be applied").hint("create it first, with its own PUT route"));
             }
             ObjectKind::Other(kind) => ItemSpec::Resource(ResourceId { kind, name }, spec),
-            ObjectKind::Job => ItemSpec::Job(parse_workload(&name, spec)?),
-            ObjectKind::Container => ItemSpec::Container(parse_workload(&name, spec)?),
+            ObjectKind::Job => ItemSpec::Job(parse_workload(&name, &spec)?),
+            ObjectKind::Container => ItemSpec::Container(parse_workload(&name, &spec)?),
             _ => return Err(Error::usage("only jobs, containers and resources can be applied")),
         };
         Ok(Self { object, spec, patch })
@@ -110,8 +111,8 @@ fn refers_to(template: &PodTemplate, name: &str) -> bool {
 }
 
 /// Parses the spec of a job or container, with the fields filled in that a request need not have.
-fn parse_workload<T: DeserializeOwned>(name: &Name, spec: Value) -> Result<Box<T>> {
-    let Value::Object(mut fields) = spec else { return Err(Error::usage("the spec must be a JSON object")) };
+fn parse_workload<T: DeserializeOwned + Serialize>(name: &Name, spec: &Value) -> Result<Box<T>> {
+    let Value::Object(mut fields) = spec.clone() else { return Err(Error::usage("the spec must be a JSON object")) };
     if fields.insert("name".to_owned(), json!(name)).is_some_and(|own| own != json!(name)) {
         return Err(Error::usage("the spec has another name than the object: leave it out"));
     }
@@ -121,7 +122,12 @@ fn parse_workload<T: DeserializeOwned>(name: &Name, spec: Value) -> Result<Box<T
     // Only a container has these fields, and admission sets its creation time.
     fields.entry("power").or_insert_with(|| json!("on"));
     fields.entry("created").or_insert_with(|| json!(0));
-    serde_json::from_value(Value::Object(fields)).map_err(|error| Error::usage(format!("the spec is not valid: {error}")))
+    let complete = Value::Object(fields);
+    let parsed = T::deserialize(&complete).map_err(|error| Error::usage(format!("the spec is not valid: {error}")))?;
+    match unknown_fields::find(spec, &complete, &parsed) {
+        Some(field) => Err(Error::usage(format!("the spec is not valid: unknown field {field:?}"))),
+        None => Ok(Box::new(parsed)),
+    }
 }
 
 /// Orders items by rank and then as requested, except that an item waits for those that it needs. Items that need each other keep

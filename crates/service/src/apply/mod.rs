@@ -3,6 +3,7 @@
 mod item;
 #[cfg(test)]
 mod tests;
+mod unknown_fields;
 
 use crate::{
     containers::{self, Containers},

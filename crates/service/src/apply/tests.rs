@@ -50,6 +50,26 @@ fn objects_come_after_those_that_they_use() {
     assert_eq!(names, ["key", "back", "in", "worker", "front", "edge", "probe", "nightly"]);
 }
 
+#[test]
+fn a_misspelt_field_of_a_workload_is_rejected_at_any_depth() {
+    let container = json!({"kind": "container", "name": "tool", "spec": {"template": template(&[])}});
+    for workload in [job("front", &[]), container] {
+        let with = |parent: &str, key: &str, value: Value| {
+            let mut edited = workload.clone();
+            edited["spec"].pointer_mut(parent).unwrap()[key] = value;
+            parse_all(request(&[edited]).objects).err().map(|error| error.message)
+        };
+        for (parent, key) in [("", "cuont"), ("/template", "atachments"), ("/template/containers/0", "enviroment")] {
+            let (message, path) = (with(parent, key, json!([])).unwrap(), format!("{parent}/{key}"));
+            assert!(message.ends_with(&format!("unknown field {:?}", &path[1..])), "{message}");
+        }
+        // Default values and the keys of maps are not unknown fields.
+        assert_eq!(with("/template", "attachments", json!([])), None);
+        assert_eq!(with("/template/containers/0", "user", Value::Null), None);
+        assert_eq!(with("/template", "labels", json!({"example.org/a~b": "c"})), None);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_network_a_secret_and_their_users_are_created_in_one_commit() {
     let services = Services::sample().await;
@@ -92,6 +112,11 @@ async fn nothing_is_created_if_the_last_object_is_rejected() {
         (job("front", &[]), Kind::Usage, "job front is in the request twice"),
         (json!({"kind": "config", "name": "c", "spec": {"txt": ""}}), Kind::Usage, "config c: this is no config"),
         (json!({"kind": "config", "name": "c", "spec": {"text": ""}, "labels": {"a b": ""}}), Kind::Usage, "config c: \"a b\""),
+        (
+            json!({"kind": "secret", "name": "s", "spec": {"value": "hunter2"}}),
+            Kind::Usage,
+            "secret s: the value is not in Base64",
+        ),
         (json!({"kind": "share", "name": "media", "spec": {}}), Kind::Usage, "share media: shares and pools cannot be applied"),
         (json!({"kind": "server", "name": "s3", "spec": {}}), Kind::Usage, "server s3: only jobs, containers and resources"),
     ] {

@@ -1,6 +1,7 @@
 //! Jobs: their creation, scaling, upgrades and deletion.
 
 mod rollout;
+mod stall;
 #[cfg(test)]
 mod tests;
 mod upgrade;

@@ -1,8 +1,10 @@
 //! The `rollout` operation, which gives the verdict on a job's upgrade or rollback.
 //!
 //! The planner replaces the instances, and restores the previous revision if the new ones fail. The operation only observes that,
-//! so it can be resumed at any point. Cancelling it rolls the job back.
+//! so it can be resumed at any point. Cancelling it rolls the job back. It fails if the job stalls, although the planner keeps
+//! trying.
 
+use super::stall::StallTimer;
 use crate::view;
 use admit::Actor;
 use api::{
@@ -102,20 +104,21 @@ impl Rollout {
     /// Follows the job's newest revision until there is a verdict, or until this operation is no longer the one to give it.
     async fn follow(&self, ctx: &Context<Data>, data: &Data) -> End {
         let (mut updates, began) = (self.cluster.subscribe(), base::env::timer());
+        let mut stall = StallTimer::start();
         loop {
             let cached = updates.borrow_and_update().clone();
-            if let Some(end) = evaluate(&cached, ctx, data) {
+            if let Some(end) = evaluate(&cached, ctx, data, &mut stall) {
                 return end;
             }
             tokio::time::sleep((began.elapsed() / 32).clamp(PAUSE.0, PAUSE.1)).await;
             // The channel cannot close, because its sender lives as long as the cluster.
-            let _ = updates.changed().await;
+            let _ = tokio::time::timeout(stall.remaining(), updates.changed()).await;
         }
     }
 }
 
 /// Returns how the wait has ended. Shows the job's progress instead if it has not.
-fn evaluate(cached: &CachedState, ctx: &Context<Data>, data: &Data) -> Option<End> {
+fn evaluate(cached: &CachedState, ctx: &Context<Data>, data: &Data, stall: &mut StallTimer) -> Option<End> {
     let Some(job) = data.spec(&cached.state).and_then(|spec| view::job(&cached.state, &spec.name)) else {
         return Some(End::Deleted);
     };
@@ -124,7 +127,7 @@ fn evaluate(cached: &CachedState, ctx: &Context<Data>, data: &Data) -> Option<En
     {
         return Some(End::Superseded(successor));
     }
-    let Some(verdict) = job.outcome(JobChange::Revision) else {
+    let Some(verdict) = job.outcome(JobChange::Revision).or_else(|| stall.check(&job).map(Err)) else {
         ctx.progress(OperationProgress::message(job.progress().1));
         return None;
     };
@@ -182,7 +185,7 @@ impl Procedure for Rollout {
         }
     }
 
-    /// After a cancellation, waits until the previous revision runs again. After a failure, the planner has already restored it.
+    /// After a cancellation, waits until the previous revision runs again. After a failure, that is left to the planner.
     async fn undo(&self, Step::Replace: Step, ctx: &Context<Data>) -> Result<()> {
         if !ctx.is_cancelled() {
             return Ok(());

@@ -69,14 +69,19 @@ fn edited(entries: &BTreeMap<String, String>, edits: &Edits) -> BTreeMap<String,
 pub(crate) fn validate(patch: &MetadataPatch) -> Result<()> {
     let set = patch.labels.iter().chain(&patch.annotations).filter(|(_, value)| value.is_some());
     set.map(|(key, _)| key.as_str()).try_for_each(validate_key)?;
-    let is_invalid = |value: &str| value.len() > MAX_TEXT_BYTES || value.contains(char::is_control);
-    match patch.labels.iter().find(|(_, value)| value.as_deref().is_some_and(is_invalid)) {
-        Some((key, _)) => {
-            Err(Error::usage(format!("the value of label {key} must be one line of at most {MAX_TEXT_BYTES} bytes"))
-                .hint("store longer text in an annotation"))
-        }
-        None => Ok(()),
+    patch.labels.iter().try_for_each(|(key, value)| value.as_deref().map_or(Ok(()), |value| validate_label_value(key, value)))
+}
+
+fn validate_label_value(key: &str, value: &str) -> Result<()> {
+    if value.len() > MAX_TEXT_BYTES || value.contains(char::is_control) {
+        return Err(Error::usage(format!("the value of label {key} must be one line of at most {MAX_TEXT_BYTES} bytes"))
+            .hint("store longer text in an annotation"));
     }
+    if value.contains(',') || value.trim() != value {
+        let message = format!("the value of label {key} has a comma or a space at one end, so no selector could match it");
+        return Err(Error::usage(message).hint("give each label separately, as in a=1 b=2, or store the text in an annotation"));
+    }
+    Ok(())
 }
 
 fn validate_key(key: &str) -> Result<()> {

@@ -143,6 +143,8 @@ async fn an_invalid_patch_changes_nothing() {
         ("job/web", json!({"labels": {(long.as_str()): "c"}}), Kind::Usage, "a key has 254 bytes"),
         ("job/web", json!({"labels": {"a": long}}), Kind::Usage, "one line of at most"),
         ("job/web", json!({"labels": {"a": "b\n"}}), Kind::Usage, "one line of at most"),
+        ("job/web", json!({"labels": {"a": "1,b=2"}}), Kind::Usage, "no selector could match it"),
+        ("job/web", json!({"labels": {"a": "b "}}), Kind::Usage, "no selector could match it"),
         ("job/web", json!({"annotations": {"a": "b".repeat(MAX_TOTAL_BYTES)}}), Kind::Usage, "the limit is 32768"),
     ] {
         let error = patch(&objects, path, body).await.unwrap_err();

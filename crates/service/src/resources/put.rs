@@ -14,10 +14,11 @@ use admit::Actor;
 use api::{
     ClusterState, Error, Result,
     cluster::{event::EventReason, store_key},
-    resource::{Kind, Network, ROOST_IMAGE, Record, Spec, network},
+    resource::{Kind, Network, ROOST_IMAGE, Record, Secret, Spec, network},
     spec::validate,
     view::ChangeSummary,
 };
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use cluster::{Transaction, clock, keyring};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -88,6 +89,10 @@ fn parse(id: &ResourceId, body: serde_json::Value, stored: Option<&Record>) -> R
     let spec = spec.map_err(|error| Error::usage(format!("this is no {}: {error}", id.kind.as_str())))?;
     let spec = admit::https::normalise(spec, &id.name, stored)?;
     validate::check(spec.validate())?;
+    // This is not part of `validate`, so that a backup with such a secret can still be restored.
+    if matches!(&spec, Spec::Secret(Secret { value: Some(value), .. }) if STANDARD.decode(value).is_err()) {
+        return Err(Error::usage("the value is not in Base64").hint("encode it on one line, for example with base64 -w0"));
+    }
     Ok(spec)
 }
 

@@ -10,7 +10,7 @@ use api::{
 };
 use http::Method;
 use serde_json::{Value, json};
-use sim::os::network;
+use sim::{cluster::BROKEN_VARIABLE, os::network};
 use std::time::Duration;
 
 /// A time within which every watch has connected and has received its latest line.
@@ -274,5 +274,71 @@ fn a_dry_run_of_apply_finds_port_conflicts_and_reserves_no_port() {
         assert_eq!((lab.cluster.store.commits(), ok(lab, "events").stdout), before);
         apply(lab, &[publisher("third", 8081)], false).unwrap();
         eventually(TIMEOUT, "both containers run", || lab.pods("s1").len() == 2);
+    });
+}
+
+#[test]
+fn a_rollout_fails_in_the_end_if_the_old_revision_cannot_become_healthy_either() {
+    with_tiny(1, |lab| {
+        let main =
+            json!({"name": "main", "image": {"name": "tiny"}, "env": {BROKEN_VARIABLE: "1"}, "health": {"probe": {"tcp": 80}}});
+        let job = json!({"base": "tiny", "name": "web", "count": 1, "template": {"containers": [main]}});
+        block_on(lab.cluster.send(Method::POST, "/v1/jobs", job)).unwrap();
+        advance(SETTLE);
+        let id = start_rollout(lab, "-e V=2 --monitor 10s --interval 0s");
+        advance(Duration::from_secs(6 * 60));
+        assert_eq!(running_operations(lab), [id.as_str()]);
+        advance(Duration::from_secs(60));
+        assert_eq!(operation(lab, &id).state, OperationState::Failed);
+        let reason = "web revision 2 failed, and revision 1 has not become healthy either within 6";
+        fails(lab, &format!("operation wait {id}"), 1, reason);
+        // The job can still be repaired.
+        ok(lab, &format!("job upgrade web -e {BROKEN_VARIABLE}=0 --monitor 1s"));
+    });
+}
+
+#[test]
+fn a_slow_rollout_does_not_count_as_stalled() {
+    with_tiny(1, |lab| {
+        ok(lab, "job add tiny 3 --name web -- /bin/sleep 600");
+        let id = start_rollout(lab, "-e V=2 --monitor 1s --interval 7m");
+        advance(Duration::from_secs(13 * 60));
+        assert_eq!(running_operations(lab), [id.as_str()]);
+        assert_eq!(ok(lab, &format!("operation wait {id}")).text(), "job web runs revision 2, 3/3 healthy");
+    });
+}
+
+#[test]
+fn typing_mistakes_are_rejected_and_change_nothing() {
+    with_tiny(1, |lab| {
+        ok(lab, "create spare tiny");
+        advance(SETTLE);
+        let before = lab.cluster.store.commits();
+        let objects = |kind: &str| json!({"objects": [{"kind": kind, "name": "back", "spec": {}}]});
+        let prune = json!({"containers": true, "force": true});
+        for (method, path, body, cause) in [
+            (Method::POST, "/v1/apply?dryrun=true", objects("network"), "unknown field `dryrun`"),
+            (Method::POST, "/v1/apply", objects("netwrok"), "\"netwrok\" is not a kind of object: the kinds are cluster, "),
+            (Method::POST, "/v1/prune?dry-run=true", prune, "unknown field `dry-run`"),
+            (Method::POST, "/v1/prune", json!({"containers": true, "force": true, "label": ["a"]}), "unknown field `label`"),
+            (Method::PATCH, "/v1/objects/server/s1?dryRun=true", json!({"labels": {"a": "b"}}), "unknown field `dryRun`"),
+            (Method::DELETE, "/v1/operations/1?dryrun=true", Value::Null, "unknown field `dryrun`"),
+            (Method::GET, "/v1/objects?labelSelector=a", Value::Null, "unknown field `labelSelector`"),
+            (Method::GET, "/v1/changes?from=1&kinds=job", Value::Null, "unknown field `kinds`"),
+            (Method::GET, "/v1/operations?status=failed", Value::Null, "unknown field `status`"),
+        ] {
+            let error = block_on(lab.cluster.send(method, path, body)).unwrap_err();
+            assert!(error.kind == Kind::Usage && error.message.contains(cause), "{path}: {error:?}");
+        }
+        for (line, cause) in [
+            ("object label container spare a=1,b=2", "no selector could match it"),
+            ("object annotate container spare a=1 a=2", "the key \"a\" is given twice"),
+            ("object list --filter kind=jobs", "there is no kind \"jobs\""),
+            ("operation list --filter kind=rolout", "there is no kind \"rolout\""),
+            ("operation list --filter state=canceled", "use one of running, undoing, succeeded, failed, cancelled"),
+        ] {
+            fails(lab, line, 2, cause);
+        }
+        assert_eq!(lab.cluster.store.commits(), before);
     });
 }
