@@ -8,7 +8,7 @@ use crate::{
     cgroup::{self, CgroupLayout},
     sys::{self, procfs},
 };
-use std::{fs, os::fd::AsFd as _, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, fs, os::fd::AsFd as _, path::PathBuf, time::Duration};
 
 /// The first interval between polls of the cgroup. Later intervals grow to at most `MAX_BACKOFF` times this value.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -69,22 +69,33 @@ impl ExecCgroup {
         })
     }
 
-    /// Moves a running process and its descendants into the cgroup. Descendants that were reparented are recognised by the
-    /// environment entry `mark`.
-    pub fn adopt(&self, first: i32, mark: &str) {
+    /// Moves a command's process and its descendants into the cgroup. `first` is `None` if the process has exited. Descendants that
+    /// were reparented are recognised by the environment entry `mark`.
+    ///
+    /// It scans until the container has no process of unknown origin, because a process can fork and exit between two scans.
+    pub fn adopt(&self, first: Option<i32>, mark: &str) {
         let entrance = self.directory().join("cgroup.procs");
+        let mut unrelated = BTreeSet::new();
         for _ in 0..MAX_ADOPT_ROUNDS {
-            let here = self.processes();
-            let others =
-                cgroup::processes_in(&self.layout.tracking_dir(&self.parent)).into_iter().filter(|pid| !here.contains(pid));
-            let marked = others.filter(|pid| procfs::has_variable(*pid, mark));
-            let outside: Vec<i32> =
-                marked.chain(procfs::process_tree(first).into_iter().filter(|pid| !here.contains(pid))).collect();
-            if outside.is_empty() {
+            let in_container = cgroup::processes_in(&self.layout.tracking_dir(&self.parent));
+            let (tree, here) = (first.map(procfs::process_tree).unwrap_or_default(), self.processes());
+            let seen = in_container.iter().chain(&tree).copied();
+            let unknown: BTreeSet<i32> = seen.filter(|pid| !here.contains(pid) && !unrelated.contains(pid)).collect();
+            if unknown.is_empty() {
                 return;
             }
-            // A process that has exited meanwhile cannot be moved, which is harmless.
-            outside.iter().for_each(|pid| drop(fs::write(&entrance, pid.to_string())));
+            let mut must_wait = false;
+            for pid in unknown {
+                match if tree.contains(&pid) { Some(true) } else { procfs::has_variable(pid, mark) } {
+                    // A process that has exited meanwhile cannot be moved, which is harmless.
+                    Some(true) => drop(fs::write(&entrance, pid.to_string())),
+                    Some(false) => drop(unrelated.insert(pid)),
+                    None => must_wait = true,
+                }
+            }
+            if must_wait {
+                std::thread::sleep(POLL_INTERVAL);
+            }
         }
     }
 

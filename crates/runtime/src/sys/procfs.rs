@@ -24,10 +24,29 @@ pub fn nested_children(parent: i32) -> Vec<i32> {
     children(parent).into_iter().filter(inside).collect()
 }
 
-/// Whether the process was started with this `KEY=value` entry in its environment.
-pub fn has_variable(pid: i32, variable: &str) -> bool {
-    let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-    environment.split(|byte| *byte == 0).any(|one| one == variable.as_bytes())
+/// Whether the process was started with this `KEY=value` entry in its environment. Returns `None` while the environment cannot be
+/// seen, which is the case in the middle of `execve` and while the process exits.
+pub fn has_variable(pid: i32, variable: &str) -> Option<bool> {
+    let environment = match fs::read(format!("/proc/{pid}/environ")) {
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => return Some(false),
+        read => read.ok()?,
+    };
+    let is_found = environment.split(|byte| *byte == 0).any(|entry| entry == variable.as_bytes());
+    // An `execve` between two reads cuts the file short.
+    (is_found || environment_length(pid)? == environment.len()).then_some(is_found)
+}
+
+/// Returns the size of a process's environment in bytes, or `None` if no program is loaded (proc_pid_stat(5)). `execve` sets the
+/// start of the code only after the bounds of the environment.
+fn environment_length(pid: i32) -> Option<usize> {
+    const START_CODE: usize = 26;
+    const ENV_START: usize = 50;
+    const ENV_END: usize = 51;
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // The second field is the program's name in parentheses, and may contain any character.
+    let field = |number: usize| stat.rsplit_once(") ")?.1.split_whitespace().nth(number - 3)?.parse::<usize>().ok();
+    field(START_CODE).filter(|address| *address != 0)?;
+    field(ENV_END)?.checked_sub(field(ENV_START)?)
 }
 
 /// Returns a process and all its descendants.
@@ -105,6 +124,33 @@ mod tests {
             libc::waitpid(child, std::ptr::null_mut(), 0)
         };
         assert!(open && !deaf);
+    }
+
+    #[test]
+    fn a_variable_is_never_reported_as_missing_during_execve() {
+        // Each `env` replaces itself with the next one.
+        let mut command = std::process::Command::new("env");
+        let mut child = command.args(["env"; 200]).arg("true").env("MARK", "1").spawn().unwrap();
+        let pid = i32::try_from(child.id()).unwrap();
+        let mut answers = Vec::new();
+        while child.try_wait().unwrap().is_none() {
+            answers.extend(has_variable(pid, "MARK=1"));
+        }
+        // Until its first `execve`, the child has this process's environment.
+        answers.dedup();
+        assert!(matches!(answers[..], [true] | [false, true]), "{answers:?}");
+    }
+
+    #[test]
+    fn a_process_without_variables_is_known_to_lack_one() {
+        let mut child = std::process::Command::new("/bin/sleep").arg("60").env_clear().spawn().unwrap();
+        let (pid, begin) = (i32::try_from(child.id()).unwrap(), base::env::instant());
+        while has_variable(pid, "MARK=1").is_none() && begin.elapsed() < Duration::from_secs(20) {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        let answer = has_variable(pid, "MARK=1");
+        child.kill().and_then(|()| child.wait()).unwrap();
+        assert_eq!(answer, Some(false));
     }
 
     #[test]

@@ -64,9 +64,9 @@ pub fn start(
     // Close our copies of the command's streams.
     drop(command);
     let child = i32::try_from(child.id()).map_err(|_| Error::text("lxc-attach has no pid"))?;
-    let main_pidfd = find_command(child)
-        .inspect(|main| group.adopt(*main, &format!("{INVOCATION_ID_VAR}={mark}")))
-        .and_then(|main| sys::pidfd(main).ok());
+    let main = find_command(child);
+    group.adopt(main, &format!("{INVOCATION_ID_VAR}={mark}"));
+    let main_pidfd = main.and_then(|main| sys::pidfd(main).ok());
     let (end, signal_target) = (sys::pidfd(child)?, main_pidfd.map_or_else(|| sys::pidfd(child), Ok)?);
     Ok(((monitor::Command { child, signal_target, end: monitor::ExitSource::Child(end) }, ours), broker))
 }
