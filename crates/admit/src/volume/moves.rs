@@ -1,6 +1,6 @@
 //! Admission of moves of volumes. The containers and instances that mount a volume move with it.
 
-use crate::{container, place, references, transfer};
+use crate::{Trial, container, place, references, transfer};
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
     cluster::transfer::{InstanceFiles, TransferRequest},
@@ -84,6 +84,15 @@ pub fn containers(state: &ClusterState, group: &Group) -> Vec<InstanceFiles> {
         })
     };
     users(state, group).into_iter().filter_map(files).collect()
+}
+
+/// Fails, with the planner's reasons, if nothing that mounts a group of volumes could run after a fail-over to `to`.
+pub fn check_some_user_fits(state: &ClusterState, group: &Group, to: &Name, now: Timestamp) -> Result<()> {
+    let (next, users) = (relocated(state, group, to, Departure::Lost), users(state, group));
+    let Some(refusal) = users.iter().find_map(|owner| place(&next, owner.name(), now).err()) else { return Ok(()) };
+    let planned = plan::apply(&next, &Trial::default().run(&next, now)?);
+    let runs_there = planned.placements().any(|(owner, placed)| placed.server == *to && users.contains(&owner));
+    if runs_there { Ok(()) } else { Err(refusal) }
 }
 
 /// Returns the cluster state after a move. Fails if a container or job cannot be placed on the target. Containers keep their

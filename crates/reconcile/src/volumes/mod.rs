@@ -3,7 +3,7 @@
 
 mod replication;
 
-use api::{ClusterState, Error, Name, Result, Span, cluster::event::EventReason, volume::Volume};
+use api::{ClusterState, Error, Name, Result, cluster::event::EventReason, volume::Volume};
 use base::{backoff::Backoff, reconcile::Outcome, supervise::Scope, sync::IgnorePoison as _};
 use cluster::{Cluster, clock};
 use service::volumes::{RETRY, SYSTEM, Volumes, failover};
@@ -171,7 +171,7 @@ impl Task {
         let left = match self.volumes.lease(volume, false).remaining(clock::now().0) {
             Some(left) => left.duration(),
             None if plan::storage::volume::mounting(&self.cluster.state(), &volume.name).next().is_none() => RETRY.1,
-            None => match self.volumes.try_fail_over(&SYSTEM, volume, Span(0), false).await? {
+            None => match self.volumes.try_fail_over(&SYSTEM, volume, None, false).await? {
                 failover::Outcome::Done(_) => return Ok(()),
                 failover::Outcome::Early(left) => left.duration(),
             },

@@ -75,7 +75,7 @@ impl Volumes {
     pub async fn fail_over(&self, actor: &Actor, name: &str, asked: &FailOver, dry_run: bool) -> Result<ChangeSummary> {
         let volume = admit::volume::find(&self.state_with_reports().await, name, None)?.record.filter(|volume| !volume.deleting);
         let volume = volume.ok_or_else(|| Error::conflict(format!("volume {name} has no copies")))?;
-        match self.try_fail_over(actor, &volume, asked.accept_loss, dry_run).await? {
+        match self.try_fail_over(actor, &volume, Some(asked.accept_loss), dry_run).await? {
             Outcome::Done(changed) => Ok(changed),
             Outcome::Early(left) => {
                 let error =
@@ -86,8 +86,8 @@ impl Volumes {
     }
 
     /// Makes a server that has a copy of a volume its holder (only writer), once the previous holder is certain to have stopped.
-    /// `accepted` is the data loss that the user accepts even if it exceeds the volume's RPO.
-    pub async fn try_fail_over(&self, actor: &Actor, volume: &Volume, accepted: Span, dry_run: bool) -> Result<Outcome> {
+    /// `accepted` is the data loss that the user accepts even if it exceeds the volume's RPO, or `None` for an automatic fail-over.
+    pub async fn try_fail_over(&self, actor: &Actor, volume: &Volume, accepted: Option<Span>, dry_run: bool) -> Result<Outcome> {
         let (state, name) = (self.cluster.state(), &volume.name);
         let group = plan::storage::volume::group(&state, name);
         let (holder, members) = members(&state, volume, &group)?;
@@ -107,7 +107,12 @@ impl Volumes {
             return Ok(Outcome::Early(stopped.since(clock::now())));
         }
         let candidates: Vec<_> = ready.into_iter().filter_map(|server| candidate(&state, &group, server, stopped)).collect();
-        let Candidate { server, loss, .. } = plan::storage::volume::choose_failover(volume, &candidates, accepted)?;
+        let chosen = plan::storage::volume::choose_failover(volume, &candidates, accepted.unwrap_or_default())?;
+        let Candidate { server, loss, fits, .. } = chosen;
+        if accepted.is_none() && !fits {
+            admit::volume::moves::check_some_user_fits(&state, &group, server, clock::now())
+                .map_err(|refusal| nothing_can_run(name, server, &refusal))?;
+        }
         let changed = self.cluster.transact(actor, dry_run, |txn| {
             let now = txn.state();
             let is_same = group.iter().all(|name| now.volumes.get(name) == state.volumes.get(name));
@@ -150,6 +155,14 @@ fn members<'a>(state: &'a ClusterState, volume: &'a Volume, group: &Group) -> Re
             .ok_or_else(|| Error::conflict(format!("volume {name} cannot fail over without volume {other}, which has no copies")))
     };
     Ok((holder, group.iter().map(member).collect::<Result<_>>()?))
+}
+
+/// Returns the error for an automatic fail-over that would lose writes, and leave the volume's users waiting even if the holder
+/// returned.
+fn nothing_can_run(volume: &str, server: &Name, refusal: &Error) -> Error {
+    let reasons = refusal.details.join("; ");
+    Error::conflict(format!("volume {volume} does not fail over, because nothing that mounts it can run on {server} ({reasons})"))
+        .hint(format!("make room on {server}, or fail over anyway: roost volume failover {volume}"))
 }
 
 fn candidate(state: &ClusterState, group: &Group, server: &Name, stopped: Timestamp) -> Option<Candidate> {

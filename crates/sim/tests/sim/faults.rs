@@ -75,6 +75,40 @@ fn an_isolated_holder_stops_writing_before_its_volume_fails_over() {
 }
 
 #[test]
+fn a_volume_fails_over_only_when_its_container_can_run_beside_the_copy() {
+    sim::test(2, async |cluster| {
+        let volume = json!({ "name": "data", "server": "s2", "settings": { "copies": 2 } });
+        cluster.send(Method::POST, path::VOLUMES, volume).await.unwrap();
+        for (name, server, mounts) in [("db", "s2", json!([{ "source": "data", "target": "/data" }])), ("other", "s1", json!([]))]
+        {
+            let main = json!({ "name": "main", "image": { "name": IMAGE }, "restart": "always", "mounts": mounts });
+            let template = json!({ "containers": [main], "publish": [{ "container": 80, "host": 8000 }] });
+            let spec = json!({ "name": name, "server": server, "template": template, "power": "on", "created": 0 });
+            cluster.send(Method::POST, path::CONTAINERS, json!({ "spec": spec })).await.unwrap();
+        }
+        let holder = || cluster.store.get::<Value>("volume/data").unwrap()["holder"].clone();
+        cluster.advance(Duration::from_secs(60)).await;
+        cluster.set_isolated(2, true);
+        cluster.advance(Duration::from_secs(40)).await;
+        let details = cluster.get("/v1/volumes/data").await.unwrap().to_string();
+        assert!(
+            details.contains("nothing that mounts it can run on s1") && details.contains("port 8000 taken by other"),
+            "{details}"
+        );
+        cluster.set_isolated(2, false);
+        converge(cluster).await;
+        assert_eq!(holder(), "s2");
+
+        cluster.advance(Duration::from_secs(60)).await;
+        cluster.set_isolated(2, true);
+        cluster.advance(Duration::from_secs(40)).await;
+        cluster.send(Method::DELETE, "/v1/containers/other?force=true", json!(null)).await.unwrap();
+        cluster.advance(Duration::from_secs(40)).await;
+        assert_eq!((holder(), pids(cluster)[0].len()), (json!("s1"), 1));
+    });
+}
+
+#[test]
 fn a_change_is_stored_only_if_the_manager_dies_after_its_commit() {
     sim::test(1, async |cluster| {
         for (name, point, is_stored) in [("early", KillPoint::Before, false), ("late", KillPoint::After, true)] {
