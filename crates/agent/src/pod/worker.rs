@@ -13,6 +13,7 @@ use crate::{
         action::{Action, ActionResult},
         steps::Step,
     },
+    volumes,
 };
 use api::primitives::name::InstanceId;
 use base::supervise::Scope;
@@ -73,6 +74,9 @@ async fn reconcile_pod(ctx: Arc<AgentContext>, id: InstanceId) {
             }
             Next::Act(step, action) => {
                 let result = action.perform(&ctx, id).await;
+                if step == Step::Run {
+                    report_new_volumes(&ctx, id).await;
+                }
                 finish_step(&ctx, id, &step, result);
             }
             Next::Impossible(step, error) => finish_step(&ctx, id, &step, Err(error)),
@@ -182,6 +186,21 @@ async fn remove_record(ctx: &Arc<AgentContext>, id: InstanceId) {
         state.pods.remove(&id);
         drop(state);
         ctx.dirty.wake();
+    }
+}
+
+/// Rescans the volumes if a pod's start may have created one. A volume must be reported with its creation time from the start,
+/// because its UID is derived from that time.
+async fn report_new_volumes(ctx: &Arc<AgentContext>, id: InstanceId) {
+    let mounts_new_volume = |state: &State| {
+        state.desired(id).is_some_and(|told| told.template.volumes().any(|name| !state.usage.volumes.contains(name)))
+    };
+    if !mounts_new_volume(&ctx.lock()) {
+        return;
+    }
+    let own = Arc::clone(ctx);
+    if let Err(error) = Scope::blocking(move || volumes::report(&own)).await {
+        tracing::warn!(%error, "cannot list the volumes");
     }
 }
 

@@ -278,6 +278,32 @@ fn a_dry_run_of_apply_finds_port_conflicts_and_reserves_no_port() {
 }
 
 #[test]
+fn a_prune_keeps_a_volume_without_a_record_that_was_created_again() {
+    with_tiny(2, |lab| {
+        let create_by_mount = |server: &str, volume: &str| {
+            ok(lab, &format!("run -d -v {volume}:/data {server}:user tiny -- /bin/sleep 600"));
+            ok(lab, "rm -f user");
+            advance(SETTLE / 3);
+        };
+        for (server, volume) in [("s2", "a"), ("s1", "b"), ("s1", "c")] {
+            create_by_mount(server, volume);
+        }
+        // The prune waits for the deletion of the first volume.
+        lab.server("s2").agent.pause();
+        let started = block_on(lab.cluster.send(Method::POST, "/v1/prune", json!({"volumes": true, "force": true}))).unwrap();
+        let first = metadata(lab, "volume b");
+        assert_eq!(first.owner.unwrap().path(), "server/s1");
+        ok(lab, "volume delete b");
+        create_by_mount("s1", "b");
+        assert_ne!(metadata(lab, "volume b").uid, first.uid);
+        lab.server("s2").agent.resume();
+        let out = lab.ok(&["operation", "wait", started["operation"].as_str().unwrap()]);
+        assert!(out.stderr.contains("b was created again"), "{out}");
+        assert_eq!(ok(lab, "volume list -q").stdout, "b\n");
+    });
+}
+
+#[test]
 fn a_rollout_fails_in_the_end_if_the_old_revision_cannot_become_healthy_either() {
     with_tiny(1, |lab| {
         let main =
