@@ -5,6 +5,7 @@ use crate::{
     codec::{encode, store_error},
     leader,
 };
+use admit::Actor;
 use api::{
     ClusterState, Error, Kind, Result, Span,
     backup::{PROOF_LABEL, contents::ManagerState},
@@ -17,8 +18,8 @@ use bytes::Bytes;
 use imbl::OrdMap;
 pub use plan::backup::consolidate::{ServerContents, volume_name};
 use serde::Serialize;
-use std::{collections::BTreeMap, fmt::Display, sync::Arc};
-use store::{Commit, Store};
+use std::{collections::BTreeMap, fmt::Display, path::Path, sync::Arc};
+use store::{Commit, Store, embedded::Embedded};
 use wire::{encryption::SealKey, identity::Authority};
 
 /// The store key prefixes that are not restored. They refer to things that no backup contains (the event log, pushed image
@@ -105,8 +106,14 @@ impl RecoveredStore {
         Ok(())
     }
 
-    /// Writes the recovered state into an empty store. `age` is the age of the restore point.
-    pub async fn write(mut self, store: &dyn Store, age: Span) -> Result<()> {
+    /// Writes the recovered state into a new store in `file`. `age` is the age of the restore point.
+    ///
+    /// Watchers may hold any revision of the lost store, including those after the backup, which the backup cannot know. The new
+    /// store's revisions therefore start at the current time in milliseconds. That is above those of every earlier store, even a
+    /// recovered one, because no cluster sustains a thousand commits a second.
+    pub async fn write(mut self, file: &Path, age: Span) -> Result<()> {
+        let opened = Embedded::open_after(file, base::env::now_millis());
+        let store = opened.map_err(|error| Error::from_chain(Kind::Failed, "the cluster's store cannot be made", &error))?;
         let state = self.state.clone();
         self.replace(store_key::SERVERS, &state.servers)?;
         self.replace(store_key::IMAGES, &state.images)?;
@@ -122,7 +129,9 @@ impl RecoveredStore {
         if let Some(record) = self.entries.get_mut(store_key::LEADER) {
             *record = leader::skip_epochs(record, age)?;
         }
-        commit(store, self.entries).await
+        // The change feed starts at this key's revision, and a backup in format 1 lacks the key.
+        self.put(store_key::LAST_CHANGE.to_owned(), &Actor::system("recovery").to_string())?;
+        commit(&store, self.entries).await
     }
 }
 
@@ -137,4 +146,57 @@ async fn commit(store: &dyn Store, entries: BTreeMap<String, Bytes>) -> Result<(
         commit = commit.put(key, value);
     }
     store.commit(commit).await.map(drop).map_err(store_error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Cluster, sample};
+    use api::{
+        Reason,
+        object::{ObjectKind, ObjectMeta, ObjectRef},
+    };
+    use base::supervise::Scope;
+    use store::Revision;
+
+    /// Makes this many commits, and returns their revisions.
+    async fn change(cluster: &Cluster, count: u32) -> Vec<Revision> {
+        let (job, mut revisions) = (ObjectRef::new(ObjectKind::Job, "web"), Vec::new());
+        for round in 0..count {
+            let edit = |metadata: &mut ObjectMeta| drop(metadata.annotations.insert("round".to_owned(), round.to_string()));
+            revisions.push(cluster.transact(&Actor::ROOT, false, |txn| txn.edit_metadata(&job, edit)).await.unwrap().revision);
+        }
+        revisions
+    }
+
+    async fn back_up(store: &dyn Store) -> ManagerState {
+        let (authority, (_, entries)) = (Authority::create("lab").unwrap(), store.read("").await.unwrap());
+        ManagerState {
+            store: entries.into_iter().map(|entry| (entry.key, String::from_utf8(entry.value.into()).unwrap())).collect(),
+            keys: String::new(),
+            authority: authority.certificate_pem().to_owned(),
+            authority_key: authority.key_pem(),
+        }
+    }
+
+    #[tokio::test]
+    async fn every_revision_from_before_a_recovery_is_too_old() {
+        let (lost, directory, scope) = (sample::store().await, tempfile::tempdir().unwrap(), Scope::new());
+        let backup = back_up(&*lost).await;
+        let mut earlier = change(&sample::open(lost, &scope).await, 5).await;
+        // The second recovery uses the same backup, and must also avoid the revisions of the first.
+        for name in ["first", "second"] {
+            let file = directory.path().join(name);
+            RecoveredStore::read(&backup).unwrap().write(&file, Span(0)).await.unwrap();
+            let cluster = sample::open(Arc::new(Embedded::open(&file).unwrap()), &scope).await;
+            let own = change(&cluster, 10).await;
+            for revision in &earlier {
+                let error = cluster.feed().after(*revision).unwrap_err();
+                assert!(error.reason == Some(Reason::RevisionTooOld) && error.message.contains("too old"), "{error:?}");
+            }
+            assert_eq!(cluster.feed().after(own[0]).unwrap().0.len(), 9);
+            earlier.extend(own);
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    }
 }

@@ -34,6 +34,19 @@ pub(super) struct Opened {
     pub(super) history: u64,
 }
 
+impl Opened {
+    /// Raises the revision to `revision` durably, unless it is that high already.
+    pub(super) fn skip_to(&mut self, revision: Revision) -> Result<(), redb::Error> {
+        if revision > self.revision {
+            let transaction = self.database.begin_write()?;
+            transaction.open_table(NUMBERS)?.insert(REVISION, revision)?;
+            transaction.commit()?;
+            self.revision = revision;
+        }
+        Ok(())
+    }
+}
+
 /// Opens the store's file, and creates it first if it does not exist.
 pub(super) fn open(path: &Path) -> Result<Opened> {
     let failed = |cause: String| StoreError::Io { path: path.display().to_string(), cause };

@@ -68,7 +68,15 @@ impl Embedded {
     /// Fails with [`StoreError::Format`] if a newer version wrote the file. Fails with [`StoreError::Io`] if another process has
     /// it open, if it is not a store, or if the disk fails.
     pub fn open(path: &Path) -> Result<Self> {
-        let opened = file::open(path)?;
+        Self::open_after(path, 0)
+    }
+
+    /// Like [`Self::open`], but every later commit has a revision above `revision`. A store that replaces another one uses this
+    /// to avoid the other's revisions.
+    pub fn open_after(path: &Path, revision: Revision) -> Result<Self> {
+        let mut opened = file::open(path)?;
+        let failed = |error: redb::Error| StoreError::Io { path: path.display().to_string(), cause: error.to_string() };
+        opened.skip_to(revision).map_err(failed)?;
         let log = Arc::new(ChangeLog::new(opened.revision));
         let shared = Arc::new(SharedState { database: opened.database, path: path.display().to_string(), log });
         let (queue, queued) = mpsc::channel(MAX_QUEUED);

@@ -12,7 +12,7 @@ use crate::{
     processes::manager,
 };
 use api::{
-    ClusterState, Error, Kind, Name, Result, Timestamp,
+    ClusterState, Error, Name, Result, Timestamp,
     backup::{Point, Recovery, Subject, contents},
     cluster::server::ServerSpec,
     path,
@@ -26,7 +26,6 @@ use std::{
     path::Path,
     time::Duration,
 };
-use store::embedded::Embedded;
 use wire::{
     encryption::Keys,
     identity::{self, Identity},
@@ -197,9 +196,7 @@ impl<'a> Restoration<'a> {
     fn write_store(self) -> Result<()> {
         manager::save_authority(&self.state.authority)?;
         Keys::empty(&config::state_path("secrets.key")).add(&self.keys)?;
-        let opened = Embedded::open(&manager::store_file());
-        let store = opened.map_err(|error| Error::from_chain(Kind::Failed, "the cluster's store cannot be made", &error))?;
-        up::block_on(self.state.write(&store, Timestamp(base::env::now_millis()).since(self.point.time)))
+        up::block_on(self.state.write(&manager::store_file(), Timestamp(base::env::now_millis()).since(self.point.time)))
     }
 }
 
