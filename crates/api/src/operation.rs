@@ -48,6 +48,8 @@ kinds! {
     DbUpgrade "db_upgrade" "Upgrades a database's engine.";
     DbDump "db_dump" "Streams a dump of a database to a client.";
     DbRestore "db_restore" "Loads a client's dump into a database.";
+    DbChange "db_change" "Waits until a database runs with a changed spec, and rolls back settings that it rejects.";
+    DbDrop "db_drop" "Deletes one database of an instance, with its data.";
     Launch "launch" "Pulls missing images, and then creates the container or job that needs them.";
     Prune "prune" "Removes unused objects.";
     Rollout "rollout" "Follows a job's rolling upgrade until it has succeeded or has been rolled back.";

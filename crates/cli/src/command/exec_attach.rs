@@ -126,12 +126,6 @@ pub async fn exec_interactive(client: &Client, container: &Name, command: Vec<St
     Ok(session::report_outcome(&Session::new(stream).run(manner).await?, container.as_str()))
 }
 
-/// Starts a command in a container, and returns the raw stream so that the caller handles its input and output.
-pub async fn open_exec_stream(client: &Client, container: &Name, command: Vec<String>) -> Result<wire::Upgraded> {
-    let request = ExecRequest { container: None, stdin: true, ..ExecRequest::new(container.clone(), command) };
-    client.upgrade(&action_path(container.as_str(), "exec"), &request).await
-}
-
 /// Runs `roost attach`.
 pub async fn attach(client: &Client, args: AttachArgs) -> Result<u8> {
     let stream = client.upgrade(&action_path(&args.target, "attach"), &AttachRequest::default()).await?;

@@ -20,7 +20,7 @@ use api::{
     primitives::name::database_volume,
     resource::{Kind, RecordView, ResourceContainer, Secret, Spec},
     spec::{ImageRef, Protocol, PublishedPort, validate},
-    view::{ContainerView, InstanceState, ServerView, VolumeView},
+    view::{ContainerView, InstanceState, PropagationStatus, ServerView, VolumeView},
 };
 use base64::Engine as _;
 use serde::Serialize;
@@ -29,6 +29,10 @@ use wire::client::Client;
 
 /// The maximum time to wait for a service's containers. It is long because images and a replica's data may have to be copied.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(600);
+/// The maximum time to wait for a service's servers to apply a change. An agent gives a container's script 30 s to do so.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(90);
+/// What a user must know about a change that is stored but not in effect.
+const KEPT: &str = "the change is kept, and takes effect as soon as it can";
 /// The poll interval for state that cannot be watched.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The prefix of a placeholder image name that refers to a catalogue app. [`ensure_image`] replaces it with the real name.
@@ -139,7 +143,26 @@ pub fn readiness(view: &RecordView) -> WaitState {
     }
 }
 
-/// Changes a managed service's spec. Fails if none of its containers has applied the change; the new spec stays stored even then.
+/// Waits until the live servers of a service have applied the stored spec, and returns the service as it is then. Before that, its
+/// containers' states describe the previous spec.
+async fn wait_until_applied(client: &Client, ResourceRef { kind, name }: ResourceRef<'_>) -> Result<RecordView> {
+    let begun = base::env::timer();
+    loop {
+        // The manager responds after a few seconds, even if some servers are behind.
+        let PropagationStatus { behind } = client.get(path::APPLIED).await?;
+        let view: RecordView = client.get(&resource::resource_path(kind, name)).await?;
+        let Some(server) = behind.iter().find(|server| view.runs.iter().any(|runs| runs.server.as_ref() == Some(*server))) else {
+            return Ok(view);
+        };
+        if begun.elapsed() >= APPLY_TIMEOUT {
+            let error = Error::not_placed(format!("{server} has not applied the change after {} s", APPLY_TIMEOUT.as_secs()));
+            return Err(error.detail(KEPT).hint(format!("see: roost why {name}")));
+        }
+    }
+}
+
+/// Changes the spec of a web server or load balancer. Fails if none of its containers has applied the change; the new spec stays
+/// stored even then.
 pub async fn edit<S>(
     client: &Client,
     which: ResourceRef<'_>,
@@ -151,17 +174,20 @@ where
 {
     let change: crate::resource::put::PutOptions = change.into();
     let code = resource::edit(client, which, edit, change).await?;
-    let view: RecordView = client.get(&resource::resource_path(which.kind, which.name)).await?;
-    if !change.dry_run && crate::managed_service::instance_state::has_several_servers(&view) {
-        return crate::managed_service::instance_state::confirm_change(&view).map(|()| code);
+    if change.dry_run {
+        return Ok(code);
+    }
+    let view = wait_until_applied(client, which).await?;
+    if instance_state::has_several_servers(&view) {
+        return instance_state::confirm_change(&view).map(|()| code);
     }
     let is_fine = |runs: &ResourceContainer| runs.serves && runs.message.is_none();
-    let Some(first) = view.runs.first().filter(|_| !change.dry_run && !view.runs.iter().any(is_fine)) else { return Ok(code) };
-    let (name, kept) = (&first.name, "the change is kept, and takes effect as soon as it can");
+    let Some(first) = view.runs.first().filter(|_| !view.runs.iter().any(is_fine)) else { return Ok(code) };
+    let name = &first.name;
     match (first.state, &first.message) {
-        (InstanceState::Unknown, _) => Err(Error::unreachable(format!("the server of {name} does not answer: {kept}"))),
+        (InstanceState::Unknown, _) => Err(Error::unreachable(format!("the server of {name} does not answer: {KEPT}"))),
         (InstanceState::Stopped, _) | (_, None) => Ok(code),
-        (_, Some(why)) => Err(Error::failed(format!("{name}: {why}")).detail(kept).hint(format!("see: roost why {name}"))),
+        (_, Some(why)) => Err(Error::failed(format!("{name}: {why}")).detail(KEPT).hint(format!("see: roost why {name}"))),
     }
 }
 

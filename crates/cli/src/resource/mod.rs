@@ -16,6 +16,7 @@ use crate::{
 use api::{
     Name, Result, path,
     resource::{Kind, RecordView},
+    view::ChangeSummary,
 };
 use clap::{Args, Subcommand};
 use http::Method;
@@ -159,12 +160,22 @@ pub struct ResourceRef<'a> {
 /// Creates a resource. Fails if it already exists.
 pub async fn add<S: Serialize + Sync>(
     client: &Client,
+    which: ResourceRef<'_>,
+    spec: &S,
+    change: impl Into<put::PutOptions>,
+) -> Result<u8> {
+    let change = change.into();
+    change.report(&send_new(client, which, spec, change).await?)
+}
+
+/// Like [`add`], but returns the manager's response and prints no dry run.
+pub async fn send_new<S: Serialize + Sync>(
+    client: &Client,
     ResourceRef { kind, name }: ResourceRef<'_>,
     spec: &S,
-    change: impl Into<crate::resource::put::PutOptions>,
-) -> Result<u8> {
-    let path = format!("{}?generation=0", resource_path(kind, name));
-    change.into().put(client, &path, spec).await
+    change: put::PutOptions,
+) -> Result<ChangeSummary> {
+    change.send(client, &format!("{}?generation=0", resource_path(kind, name)), spec).await
 }
 
 /// Replaces the spec of an existing resource.
@@ -198,17 +209,28 @@ const MAX_EDIT_ATTEMPTS: u32 = 100;
 /// after a random delay.
 pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
     client: &Client,
+    which: ResourceRef<'_>,
+    edit: impl Fn(&mut S) -> Result<()>,
+    change: impl Into<put::PutOptions>,
+) -> Result<u8> {
+    let change = change.into();
+    change.report(&send_edit(client, which, edit, change).await?)
+}
+
+/// Like [`edit`], but returns the manager's response and prints no dry run.
+pub async fn send_edit<S: Serialize + DeserializeOwned + Sync>(
+    client: &Client,
     ResourceRef { kind, name }: ResourceRef<'_>,
     edit: impl Fn(&mut S) -> Result<()>,
-    change: impl Into<crate::resource::put::PutOptions>,
-) -> Result<u8> {
-    let (change, mut tries) = (change.into(), 0);
+    change: put::PutOptions,
+) -> Result<ChangeSummary> {
+    let mut tries = 0;
     loop {
         let (version, mut spec) = get::<S>(client, kind, name).await?;
         edit(&mut spec)?;
         let path = format!("{}?generation={version}", resource_path(kind, name));
         tries += 1;
-        match change.put(client, &path, &spec).await {
+        match change.send(client, &path, &spec).await {
             Err(error) if error.kind == api::Kind::Conflict && tries < MAX_EDIT_ATTEMPTS => {
                 // If the generation is unchanged, the conflict has another cause, such as a port in use, and a retry would not
                 // help.

@@ -1,11 +1,6 @@
 //! Sends a resource to the manager, with the flags that affect how it is validated and whether it is stored.
 
-use crate::{
-    client::change::{Route, send_dry_run},
-    output::message,
-    parser::flags::DryRunArgs,
-    progress,
-};
+use crate::{client::change::print_dry_run, output::message, parser::flags::DryRunArgs, progress};
 use api::{Result, view::ChangeSummary};
 use clap::Args;
 use serde::Serialize;
@@ -41,18 +36,24 @@ impl From<&DryRunArgs> for PutOptions {
 }
 
 impl PutOptions {
-    /// Sends a resource to `path`, which must already have a query string. Prints the manager's warnings, and waits until DNS
-    /// names and routes reflect the change.
-    pub async fn put<S: Serialize + Sync>(self, client: &Client, path: &str, spec: &S) -> Result<u8> {
-        let path = format!("{path}{}", if self.allow_missing { "&allow_missing=true" } else { "" });
-        if self.dry_run {
-            return send_dry_run(client, Route::put(&path), spec).await;
-        }
+    /// Sends a resource to `path`, which must already have a query string. Unless this is a dry run, prints the manager's warnings,
+    /// and waits until DNS names and routes reflect the change.
+    pub async fn send<S: Serialize + Sync>(self, client: &Client, path: &str, spec: &S) -> Result<ChangeSummary> {
+        let allow_missing = if self.allow_missing { "&allow_missing=true" } else { "" };
+        let path = format!("{path}{allow_missing}{}", if self.dry_run { "&dry_run=true" } else { "" });
         let changed: ChangeSummary = client.send(http::Method::PUT, &path, spec).await?;
+        if self.dry_run {
+            return Ok(changed);
+        }
         changed.summary.iter().filter(|line| line.starts_with("warning: ")).for_each(|line| message::note(line));
         if !changed.unchanged {
             progress::wait_for_routes(client).await;
         }
-        Ok(0)
+        Ok(changed)
+    }
+
+    /// Prints the response to a dry run. Returns the exit code.
+    pub fn report(self, changed: &ChangeSummary) -> Result<u8> {
+        if self.dry_run { print_dry_run(changed) } else { Ok(0) }
     }
 }

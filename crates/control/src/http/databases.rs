@@ -1,4 +1,4 @@
-//! The routes that start operations on a database instance: promotion, upgrade, dump and restore.
+//! The routes that start operations on a database instance: promotion, upgrade, dump, restore, grant, drop and confirmation.
 
 use super::{
     Acting, ApiState, JsonResult,
@@ -20,13 +20,16 @@ use axum::{
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::databases::{Databases, RestoreOptions};
+use service::databases::{Databases, GrantRequest, RestoreOptions};
 use wire::server::{ApiError, Body};
 
 const PROMOTE: &str = "/v1/dbs/{name}/promote";
 const UPGRADE: &str = "/v1/dbs/{name}/upgrade";
 const DUMP: &str = "/v1/dbs/{name}/dump";
 const RESTORE: &str = "/v1/dbs/{name}/restore";
+const GRANT: &str = "/v1/dbs/{name}/grant";
+const DROP: &str = "/v1/dbs/{name}/drop";
+const CONFIRM: &str = "/v1/dbs/{name}/confirm";
 
 /// The OpenAPI operations of these routes.
 pub const OPERATIONS: &[Operation] = &[
@@ -43,6 +46,15 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<RestoreOptions>()
         .takes_bytes()
         .lines::<OperationView>(),
+    post(GRANT, "grant_db", "Give a user all privileges on a database, and create both if they do not exist")
+        .request_body::<GrantRequest>()
+        .json_response::<ChangeSummary>(),
+    post(DROP, "drop_db", "Start to delete one database of an instance, with its data")
+        .query::<DropQuery>()
+        .json_response::<ChangeSummary>(),
+    post(CONFIRM, "confirm_db", "Start an operation that fails unless a database instance runs with its stored spec")
+        .query::<ConfirmQuery>()
+        .json_response::<ChangeSummary>(),
 ];
 
 pub fn routes() -> Router<ApiState> {
@@ -51,6 +63,9 @@ pub fn routes() -> Router<ApiState> {
         .route(UPGRADE, routing::post(upgrade))
         .route(DUMP, routing::post(dump))
         .route(RESTORE, routing::post(restore))
+        .route(GRANT, routing::post(grant))
+        .route(DROP, routing::post(drop_database))
+        .route(CONFIRM, routing::post(confirm))
 }
 
 /// The query parameters for promoting a replica.
@@ -128,4 +143,48 @@ async fn restore(
         stream::iter([Ok(view)].into_iter().chain(failure.map(Err)))
     });
     Ok(([(HEADER, id)], wire::server::ndjson_results(lines)).into_response())
+}
+
+async fn grant(
+    Acting { subject: databases, actor }: Acting<Databases>,
+    Path(name): Path<Name>,
+    Body(request): Body<GrantRequest>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(databases.grant(&actor, &name, &request).await?))
+}
+
+/// The query parameters for deleting a database.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "DbDropQuery")]
+struct DropQuery {
+    /// The database to delete.
+    database: String,
+    /// Report what would be done, without changing anything.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+async fn drop_database(
+    Acting { subject: databases, actor }: Acting<Databases>,
+    Path(name): Path<Name>,
+    Query(query): Query<DropQuery>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(databases.drop_database(&actor, &name, &query.database, query.dry_run).await?))
+}
+
+/// The query parameters for confirming an instance's spec.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "DbConfirmQuery")]
+struct ConfirmQuery {
+    /// Confirm only the users, databases and allowed clients, and not the engine settings.
+    #[serde(default)]
+    access_only: bool,
+}
+
+async fn confirm(
+    Acting { subject: databases, actor }: Acting<Databases>,
+    Path(name): Path<Name>,
+    Query(query): Query<ConfirmQuery>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(databases.confirm(&actor, &name, query.access_only).await?))
 }

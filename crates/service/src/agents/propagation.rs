@@ -35,29 +35,36 @@ impl Agents {
     /// Waits until every live server has applied an assignment that reflects the current state. Returns the servers that did not
     /// within [`PROPAGATION_TIMEOUT`].
     pub async fn wait_until_applied(&self) -> Vec<Name> {
-        let (mut updates, mut sent) = (self.cluster.subscribe(), self.sent.0.subscribe());
-        let mut waiting = PendingServers::new(&updates.borrow_and_update());
-        let all = async {
-            loop {
-                waiting.update(&sent.borrow_and_update(), &updates.borrow_and_update().state);
-                if waiting.servers.is_empty() {
-                    return;
-                }
-                let changed = tokio::select! {
-                    changed = updates.changed() => changed,
-                    changed = sent.changed() => changed,
-                };
-                if changed.is_err() {
-                    return;
-                }
-            }
-        };
-        let _ = tokio::time::timeout(PROPAGATION_TIMEOUT, all).await;
+        let mut waiting = PendingServers::new(&self.cluster.cached());
+        let _ = tokio::time::timeout(PROPAGATION_TIMEOUT, self.wait_for_servers(&mut waiting)).await;
         let behind: Vec<Name> = waiting.servers.into_keys().collect();
         if !behind.is_empty() {
             tracing::warn!(?behind, "servers have not followed a change in time");
         }
         behind
+    }
+
+    /// Waits until a server has applied an assignment that reflects the current state, or is not alive. Returns the state in which
+    /// that was seen. This wait has no limit of its own.
+    pub async fn wait_for_server(&self, server: &Name) -> ClusterState {
+        let since = self.cluster.cached().sequence;
+        self.wait_for_servers(&mut PendingServers { since, servers: BTreeMap::from([(server.clone(), None)]) }).await
+    }
+
+    async fn wait_for_servers(&self, waiting: &mut PendingServers) -> ClusterState {
+        let (mut updates, mut sent) = (self.cluster.subscribe(), self.sent.0.subscribe());
+        loop {
+            let state = updates.borrow_and_update().state.clone();
+            waiting.update(&sent.borrow_and_update(), &state);
+            if waiting.servers.is_empty() {
+                return state;
+            }
+            // Neither channel can close, because their senders live as long as `self`.
+            tokio::select! {
+                _ = updates.changed() => {}
+                _ = sent.changed() => {}
+            }
+        }
     }
 }
 

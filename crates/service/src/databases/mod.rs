@@ -1,16 +1,24 @@
-//! Database instances: the checks of their settings, their passwords, and the operations that promote, upgrade, dump and restore
+//! Database instances: their settings, grants and passwords, and the operations that change, promote, upgrade, dump and restore
 //! them.
 
+mod change;
 mod dump;
+mod existing_data;
+mod grant;
 mod handover;
 mod promotion;
+mod readiness;
+mod removal;
 mod restore;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod upgrade;
 
+pub(crate) use change::stage_change_operation;
 pub use dump::Dump;
+pub(crate) use existing_data::check_existing_data;
+pub use grant::GrantRequest;
 pub use restore::RestoreOptions;
 pub(crate) use settings::Restart;
 pub(crate) use upgrade::stage_upgrade_operation;
@@ -25,11 +33,12 @@ use api::{
     ClusterState, Error, Name, Result, Timestamp,
     cluster::{event::EventReason, server::Liveness},
     object::ObjectRef,
-    resource::{Db, Kind},
+    resource::{Db, Kind, db::Engine},
 };
 use cluster::Cluster;
 use handover::Handover;
 use operation::{Operations, Runner};
+use sqldump::InstanceFacts;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::{io::DuplexStream, sync::Semaphore};
 use wire::Upgraded;
@@ -65,13 +74,15 @@ impl Databases {
         }
     }
 
-    /// Adds the procedures of the four operations on databases to a runner.
+    /// Adds the procedures of the operations on databases to a runner.
     pub fn add_procedures(&self, runner: Runner) -> Runner {
         runner
             .with(promotion::Promoting(self.clone()))
             .with(upgrade::Upgrading(self.clone()))
             .with(dump::Dumping(self.clone()))
             .with(restore::Restoring(self.clone()))
+            .with(change::Changing(self.clone()))
+            .with(removal::Dropping(self.clone()))
     }
 
     /// Returns the generated passwords that have not been shown yet, by user. If two requests race, only one receives them.
@@ -123,6 +134,21 @@ impl Databases {
         }
         self.managed.open(container, arguments).await.map_err(|error| with_server_name(server, error))
     }
+
+    /// Runs SQL in the primary as the administrator, outside any database, and returns its rows. Returns `failure` if the engine
+    /// rejects it.
+    async fn query(&self, instance: &Name, engine: Engine, sql: &str, failure: Error) -> Result<String> {
+        let bare_rows = if engine == Engine::Mysql { "--skip-column-names" } else { "-XqAt" };
+        let (stream, mut rows) = (self.open_script(instance, &["shell", bare_rows]).await?, Vec::new());
+        wire::framing::exec::run(stream, sql.as_bytes(), &mut rows).await?.success_or(failure)?;
+        Ok(String::from_utf8_lossy(&rows).into_owned())
+    }
+
+    /// Queries an instance's capabilities and the locale of a database, whose name must have been validated.
+    async fn facts(&self, instance: &Name, engine: Engine, database: &str) -> Result<InstanceFacts> {
+        let failure = Error::failed(format!("{instance} does not answer"));
+        Ok(InstanceFacts::parse(&self.query(instance, engine, &InstanceFacts::query(engine, database), failure).await?))
+    }
 }
 
 fn is_due(db: &Db, now: Timestamp) -> bool {
@@ -137,12 +163,17 @@ fn find_db<'a>(state: &'a ClusterState, name: &Name) -> Result<&'a Db> {
     stored_db(state, name).ok_or_else(|| no_resource(state, Kind::Db, name))
 }
 
-/// Returns the name of the requested database of a running instance, or else that of its only database.
-fn choose_database(state: &ClusterState, instance: &Name, requested: Option<&str>) -> Result<String> {
-    let db = find_db(state, instance)?;
+fn require_running(instance: &Name, db: &Db) -> Result<()> {
     if db.stopped {
         return Err(Error::conflict(format!("{instance} is stopped")).hint(format!("start it: roost db start {instance}")));
     }
+    Ok(())
+}
+
+/// Returns the name of the requested database of a running instance, or else that of its only database.
+fn choose_database(state: &ClusterState, instance: &Name, requested: Option<&str>) -> Result<String> {
+    let db = find_db(state, instance)?;
+    require_running(instance, db)?;
     let names: Vec<&str> = db.databases.iter().map(String::as_str).collect();
     let known = if names.is_empty() { "-".to_owned() } else { names.join(",") };
     match (requested, names.as_slice()) {

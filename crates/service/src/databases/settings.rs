@@ -18,7 +18,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Whether a change takes effect only with a restart of the engine.
 #[derive(Clone, Copy, Default)]
-pub struct Restart(bool);
+pub struct Restart(pub(super) bool);
 
 impl Restart {
     /// Returns the record with its restart counter incremented, if a restart is needed.

@@ -3,7 +3,7 @@
 
 use super::{ResourceId, Resources};
 use crate::{
-    databases::{Restart, stage_upgrade_operation},
+    databases::{Restart, check_existing_data, stage_change_operation, stage_upgrade_operation},
     images::own_binary,
     records::{
         self, next_version,
@@ -62,7 +62,8 @@ pub struct Prepared {
     /// The promotion of a database's replica that was checked or forced.
     promotion: Option<Promotion>,
     restart: Restart,
-    warnings: Vec<String>,
+    /// Further lines for the summary.
+    notes: Vec<String>,
 }
 
 impl Prepared {
@@ -132,7 +133,7 @@ impl Resources {
         let mut spec = keyring::encrypt_secrets(&self.cluster, parse(&id, spec, stored)?)?;
         let runs_own_image = spec.images().iter().any(|image| image.name == ROOST_IMAGE);
         let mut prepared = Prepared {
-            warnings: admit::secret_values::warnings(&spec, stored, self.cluster.keys(), clock::now()),
+            notes: admit::secret_values::warnings(&spec, stored, self.cluster.keys(), clock::now()),
             runs_own_image,
             id,
             spec,
@@ -183,6 +184,11 @@ impl Resources {
         if !options.allow_missing {
             admit::backends::check(&state, &self.discovery.feed().current(), &name, &record.spec)?;
         }
+        if let Some(db) = records::db_spec(&record).filter(|_| prepared.id.stored(&state).is_none()) {
+            // The servers' reports list the volumes.
+            self.cluster.wait_for_reports().await;
+            prepared.notes.extend(check_existing_data(&self.cluster.state(), &name, db)?);
+        }
         self.managed.check_with_servers(&state, &record).await?;
         prepared.promotion = Promotion::detect(&state, &record);
         if let Some(promotion) = prepared.promotion.as_ref().filter(|_| !options.force) {
@@ -207,9 +213,11 @@ impl Resources {
             txn.event(id.object(), put_reason(&state, id), PUT_MESSAGE);
         }
         if id.kind == Kind::Db {
-            stage_upgrade_operation(txn, &id.name, records::stored_db(&state, &id.name))?;
+            let before = records::stored_db(&state, &id.name);
+            stage_upgrade_operation(txn, &id.name, before)?;
+            stage_change_operation(txn, &id.name, before)?;
         }
-        txn.notes(prepared.promotion.iter().filter_map(Promotion::warning).chain(prepared.warnings.iter().cloned()));
+        txn.notes(prepared.promotion.iter().filter_map(Promotion::warning).chain(prepared.notes.iter().cloned()));
         Ok(())
     }
 

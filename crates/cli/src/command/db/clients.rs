@@ -1,8 +1,7 @@
 //! `roost db allow`: the address ranges and named clients that may connect to a database instance.
 
-use super::db_ref;
+use super::change;
 use crate::{
-    managed_service,
     output::{message, request_chain},
     parser::flags::DryRunArgs,
     resource,
@@ -137,7 +136,7 @@ impl AllowArgs {
 /// Runs `roost db allow`.
 pub async fn allow(client: &Client, args: &AllowArgs) -> Result<u8> {
     let (_, before): (_, Db) = resource::get(client, Kind::Db, &args.name).await?;
-    let code = managed_service::edit(client, db_ref(&args.name), |spec| args.apply(spec), &args.change).await?;
+    let code = change::edit_access(client, &args.name, |spec| args.apply(spec), &args.change).await?;
     if args.change.dry_run {
         return Ok(code);
     }

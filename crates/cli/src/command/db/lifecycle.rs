@@ -1,6 +1,10 @@
 //! `roost db stop`, `start`, `replica` and `promote`: the lifecycle of a database instance.
 
-use super::{action_path, cancel, db_ref};
+use super::{
+    action_path, cancel,
+    change::{self, Subject},
+    db_ref,
+};
 use crate::{
     client::{change::print_planned_action, operation},
     managed_service::{self, join_cell},
@@ -76,7 +80,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Start(one) => {
             let code = one.set(client, |spec| spec.stopped = false).await?;
             if !one.change.dry_run {
-                super::settings::confirm_started(client, &one.name).await?;
+                change::confirm(client, &one.name, Subject::Settings).await?;
             }
             Ok(code)
         }

@@ -1,5 +1,6 @@
 //! `roost db`: manages MariaDB and PostgreSQL instances.
 
+mod change;
 mod clients;
 mod data;
 mod lifecycle;
@@ -9,6 +10,7 @@ mod users;
 
 use super::exec_attach;
 use crate::{
+    client::change::print_dry_run,
     managed_service::{self, Row, Table, join_cell},
     output::{self, Format, ListArgs, column, message, or_dash, wide},
     parser::flags::DryRunArgs,
@@ -23,7 +25,7 @@ use api::{
         Db, Kind, Spec,
         db::{DbTls, Engine, TlsMode},
     },
-    view::{ChangeSummary, ServerView, VolumeView},
+    view::{ChangeSummary, ServerView},
 };
 use clap::{Args, Subcommand, ValueEnum};
 use http::Method;
@@ -227,47 +229,23 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     args.settings.read()?.apply(&mut spec);
     managed_service::prepare(client, &mut spec, &servers, &args.change).await?;
     let name = &managed_service::choose_name(client, args.name, Kind::Db, engine.as_str()).await?;
-    check_existing_data(client, name, &spec).await?;
-    let code = resource::add(client, db_ref(name), &spec, &args.change).await?;
-    if !args.change.dry_run {
-        lifecycle::wait_until_ready(client, name).await?;
-        clients::print_allowed_clients(client, name).await?;
-        users::print_password_hint(client, name).await?;
-        settings::confirm_added(client, name, &spec).await?;
+    let added = resource::send_new(client, db_ref(name), &spec, (&args.change).into()).await?;
+    if args.change.dry_run {
+        return print_dry_run(&added);
     }
-    Ok(code)
-}
-
-/// Checks for a volume left by an earlier database instance of this name. Fails if the data is only on another server, so that
-/// the instance does not start empty by mistake. Warns if several servers have such data.
-async fn check_existing_data(client: &Client, name: &Name, Db { server, engine, .. }: &Db) -> Result<()> {
-    let all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
-    let homes: Vec<Name> = all
-        .into_iter()
-        .filter(|one| one.name == database_volume(name) && one.used_by.is_empty())
-        .filter_map(|one| one.server)
-        .collect();
-    if homes.contains(server) {
-        message::note(&format!(
-            "  {name} takes over the {} data in volume {}, if there is any",
-            engine.as_str(),
-            database_volume(name)
-        ));
-        for other in homes.iter().filter(|home| *home != server) {
-            message::note(&format!(
-                "warning: {other} has a volume {} too. If the last primary ran there, the data on {server} is older: \
-                 delete {name}, and add it on {other}",
-                database_volume(name)
-            ));
-        }
-    } else if !homes.is_empty() {
-        let error = api::Error::conflict(format!(
-            "the data of an earlier {name} is on {}: use that server, or another name",
-            join_cell(homes)
-        ));
-        return Err(error.hint(format!("to delete the data: roost volume delete {}", database_volume(name))));
+    added
+        .summary
+        .iter()
+        .skip(1)
+        .filter(|line| !line.starts_with("warning: "))
+        .for_each(|line| message::note(&format!("  {line}")));
+    lifecycle::wait_until_ready(client, name).await?;
+    clients::print_allowed_clients(client, name).await?;
+    users::print_password_hint(client, name).await?;
+    if let Some(id) = &added.operation {
+        change::follow(client, name, id).await?;
     }
-    Ok(())
+    Ok(0)
 }
 
 async fn print_passwords(client: &Client, args: &resource::ShowArgs, user: Option<String>) -> Result<()> {

@@ -1,28 +1,26 @@
 //! `roost db set`, `settings` and `ca`: the engine settings, resource limits and TLS of a database instance.
 
-use super::db_ref;
+use super::{
+    change::{self, Subject},
+    db_ref,
+};
 use crate::{
-    command::{certificates::HttpsArgs, exec_attach},
-    managed_service,
+    client::change::print_dry_run,
+    command::certificates::HttpsArgs,
     output::{self, Column, ListArgs, column, message},
     parser::flags::DryRunArgs,
-    resource,
+    progress, resource,
 };
 use api::{
     Bytes, Cpu, Error, Name, Result,
-    network::request_chain::control_command,
     resource::{
         Db, Kind, Tls,
-        db::{
-            Settings, TlsMode,
-            settings::{TABLE_NAME_CASE, canonical_name},
-        },
+        db::{Settings, TlsMode, settings::canonical_name},
     },
 };
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
-use tokio::io;
-use wire::{client::Client, framing::exec};
+use wire::client::Client;
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -217,7 +215,6 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     }
     let mut changes = args.settings.read()?;
     changes.settings.extend(parse_pairs(&args.pairs)?);
-    let before = fetch_spec(client, name).await?;
     let edit = |spec: &mut Db| {
         for setting in args.unset.iter().map(|setting| canonical_name(setting)) {
             let missing = Error::not_found(format!("{name} has no setting {setting}"));
@@ -232,81 +229,17 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
         }
         Ok(())
     };
-    let code = resource::edit(client, db_ref(name), edit, &args.change).await?;
-    if !args.change.dry_run {
-        wait_until_applied(client, name, &before).await?;
+    let changed = resource::send_edit(client, db_ref(name), edit, (&args.change).into()).await?;
+    if args.change.dry_run {
+        return print_dry_run(&changed);
     }
-    Ok(code)
-}
-
-/// Waits until the engine runs with the stored settings. If it cannot, restores the previous settings and fails.
-async fn wait_until_applied(client: &Client, name: &Name, before: &Db) -> Result<()> {
-    let after = fetch_spec(client, name).await?;
-    if after.stopped {
-        message::done(&format!("{name} is stopped: it checks and uses the change when it starts"));
-        return Ok(());
+    let applied = change::wait_until_applied(client, name, &changed, Subject::Settings).await;
+    // A restart takes the instance's name out of DNS for a moment.
+    if applied.as_ref().err().is_none_or(|error| error.kind == api::Kind::RolledBack) {
+        progress::wait_for_routes(client).await;
     }
-    let restarts = after.history.restarts != before.history.restarts;
-    if restarts {
-        message::note(&format!("  restarting {name}, because the engine cannot apply this change while it runs"));
-    }
-    let reason = match managed_service::wait_until_ready(client, db_ref(name)).await {
-        Ok(_) => rejection_reason(client, name).await?,
-        Err(error) if error.kind == api::Kind::NotPlaced && restarts => Some(error.message),
-        Err(error) => return Err(error),
-    };
-    let Some(reason) = reason else {
-        message::done(&format!("{name} runs with the change{}", if restarts { "" } else { ", without a restart" }));
-        return Ok(());
-    };
-    let restore = |spec: &mut Db| {
-        (spec.settings, spec.limits, spec.tls.mode) = (before.settings.clone(), before.limits, before.tls.mode);
-        // The key of a replaced custom certificate is gone, so fall back to the certificate that the instance's CA issues.
-        spec.tls.custom.take_if(|custom| before.tls.custom.as_ref() != Some(custom));
-        Ok(())
-    };
-    let error = rolled_back_error(format!("{name} cannot run with this change, so it was rolled back"), &reason);
-    resource::edit(client, db_ref(name), restore, &DryRunArgs { dry_run: false }).await?;
-    managed_service::wait_until_ready(client, db_ref(name)).await?;
-    Err(error)
-}
-
-/// Creates the error for a change that was rolled back. The lines of `reason` become its details.
-pub fn rolled_back_error(message: String, reason: &str) -> Error {
-    let lines = reason.lines().filter(|line| !line.trim().is_empty());
-    lines.fold(Error::new(api::Kind::RolledBack, message), |error, line| error.detail(line))
-}
-
-/// Returns the reason why the primary rejected the settings in its spec and fell back to the last working ones. Returns `None` if
-/// it accepted them.
-async fn rejection_reason(client: &Client, name: &Name) -> Result<Option<String>> {
-    let (stream, mut reason) = (exec_attach::open_exec_stream(client, name, control_command(&["refusal"])).await?, Vec::new());
-    let unknown = Error::failed(format!("{name} did not report which settings it runs with"));
-    exec::run(stream, io::empty(), &mut reason).await?.success_or(unknown)?;
-    Ok((!reason.is_empty()).then(|| String::from_utf8_lossy(&reason).into_owned()))
-}
-
-/// Checks that a new instance accepted its engine settings. If it did not, removes the settings from its spec and fails.
-pub async fn confirm_added(client: &Client, name: &Name, spec: &Db) -> Result<()> {
-    if spec.settings.is_empty() {
-        return Ok(());
-    }
-    let Some(reason) = rejection_reason(client, name).await? else { return Ok(()) };
-    let clear = |spec: &mut Db| {
-        spec.settings.retain(|setting, _| setting == TABLE_NAME_CASE);
-        Ok(())
-    };
-    resource::edit(client, db_ref(name), clear, &DryRunArgs { dry_run: false }).await?;
-    managed_service::wait_until_ready(client, db_ref(name)).await?;
-    let error = rolled_back_error(format!("{name} refuses these settings, and runs without them"), &reason);
-    Err(error.hint(format!("set corrected ones: roost db set {name} SETTING=VALUE")))
-}
-
-/// Fails if an instance rejected the settings that were stored while it was stopped.
-pub async fn confirm_started(client: &Client, name: &Name) -> Result<()> {
-    let Some(reason) = rejection_reason(client, name).await? else { return Ok(()) };
-    let error = rolled_back_error(format!("{name} refuses its settings, and runs with the last good ones"), &reason);
-    Err(error.hint(format!("correct them, or remove them with --unset; see: roost db settings {name}")))
+    applied?.iter().for_each(|line| message::done(line));
+    Ok(0)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! `roost db upgrade`. The manager performs the upgrade; this command writes the backups and shows the progress.
 
-use super::{action_path, cancel, data::Database, db_ref, lifecycle, settings::rolled_back_error};
+use super::{action_path, cancel, data::Database, db_ref, lifecycle};
 use crate::{
     client::{change::print_planned_action, operation},
     command::login,
@@ -149,7 +149,8 @@ async fn report(client: &Client, name: &Name, ended: &OperationView) -> Result<u
     };
     progress::wait_for_routes(client).await;
     if upgrade.phase == UpgradePhase::Failed {
-        let error = rolled_back_error(format!("{name} was not upgraded, and keeps its old version and data"), &upgrade.message);
+        let error = Error::new(api::Kind::RolledBack, format!("{name} was not upgraded, and keeps its old version and data"));
+        let error = upgrade.message.lines().filter(|line| !line.trim().is_empty()).fold(error, |error, line| error.detail(line));
         return Err(match lifecycle::wait_until_ready(client, name).await {
             Ok(()) => error,
             Err(down) => error.detail(down.message).hint(format!("see: roost why {name}")),

@@ -1,14 +1,17 @@
 //! `roost db grant`, `revoke` and `password`: the users of a database instance, their privileges and their passwords.
 
 use super::{
-    data::{self, Database},
-    db_ref,
+    action_path,
+    change::{self, Subject},
 };
-use crate::{command::image, managed_service, output::message, parser::flags::DryRunArgs, resource};
+use crate::{
+    client::change::print_dry_run, command::image, managed_service, output::message, parser::flags::DryRunArgs, resource,
+};
 use api::{
     Error, Name, Result,
     cluster::app::AppRecord,
-    resource::{Db, Kind, Resource as _, db::Account},
+    resource::{Db, Kind, db::Account},
+    view::ChangeSummary,
 };
 use clap::{Args, Subcommand};
 use wire::client::Client;
@@ -78,13 +81,17 @@ pub struct PasswordArgs {
 }
 
 impl PasswordArgs {
+    /// Returns the password from the flag or from standard input, if one was given.
+    async fn read(&self, user: &str) -> Result<Option<String>> {
+        match self.password.as_deref() {
+            Some("-") => image::read_password(user).await.map(Some),
+            other => Ok(other.map(str::to_owned)),
+        }
+    }
+
     /// Creates an account with the password from the flag, or a generated one, and no privileges.
     pub async fn account(&self, user: &str) -> Result<Account> {
-        let password = match self.password.as_deref() {
-            Some("-") => managed_service::secret(image::read_password(user).await?),
-            Some(password) => managed_service::secret(password),
-            None => managed_service::generate_password(),
-        };
+        let password = self.read(user).await?.map_or_else(managed_service::generate_password, managed_service::secret);
         Ok(Account { password, unseen: self.password.is_none(), ..Account::default() })
     }
 }
@@ -93,12 +100,11 @@ impl PasswordArgs {
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Grant { who, database, password, locale, encoding } => {
-            let new = password.account(&who.user).await?;
-            if locale.is_some() || encoding.is_some() {
-                let locale = sqldump::Locale { name: locale.as_deref(), encoding: encoding.as_deref() };
-                who.create_database(client, &database, &new, &locale).await?;
-            }
-            who.edit(client, |spec| who.grant(spec, &database, &new)).await
+            let request = serde_json::json!({
+                "user": who.user, "database": database, "password": password.read(&who.user).await?,
+                "locale": locale, "encoding": encoding, "dry_run": who.change.dry_run,
+            });
+            who.grant(client, &request).await
         }
         Command::Revoke { who, database } => who.edit(client, |spec| who.revoke(spec, database.as_deref())).await,
         Command::Password { who, password } => {
@@ -114,23 +120,18 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 
 impl UserArgs {
     async fn edit(&self, client: &Client, edit: impl Fn(&mut Db) -> Result<()>) -> Result<u8> {
-        let code = managed_service::edit(client, db_ref(&self.name), edit, &self.change).await?;
+        let code = change::edit_access(client, &self.name, edit, &self.change).await?;
         print_password_hint(client, &self.name).await.map(|()| code)
     }
 
-    /// Creates a database with a custom locale. This runs before the grant, which then adopts the existing database.
-    async fn create_database(&self, client: &Client, name: &str, new: &Account, locale: &sqldump::Locale<'_>) -> Result<()> {
-        let (_, mut spec): (_, Db) = resource::get(client, Kind::Db, &self.name).await?;
-        data::require_running(&self.name, &spec)?;
-        self.grant(&mut spec, name, new)?;
-        api::spec::validate::check(spec.validate())?;
-        let database = Database { client, instance: &self.name, engine: spec.engine, name: name.to_owned() };
-        match locale.create_database(spec.engine, name, &database.facts().await?)? {
-            Some(statement) if !self.change.dry_run => {
-                database.query(&statement, &format!("{name} cannot be created")).await.map(drop)
-            }
-            _ => Ok(()),
-        }
+    async fn grant(&self, client: &Client, request: &serde_json::Value) -> Result<u8> {
+        let changed: ChangeSummary = client.post(&action_path(&self.name, "grant"), request).await?;
+        let code = if self.change.dry_run {
+            print_dry_run(&changed)?
+        } else {
+            change::wait_until_applied(client, &self.name, &changed, Subject::Access).await.map(|_| 0)?
+        };
+        print_password_hint(client, &self.name).await.map(|()| code)
     }
 
     /// Warns that apps which use this instance keep the old password. The password is in their environment variables, which are
@@ -149,18 +150,6 @@ impl UserArgs {
 
     fn account<'a>(&self, spec: &'a mut Db) -> Result<&'a mut Account> {
         spec.users.get_mut(&self.user).ok_or_else(|| Error::not_found(format!("{} has no user {}", self.name, self.user)))
-    }
-
-    /// Grants the user access to `database`, and adds both to the spec if needed. An existing user keeps their password unless a
-    /// new one was given.
-    fn grant(&self, spec: &mut Db, database: &str, new: &Account) -> Result<()> {
-        let own = spec.users.entry(self.user.clone()).or_insert_with(|| new.clone());
-        if !new.unseen {
-            (own.password, own.unseen) = (new.password.clone(), false);
-        }
-        own.databases.insert(database.to_owned());
-        spec.databases.insert(database.to_owned());
-        Ok(())
     }
 
     fn revoke(&self, spec: &mut Db, database: Option<&str>) -> Result<()> {

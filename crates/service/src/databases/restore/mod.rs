@@ -13,14 +13,13 @@ use admit::Actor;
 use api::{
     Error, Name, Result,
     operation::{OperationKind, OperationProgress, OperationResult, OperationView},
-    resource::db::Engine,
 };
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use operation::{Context, Procedure, Start};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use sqldump::{InstanceFacts, Options, Target};
+use sqldump::{Options, Target};
 use tokio::io;
 use wire::framing::exec::{self, CommandExit};
 
@@ -115,16 +114,13 @@ impl Restoring {
     /// Describes the database for the conversion. This queries the instance's capabilities and the database's locale.
     async fn target(&self, Data { instance, database, options, .. }: &Data) -> Result<Target> {
         let db = find_db(&self.0.cluster.state(), instance)?.clone();
-        let bare_rows = if db.engine == Engine::Mysql { "--skip-column-names" } else { "-XqAt" };
-        let (query, mut rows) = (InstanceFacts::query(db.engine, database), Vec::new());
-        let stream = self.0.open_script(instance, &["shell", bare_rows]).await?;
-        exec::run(stream, query.as_bytes(), &mut rows).await?.success_or(Error::failed(format!("{instance} does not answer")))?;
+        let facts = self.0.facts(instance, db.engine, database).await?;
         let RestoreOptions { from: source, keep_locale, allow_incomplete, trusted, .. } = options.clone();
         Ok(Target {
             engine: db.engine,
             database: database.clone(),
             users: db.users.into_iter().filter(|(_, own)| own.databases.contains(database)).map(|(user, _)| user).collect(),
-            facts: InstanceFacts::parse(&String::from_utf8_lossy(&rows)),
+            facts,
             nonce: hex::encode(base::env::random_bytes::<12>()),
             options: Options { source, trusted, allow_incomplete, keep_locale },
         })

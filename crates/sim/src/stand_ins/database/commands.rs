@@ -23,8 +23,14 @@ impl Instance {
     pub(super) async fn run(&self, arguments: &[&str], input: &str, output: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         match arguments {
             ["ready"] => self.open(),
-            // The stand-in has no settings or users to apply, and tells a restore nothing about itself.
-            ["apply"] | ["shell", ..] => Ok(()),
+            ["apply"] if self.role() == "upgrade" => Ok(()),
+            ["apply"] => self.apply().await,
+            ["check"] => output.write_all(self.check(input).as_bytes()).await,
+            ["refusal"] => output.write_all(self.refusal()?.as_bytes()).await,
+            ["drop", database] => self.record_statement(&format!("DROP DATABASE {database}")),
+            ["shell", ..] if input.starts_with("CREATE DATABASE") => self.record_statement(input),
+            // A query has no rows, so the stand-in tells a restore or a grant nothing about itself.
+            ["shell", ..] => Ok(()),
             ["status"] => output.write_all(b"{}").await,
             ["catch_up"] => self.catch_up(),
             ["is_level"] => self.check_level(input),

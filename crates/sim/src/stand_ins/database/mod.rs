@@ -5,10 +5,12 @@
 
 mod commands;
 mod runtime;
+mod settings;
 mod upgrade;
 
 pub use commands::{COMMAND_TIME, dump_of};
 pub use runtime::DatabaseRuntime;
+pub use settings::{CRASHING_SETTING, FIXED_SETTING, REFUSED_SETTING};
 
 use crate::os;
 use api::{InstanceId, network::request_chain::SERVICE_CONFIG_DIR, resource::db::DATA};
@@ -164,7 +166,7 @@ impl Instance {
         match self.data() {
             _ if self.engine.crashes => Err(io::Error::other("the engine crashes")),
             Ok(data) if data.version != self.engine.version => Err(io::Error::other("the data is of another version")),
-            _ => Ok(()),
+            _ => self.load_files(),
         }
     }
 

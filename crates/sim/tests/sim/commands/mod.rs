@@ -3,6 +3,7 @@
 mod access;
 mod containers;
 mod contract;
+mod databases;
 mod first_commands;
 mod harness;
 mod invalid_input;

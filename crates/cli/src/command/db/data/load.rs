@@ -1,25 +1,19 @@
-//! Sends a dump to the manager, which loads it into its instance. Also queries an instance for `roost db grant`.
+//! Sends a dump to the manager, which loads it into its instance.
 
 use super::{Database, RestoreArgs};
 use crate::{
     client::operation,
-    command::{
-        db::{action_path, cancel},
-        exec_attach,
-    },
+    command::db::{action_path, cancel},
     input::read_error,
     output::message,
     terminal::interrupt::Interrupt,
 };
 use api::{
     Bytes, Error, Kind, Result,
-    network::request_chain::control_command,
     operation::{OperationResult, OperationView},
     path,
-    resource::db::Engine,
 };
 use http::Method;
-use sqldump::InstanceFacts;
 use std::{
     convert::Infallible,
     sync::{
@@ -29,7 +23,6 @@ use std::{
     time::Duration,
 };
 use tokio::{fs::File, io::AsyncRead};
-use wire::framing::exec;
 
 /// The time between two progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
@@ -59,23 +52,6 @@ struct Seen {
 }
 
 impl Database<'_> {
-    /// Runs SQL as the administrator, outside any database, and returns its rows. `failure` is the message if it fails.
-    pub async fn query(&self, sql: &str, failure: &str) -> Result<String> {
-        let bare_rows = if self.engine == Engine::Mysql { "--skip-column-names" } else { "-XqAt" };
-        let (stream, mut rows) = (
-            exec_attach::open_exec_stream(self.client, self.instance, control_command(&["shell", bare_rows])).await?,
-            Vec::new(),
-        );
-        exec::run(stream, sql.as_bytes(), &mut rows).await?.success_or(Error::failed(failure))?;
-        Ok(String::from_utf8_lossy(&rows).into_owned())
-    }
-
-    /// Queries the instance's capabilities and the database's locale.
-    pub async fn facts(&self) -> Result<InstanceFacts> {
-        let failure = format!("{} does not answer", self.instance);
-        Ok(InstanceFacts::parse(&self.query(&InstanceFacts::query(self.engine, &self.name), &failure).await?))
-    }
-
     pub(super) async fn restore(&self, input: Input, args: &RestoreArgs) -> Result<()> {
         message::note("  loading the backup into a scratch database first");
         let RestoreArgs { from, keep_locale, allow_incomplete, trusted } = args;

@@ -3,10 +3,10 @@
 mod dump;
 mod load;
 
-use super::db_ref;
+use super::{action_path, change};
 use crate::{
     client::change::print_planned_action,
-    command::{exec_attach, login},
+    command::login,
     managed_service,
     output::message,
     parser::flags::DryRunArgs,
@@ -15,8 +15,8 @@ use crate::{
 };
 use api::{
     Bytes, Error, Name, Result,
-    network::request_chain::control_command,
     resource::{Db, Kind, db::Engine},
+    view::ChangeSummary,
 };
 use clap::{Args, Subcommand};
 use std::{
@@ -24,7 +24,7 @@ use std::{
     path::{Path, PathBuf},
 };
 use tokio::{fs::File, io};
-use wire::{client::Client, framing::exec};
+use wire::client::Client;
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -157,15 +157,13 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         }
         Command::Drop { name, database, consent } => {
             let database = Database::find(client, &name, Some(database)).await?;
-            consent
-                .confirm_and_run(&format!("delete all data in {} of {name}", database.name), interruptible(database.delete()))
-                .await
+            consent.confirm_and_run(&format!("delete all data in {} of {name}", database.name), database.delete()).await
         }
     }
 }
 
 /// Fails if the instance is stopped.
-pub fn require_running(instance: &Name, spec: &Db) -> Result<()> {
+fn require_running(instance: &Name, spec: &Db) -> Result<()> {
     if spec.stopped {
         return Err(Error::conflict(format!("{instance} is stopped")).hint(format!("start it: roost db start {instance}")));
     }
@@ -211,19 +209,11 @@ impl<'a> Database<'a> {
         format!("{}-{}-{time}.{}", self.instance, self.name, if self.engine == Engine::Mysql { "sql" } else { "dump" }).into()
     }
 
-    /// Drops the database in the engine first, and then removes it from the instance's spec. If this is interrupted, the database
-    /// is still listed and the command can be repeated.
+    /// Has the manager delete the database, and waits until it has.
     async fn delete(&self) -> Result<()> {
-        let stream = exec_attach::open_exec_stream(self.client, self.instance, control_command(&["drop", &self.name])).await?;
-        exec::run(stream, io::empty(), io::sink())
-            .await?
-            .success_or(Error::failed(format!("{} cannot be dropped", self.name)))?;
-        let forget = |spec: &mut Db| {
-            for databases in spec.users.values_mut().map(|own| &mut own.databases).chain([&mut spec.databases]) {
-                databases.remove(&self.name);
-            }
-            Ok(())
-        };
-        managed_service::edit(self.client, db_ref(self.instance), forget, &DryRunArgs { dry_run: false }).await.map(drop)
+        let path = format!("{}?database={}", action_path(self.instance, "drop"), api::path::segment(&self.name));
+        let started: ChangeSummary = self.client.post(&path, &()).await?;
+        let id = started.operation.ok_or_else(|| Error::failed("the manager did not start the deletion"))?;
+        change::follow(self.client, self.instance, &id).await.map(drop)
     }
 }
