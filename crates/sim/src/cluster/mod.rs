@@ -78,6 +78,11 @@ impl Cluster {
         self.servers.push(server);
     }
 
+    /// Joins the server `s<number>`, which must not be one of [`Self::servers`]. Its agent is never started.
+    pub async fn join_silent_server(&self, number: u8) -> Result<()> {
+        founding::join(&self.root, number).await.map(drop)
+    }
+
     /// Returns the server `s<number>`.
     pub fn server(&self, number: usize) -> &Server {
         &self.servers[number - 1]

@@ -3,11 +3,12 @@
 use super::daemon::{Daemon, Main};
 use crate::{
     os::{self, Machine, network},
-    stand_ins::{backup_worker, database::DatabaseRuntime},
+    stand_ins::{backup_worker, database::DatabaseRuntime, shared_storage::UnmountedStorage},
 };
 use api::{
     Bytes, Cpu, Name,
     cluster::server::ServerFacts,
+    network::connectivity::{ConnectivityProbe, Outcome, ProbeKind},
     path::{AGENT_PORT, MANAGER_PORT},
     spec::ContainerKind,
     volume::Driver,
@@ -46,6 +47,15 @@ pub fn facts() -> ServerFacts {
     }
 }
 
+/// Lets every connection test succeed. No machine answers for another address of the LAN, so every floating IP is free.
+struct EmptyLan;
+
+impl driver::Reach for EmptyLan {
+    fn attempt(&self, probe: &ConnectivityProbe) -> Outcome {
+        if matches!(probe.what, ProbeKind::Neighbour(_)) { Outcome::Silent } else { Outcome::Fine }
+    }
+}
+
 /// A server's fake drivers. They keep what the kernel would keep, so they outlive the agent.
 #[derive(Clone)]
 pub struct Fakes {
@@ -67,10 +77,10 @@ impl Fakes {
     fn drivers(&self) -> agent::Drivers {
         agent::Drivers {
             runtimes: vec![Arc::new(DatabaseRuntime::new(&self.runtime))],
-            shared: None,
+            shared: Some(Arc::new(UnmountedStorage::default())),
             inspect: self.inspect.clone(),
             network: self.network.clone(),
-            reach: self.network.clone(),
+            reach: Arc::new(EmptyLan),
             keys: self.network.clone(),
             ports: self.ports.clone(),
             images: self.images.clone(),

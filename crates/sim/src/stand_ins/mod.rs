@@ -1,4 +1,6 @@
-//! Stand-ins for the programs that backups and databases need. They speak the protocols of the real programs, and keep real data.
+//! Stand-ins for the programs that backups, databases and shares need. Those for backups and databases speak the protocols of
+//! the real programs, and keep real data.
 
 pub mod backup_worker;
 pub mod database;
+pub mod shared_storage;

@@ -8,6 +8,7 @@ mod first_commands;
 mod harness;
 mod invalid_input;
 mod jobs;
+mod metadata;
 mod missing_names;
 mod networks;
 mod objects;
