@@ -10,8 +10,11 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// The real time after which a seed is ended, in seconds. Only a run that blocks the simulation's thread takes so long.
-const SEED_TIMEOUT_SECONDS: u32 = 100;
+/// The processor time after which a seed is ended, in seconds. Only a run that loops within one step needs so much.
+const SEED_CPU_SECONDS: libc::rlim_t = 100;
+/// The real time after which a seed is ended, in seconds. It ends a run that blocks the simulation's thread, and leaves room for one
+/// that has a low priority on a busy machine.
+const SEED_TIMEOUT_SECONDS: u32 = 1_200;
 
 fn main() -> ExitCode {
     let argument = std::env::args().nth(1).unwrap_or_default();
@@ -29,8 +32,11 @@ fn main() -> ExitCode {
 }
 
 fn run_one(seed: u64) -> io::Result<bool> {
-    // SAFETY: the call only sets a timer, whose signal ends the program.
-    unsafe { libc::alarm(SEED_TIMEOUT_SECONDS) };
+    // SAFETY: the calls only set a limit and a timer, whose signals end the program.
+    unsafe {
+        libc::setrlimit(libc::RLIMIT_CPU, &libc::rlimit { rlim_cur: SEED_CPU_SECONDS, rlim_max: SEED_CPU_SECONDS });
+        libc::alarm(SEED_TIMEOUT_SECONDS);
+    }
     let trace = sim::scenario::run(seed)?;
     // SAFETY: the call only cancels the timer, so that a pager may take its time.
     unsafe { libc::alarm(0) };

@@ -7,7 +7,7 @@ use api::{
     operation::{self, OperationView},
     path,
     plan::{ContainerPlan, JobPlan, Placement, RolloutState, Wanted},
-    spec::{ContainerSpec, Power},
+    spec::{ContainerSpec, JobSpec, PodTemplate, Power},
     view::JobView,
     volume::{Volume, request::VolumeDetails},
 };
@@ -60,10 +60,17 @@ fn check_pods(cluster: &Cluster) -> Result<()> {
         planned
             .extend(cluster.store.get::<JobPlan>(&key).unwrap_or_default().placements.into_iter().map(|placed| (placed, true)));
     }
+    for (plans, specs) in [(store_key::CONTAINER_PLANS, store_key::CONTAINERS), (store_key::JOB_PLANS, store_key::JOBS)] {
+        let specs_now = cluster.store.keys(specs);
+        for key in cluster.store.keys(plans) {
+            require(specs_now.contains(&key.replacen(plans, specs, 1)), || format!("{key} has outlived its spec"))?;
+        }
+    }
     for key in cluster.store.keys(store_key::CONTAINERS) {
-        let Some(ContainerSpec { name, power, .. }) = cluster.store.get(&key) else { continue };
+        let Some(ContainerSpec { name, power, template, .. }) = cluster.store.get(&key) else { continue };
         let plan: ContainerPlan = cluster.store.get(&store_key::for_name(store_key::CONTAINER_PLANS, &name)).unwrap_or_default();
-        require(plan.placement.is_some(), || format!("container {name} is not placed: {:?}", plan.waiting))?;
+        let is_settled = plan.placement.is_some() || lost_port_in_failover(cluster, &name, &template, &plan.waiting);
+        require(is_settled, || format!("container {name} is not placed: {:?}", plan.waiting))?;
         planned.extend(plan.placement.map(|placed| (placed, power == Power::On)));
     }
     if let Some((placed, _)) = planned.iter().find(|(placed, _)| placed.wanted != Wanted::Run) {
@@ -78,6 +85,21 @@ fn check_pods(cluster: &Cluster) -> Result<()> {
         require(existing.is_subset(&ids_on(name, planned.iter())), || format!("{name} has leftovers among {existing:?}"))?;
     }
     Ok(())
+}
+
+/// Whether a container waits for a port on the server that its volume has failed over to, for the sake of another user of that volume.
+/// Only an operator can resolve that.
+fn lost_port_in_failover(cluster: &Cluster, name: &Name, template: &PodTemplate, waiting: &[String]) -> bool {
+    let store = &cluster.store;
+    let containers = store.keys(store_key::CONTAINERS).into_iter().filter_map(|key| store.get::<ContainerSpec>(&key));
+    let jobs = store.keys(store_key::JOBS).into_iter().filter_map(|key| store.get::<JobSpec>(&key));
+    let others = containers.filter(|other| other.name != *name).map(|other| other.template);
+    let others: Vec<_> = others.chain(jobs.map(|job| job.template)).collect();
+    let failed_over_for_another = |volume: &str| {
+        store.get::<Volume>(&format!("{}{volume}", store_key::VOLUMES)).is_some_and(|record| record.failed_over)
+            && others.iter().any(|other| other.volumes().any(|mounted| mounted == volume))
+    };
+    waiting.iter().any(|reason| reason.contains(" taken by ")) && template.volumes().any(failed_over_for_another)
 }
 
 fn ids_on<'a>(server: &Name, planned: impl Iterator<Item = &'a (Placement, bool)>) -> BTreeSet<InstanceId> {

@@ -2,9 +2,15 @@
 
 use std::process::Command;
 
-/// Returns whether the program succeeded, and what it printed.
+const PROGRAM: &str = env!("CARGO_BIN_EXE_roost-sim");
+
 fn simulate(seeds: &str) -> (bool, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_roost-sim")).arg(seeds).output().unwrap();
+    run(Command::new(PROGRAM).arg(seeds))
+}
+
+/// Returns whether the program succeeded, and what it printed.
+fn run(command: &mut Command) -> (bool, String) {
+    let output = command.output().unwrap();
     (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
@@ -20,9 +26,10 @@ fn the_same_seed_gives_the_same_trace() {
     }
 }
 
+/// The seeds have the lowest priority, so that they use the processor time in which the sandbox tests wait.
 #[test]
 fn five_hundred_seeds_keep_the_invariants_and_converge() {
-    let (passed, output) = simulate("0..500");
+    let (passed, output) = run(Command::new("nice").args(["-n", "19", PROGRAM, "0..500"]));
     assert!(passed && output.starts_with("0 of 500 seeds failed"), "{output}");
 }
 
