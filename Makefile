@@ -98,11 +98,12 @@ demo: packages ## Demonstrate Roost's main use on a sandbox of three servers, th
 	cargo build $(LOCKED) --workspace --bins
 	@ROOST=$(DEBUG) demo/run.sh
 
-bench: packages build ## Benchmark the planner, user-space WireGuard, service discovery, networks and load balancers, and compare Roost with similar systems
+bench: packages build ## Benchmark the planner, Compose files, user-space WireGuard, service discovery, networks and load balancers, and compare Roost with similar systems
 	@.ci/packages bench/packages.txt
 	cargo bench $(LOCKED) --package roost-plan
 	cargo bench $(LOCKED) --package roost-net --bench wireguard
 	@ROOST=$(RELEASE) bench/peers.sh
+	@ROOST=$(RELEASE) bench/compose.sh
 	@ROOST=$(RELEASE) bench/manager.sh
 	@ROOST=$(RELEASE) bench/discovery.sh
 	@ROOST=$(RELEASE) bench/network.sh

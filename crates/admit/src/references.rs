@@ -41,7 +41,8 @@ pub fn check_avoided_exist(state: &ClusterState, job: &api::spec::JobSpec) -> Re
 /// Rejects a template that names a missing object or an invalid signal, or that cannot mount its volumes.
 pub fn check(state: &ClusterState, template: &PodTemplate) -> Result<()> {
     let is_there = |name: &Name| state.containers.contains_key(name) || state.jobs.contains_key(name);
-    if let Some(after) = template.after.iter().find(|after| !is_there(&after.name)) {
+    // The jobs of a stack are staged one by one, so a dependency may follow in the same transaction.
+    if let Some(after) = template.after.iter().find(|after| template.stack.is_none() && !is_there(&after.name)) {
         let error = Error::not_found(format!("no container or job {} that it could come after", after.name));
         return Err(error.hint("see: roost ls"));
     }

@@ -217,6 +217,8 @@ fn request(base: &str, count: i64) -> JobRequest {
         placement: Default::default(),
         update: Default::default(),
         vip: None,
+        task: None,
+        schedule: None,
         dry_run: false,
     }
 }

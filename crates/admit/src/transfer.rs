@@ -77,6 +77,7 @@ fn spec_for_copy(mut spec: ContainerSpec, shared: &[String], created: Timestamp)
     let template = Arc::make_mut(&mut spec.template);
     template.publish.clear();
     template.naming.aliases.clear();
+    template.stack.iter_mut().for_each(|scope| scope.names.clear());
     network_attach::clear_addresses(template);
     let mounts = template.containers.iter_mut().flat_map(|container| &mut container.mounts);
     for mount in mounts.filter(|mount| !mount.source.starts_with('/') && !shared.contains(&mount.source)) {

@@ -19,6 +19,7 @@ pub mod prune;
 pub mod report;
 pub mod resource;
 pub mod spec;
+pub mod stack;
 pub mod stream;
 pub mod view;
 pub mod volume;

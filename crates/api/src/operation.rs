@@ -53,6 +53,7 @@ kinds! {
     Launch "launch" "Pulls missing images, and then creates the container or job that needs them.";
     Prune "prune" "Removes unused objects.";
     Rollout "rollout" "Follows a job's rolling upgrade until it has succeeded or has been rolled back.";
+    StackApply "stack_apply" "Applies, undoes or deletes a stack, and returns it to its previous revision if that fails.";
 }
 
 impl fmt::Display for OperationKind {

@@ -19,6 +19,7 @@
 //! | `POST /v1/containers/{target}/limits` | `view::LimitsRequest` → `view::ChangeSummary` |
 //! | `POST /v1/containers/{target}/exec`, `…/attach` | upgrade to [`crate::stream`] |
 //! | `GET /v1/containers/{target}/logs` | → NDJSON of `stream::LogLine` |
+//! | `GET /v1/logs/{jobs}` | → NDJSON of `stream::job_logs::JobLogEntry` |
 //! | `GET/PUT /v1/containers/{target}/archive?path=` | tar |
 //! | `GET /v1/containers/{target}/size` | → `view::SizeView` |
 //! | `POST /v1/containers/{target}/{commit,clone}` | `view::CommitRequest`, `view::CloneRequest` → NDJSON of `image::ImageProgress` |
@@ -61,6 +62,7 @@
 //! |---|---|
 //! | `POST /v1/instances/{id}/exec`, `…/attach` | upgrade to [`crate::stream`] |
 //! | `GET /v1/instances/{id}/logs`, `POST …/signal/{n}` | |
+//! | `GET /v1/logs/{jobs}` | → NDJSON of `stream::job_logs::JobLogEntry`, for the instances that are or were on this server |
 //! | `GET /v1/former?name=`, `GET /v1/former/{id}/logs` | the most recently removed instance with this name, and its logs |
 //! | `GET/PUT /v1/instances/{id}/archive?path=` | tar |
 //! | `GET /v1/instances/{id}/size` | → `view::SizeView` |
@@ -121,6 +123,8 @@ pub const TOKENS: &str = "/v1/tokens";
 pub const SERVERS: &str = "/v1/servers";
 pub const CONTAINERS: &str = "/v1/containers";
 pub const JOBS: &str = "/v1/jobs";
+/// The merged logs of jobs, on the manager and on each agent.
+pub const LOGS: &str = "/v1/logs";
 pub const IMAGES: &str = "/v1/images";
 /// Installed catalogue apps.
 pub const APPS: &str = "/v1/apps";

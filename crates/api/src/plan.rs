@@ -126,6 +126,49 @@ pub struct JobPlan {
     /// The slots that have run to completion and are not run again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub completed: Vec<Completed>,
+    /// The state of the job's task, if it is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task: Option<TaskStatus>,
+    /// If set, the rollout of the job's newest revision waits for another job of its stack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Hold>,
+}
+
+/// The reason why the rollout of a job in a stack has not started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RolloutHold")]
+pub struct Hold {
+    /// The revision that waits.
+    pub revision: u32,
+    /// The revision that the instances run meanwhile.
+    pub from: u32,
+    /// What the rollout waits for, such as `it comes after db, which is not healthy yet`.
+    pub reason: String,
+}
+
+/// The state of one revision of a task.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TaskStatus {
+    /// The job revision that this state belongs to.
+    pub revision: u32,
+    /// When the task's dependencies were met. Its deadline counts from this time.
+    pub started: Option<Timestamp>,
+    /// When the task completed or failed.
+    pub ended: Option<Timestamp>,
+    /// The exit code of the program that ended the task. It is absent if the task ended for another reason.
+    pub exit_code: Option<i32>,
+    /// Once the task has ended, the server of its latest instance, or of the one that made it fail.
+    pub server: Option<Name>,
+    /// Why the task failed: a message, then the last lines of output.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// Whether the task failed because its deadline passed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub timed_out: bool,
+    /// The time since which the task has waited for a lost server that has one of its instances.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_since: Option<Timestamp>,
 }
 
 /// A slot whose program exited with 0, in a job that runs to completion.

@@ -128,6 +128,33 @@ pub struct InstanceReport {
     /// Whether the agent failed to write new projected files or to notify the program of them. `message` has the reason.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undelivered: bool,
+    /// The latest run that ended by itself with an exit code other than 0. It stays after an automatic restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_crash: Option<Crash>,
+}
+
+/// A run of an instance that ended by itself with an exit code other than 0.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Crash {
+    /// When the agent saw that the run had ended.
+    pub at: Timestamp,
+    /// The exit code; 128 + signal number when killed by one.
+    pub exit_code: i32,
+    /// The cause, if the runtime knows it, such as a lack of memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+}
+
+/// The names of Linux's signals 1 to 15, without the prefix `SIG` (signal(7)).
+const SIGNALS: [&str; 15] =
+    ["HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2", "PIPE", "ALRM", "TERM"];
+
+/// Formats an exit code as `exit code 3`, or as `exit code 137 (SIGKILL)` if it stands for a common signal.
+pub fn describe_exit_code(code: i32) -> String {
+    match usize::try_from(code.saturating_sub(129)).ok().and_then(|index| SIGNALS.get(index)) {
+        Some(signal) => format!("exit code {code} (SIG{signal})"),
+        None => format!("exit code {code}"),
+    }
 }
 
 /// The latest result of a check.

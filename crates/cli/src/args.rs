@@ -4,7 +4,7 @@ use crate::{
     command::{
         apps, build, certificates, commit, compose, context, cp, diff_export, events, exec_attach, get, hosts, image, inspect,
         ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, registry, run, server, service, set, show,
-        site, start, stats, token, transfer, volume, wait,
+        site, stack, start, stats, token, transfer, volume, wait,
     },
     parser::{flags::Global, lazy_subcommands::Deferred},
     resource,
@@ -69,6 +69,11 @@ pub enum Command {
     Search(apps::SearchArgs),
     Get(get::GetArgs),
     Compose(compose::ComposeArgs),
+    Apply(stack::ApplyArgs),
+    Plan(stack::PlanArgs),
+    /// List, compare, undo, export and delete sets of objects that were applied from files
+    #[command(subcommand)]
+    Stack(Deferred<stack::StackCommand>),
     Publish(publish::PublishArgs),
     Unpublish(publish::UnpublishArgs),
     /// Run several instances of an image, and scale, upgrade or roll them back

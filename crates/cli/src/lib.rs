@@ -19,6 +19,7 @@ mod parser;
 pub mod pod_flags;
 mod progress;
 pub mod resource;
+mod stack_client;
 mod terminal;
 
 pub use args::{HostCommand, JoinArgs, SandboxVerb, UpArgs};

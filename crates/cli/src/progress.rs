@@ -293,7 +293,7 @@ pub fn job_state(view: &JobView, change: JobChange) -> WaitState {
 /// Returns the progress of a change to a job, without judging whether it has ended.
 pub fn job_progress(view: &JobView) -> WaitState {
     let (done, message) = view.progress();
-    WaitState::Pending { done, total: view.spec.count, message }
+    WaitState::Pending { done, total: view.wanted(), message }
 }
 
 /// Evaluates whether a container has started successfully: it is running and healthy, or has exited with code 0.

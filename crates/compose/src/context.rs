@@ -14,6 +14,9 @@ use std::{
 /// Variables by name.
 pub type Variables = BTreeMap<String, String>;
 
+/// The places at which a file gives a relative path as the source of a mount, each with the absolute form of that path.
+pub(crate) type RelativeSources = BTreeSet<(String, String)>;
+
 /// Gives the loader access to files. Paths are absolute, except `-`, which stands for standard input.
 pub trait Files {
     /// Reads a file. An implementation may stop after one byte more than [`FILE_BYTES_MAX`].
@@ -54,6 +57,8 @@ pub struct Options {
     pub profiles: Vec<String>,
     /// The services to keep, with their dependencies. If there are none, every enabled service is kept.
     pub services: Vec<String>,
+    /// Makes `services` only activate their profiles, so that every enabled service is kept.
+    pub keep_unnamed_services: bool,
     /// Leaves the files of `env_file` unread, for callers that need no container's environment.
     pub skip_service_env_files: bool,
 }
@@ -65,13 +70,16 @@ pub(crate) struct Context<'a> {
     pub budget: Budget,
     /// Whether variables are substituted. If not, a short form that cannot be parsed stays as it is.
     pub interpolate: bool,
+    /// The sources of mounts that were written as relative paths.
+    pub relative_sources: RelativeSources,
     warnings: &'a mut Vec<Warning>,
     reported: BTreeSet<String>,
 }
 
 impl<'a> Context<'a> {
     pub fn new(options: &'a Options, files: &'a dyn Files, warnings: &'a mut Vec<Warning>) -> Self {
-        Self { options, files, budget: Budget::default(), interpolate: true, warnings, reported: BTreeSet::new() }
+        let (relative_sources, reported) = Default::default();
+        Self { options, files, budget: Budget::default(), interpolate: true, relative_sources, warnings, reported }
     }
 
     /// Records a warning, unless the same message was already given.

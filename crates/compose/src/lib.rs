@@ -1,4 +1,4 @@
-//! Loads Compose files into a typed [`Project`], and prints it as `docker compose config` does.
+//! Loads Compose files into a typed [`Project`], prints it as `docker compose config` does, and translates it into a stack.
 //!
 //! *Invariant:* this crate does no I/O. Files come through [`Files`] and variables through [`Options`]. Every input is bounded by
 //! [`limits`], and no message contains the value of a variable.
@@ -10,6 +10,7 @@
 //! 3. `syntax` rewrites short forms to long ones.
 //! 4. `project` applies `include` and `extends`, merges the files, and adds defaults.
 //! 5. [`model`] checks keys and types, and `project` then selects services and checks their references.
+//! 6. [`translate`] turns the project into jobs and the other objects of a stack.
 //!
 //! ```
 //! let files = compose::MemoryFiles::from([("/shop/compose.yaml".into(), "services: {web: {image: 'nginx:${TAG:-1}'}}".into())]);
@@ -27,8 +28,9 @@ mod output;
 mod position;
 mod project;
 mod syntax;
+pub mod translate;
 mod variables;
-mod yaml;
+pub mod yaml;
 
 pub use context::{Files, MemoryFiles, Options, Variables};
 pub use output::Format;

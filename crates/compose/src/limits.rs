@@ -33,14 +33,14 @@ pub const HOST_BYTES_MAX: usize = 255;
 
 /// An amount of data.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Size {
+pub struct Size {
     pub values: usize,
     pub bytes: usize,
 }
 
 /// What one load has used of the limits that apply to the whole project.
 #[derive(Default)]
-pub(crate) struct Budget {
+pub struct Budget {
     size: Size,
     files: usize,
     ports: usize,

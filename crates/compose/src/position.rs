@@ -20,7 +20,8 @@ pub struct Position {
 }
 
 impl Position {
-    pub(crate) fn new(file: &Arc<str>, line: usize, column: usize) -> Self {
+    /// Creates the position of text that is written in the file itself.
+    pub fn new(file: &Arc<str>, line: usize, column: usize) -> Self {
         Self { file: file.clone(), line, column, from_variable: false }
     }
 
@@ -39,7 +40,7 @@ impl Position {
     }
 
     /// Returns an error about an unknown name, with the similar known names as its hint.
-    pub(crate) fn unknown<'a>(&self, message: String, name: &str, known: impl IntoIterator<Item = &'a str>) -> Error {
+    pub fn unknown<'a>(&self, message: String, name: &str, known: impl IntoIterator<Item = &'a str>) -> Error {
         match suggest::did_you_mean(&suggest::similar(name, known)) {
             Some(hint) => self.error(message).hint(hint),
             None => self.error(message),

@@ -149,7 +149,8 @@ async fn a_cluster_of_every_format_opens_with_all_its_objects() {
         let all: Vec<_> = objects.map(|object| state.find_metadata(&object).unwrap()).collect();
         assert_eq!(all.iter().map(|metadata| metadata.uid).collect::<BTreeSet<_>>().len(), all.len());
         let absent: Vec<_> = ObjectKind::all().filter(|kind| all.iter().all(|metadata| metadata.kind != *kind)).collect();
-        assert_eq!(absent, if format == 1 { vec![ObjectKind::Operation] } else { Vec::new() });
+        // These kinds are newer than the fixture.
+        assert_eq!(absent, if format == 1 { vec![ObjectKind::Stack, ObjectKind::Operation] } else { vec![ObjectKind::Stack] });
         let owner = state.find_metadata(&ObjectRef::new(ObjectKind::Container, "notes")).unwrap().owner.unwrap();
         assert_eq!(owner, state.find_metadata(&ObjectRef::new(ObjectKind::App, "notes")).unwrap().reference());
     }

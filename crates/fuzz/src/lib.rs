@@ -16,6 +16,7 @@ pub mod manifest;
 pub mod recipe;
 pub mod reference;
 pub mod seeds;
+pub mod stack_file;
 
 /// Returns the input as text, or `None` if it is not valid UTF-8.
 fn as_text(bytes: &[u8]) -> Option<&str> {

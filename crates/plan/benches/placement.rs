@@ -8,7 +8,7 @@ use api::{
     cluster::server::{Liveness, ServerFacts, ServerSpec},
     plan::JobPlan,
     report::{Health, InstanceReport, Phase, Report, ServerUsage},
-    spec::{ClusterSpec, ContainerTemplate, ImageRef, JobSpec, Limits, PlacementRules, PodTemplate, Strategy, UpdateRules},
+    spec::{ClusterSpec, ContainerTemplate, ImageRef, JobSpec, Limits, PlacementRules, PodTemplate, Strategy},
 };
 use criterion::{
     Criterion, Throughput, criterion_group, criterion_main,
@@ -133,19 +133,10 @@ fn rules(index: usize, (jobs, count): (usize, usize), servers: usize) -> Placeme
 fn job(index: usize, (jobs, count): (usize, usize), servers: usize) -> JobSpec {
     let rules = rules(index, (jobs, count), servers);
     JobSpec {
-        name: name(format!("job-{index}")),
         // A group runs on one server, so its job must be small. The other jobs are larger to make up for that.
         count: if rules.group.is_some() { 5 } else { u32::try_from(count + count / 6).unwrap_or(u32::MAX) },
-        template: Arc::new(template(index)),
-        revision: 1,
-        history: Vec::new(),
         placement: rules,
-        follow: None,
-        emptied: Vec::new(),
-        vip: None,
-        offers: Default::default(),
-        update: UpdateRules::default(),
-        created: NOW,
+        ..JobSpec::new(name(format!("job-{index}")), template(index), NOW)
     }
 }
 
@@ -192,6 +183,7 @@ fn with_all_ready(mut state: ClusterState) -> ClusterState {
         checks: BTreeMap::new(),
         started_with: BTreeMap::new(),
         undelivered: false,
+        last_crash: None,
     };
     let mut instances: BTreeMap<Name, BTreeMap<_, _>> =
         state.servers.keys().map(|name| (name.clone(), BTreeMap::new())).collect();

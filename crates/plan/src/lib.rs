@@ -3,7 +3,7 @@
 //!
 //! *Invariant:* nothing here reads a clock, draws a random number, opens a socket or keeps state between calls. The same cluster
 //! state, time and seed give the same proposal. Planning again at the same time, with that proposal applied, gives an empty
-//! proposal.
+//! proposal, except for jobs that come after another: they see its new plan only in the next pass.
 //!
 //! [`propose`] is the only entry point that changes the plan. [`name_table`], [`routes`] and [`assignment`] derive the data for each
 //! server from a finished plan. [`why`] explains a plan to the user. [`check`] verifies a plan independently and shares no code
@@ -21,9 +21,10 @@ pub mod workload;
 #[cfg(test)]
 mod tests;
 
+pub use explain::job_kinds::why;
 pub use explain::path_check::{PathCheck, path_checks};
 pub use explain::service_chain::{ChainBuilder, ProbeResults};
-pub use explain::why::{remedy, why};
+pub use explain::why::remedy;
 pub use network::dns_names::{address, name_table};
 pub use network::ipv6::ipv6_addresses;
 pub use network::job_vip::virtual_address;
@@ -53,6 +54,10 @@ pub use schedule::platform::{check_platform, runs_image};
 pub use storage::image_copies::{IMAGE_COPIES, ImageCopy, holders_for, is_replicated, next_copy};
 pub use workload::PortScope;
 pub use workload::projected_files::{missing_resource, resource_users};
-pub use workload::start_order::{dependants, dependency_cycle, is_stuck};
-pub use workload::template::{effective_revision, template_digest, template_of};
+pub use workload::rolling_restart::awaits_restart;
+pub use workload::slots::eligible_servers;
+pub use workload::start_order::{dependants, dependency_cycle, is_stuck, stuck_reasons};
+pub use workload::template::{
+    effective_definition, effective_revision, task_status, template_digest, template_of, with_restored_settings,
+};
 pub use workload::withdrawal::{Withdrawal, withdrawals};

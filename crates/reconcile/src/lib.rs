@@ -12,6 +12,7 @@ mod databases;
 mod draining;
 mod image_replication;
 mod image_updates;
+mod jobs;
 mod keyring;
 mod placements;
 mod service_backends;
@@ -36,6 +37,7 @@ pub fn start(all: &Services) {
     volumes::start(scope, cluster, &all.volumes);
     snapshots::start(scope, cluster, &all.commits);
     image_updates::start(scope, cluster, &all.image_updates());
+    jobs::start(scope, cluster, &all.jobs);
     wireguard_keys::start(scope, cluster);
     tokens::start(scope, cluster, &all.tokens);
     keyring::start(scope, cluster);

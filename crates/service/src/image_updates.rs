@@ -119,12 +119,13 @@ fn stage_follower_upgrade(txn: &mut Transaction, name: &Name) -> Result<()> {
     let Some(image) = follow_tag::pending_upgrade(&state, job) else { return Ok(()) };
     let request = UpgradeRequest { monitor: job.follow.as_ref().and_then(|follow| follow.monitor), ..UpgradeRequest::default() };
     stage_upgrade(txn, name, &request)?;
-    let message = format!("follows {} to {} as revision {}", image.name, image.digest, job.revision + 1);
+    let message = format!("follows {} to {} as revision {}", image.name, image.digest, job.next_revision());
     txn.event(ObjectRef::new(ObjectKind::Job, name), EventReason::TagMoved, message);
     Ok(())
 }
 
 fn admit_follow(state: &ClusterState, job: &JobSpec, request: &FollowRequest) -> Result<Follow> {
+    admit::job::check_not_run(job)?;
     if follow_tag::tagged_images(state, job).next().is_none() {
         return Err(Error::usage(format!(
             "job {} has no tag to follow: its image is a digest, or made of a container",

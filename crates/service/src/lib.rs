@@ -31,6 +31,7 @@ pub mod secret_keys;
 pub mod servers;
 pub mod service_catalogue;
 mod services;
+pub mod stacks;
 pub mod tokens;
 pub mod transfers;
 pub mod view;

@@ -25,6 +25,7 @@ use crate::{
     secret_keys::SecretKeys,
     servers::{Heartbeats, Monitor, Servers, Sessions},
     service_catalogue::ServiceCatalogue,
+    stacks::Stacks,
     tokens::Tokens,
     transfers::Transfers,
     volumes::{SharedStorage, VolumeMove, Volumes},
@@ -143,6 +144,7 @@ impl Services {
             .with(VolumeMove::new(&self.volumes))
             .with(self.launch())
             .with(self.prune())
+            .with(self.stacks())
             .with(Rollout::new(&self.cluster));
         self.databases.add_procedures(self.backups.register(runner))
     }
@@ -245,6 +247,17 @@ impl Services {
             jobs: self.jobs.clone(),
             containers: self.containers.clone(),
             images: self.images.clone(),
+        }
+    }
+
+    pub fn stacks(&self) -> Stacks {
+        Stacks {
+            cluster: self.cluster.clone(),
+            operations: self.operations.clone(),
+            agents: self.agents.clone(),
+            images: self.images.clone(),
+            resources: self.resources(),
+            volumes: self.volumes.clone(),
         }
     }
 

@@ -158,7 +158,7 @@ pub fn undelivered(state: &ClusterState, user: &Name) -> impl Iterator<Item = (S
 
 /// Whether the container's placement or report still describes an earlier container of the same name, or the run before a
 /// restart.
-fn is_outdated(state: &ClusterState, spec: &ContainerSpec) -> bool {
+pub(crate) fn is_outdated(state: &ClusterState, spec: &ContainerSpec) -> bool {
     let Some(placement) = state.container_plans.get(&spec.name).and_then(|plan| plan.placement.as_ref()) else { return false };
     let asked = state.report_of(placement).and_then(|report| report.asked);
     let restarts = spec.power == Power::On && state.liveness(&placement.server) != Liveness::Lost;
@@ -285,7 +285,7 @@ pub fn detail(state: &ClusterState, view: ContainerView) -> Option<ContainerDeta
 pub fn job(state: &ClusterState, name: &Name) -> Option<JobView> {
     let plan = state.job_plans.get(name);
     let instances = plan.map(|plan| instances(state, name, plan)).unwrap_or_default();
-    let (spec, deleting) = match state.jobs.get(name) {
+    let (mut spec, deleting) = match state.jobs.get(name) {
         Some(spec) => (spec.as_ref().clone(), false),
         None => return None,
     };
@@ -294,11 +294,19 @@ pub fn job(state: &ClusterState, name: &Name) -> Option<JobView> {
     let serving = |p: &&Placement| p.wanted == Wanted::Run && state.is_ready(p);
     let healthy = placements.iter().filter(serving).filter(|p| p.revision == revision).count();
     let running = placements.iter().filter(serving).count();
+    let servers = spec.placement.global.then(|| plan::eligible_servers(state, &spec));
+    spec.count = servers.as_ref().map_or(spec.count, |servers| u32::try_from(servers.len()).unwrap_or(u32::MAX));
+    let is_wanted = |slot: u32| servers.as_ref().map_or(slot <= spec.count, |servers| servers.contains(&slot));
     let completed =
-        plan.map_or(0, |plan| plan.completed.iter().filter(|done| done.revision == revision && done.slot <= spec.count).count());
-    let waits = plan.is_some_and(|plan| plan.waiting.iter().any(|waiting| waiting.after.is_some()));
+        plan.map_or(0, |plan| plan.completed.iter().filter(|done| done.revision == revision && is_wanted(done.slot)).count());
+    let hold = plan.and_then(|plan| plan.hold.clone()).filter(|hold| hold.revision == spec.revision);
+    let waits = hold.is_some() || plan.is_some_and(|plan| plan.waiting.iter().any(|waiting| waiting.after.is_some()));
+    let stuck_because = if waits { plan::stuck_reasons(state, &spec) } else { Vec::new() };
     Some(JobView {
-        stuck: waits && plan::is_stuck(state, &spec.template),
+        stuck: !stuck_because.is_empty(),
+        stuck_because,
+        hold,
+        task_status: plan::task_status(state, &spec).cloned(),
         spec,
         healthy: u32::try_from(healthy).unwrap_or(u32::MAX),
         running: u32::try_from(running).unwrap_or(u32::MAX),

@@ -139,6 +139,10 @@ impl Actor {
         if request.limits.is_some() {
             self.may(Verb::Administer).map_err(|error| error.detail("only administrators change the limits of a job"))?;
         }
+        if request.edit.is_some() {
+            let detail = "only administrators change more of a job than its image, its command and its variables";
+            self.may(Verb::Administer).map_err(|error| error.detail(detail))?;
+        }
         if request.changes_files() {
             self.may(Verb::Administer)
                 .map_err(|error| error.detail("only administrators change the secrets and configs of a job"))?;

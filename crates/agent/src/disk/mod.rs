@@ -1,8 +1,9 @@
-//! Monitors the disk of the state directory. It enforces containers' disk limits, reserves some space for Roost itself, and
-//! retries writes that failed on a full disk once there is free space again.
+//! Monitors the disk of the state directory. It enforces containers' disk limits, reserves some space for Roost itself, prunes
+//! the logs of removed instances, and retries writes that failed on a full disk once there is free space again.
 
 mod accounting;
 mod reserve;
+mod retained_logs;
 mod usage;
 
 use crate::engine::{context::AgentContext, ledger::Failure, state::State};
@@ -19,6 +20,7 @@ use base::{
     env::{next_tick, timer},
     supervise::Scope,
 };
+use retained_logs::LogPruner;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -51,6 +53,7 @@ struct Monitor {
     /// No container is measured before this time, unless the disk is nearly full.
     next_measurement: Instant,
     nearly_full: bool,
+    logs: LogPruner,
 }
 
 /// The result of one disk check.
@@ -64,7 +67,12 @@ struct CheckResult {
 
 /// Checks the disk periodically until shutdown.
 pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
-    let mut watch = Monitor { accounting: DiskAccounting::new(), next_measurement: base::env::instant(), nearly_full: false };
+    let mut watch = Monitor {
+        accounting: DiskAccounting::new(),
+        next_measurement: base::env::instant(),
+        nearly_full: false,
+        logs: LogPruner::default(),
+    };
     loop {
         let (looking, told) = (Arc::clone(&ctx), monitored_containers(&ctx));
         let limited = told.iter().any(|told| told.consumer.limit.is_some());
@@ -135,7 +143,11 @@ fn monitored_container(
 }
 
 fn check_disk(ctx: &AgentContext, watch: &mut Monitor, told: &[MonitoredContainer]) -> std::io::Result<CheckResult> {
-    let space = usage::disk_space(&ctx.state_dir)?;
+    let mut space = usage::disk_space(&ctx.state_dir)?;
+    // Old logs give way before any container is stopped for lack of space.
+    if watch.logs.prune_if_due(ctx, &space) {
+        space = usage::disk_space(&ctx.state_dir)?;
+    }
     let holders: Vec<_> = told.iter().map(|told| told.consumer.clone()).collect();
     let first = !watch.accounting.is_initialised();
     if !first {

@@ -5,10 +5,13 @@
 
 use crate::{
     Drivers,
-    engine::{ledger::Ledger, state::State},
+    engine::{
+        ledger::{Ledger, PodRecord},
+        state::State,
+    },
     http_api::stream_limits::StreamLimits,
     images::background_copies::ImageCopies,
-    logs,
+    logs::{self, instance::InstanceLogs},
     pod::{Pod, steps::Step},
     resource_usage::samples::Samples,
 };
@@ -24,7 +27,7 @@ use base::{
 use driver::{image::BlobSource, runtime::Runtime};
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, atomic::AtomicU64},
     time::Duration,
 };
 use tokio::{
@@ -116,6 +119,8 @@ pub struct AgentContext {
     pub content: Arc<RwLock<()>>,
     /// The images that are currently being copied to this server for redundancy.
     pub copies: ImageCopies,
+    /// Counts the instances whose logs have been retained, so that readers of that directory notice a change.
+    pub log_removals: AtomicU64,
     /// Spawns the worker for a pod that has none. It is a function pointer so that this module does not depend on the worker.
     spawn_worker: fn(Arc<Self>, InstanceId),
     /// The keys for decrypting secrets.
@@ -152,6 +157,7 @@ impl AgentContext {
             copy_tasks: Arc::new(Semaphore::new(MAX_COPY_TASKS)),
             content: Arc::default(),
             copies: ImageCopies::default(),
+            log_removals: AtomicU64::new(0),
             spawn_worker,
             secrets: setup.secrets,
             samples: Mutex::default(),
@@ -222,6 +228,23 @@ impl AgentContext {
         drop(state);
         if before.is_none() {
             self.dirty.wake();
+        }
+    }
+
+    /// Returns the directory that holds the logs of removed instances.
+    pub fn retained_logs_dir(&self) -> PathBuf {
+        self.state_dir.join(logs::previous::PREVIOUS_LOGS_DIR)
+    }
+
+    /// Describes the logs of an instance that exists.
+    pub fn instance_logs(&self, id: InstanceId, record: &PodRecord) -> InstanceLogs {
+        InstanceLogs {
+            id,
+            name: record.display.clone(),
+            run_of: record.run_of.clone(),
+            main_container: record.main_container.clone(),
+            directory: self.drivers.inspect.log_directory(id),
+            removed: None,
         }
     }
 

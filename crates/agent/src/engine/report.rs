@@ -63,6 +63,7 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
         checks: state.service_checks.reports(id),
         started_with: had.map(|(told, had)| projected::restart_versions(told.template, had)).unwrap_or_default(),
         undelivered: pod.is_up() && pod.has_failed(&Step::Deliver),
+        last_crash: pod.record.last_crash.clone(),
     }
 }
 

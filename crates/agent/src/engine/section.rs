@@ -40,6 +40,12 @@ pub trait Section: Send + Sync {
     /// during the call, so slow work belongs in a task that this method wakes.
     fn changed(&self, _ctx: &AgentContext, _state: &mut State, _change: Change<'_>) {}
 
+    /// Whether [`Section::changed`] must be called for this assignment even if the section's own part is unchanged, because the
+    /// section currently depends on the pods too.
+    fn depends_on_pods(&self, _state: &State, _assignment: &Assignment) -> bool {
+        false
+    }
+
     /// Removes from `assignment` whatever must not remain on a server that has left the cluster. The engine itself removes the
     /// pods and the desired values in `Assignment::sections`.
     fn clear(&self, _assignment: &mut Assignment) {}
@@ -99,7 +105,8 @@ impl From<Progress> for Status {
 /// Calls [`Section::changed`] on each section whose part of the assignment has changed.
 pub fn notify(sections: &[Box<dyn Section>], ctx: &AgentContext, state: &mut State, change: Change<'_>) {
     for section in sections {
-        if change.previous.is_none_or(|previous| change.current.section_differs(section.name(), previous)) {
+        let differs = change.previous.is_none_or(|previous| change.current.section_differs(section.name(), previous));
+        if differs || section.depends_on_pods(state, change.current) {
             section.changed(ctx, state, change);
         }
     }

@@ -6,7 +6,7 @@ use crate::{
     files::projected,
     health::{self, service_status::ServiceChecks},
     manager::outage::withheld_backends::{PeerRecord, Withheld},
-    network::dataplane,
+    network::{dataplane, stack_members::StackMembers},
     pod::{
         Pod,
         boot_order::{self, BootEntry, PredecessorState},
@@ -65,6 +65,8 @@ pub struct State {
     pub withheld: Withheld,
     /// The responses of other servers during the current manager outage.
     pub peers: BTreeMap<Name, PeerRecord>,
+    /// The pods on this server that resolve the names of a stack.
+    pub stack_members: StackMembers,
 }
 
 impl State {

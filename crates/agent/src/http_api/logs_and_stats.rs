@@ -9,7 +9,7 @@ use api::{
         quantity::Timestamp,
     },
     report::{HeldPort, InstanceStats, InstanceUse, Phase},
-    stream::{LogLine, LogQuery},
+    stream::{LogLine, LogQuery, check_grep},
     view::SizeView,
 };
 use axum::{
@@ -39,6 +39,7 @@ pub async fn logs(
     Caller(caller): Caller,
     ApiQuery(query): ApiQuery<LogQuery>,
 ) -> Result<Response, ApiError> {
+    check_grep(query.grep.as_deref())?;
     let turn = ctx.stream_limits.try_acquire(StreamKind::Logs, &caller)?;
     let container = super::select_container(&ctx, id, query.container.clone())?;
     require_logging(&ctx, id, &container)?;
@@ -83,6 +84,11 @@ fn is_log_complete(ctx: &AgentContext, id: InstanceId) -> bool {
     matches!(phase, None | Some(Phase::Exited | Phase::Failed))
 }
 
+/// Returns the pause between two polls of a followed log.
+pub fn follow_interval(ctx: &AgentContext) -> Duration {
+    FOLLOW_INTERVAL.max(MIN_POLL_SPACING * u32::try_from(ctx.stream_limits.count(StreamKind::Logs)).unwrap_or(u32::MAX))
+}
+
 /// Sends new lines as they are written, until the log is complete or the client disconnects.
 async fn follow(ctx: &AgentContext, id: InstanceId, mut reader: logs::Reader, to: mpsc::Sender<Vec<LogLine>>) {
     let mut waited = 0;
@@ -97,7 +103,7 @@ async fn follow(ctx: &AgentContext, id: InstanceId, mut reader: logs::Reader, to
         waited = reader.pending_bytes();
         tokio::select! {
             () = to.closed() => return,
-            () = tokio::time::sleep(FOLLOW_INTERVAL.max(MIN_POLL_SPACING * u32::try_from(ctx.stream_limits.count(StreamKind::Logs)).unwrap_or(u32::MAX))) => {}
+            () = tokio::time::sleep(follow_interval(ctx)) => {}
         }
     }
     send_all(reader, &to).await;

@@ -7,6 +7,7 @@ mod console;
 mod exec_session;
 mod file_copy;
 mod images;
+mod job_logs;
 pub mod local_socket;
 mod logs_and_stats;
 pub mod metrics;
@@ -25,7 +26,7 @@ use crate::{
 };
 use api::{
     error::Error,
-    path::{BLOBS, INSTANCES, MANAGER, MANIFESTS, PORTS, PREVIOUS_LOGS, REACH, STATS, UPLOADS},
+    path::{BLOBS, INSTANCES, LOGS, MANAGER, MANIFESTS, PORTS, PREVIOUS_LOGS, REACH, STATS, UPLOADS},
     primitives::name::{InstanceId, Name},
     stream::CALLER_HEADER,
 };
@@ -69,6 +70,7 @@ pub fn router(engine: &Engine) -> Router {
         .route("/v1/transfers:keep", post(transfers::complete))
         .route("/v1/transfers:discard", post(transfers::discard))
         .route(api::backup::session::PATH, post(crate::backup::session))
+        .route(&format!("{LOGS}/{{jobs}}"), get(job_logs::logs))
         .route(PREVIOUS_LOGS, get(previous_logs::find))
         .route(&format!("{PREVIOUS_LOGS}/{{id}}/logs"), get(previous_logs::logs))
         .route(STATS, get(logs_and_stats::stats))

@@ -2,12 +2,15 @@
 
 use super::{ApiQuery, AppState, Caller, logs_and_stats};
 use crate::{
-    engine::context::AgentContext,
     http_api::stream_limits::StreamKind,
     logs::{Reader, previous},
     pod::exec,
 };
-use api::{error::Error, primitives::name::InstanceId, stream::LogQuery};
+use api::{
+    error::Error,
+    primitives::name::InstanceId,
+    stream::{LogQuery, check_grep},
+};
 use axum::{
     Json,
     extract::{Path, State},
@@ -16,7 +19,6 @@ use axum::{
 use base::supervise::Scope;
 use futures_util::StreamExt as _;
 use serde::Deserialize;
-use std::path::PathBuf;
 use tokio::sync::mpsc;
 use wire::server::{ApiError, ndjson, receiver_stream};
 
@@ -27,13 +29,9 @@ pub struct PreviousQuery {
     name: String,
 }
 
-fn previous_logs_dir(ctx: &AgentContext) -> PathBuf {
-    ctx.state_dir.join(previous::PREVIOUS_LOGS_DIR)
-}
-
 /// Handles `GET /v1/former?name=`: returns the newest removed instance of this name whose log is still on this server.
 pub async fn find(State(ctx): AppState, ApiQuery(former): ApiQuery<PreviousQuery>) -> Result<Json<Option<InstanceId>>, ApiError> {
-    let found = Scope::blocking(move || previous::find(&previous_logs_dir(&ctx), &former.name)).await;
+    let found = Scope::blocking(move || previous::find(&ctx.retained_logs_dir(), &former.name)).await;
     Ok(Json(found.map_err(Error::failed)?))
 }
 
@@ -44,11 +42,13 @@ pub async fn logs(
     Caller(caller): Caller,
     ApiQuery(query): ApiQuery<LogQuery>,
 ) -> Result<Response, ApiError> {
+    check_grep(query.grep.as_deref())?;
     let turn = ctx.stream_limits.try_acquire(StreamKind::Logs, &caller)?;
-    let root = previous_logs_dir(&ctx);
+    let root = ctx.retained_logs_dir();
     let opened = Scope::blocking(move || {
-        let (directory, first) = previous::open(&root, id)?;
-        Some(Reader::open(&directory, query.container.as_ref().unwrap_or(&first), &query))
+        let logs = previous::by_id(&root, id)?;
+        let container = query.container.clone().or_else(|| logs.container(None)).or(logs.main_container)?;
+        Some(Reader::open(&logs.directory, &container, &query))
     });
     let reader = opened.await.map_err(Error::failed)?.ok_or_else(|| exec::instance_not_found(id))?;
     let reader = reader.map_err(|error| Error::failed(format!("log of instance {id}: {error}")))?;

@@ -1,5 +1,7 @@
 //! Reads container logs: `<container>.log` and its rotated files, of which `.1` is the newest. All functions block.
 
+pub mod instance;
+pub mod merge;
 pub mod previous;
 
 use api::{
@@ -38,6 +40,10 @@ pub struct Reader {
     directory: PathBuf,
     container: Name,
     since: Timestamp,
+    /// The text that a line must contain.
+    grep: Option<String>,
+    /// The number of matching lines that remain to be skipped.
+    skip: usize,
     file: Option<BufReader<File>>,
     inode: u64,
     /// The file that follows the current one, once it exists.
@@ -59,6 +65,8 @@ impl Reader {
             directory: directory.to_owned(),
             container: container.clone(),
             since: query.since.unwrap_or_default(),
+            grep: query.grep.clone(),
+            skip: 0,
             file: None,
             inode: 0,
             next: None,
@@ -68,8 +76,12 @@ impl Reader {
             end: None,
             end_deleted: false,
         };
+        if let Some(tail) = query.tail.filter(|_| query.grep.is_some()) {
+            let matches = Self::open(directory, container, &LogQuery { tail: None, ..query.clone() })?.count()?;
+            reader.skip = matches.saturating_sub(tail);
+        }
         let files = reader.files()?;
-        let first = match query.tail {
+        let first = match query.tail.filter(|_| query.grep.is_none()) {
             Some(lines) => tail_start(files, lines)?,
             None => files.into_iter().next_back().map(|oldest| (oldest, 0)),
         };
@@ -81,9 +93,60 @@ impl Reader {
 
     /// Makes the reader stop at the position `end`.
     pub fn until(mut self, end: LogPosition) -> Self {
-        self.end = Some(end);
-        self.end_deleted = self.is_end_deleted();
+        self.set_end(Some(end));
         self
+    }
+
+    /// Makes the reader stop at a position, or read on without a limit.
+    pub fn set_end(&mut self, end: Option<LogPosition>) {
+        self.end = end;
+        self.end_deleted = self.is_end_deleted();
+    }
+
+    /// Returns the position at which the log ends now.
+    pub fn current_end(&self) -> Option<LogPosition> {
+        std::fs::metadata(self.path(0)).ok().map(|meta| LogPosition { inode: meta.ino(), offset: meta.len() })
+    }
+
+    /// Whether the reader has found a file of the log.
+    pub const fn has_file(&self) -> bool {
+        self.file.is_some()
+    }
+
+    /// Returns the position from which a new reader would return the same lines. There is none in the middle of a line.
+    pub fn position(&self) -> Option<LogPosition> {
+        let is_between_lines = self.has_file() && self.partial.is_empty() && self.pending.iter().all(Option::is_none);
+        is_between_lines.then_some(LogPosition { inode: self.inode, offset: self.offset })
+    }
+
+    /// Moves a new reader to a position. It stays where it is if that file has been deleted.
+    pub fn seek(&mut self, position: LogPosition) -> io::Result<()> {
+        let file = self.files()?.into_iter().find(|file| file.inode == position.inode);
+        file.map_or(Ok(()), |file| self.switch_to(file, position.offset))
+    }
+
+    /// Continues after the log's directory has been renamed.
+    pub fn relocate(&mut self, directory: &Path) {
+        directory.clone_into(&mut self.directory);
+        self.end_deleted = self.is_end_deleted();
+    }
+
+    /// Counts the matching lines that the log has now.
+    fn count(mut self) -> io::Result<usize> {
+        self.set_end(self.current_end());
+        let mut count = 0;
+        while self.next_line()?.is_some() {
+            count += 1;
+        }
+        Ok(count + self.flush_pending().len())
+    }
+
+    /// Whether a line is to be returned. A matching line before the tail of a search is counted and left out.
+    fn selects(&mut self, line: &LogLine) -> bool {
+        let matches = line.at >= self.since && line.contains(self.grep.as_deref());
+        let is_skipped = matches && self.skip > 0;
+        self.skip -= usize::from(is_skipped);
+        matches && !is_skipped
     }
 
     fn is_end_deleted(&self) -> bool {
@@ -96,8 +159,12 @@ impl Reader {
 
     /// Returns the next lines, at most [`BATCH_LINES`]. An empty result means that no more are available yet.
     pub fn lines(&mut self) -> io::Result<Vec<LogLine>> {
-        let mut lines = Vec::new();
-        while lines.len() < BATCH_LINES && !self.is_at_end() {
+        std::iter::from_fn(|| self.next_line().transpose()).take(BATCH_LINES).collect()
+    }
+
+    /// Returns the next line, or `None` if no more are available yet.
+    pub fn next_line(&mut self) -> io::Result<Option<LogLine>> {
+        while !self.is_at_end() {
             if self.file.is_none()
                 && let Some(oldest) = self.files()?.pop()
             {
@@ -108,12 +175,14 @@ impl Reader {
                 let line = serde_json::from_slice::<LogLine>(&self.partial).ok();
                 self.partial.clear();
                 let line = line.and_then(|line| self.join(line));
-                lines.extend(line.filter(|line| line.at >= self.since));
+                if let Some(line) = line.filter(|line| self.selects(line)) {
+                    return Ok(Some(line));
+                }
             } else if !self.advance_file()? {
                 break;
             }
         }
-        Ok(lines)
+        Ok(None)
     }
 
     /// Joins the parts of a log line, and returns `None` until the last part has arrived. The line gets its last part's
@@ -144,8 +213,7 @@ impl Reader {
 
     /// Returns the unfinished lines as far as they have arrived. Their remainder is later returned as separate lines.
     pub fn flush_pending(&mut self) -> Vec<LogLine> {
-        let since = self.since;
-        self.pending.iter_mut().filter_map(Option::take).filter(|line| line.at >= since).collect()
+        std::mem::take(&mut self.pending).into_iter().flatten().filter(|line| self.selects(line)).collect()
     }
 
     /// Handles the end of the current log file, and returns whether there is more to read. Data may be appended between reaching
@@ -371,6 +439,17 @@ mod tests {
             assert_eq!(numbers(&mut log.open(Some(tail), 0)), (first..10).collect::<Vec<_>>(), "tail {tail}");
         }
         assert_eq!(numbers(&mut log.open(Some(4), 8)), [8, 9]);
+    }
+
+    #[test]
+    fn the_tail_of_a_search_counts_only_matching_lines() {
+        let log = Log::new();
+        log.write("main.log.1", 0..20);
+        log.write("main.log", 20..40);
+        for (tail, wanted) in [(None, &[7, 17, 27, 37][..]), (Some(3), &[17, 27, 37]), (Some(0), &[])] {
+            let query = LogQuery { tail, grep: Some("7".to_owned()), ..LogQuery::default() };
+            assert_eq!(numbers(&mut Reader::open(log.0.path(), &testing::name("main"), &query).unwrap()), wanted);
+        }
     }
 
     #[test]

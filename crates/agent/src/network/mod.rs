@@ -4,3 +4,4 @@ pub mod address_change;
 pub mod dataplane;
 pub mod dns_config;
 pub mod reconciler;
+pub mod stack_members;

@@ -11,7 +11,7 @@ use crate::{
         projected_writer::{self, Delivery},
     },
     images::pull::pull,
-    logs::previous,
+    logs::{instance::InstanceLogs, previous},
     network::dataplane,
     pod::{
         Pod,
@@ -24,7 +24,10 @@ use crate::{
 use api::{
     image::LocalImage,
     network::dataplane::ExtraLink,
-    primitives::{name::InstanceId, quantity::Span},
+    primitives::{
+        name::InstanceId,
+        quantity::{Span, Timestamp},
+    },
     spec::{ContainerKind, Limits, NetworkMode, PodTemplate},
 };
 use base::supervise::Scope;
@@ -33,7 +36,10 @@ use driver::{
     image::BlobSource,
     runtime::{PodRun, PodState, PodStatus, Runtime},
 };
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+};
 
 /// A [`Step`] together with all the inputs needed to execute it.
 pub enum Action {
@@ -51,7 +57,7 @@ pub enum Action {
     CountConnections,
     /// Counts the connections of a pod in the host network, given the pid of its main process.
     CountHostConnections(Option<u32>),
-    Remove(Option<Arc<dyn Runtime>>, String),
+    Remove(Option<Arc<dyn Runtime>>, InstanceLogs),
     Unlink,
 }
 
@@ -103,8 +109,10 @@ impl Action {
             }
             Step::CountConnections => Self::CountConnections,
             // If this server has no runtime for this kind of container, no runtime has anything to remove.
-            Step::Remove if pod.status.is_none() => Self::Remove(ctx.runtime(pod.record.kind), pod.record.display.clone()),
-            Step::Remove => Self::Remove(Some(runtime(pod.record.kind)?), pod.record.display.clone()),
+            Step::Remove if pod.status.is_none() => {
+                Self::Remove(ctx.runtime(pod.record.kind), ctx.instance_logs(id, &pod.record))
+            }
+            Step::Remove => Self::Remove(Some(runtime(pod.record.kind)?), ctx.instance_logs(id, &pod.record)),
             Step::Unlink => Self::Unlink,
             Step::Halt | Step::Idle | Step::Forget | Step::Wait(_) | Step::AwaitNetwork => Self::SaveRecord,
         })
@@ -133,6 +141,9 @@ impl Action {
             given: Some(projected::versions(told.template, told.file_sources)),
             volumes: volumes::mounted_by(state, id, told.template),
             leases,
+            main_container: told.template.containers.first().map(|first| first.name.clone()),
+            run_of: told.pod.run_of.clone(),
+            last_crash: pod.record.last_crash.clone().filter(|_| !asked),
         };
         // The projected files and the pod's record come from the same assignment, so the record names the file versions that are
         // written.
@@ -169,6 +180,7 @@ impl Action {
                 volumes::create_bind_sources(&asked, &run, ctx.drivers.inspect.as_ref())?;
                 volumes::prepare_all(ctx, &run)?;
                 reset_delegated_network(ctx, id, runtime.as_ref())?;
+                flush_start_of_task(ctx, id, &record)?;
                 ActionResult::Status(runtime.ensure(&run)?)
             }
             Self::Stop(runtime, grace) => ActionResult::Status(runtime.stop(id, grace)?),
@@ -192,18 +204,28 @@ impl Action {
                 ActionResult::Connections(Some(pid.map_or(0, |pid| ctx.drivers.ports.connections(pid))))
             }
             Self::CountConnections => ActionResult::Connections(count_connections(network, id)),
-            Self::Remove(runtime, name) => {
-                if is_job(&name) {
-                    let logs = ctx.drivers.inspect.log_directory(id);
-                    // A pod that never ran has no logs. If there is no space to keep the logs, they are lost.
-                    let _ = previous::retain_logs(&ctx.state_dir.join(previous::PREVIOUS_LOGS_DIR), id, &name, &logs);
+            Self::Remove(runtime, logs) => {
+                if is_job(&logs.name) {
+                    retain_logs(ctx, &logs);
                 }
-                runtime.map_or(Ok(()), |runtime| volumes::remove_pod(ctx, runtime.as_ref(), id, &name))?;
+                runtime.map_or(Ok(()), |runtime| volumes::remove_pod(ctx, runtime.as_ref(), id, &logs.name))?;
                 projected_writer::remove(&ctx.projected_dir, id);
                 ActionResult::Removed
             }
             Self::Unlink => network.remove_pod(id).map(|()| ActionResult::Unlinked)?,
         })
+    }
+}
+
+/// Keeps the logs of a job's instance that is about to be removed. A failure loses the logs, and must not prevent the removal.
+fn retain_logs(ctx: &AgentContext, logs: &InstanceLogs) {
+    match previous::retain(&ctx.retained_logs_dir(), logs, Timestamp(base::env::now_millis())) {
+        Ok(()) => {
+            ctx.log_removals.fetch_add(1, Ordering::Release);
+        }
+        // A pod that never ran has no logs.
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        Err(error) => tracing::warn!(id = %logs.id, %error, "the instance's logs cannot be kept"),
     }
 }
 
@@ -284,4 +306,12 @@ fn container_kind(template: &PodTemplate) -> Result<ContainerKind, DriverError> 
 /// Counts a pod's connections. If that fails the result is `None`, and the drain waits for its timeout.
 fn count_connections(network: &dyn Network, id: InstanceId) -> Option<u32> {
     network.connections(id).inspect_err(|error| tracing::warn!(%id, %error, "connections cannot be counted")).ok()
+}
+
+/// Makes the start of a pod survive a power cut, if the pod may run only once.
+fn flush_start_of_task(ctx: &AgentContext, id: InstanceId, record: &PodRecord) -> Result<(), DriverError> {
+    if !ctx.lock().desired(id).is_some_and(|told| told.pod.once) {
+        return Ok(());
+    }
+    ctx.ledger.flush_start(id, record).map_err(|error| DriverError::retryable(error.to_string()))
 }

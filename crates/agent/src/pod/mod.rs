@@ -18,8 +18,8 @@ use crate::{
 };
 use api::{
     network::dataplane::ExtraLink,
-    primitives::name::Name,
-    report::Health,
+    primitives::{name::Name, quantity::Timestamp},
+    report::{Crash, Health},
     spec::{Condition, StartDependency},
 };
 use base::backoff::Backoff;
@@ -331,6 +331,12 @@ impl Pod {
         self.failures = if steady || self.passed { 0 } else { self.failures.saturating_add(1) };
         self.restart_at = Some(now + self.restart.next_delay());
         self.message = self.restart_reason.take();
+        if let Some(status) = self.status.as_ref().filter(|_| !self.record.revived)
+            && let Some(exit_code) = status.exit_code.filter(|code| *code != 0)
+        {
+            let at = Timestamp(base::env::now_millis());
+            self.record.last_crash = Some(Crash { at, exit_code, message: status.message.clone() });
+        }
     }
 
     /// Updates the pod after the result of one of its checks has changed.

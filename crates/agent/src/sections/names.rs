@@ -1,12 +1,15 @@
 //! The section for DNS records, which it passes to the server's DNS server.
 
-use crate::engine::{
-    context::AgentContext,
-    section::{Change, Progress, Section, Status},
-    state::State,
+use crate::{
+    engine::{
+        context::AgentContext,
+        section::{Change, Progress, Section, Status},
+        state::State,
+    },
+    pod::Pod,
 };
 use api::{
-    assignment::{Assignment, sections::NAMES},
+    assignment::{Assignment, NameTable, sections::NAMES},
     report::Report,
 };
 use std::sync::Arc;
@@ -19,8 +22,14 @@ impl Section for Names {
         NAMES
     }
 
-    fn changed(&self, ctx: &AgentContext, state: &mut State, _change: Change<'_>) {
+    fn changed(&self, ctx: &AgentContext, state: &mut State, change: Change<'_>) {
+        let pods = &state.pods;
+        state.stack_members.update(change.previous, change.current, |id| pods.get(&id).is_some_and(Pod::is_up));
         publish(ctx, state);
+    }
+
+    fn depends_on_pods(&self, state: &State, assignment: &Assignment) -> bool {
+        !state.stack_members.is_empty() || !assignment.names.stacks.is_empty()
     }
 
     fn clear(&self, assignment: &mut Assignment) {
@@ -33,16 +42,16 @@ impl Section for Names {
     }
 }
 
-/// Gives the DNS server the assignment's records, without the backends removed during an outage. The caller holds the state lock,
-/// so older records cannot overwrite newer ones. That is cheap, because the callback only sends to a channel.
+/// Gives the DNS server the assignment's records, with this server's pods in stacks and without the backends removed during an
+/// outage. The caller holds the state lock, so older records cannot overwrite newer ones, and no pod starts before its records are
+/// served. That is cheap, because the callback only replaces a pointer.
 pub fn publish(ctx: &AgentContext, state: &State) {
     let Some(assignment) = &state.assignment else { return };
-    if state.withheld.is_empty() {
-        (ctx.drivers.names)(assignment);
-    } else {
-        (ctx.drivers.names)(&Assignment {
-            names: Arc::new(state.withheld.filter_names(&assignment.names)),
-            ..Assignment::clone(assignment)
-        });
-    }
+    let mut names = match (state.withheld.is_empty(), state.stack_members.is_empty()) {
+        (true, true) => return (ctx.drivers.names)(assignment),
+        (true, false) => NameTable::clone(&assignment.names),
+        (false, _) => state.withheld.filter_names(&assignment.names),
+    };
+    state.stack_members.add_to(&mut names);
+    (ctx.drivers.names)(&Assignment { names: Arc::new(names), ..Assignment::clone(assignment) });
 }

@@ -39,6 +39,8 @@ pub fn pod(display: &str, host: u8) -> PodAssignment {
         grace: None,
         checks: BTreeMap::new(),
         keeps_files: false,
+        once: false,
+        run_of: None,
         withdrawn: None,
     }
 }

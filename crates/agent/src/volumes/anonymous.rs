@@ -23,12 +23,13 @@ use driver::{
 };
 use std::path::Path;
 
-/// Returns the mounts of a container's anonymous volumes. A standalone container has none, because it keeps that data in its
-/// writable layer.
+/// Returns the mounts of a container's anonymous volumes. A standalone container and a run have none, because they keep that
+/// data in their writable layer.
 pub fn mounts(state: &State, id: InstanceId, container: &ContainerTemplate) -> Vec<Mount> {
     let image = container.image.digest.as_ref().and_then(|digest| state.images.get(digest));
     let declared = image.map_or(&[][..], |image| image.config.volumes.as_slice());
-    let slot = state.desired(id).and_then(|told| Slot::from_instance_name(&told.pod.display));
+    let slot =
+        state.desired(id).filter(|told| told.pod.run_of.is_none()).and_then(|told| Slot::from_instance_name(&told.pod.display));
     slot.map(|slot| slot.mounts(container, declared)).unwrap_or_default()
 }
 

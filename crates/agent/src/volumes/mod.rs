@@ -146,7 +146,9 @@ pub fn mounted_by(state: &State, id: InstanceId, template: &PodTemplate) -> BTre
 /// Removes a stopped pod, such as `db/2`, after saving its anonymous volumes. An error leaves the pod in place, so unsaved data
 /// is never deleted.
 pub fn remove_pod(ctx: &AgentContext, runtime: &dyn Runtime, id: InstanceId, name: &str) -> Result<(), DriverError> {
-    runtime.last_run(id).map_or(Ok(()), |run| anonymous::save(ctx, name, &run))?;
+    // A run has no successor that could use its data.
+    let is_run = ctx.lock().pods.get(&id).is_some_and(|pod| pod.record.run_of.is_some());
+    runtime.last_run(id).filter(|_| !is_run).map_or(Ok(()), |run| anonymous::save(ctx, name, &run))?;
     volumes_from::remove(ctx, id)?;
     runtime.remove(id)
 }

@@ -124,6 +124,12 @@ pub struct PodAssignment {
     /// Whether the restart that applies changed projected files must wait, because other instances of the job restart first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_files: bool,
+    /// Whether the pod is a task's instance, whose program is started only once, even if the server restarts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub once: bool,
+    /// The job that the pod's job is a run of. A run's anonymous volumes are in its own files, and are removed with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_of: Option<Name>,
     /// For a draining instance: whether load balancers, DNS, routes and discovery have stopped sending it requests. While this is
     /// false, the agent stops the instance only at its drain timeout. An older manager omits the field, and the agent then waits
     /// for a fixed time.
@@ -182,7 +188,7 @@ pub struct Peer {
 /// The cluster's DNS records. Names omit the cluster's domain. For example, the job `web` has the addresses of all its instances,
 /// and `web-3.web` and `c1` have one each.
 ///
-/// Only ready instances are included.
+/// Only ready instances are included, except in `stacks`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NameTable {
     /// The addresses of each name. Names are in lower case and omit the cluster's domain.
@@ -211,6 +217,22 @@ pub struct NameTable {
     /// field is never serialised.
     #[serde(skip)]
     pub withheld: BTreeSet<Ipv4Addr>,
+    /// The names that only the pods of one stack resolve, by stack. They take precedence over `names`. A name is listed even
+    /// while it has no address, and has the addresses of instances that are not ready while it has no others.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stacks: BTreeMap<Name, BTreeMap<String, Vec<Ipv4Addr>>>,
+    /// The pods of stacks on one server, under each of their addresses. The agent sets them for its own DNS server. This field is
+    /// never serialised.
+    #[serde(skip)]
+    pub members: BTreeMap<Ipv4Addr, Arc<StackMember>>,
+}
+
+/// A pod that resolves the names of a stack.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StackMember {
+    pub stack: Name,
+    /// The pod's address in each of its networks.
+    pub addresses: Vec<Ipv4Addr>,
 }
 
 /// A published port of the server and the pods behind it. Connections are balanced across the targets.

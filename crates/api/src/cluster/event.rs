@@ -69,6 +69,14 @@ pub enum EventReason {
     RolloutFinished,
     /// A job's rolling upgrade failed.
     RolloutFailed,
+    /// Every instance of a task exited with 0.
+    TaskCompleted,
+    /// A task failed, and is not tried again.
+    TaskFailed,
+    /// A run of a job was created.
+    RunStarted,
+    /// No run was started at a scheduled time.
+    RunSkipped,
     /// A container started.
     Started,
     /// A container's program exited.

@@ -68,6 +68,10 @@ pub const DISCOVERY: &str = "discovery/";
 pub const METADATA: &str = "meta/";
 /// Operations by id: those in progress, and the last ones that have ended.
 pub const OPERATIONS: &str = "operation/";
+/// [`crate::stack::Stack`] by name.
+pub const STACKS: &str = "stack/";
+/// The encrypted objects of a stack's revision, by stack and number: `stack-revision/shop/3`.
+pub const STACK_REVISIONS: &str = "stack-revision/";
 /// The key of the actor that last changed an object (a string). Every transaction writes this key and is conditional on it, so no
 /// two transactions commit from the same state.
 pub const LAST_CHANGE: &str = "last-change";

@@ -28,6 +28,8 @@ pub enum ObjectKind {
     Token,
     /// An operation.
     Operation,
+    /// A stack.
+    Stack,
     /// One of the resource kinds in [`crate::resource`].
     #[serde(untagged)]
     Other(Kind),
@@ -36,7 +38,7 @@ pub enum ObjectKind {
 impl ObjectKind {
     /// Returns the kinds that events can be about.
     pub fn with_events() -> impl Iterator<Item = Self> {
-        [Self::Cluster, Self::Server, Self::Job, Self::Container, Self::Image, Self::Volume]
+        [Self::Cluster, Self::Server, Self::Job, Self::Container, Self::Image, Self::Volume, Self::Stack]
             .into_iter()
             .chain(Kind::ALL.iter().copied().map(Self::Other))
     }
@@ -58,6 +60,7 @@ impl ObjectKind {
             Self::App => "app",
             Self::Token => "token",
             Self::Operation => "operation",
+            Self::Stack => "stack",
             Self::Other(kind) => kind.as_str(),
         }
     }

@@ -49,7 +49,7 @@ impl ObjectRef {
 
     /// Returns the object that is stored under a key, or `None` if the key holds something else, such as a plan.
     pub fn of_store_key(key: &str) -> Option<Self> {
-        const NAMED: [(&str, ObjectKind); 7] = [
+        const NAMED: [(&str, ObjectKind); 8] = [
             (store_key::SERVERS, ObjectKind::Server),
             (store_key::JOBS, ObjectKind::Job),
             (store_key::CONTAINERS, ObjectKind::Container),
@@ -57,6 +57,7 @@ impl ObjectRef {
             (store_key::VOLUMES, ObjectKind::Volume),
             (store_key::APPS, ObjectKind::App),
             (store_key::OPERATIONS, ObjectKind::Operation),
+            (store_key::STACKS, ObjectKind::Stack),
         ];
         const TOKENS: [&str; 3] = [store_key::TOKENS, store_key::API_TOKENS, store_key::REGISTRY_TOKENS];
         if key == store_key::CLUSTER {

@@ -1,14 +1,18 @@
 //! Specs: the state that users requested. Only the API writes them.
 
 mod container;
+mod definition;
 mod follow;
 mod health_check;
 mod namespaces;
 mod offers;
 mod ports;
+mod revisions;
 mod service_tags;
+mod stack_scope;
 mod start_order;
 pub mod system;
+mod task;
 mod template;
 pub mod validate;
 mod vip;
@@ -19,14 +23,18 @@ pub use container::privileges::{ALL_CAPABILITIES, CAPABILITIES, Device, DeviceRu
 pub use container::projected_files::{OnChange, ProjectedFile, Source, validate as validate_files};
 pub use container::resource_limits::{DEFAULT_PIDS, Limits, Swap};
 pub use container::tuning::{HostSharing, Tuning, ULIMITS, Ulimit, UlimitArg};
+pub use definition::{ContainerDefinition, JobDefinition};
 pub use follow::Follow;
 pub use health_check::{CheckTiming, HealthCheck, HttpOptions, Probe, Probes};
 pub use namespaces::{Attachment, DnsOptions, HostEntry, HostNamespaces, NetworkMode};
 pub use offers::{Offer, OfferChange, Offers};
 pub use ports::{FIRST_EPHEMERAL_PORT, PortRange, normalize_ports, validate_ports};
 pub(crate) use ports::{is_one_port, one_port};
+pub use revisions::JobSettings;
 pub use service_tags::{invalid_tags, oversized_tags};
+pub use stack_scope::StackScope;
 pub use start_order::{Condition, StartDependency};
+pub use task::{CatchUp, Overlap, Run, Schedule, SkippedRun, TaskRules, Timetable};
 pub use template::{
     ContainerTemplate, CopiedVolume, Foreground, ImageRef, Mount, PodTemplate, Restart, default_drain, default_grace,
     default_healthy,
@@ -172,7 +180,7 @@ pub struct JobSpec {
     pub count: u32,
     /// The template of each instance. An upgrade replaces it.
     pub template: Arc<PodTemplate>,
-    /// The revision number of the template, starting at 1.
+    /// The revision number of the template, starting at 1. It goes back when a stack restores an earlier revision.
     pub revision: u32,
     /// The earlier templates that `rollback` can return to, newest last. There are at most [`JobSpec::HISTORY_MAX`].
     #[serde(default)]
@@ -195,11 +203,66 @@ pub struct JobSpec {
     /// The services and checks that each instance registers for service discovery.
     #[serde(default, skip_serializing_if = "is_default")]
     pub offers: Offers,
+    /// If set, each instance runs to completion instead of being kept running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task: Option<TaskRules>,
+    /// If set, the job has no instances of its own, and starts a run at each of these times.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<Schedule>,
+    /// The manager's record of the scheduled times that it has dealt with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timetable: Option<Timetable>,
+    /// If set, this job is one run of another job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<Run>,
+    /// Whether the job runs no instances and starts no scheduled runs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stopped: bool,
+    /// Whether the rollout of the newest revision replaces no further instances for now.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub paused: bool,
+    /// Whether the newest revision is rolled out without a monitor time, because its template has run before.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unmonitored: bool,
+    /// The settings of the newest revision, if it was rolled back. The job then has those of the revision that runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_settings: Option<JobSettings>,
     /// The creation time.
     pub created: Timestamp,
 }
 
 impl JobSpec {
+    /// Creates the first revision of a job with one instance and default settings.
+    pub fn new(name: Name, template: PodTemplate, created: Timestamp) -> Self {
+        Self {
+            name,
+            count: 1,
+            template: Arc::new(template),
+            revision: 1,
+            history: Vec::new(),
+            placement: PlacementRules::default(),
+            update: UpdateRules::default(),
+            follow: None,
+            emptied: Vec::new(),
+            vip: None,
+            offers: Offers::default(),
+            task: None,
+            schedule: None,
+            timetable: None,
+            run: None,
+            stopped: false,
+            paused: false,
+            unmonitored: false,
+            failed_settings: None,
+            created,
+        }
+    }
+
+    /// Whether the job wants no instances, whatever its count is: it is stopped, or only starts scheduled runs.
+    pub const fn is_idle(&self) -> bool {
+        self.stopped || self.schedule.is_some()
+    }
+
     /// The maximum number of earlier templates to keep.
     pub const HISTORY_MAX: usize = 10;
     /// The maximum number of instances per job.
@@ -231,6 +294,9 @@ pub struct JobRevision {
     /// Whether the upgrade to this revision was rolled back. A rollback returns to such a revision only if the user names it.
     #[serde(default)]
     pub failed: bool,
+    /// The revision's settings outside the template. Older releases did not record them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<JobSettings>,
 }
 
 /// The constraints and strategy for placing a job's instances.
@@ -254,6 +320,9 @@ pub struct PlacementRules {
     /// The allowed servers. If empty, all are allowed.
     #[serde(default)]
     pub servers: Vec<Name>,
+    /// Runs one instance on every server that the other rules allow, whatever the job's count is.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub global: bool,
 }
 
 /// How to choose among servers that fit.

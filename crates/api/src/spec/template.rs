@@ -2,7 +2,7 @@
 
 use super::{
     Attachment, CheckTiming, ContainerKind, DnsOptions, HealthCheck, HostNamespaces, Limits, Logging, NetworkMode, OnChange,
-    Privileges, Probe, Probes, ProjectedFile, PublishedPort, StartDependency, Tuning, is_default,
+    Privileges, Probe, Probes, ProjectedFile, PublishedPort, StackScope, StartDependency, Tuning, is_default,
 };
 use crate::{
     primitives::{
@@ -54,6 +54,9 @@ pub struct PodTemplate {
     /// The server's namespaces that the pod uses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub shared: HostNamespaces,
+    /// The stack whose short names the pod resolves, and the pod's own names in it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stack: Option<StackScope>,
 }
 
 /// Returns the default stop grace period. It is ten seconds, as in Docker.
@@ -85,6 +88,7 @@ impl PodTemplate {
             allow: Vec::new(),
             naming: DnsOptions::default(),
             shared: HostNamespaces::default(),
+            stack: None,
         }
     }
     /// Returns the pod's memory reservation: the sum over its regular containers, or the largest of any init container if that is

@@ -4,6 +4,7 @@ use super::{ContainerView, JobView};
 use crate::{
     error::{Error, Kind},
     plan::{Rollout, RolloutState, Waiting, Wanted},
+    primitives::name::Name,
     report::{Health, Phase},
 };
 
@@ -23,8 +24,22 @@ impl JobView {
         self.newest_rollout().filter(failed).map_or(self.spec.revision, |rollout| rollout.from)
     }
 
+    /// Returns the number of instances that the job should have. It is 0 for a stopped or scheduled job.
+    pub const fn wanted(&self) -> u32 {
+        if self.spec.is_idle() { 0 } else { self.spec.count }
+    }
+
     /// Returns `Ok` if the job has completed the change, an error if it cannot, and `None` while the change is under way.
     pub fn outcome(&self, change: JobChange) -> Option<Result<(), Error>> {
+        if self.spec.is_idle() {
+            return self.instances.iter().all(ContainerView::is_server_lost).then_some(Ok(()));
+        }
+        if self.hold.is_some() || self.stuck {
+            return self.stuck.then(|| Err(stuck_error(self)));
+        }
+        if self.spec.is_task() {
+            return self.task_outcome();
+        }
         let settled = match self.newest_rollout() {
             Some(rollout) if rollout.state == RolloutState::RolledBack && change == JobChange::Revision => {
                 let why = rollout.message.as_deref().unwrap_or("new instances were not healthy");
@@ -33,23 +48,48 @@ impl JobView {
             // Old instances that are still stopping after an upgrade are not awaited, because they no longer receive traffic.
             Some(rollout) if matches!(rollout.state, RolloutState::Done | RolloutState::RolledBack) => true,
             // An instance that ran to completion may already be removed, so there can be fewer instances than `count`.
-            None if self.spec.revision == 1 => self.instances.len() <= self.spec.count as usize,
+            None if self.spec.revision == 1 && self.rollout.is_none() => self.instances.len() <= self.spec.count as usize,
             // While an upgrade is running or about to start, the planner decides whether its instances have failed.
             _ => return None,
         };
         if settled && self.ready() == self.spec.count { Some(Ok(())) } else { fatal_error(self).map(Err) }
     }
 
+    /// Returns how a task has ended. Retries, and instances that wait for others of the task to free capacity, are not errors.
+    fn task_outcome(&self) -> Option<Result<(), Error>> {
+        let status = self.task_status.as_ref()?;
+        if let Some(failure) = &status.failure {
+            return Some(Err(task_error(&self.spec.name, failure)));
+        }
+        if self.completed >= self.spec.count {
+            return Some(Ok(()));
+        }
+        let is_busy = self.instances.iter().any(|one| one.phase != Some(Phase::Exited) || one.exit_code != Some(0));
+        placement_error(self).filter(|_| !is_busy).map(Err)
+    }
+
     /// Returns the number of instances that are done while a change is under way, and a description of the progress.
     pub fn progress(&self) -> (u32, String) {
         let rollout = self.newest_rollout();
+        let awaited = self.waiting.iter().find(|waiting| waiting.after.is_some()).and_then(|waiting| waiting.reasons.first());
+        if let Some(reason) = self.hold.as_ref().map(|hold| &hold.reason).or(awaited) {
+            return (0, format!("waiting: {reason}"));
+        }
+        if self.spec.is_idle() {
+            return (0, format!("{} instances left", self.instances.len()));
+        }
+        if self.spec.is_task() {
+            let retried = self.last_failure.as_deref().and_then(|failure| failure.lines().next());
+            let retried = retried.map(|failure| format!("; retrying after {failure}")).unwrap_or_default();
+            return (self.completed, format!("{}/{} completed{retried}", self.completed, self.spec.count));
+        }
         if rollout.is_some_and(|rollout| rollout.state == RolloutState::RollingBack) {
             return (self.running, "rolling back".to_owned());
         }
         let (ready, count) = (self.ready().min(self.spec.count), self.spec.count);
         let watched = rollout.is_some_and(|rollout| rollout.state == RolloutState::Running && rollout.healthy_since.is_some());
         let of = if watched { " with the new revision, which is being monitored" } else { "" };
-        (ready, format!("{ready}/{count} healthy{of}"))
+        (ready, format!("{ready}/{count} healthy{}", if self.spec.paused { ", paused" } else { of }))
     }
 
     /// Returns the rollout of the job's newest revision, once the planner has started it.
@@ -67,18 +107,37 @@ impl JobView {
 
 /// Returns an error if the job cannot reach its desired state, because an instance cannot be placed or has failed.
 fn fatal_error(view: &JobView) -> Option<Error> {
-    // An instance that waits for a dependency (`--after`) is not an error, unless the job is stuck, meaning that the dependency
-    // will not become ready by itself.
-    let waiting = view.waiting.iter().filter(|waiting| waiting.after.is_none() || view.stuck);
-    let (paused, waiting): (Vec<_>, Vec<_>) = waiting.partition(|waiting| waiting.paused);
-    let (name, count) = (&view.spec.name, view.spec.count);
-    if let Some(first) = waiting.first() {
-        let mut error = Error::not_placed(format!("cannot place {} of {count} instances of {name}", waiting.len()));
-        error.details.clone_from(&first.reasons);
-        return Some(error.hint(format!("see: roost why {name}/{}", first.slot)));
-    }
     let failed = view.instances.iter().find(|v| v.phase == Some(Phase::Failed) && v.wanted == Some(Wanted::Run));
-    failed.map(ContainerView::failure).or_else(|| paused.first().map(|first| instance_failed_error(view, first)))
+    let paused = || view.waiting.iter().find(|waiting| waiting.paused).map(|first| instance_failed_error(view, first));
+    placement_error(view).or_else(|| failed.map(ContainerView::failure)).or_else(paused)
+}
+
+/// Returns an error if instances fit on no server. Those that wait for a dependency or a back-off do not count.
+fn placement_error(view: &JobView) -> Option<Error> {
+    let waiting: Vec<_> = view.waiting.iter().filter(|waiting| waiting.after.is_none() && !waiting.paused).collect();
+    let (name, count, first) = (&view.spec.name, view.spec.count, waiting.first()?);
+    let error = Error::not_placed(format!("cannot place {} of {count} instances of {name}", waiting.len()));
+    Some(Error { details: first.reasons.clone(), ..error }.hint(format!("see: roost why {name}/{}", first.slot)))
+}
+
+/// Builds the error for a job that waits for a dependency which will not meet its condition by itself.
+fn stuck_error(view: &JobView) -> Error {
+    let (name, count) = (&view.spec.name, view.spec.count);
+    let message = match &view.hold {
+        Some(hold) => format!("{name} is not upgraded to revision {}", hold.revision),
+        None => format!("cannot place {} of {count} instances of {name}", view.waiting.len()),
+    };
+    Error { details: view.stuck_because.clone(), ..Error::not_placed(message) }.hint(format!("see: roost why {name}"))
+}
+
+fn task_error(name: &Name, failure: &str) -> Error {
+    let mut lines = failure.lines();
+    let mut error = Error::failed(format!("task {name} failed: {}", lines.next().unwrap_or_default()));
+    error.details = lines.map(|line| format!("  {line}")).collect();
+    if !error.details.is_empty() {
+        error.details.insert(0, "last lines:".to_owned());
+    }
+    error.hint(format!("see: roost logs {name}"))
 }
 
 /// Builds the error for an instance that failed and was already removed, from the last failure recorded in the job.

@@ -70,7 +70,9 @@ impl LaunchWorkload {
                 [request.base.as_str()].into_iter().chain(others.map(|one| one.image.name.as_str())).collect()
             }
             Self::Upgrade { request, .. } => {
-                request.image.as_deref().filter(|_| request.rollback.is_none()).into_iter().collect()
+                let edited = request.edit.iter().flat_map(|edit| &edit.to.template.containers).skip(request.image.iter().len());
+                let new = edited.filter(|one| one.image.digest.is_none()).map(|one| one.image.name.as_str());
+                request.image.as_deref().into_iter().chain(new).filter(|_| request.rollback.is_none()).collect()
             }
         }
     }

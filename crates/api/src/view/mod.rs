@@ -14,7 +14,7 @@ pub use image::{
     PushRequest, SnapshotRequest,
 };
 pub use instance_state::InstanceState;
-pub use job::{JobCreated, JobRequest, RolloutResult, ScaleRequest, UpgradeRequest};
+pub use job::{JobCreated, JobEdit, JobRequest, RolloutResult, RunRequest, RunState, RunView, ScaleRequest, UpgradeRequest};
 pub use job_outcome::JobChange;
 pub use launch::{LaunchRequest, LaunchResponse, LaunchResult, LaunchWorkload, PullPolicy};
 pub use service::{ExternalCheck, ExternalCheckOptions, PublishRequest, ServiceKind, ServiceView};
@@ -24,7 +24,7 @@ use crate::{
     cluster::server::{Liveness, ServerFacts, ServerSpec},
     image::{ImageConfig, registry::Access},
     object::ObjectMeta,
-    plan::{Lease, Rollout, Wanted},
+    plan::{Hold, Lease, Rollout, TaskStatus, Wanted},
     primitives::{
         name::{InstanceId, Name},
         quantity::{Bytes, Cpu, Timestamp},
@@ -224,7 +224,7 @@ pub struct ContainerDetail {
 /// A job in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobView {
-    /// The job's spec.
+    /// The job's spec. The count of a global job is the number of servers that it should run on.
     #[serde(flatten)]
     pub spec: JobSpec,
     /// Instances that are healthy, on the current revision.
@@ -236,9 +236,18 @@ pub struct JobView {
     pub completed: u32,
     /// The slots (numbered replicas) that are waiting for placement, with the reasons.
     pub waiting: Vec<crate::plan::Waiting>,
-    /// Whether the waiting replicas need the user's intervention, because a container that they depend on has ended.
+    /// Whether the waiting replicas need the user's intervention, because something that they depend on has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stuck: bool,
+    /// Why the job is stuck: a sentence, and then the failure of its dependency.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stuck_because: Vec<String>,
+    /// If set, the rollout of the newest revision waits for another job of the stack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Hold>,
+    /// The state of the newest revision, if the job is a task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task_status: Option<TaskStatus>,
     /// The most recent instance failure: a message, then the instance's last output lines. It is absent once all replicas have
     /// been ready for a while.
     #[serde(default, skip_serializing_if = "Option::is_none")]

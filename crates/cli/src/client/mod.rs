@@ -5,4 +5,5 @@ pub mod changes;
 pub mod connect;
 pub mod contexts;
 pub mod operation;
+pub mod operation_progress;
 pub mod registry_credentials;

@@ -42,6 +42,7 @@ pub mod set;
 pub mod share;
 pub mod show;
 pub mod site;
+pub mod stack;
 pub mod start;
 pub mod stats;
 pub mod token;

@@ -3,21 +3,20 @@
 use crate::{
     client::{
         change::{Route, send_dry_run},
-        operation::{follow, path_of, result_of},
+        operation::{path_of, result_of},
+        operation_progress::{self, Watch, current_step, status},
     },
     output::{self, Column, Format, ListArgs, column, message, or_dash, wide},
     parser::flags::ChangeArgs,
-    progress::{ProgressLine, print_status_once},
     resource::{self, filter_names::check_word_filter},
 };
 use api::{
-    Error, Kind, Result, Span, Timestamp,
+    Result, Span, Timestamp,
     error::printable,
-    operation::{self, OperationKind, OperationState, OperationView, StepState},
+    operation::{self, OperationKind, OperationState, OperationView},
     view::ChangeSummary,
 };
 use clap::{Args, Subcommand};
-use std::{cell::RefCell, time::Duration};
 use wire::client::Client;
 
 #[derive(Subcommand)]
@@ -105,23 +104,6 @@ async fn list(client: &Client, args: &ListArgs) -> Result<()> {
     resource::print_list(client, operation::PATH, COLUMNS, args).await
 }
 
-/// Returns the name of the step that is running, or of the one that failed or was interrupted.
-fn current_step(view: &OperationView) -> Option<&str> {
-    view.steps.iter().find(|step| matches!(step.state, StepState::Running | StepState::Failed)).map(|step| step.name.as_str())
-}
-
-/// Returns what an operation is doing now, such as `copy: sending data, 1G of 4G`.
-fn status(view: &OperationView) -> String {
-    let step = current_step(view).filter(|_| view.state == OperationState::Running).unwrap_or(view.state.as_str());
-    let Some(progress) = &view.progress else { return step.to_owned() };
-    let amount = match (progress.done, progress.total) {
-        (Some(done), Some(total)) => format!(", {done} of {total}"),
-        (Some(done), None) => format!(", {done}"),
-        (None, _) => String::new(),
-    };
-    printable(format!("{step}: {}{amount}", progress.message))
-}
-
 fn describe(view: &OperationView) -> String {
     let steps: Vec<_> = view.steps.iter().map(|step| format!("{} ({})", step.name, step.state.as_str())).collect();
     let mut fields = vec![
@@ -177,31 +159,9 @@ async fn cancel(client: &Client, prefix: &str, change: &ChangeArgs) -> Result<()
     Ok(())
 }
 
-/// Shows an operation's progress on standard error until it has ended, the timeout has expired, or the user presses Ctrl-C.
+/// Shows an operation's progress until it has ended.
 async fn follow_with_progress(client: &Client, id: &str, timeout: Option<Span>) -> Result<OperationView> {
-    let name = format!("operation {id}");
-    let (line, last) = (ProgressLine::new(&name), RefCell::new(String::new()));
-    let followed = follow(client, id, |view| {
-        let steps_done = view.steps.iter().filter(|step| step.state == StepState::Done).count();
-        let bytes = view.progress.as_ref().and_then(|progress| Some((progress.done?.0, progress.total?.0)));
-        let (done, total) = bytes.unwrap_or((steps_done as u64, view.steps.len() as u64));
-        last.replace(status(view));
-        line.set(done, total, &last.borrow());
-    });
-    let limit = timeout.map_or(Duration::MAX, |timeout| Duration::from_millis(timeout.0));
-    let gave_up = |kind: Kind, what: String| {
-        Error::new(kind, format!("{what}; the operation itself goes on")).hint(format!("see: roost operation show {id}"))
-    };
-    let outcome = tokio::select! {
-        outcome = tokio::time::timeout(limit, followed) => outcome.unwrap_or_else(|_| {
-            let error = gave_up(Kind::NotPlaced, format!("{name} has not ended after {} s", limit.as_secs()));
-            Err(error.detail(format!("so far: {}", last.borrow())))
-        }),
-        _ = tokio::signal::ctrl_c() => Err(gave_up(Kind::Interrupted, format!("no longer waiting for {name}"))),
-        never = print_status_once(&name, &last) => match never {},
-    };
-    line.finish();
-    outcome
+    operation_progress::follow(client, Watch { id, name: &format!("operation {id}"), timeout, until_step: None }).await
 }
 
 #[cfg(test)]

@@ -68,6 +68,7 @@ pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
         tail: None,
         since: begun.map(TimeArg),
         until: None,
+        grep: None,
         container: None,
         details: false,
         timestamps: false,

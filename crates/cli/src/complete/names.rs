@@ -34,6 +34,7 @@ fn list_path(kind_name: &str) -> Option<String> {
         "image" | "images" => IMAGES,
         "job" => JOBS,
         "volume" => VOLUMES,
+        "stack" => api::stack::PATH,
         "token" => TOKENS,
         "apps" => APPS,
         "operation" => operation::PATH,

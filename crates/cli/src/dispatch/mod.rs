@@ -8,7 +8,7 @@ use crate::{
     command::{
         apps, build, certificates, commit, compose, context, cp, diff_export, events, exec_attach, get, hosts, image, inspect,
         ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, registry, run, server, service, set, show,
-        site, start, stats, token, transfer, volume, wait,
+        site, stack, start, stats, token, transfer, volume, wait,
     },
     parser::{flags::Global, lazy_subcommands::Deferred},
     resource,
@@ -18,11 +18,12 @@ use wire::client::Client;
 
 /// Runs a command and returns its exit code.
 pub async fn run(command: Command, global: &Global) -> Result<u8> {
-    // The app catalogue, Compose files, logins, the hosts file and contexts work without a cluster.
+    // The app catalogue, Compose files, the schema of stacks, logins, the hosts file and contexts work without a cluster.
     let mut command = match command {
         Command::Apps(args) => return apps::run(global, args).await,
         Command::Search(args) => return apps::search(&args),
-        Command::Compose(args) => return compose::run(&args).map(|()| 0),
+        Command::Compose(args) => return compose::run(global, args).await,
+        Command::Stack(Deferred(command)) => return stack::run(global, command).await,
         Command::Logout(args) => return login::logout(&args).map(|()| 0),
         Command::Hosts(Deferred(command)) => return hosts::run(command),
         Command::Context(Deferred(command)) => return context::run(global, command).await,
@@ -31,6 +32,8 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
     let client = &outage::choose_client(connect::client(global)?, &mut command).await?;
     match command {
         Command::Get(args) => get::get(client, args).await,
+        Command::Apply(args) => stack::apply(client, args).await,
+        Command::Plan(args) => stack::plan(client, args).await,
         Command::Run(args) => run::run(client, args).await,
         Command::Create(args) => run::create(client, args).await,
         Command::Exec(args) => exec_attach::exec(client, args).await,

@@ -11,6 +11,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
         "Containers",
         &["create", "start", "stop", "restart", "kill", "freeze", "unfreeze", "wait", "attach", "set", "rename", "prune"],
     ),
+    ("Stacks", &["apply", "plan", "stack", "compose"]),
     ("Copying containers and their files", &["cp", "diff", "export", "clone", "snapshot", "move", "transfer"]),
     ("Images and apps", &["image", "build", "commit", "pull", "push", "login", "logout", "registry", "apps", "search"]),
     ("Sites and load balancers", &["webserver", "site", "certificates", "hosts", "lb", "vip"]),
@@ -18,7 +19,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
     ("Data and configuration", &["db", "volume", "share", "pool", "backup", "restore", "config", "secret"]),
     ("Monitoring", &["ps", "inspect", "stats", "top", "events", "operation", "object", "metrics", "webhook"]),
     ("Servers and access", &["server", "join", "leave", "down", "token", "context"]),
-    ("Tools", &["compose", "sandbox", "doctor", "completion", "version"]),
+    ("Tools", &["sandbox", "doctor", "completion", "version"]),
 ];
 
 /// Replaces the single command list in the help of `root` with [`GROUPS`]. `root` must already be built, so that its commands

@@ -1,4 +1,4 @@
-//! The flags that define a container's pod template, shared by `run`, `create` and `job add`.
+//! The flags that define a container's pod template, shared by `run`, `create`, `job add` and `job upgrade`.
 
 mod block_io;
 mod environment;

@@ -31,14 +31,14 @@ impl ProjectedFileArgs {
 /// The flags that add and remove a job's mounted configs and secrets, as in `docker service update`.
 #[derive(Args)]
 pub struct ProjectedFileChanges {
-    /// Add a config as a file, by default at /NAME
-    #[arg(long, alias = "config", value_name = "NAME[:PATH]", value_parser = FileArg::config)]
+    /// Same as --config
+    #[arg(long, value_name = "NAME[:PATH]", value_parser = FileArg::config)]
     config_add: Vec<FileArg>,
     /// Remove a config from the job
     #[arg(long, value_name = "NAME")]
     config_rm: Vec<Name>,
-    /// Add a secret as a file, by default at /run/secrets/NAME
-    #[arg(long, alias = "secret", value_name = "NAME[:PATH]", value_parser = FileArg::secret)]
+    /// Same as --secret
+    #[arg(long, value_name = "NAME[:PATH]", value_parser = FileArg::secret)]
     secret_add: Vec<FileArg>,
     /// Remove a secret from the job
     #[arg(long, value_name = "NAME")]

@@ -5,13 +5,18 @@ pub mod interrupt;
 pub mod session;
 
 use api::{Error, Result};
-use nix::sys::termios;
-use std::{io::IsTerminal, str::FromStr};
+use nix::{
+    poll::{PollFd, PollFlags, poll},
+    sys::termios,
+};
+use std::{io::IsTerminal, os::fd::AsFd as _, str::FromStr};
 
 /// The first key of the default detach sequence.
 const CTRL_P: u8 = 0x10;
 /// The second key of the default detach sequence.
 const CTRL_Q: u8 = 0x11;
+/// How long the program at the other end of a pipe gets to write its first byte.
+const PIPE_WAIT_MS: u8 = 100;
 
 /// A guard that restores the terminal's previous mode when it is dropped.
 pub struct ModeGuard(termios::Termios);
@@ -58,6 +63,19 @@ pub fn require_tty() -> Result<()> {
         return Ok(());
     }
     Err(Error::usage("the input device is not a TTY").hint("leave -t out, or type it at a terminal"))
+}
+
+nix::ioctl_read_bad!(unread_bytes, nix::libc::FIONREAD, nix::libc::c_int);
+
+/// Whether standard input is a file or a pipe with data to read. Nothing is consumed.
+pub fn has_redirected_input() -> bool {
+    if is_interactive() {
+        return false;
+    }
+    let (stdin, mut count) = (std::io::stdin(), 0);
+    let _ = poll(&mut [PollFd::new(stdin.as_fd(), PollFlags::POLLIN)], PIPE_WAIT_MS);
+    // SAFETY: FIONREAD writes one int through a pointer that is valid for the call.
+    unsafe { unread_bytes(0, &raw mut count) }.is_ok() && count != 0
 }
 
 nix::ioctl_read_bad!(window_size, nix::libc::TIOCGWINSZ, nix::libc::winsize);

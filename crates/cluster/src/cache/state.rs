@@ -46,6 +46,8 @@ pub struct CachedState {
     pub schedules: OrdMap<Name, Arc<api::volume::request::ContainerSchedule>>,
     /// The operations in progress and the last ones that have ended, by id.
     pub operations: OrdMap<String, Arc<StoredOperation>>,
+    /// The stacks, by name. The content of their revisions is not cached.
+    pub stacks: OrdMap<Name, Arc<api::stack::Stack>>,
     names: Arc<OnceLock<Arc<NameTable>>>,
     expanded: ExpansionInputs,
 }
@@ -169,6 +171,8 @@ impl CachedState {
             set_by_string(&mut self.api_tokens, key, hash, value)?;
         } else if let Some(name) = key.strip_prefix(api::backup::KEY_PREFIX) {
             set_by_string(&mut self.backups, key, name, value)?;
+        } else if let Some(name) = key.strip_prefix(store_key::STACKS) {
+            set_by_name(&mut self.stacks, key, name, value)?;
         } else if key == store_key::REGISTRY_SETTINGS {
             self.registry = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == store_key::KEYRING {

@@ -90,6 +90,7 @@ fn is_same(before: &CachedState, after: &CachedState, object: &ObjectRef) -> boo
         ObjectKind::Volume => old.volumes.get(name).map(without_copy_times) == new.volumes.get(name).map(without_copy_times),
         ObjectKind::App => old.apps.get(name) == new.apps.get(name),
         ObjectKind::Operation => before.operations.get(name) == after.operations.get(name),
+        ObjectKind::Stack => before.stacks.get(name) == after.stacks.get(name),
         // What a token grants never changes. Only its uses are counted.
         ObjectKind::Token => true,
         ObjectKind::Other(kind) => {

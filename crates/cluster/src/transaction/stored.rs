@@ -6,6 +6,7 @@ use api::{
     image::ImageRecord,
     resource::Record,
     spec::{ClusterSpec, ContainerSpec, JobSpec},
+    stack::Stack,
     volume::Volume,
 };
 use serde::Serialize;
@@ -34,6 +35,7 @@ stored! {
     JobSpec: |job| store_key::for_name(store_key::JOBS, &job.name);
     ContainerSpec: |container| store_key::for_name(store_key::CONTAINERS, &container.name);
     AppRecord: |app| store_key::for_name(store_key::APPS, &app.name);
+    Stack: |stack| store_key::for_name(store_key::STACKS, &stack.name);
     ImageRecord: |image| format!("{}{}", store_key::IMAGES, image.name);
     Volume: |volume| format!("{}{}", store_key::VOLUMES, volume.name);
     Record: |record| store_key::for_resource(record.spec.kind(), &record.name);

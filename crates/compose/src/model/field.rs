@@ -27,6 +27,12 @@ pub(crate) trait Field: Default + PartialEq + Sized {
     fn check_keys(_: &Node) -> Result<()> {
         Ok(())
     }
+
+    /// Lists the paths of the keys below a value of this type. `*` stands for any entry or item.
+    #[cfg(test)]
+    fn key_paths(_prefix: &str) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// The key must be given.
@@ -82,6 +88,17 @@ macro_rules! records {
                 field::check_keys(node, Self::KEYS)?;
                 $(node.get(records!(@key $field $($key)?)).map_or(Ok(()), <$type as field::Field>::check_keys)?;)*
                 Ok(())
+            }
+
+            #[cfg(test)]
+            fn key_paths(prefix: &str) -> Vec<String> {
+                let mut paths = Vec::new();
+                $(
+                    let path = format!("{prefix}{}", records!(@key $field $($key)?));
+                    let below = <$type as field::Field>::key_paths(&format!("{path}."));
+                    paths.extend(std::iter::once(path).chain(below));
+                )*
+                paths
             }
         }
     )*};
@@ -238,6 +255,11 @@ impl<T: Field> Field for Option<T> {
     fn check_keys(node: &Node) -> Result<()> {
         T::check_keys(node)
     }
+
+    #[cfg(test)]
+    fn key_paths(prefix: &str) -> Vec<String> {
+        T::key_paths(prefix)
+    }
 }
 
 impl<T: Field> Field for Vec<T> {
@@ -254,6 +276,11 @@ impl<T: Field> Field for Vec<T> {
     fn check_keys(node: &Node) -> Result<()> {
         node.items().iter().try_for_each(T::check_keys)
     }
+
+    #[cfg(test)]
+    fn key_paths(prefix: &str) -> Vec<String> {
+        T::key_paths(&format!("{prefix}*."))
+    }
 }
 
 impl<T: Field> Field for BTreeMap<String, T> {
@@ -269,5 +296,10 @@ impl<T: Field> Field for BTreeMap<String, T> {
 
     fn check_keys(node: &Node) -> Result<()> {
         node.entries().try_for_each(|(_, value)| T::check_keys(value))
+    }
+
+    #[cfg(test)]
+    fn key_paths(prefix: &str) -> Vec<String> {
+        T::key_paths(&format!("{prefix}*."))
     }
 }

@@ -8,6 +8,7 @@ mod deploy;
 mod field;
 mod mounts;
 mod resources;
+pub(crate) mod roost;
 mod service;
 mod values;
 

@@ -12,7 +12,7 @@ mod source;
 
 use crate::{
     Files, Format, Options, Position, Warning,
-    context::Context,
+    context::{Context, RelativeSources},
     model::{Field, Model, MountKind, Service},
     output::Output,
     syntax,
@@ -35,6 +35,7 @@ pub struct Project {
     /// The merged tree, which has the same paths as the model and holds the positions.
     tree: Node,
     resource_variables: ResourceVariables,
+    relative_sources: RelativeSources,
 }
 
 /// A kind of name that can be listed.
@@ -54,11 +55,14 @@ pub fn load(options: &Options, files: &dyn Files, warnings: &mut Vec<Warning>) -
     let (mut tree, resource_variables) = assemble::assemble(&mut inputs, context)?;
     syntax::coerce(&mut tree, context)?;
     let model = Model::decode(&tree, "a Compose file")?;
+    let (directory, relative_sources) = (inputs.directory, std::mem::take(&mut context.relative_sources));
     let mut project =
-        Project { model, disabled_services: BTreeMap::new(), directory: inputs.directory, tree, resource_variables };
+        Project { model, disabled_services: BTreeMap::new(), directory, tree, resource_variables, relative_sources };
     select::apply_profiles(&mut project, options, &inputs.variables)?;
     check::check(&project)?;
-    select::keep_named_services(&mut project, &options.services);
+    if !options.keep_unnamed_services {
+        select::keep_named_services(&mut project, &options.services);
+    }
     check::container_names(&project)?;
     select::drop_unused_resources(&mut project.model);
     service_files::read(&mut project, &inputs.variables, context)?;
@@ -75,6 +79,16 @@ impl Project {
     /// position of what implies it, or of its nearest parent.
     pub fn position(&self, path: &[&str]) -> &Position {
         self.tree.position(path)
+    }
+
+    /// The node of the merged files at a path of keys.
+    pub(crate) fn node(&self, path: &[&str]) -> Option<&Node> {
+        path.iter().try_fold(&self.tree, |node, key| node.get(key))
+    }
+
+    /// Whether the absolute `path` of a mount's source was written as a relative one at the position `at`.
+    pub(crate) fn is_relative(&self, at: &Position, path: &str) -> bool {
+        self.relative_sources.contains(&(at.to_string(), path.to_owned()))
     }
 
     /// The value of the variable that an entry of `secrets` or `configs` names with `environment`, if the variable is set.

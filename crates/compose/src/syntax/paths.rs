@@ -58,11 +58,12 @@ pub fn resolve(root: &mut Node, directory: &str, context: &mut Context) -> Resul
             _ => absolute(node),
         })?;
     }
+    root.each("configs|secrets.*.file", &mut absolute)?;
+    let mut absolute = |node: &mut Node| resolve_mount_source(node, directory, context);
     root.each("services.*.volumes.*", &mut |mount| match mount.get_text("type") {
         Some("bind") => mount.each("source", &mut absolute),
         _ => Ok(()),
     })?;
-    root.each("configs|secrets.*.file", &mut absolute)?;
     root.each("volumes.*", &mut |volume| {
         let is_bind = volume.get("driver_opts").and_then(|options| options.get_text("o")) == Some("bind");
         if is_bind && volume.get_text("driver") == Some("local") {
@@ -71,6 +72,16 @@ pub fn resolve(root: &mut Node, directory: &str, context: &mut Context) -> Resul
             Ok(())
         }
     })
+}
+
+/// Resolves the source of a mount, and records whether it was relative. Only a relative source belongs to the project.
+fn resolve_mount_source(node: &mut Node, directory: &str, context: &mut Context) -> Result<()> {
+    let is_relative = node.text().is_some_and(|path| !path.starts_with(['/', '~', '\\']) && !has_drive(path));
+    make_absolute(node, directory, context)?;
+    if let Some(path) = node.text().filter(|_| is_relative) {
+        context.relative_sources.insert((node.at.to_string(), path.to_owned()));
+    }
+    Ok(())
 }
 
 fn make_absolute(node: &mut Node, directory: &str, context: &mut Context) -> Result<()> {

@@ -11,11 +11,21 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// Parses the documents of a file, and leaves out the empty ones.
 pub fn parse(text: &str, file: &Arc<str>, budget: &mut Budget) -> Result<Vec<Node>> {
+    parse_documents(text, file, budget, true)
+}
+
+/// Parses like [`parse`], for a caller that knows each value's type. Every scalar other than null stays the text that was written,
+/// so that `1.10` and `0755` keep their spelling. Custom tags are refused.
+pub fn parse_untyped(text: &str, file: &Arc<str>, budget: &mut Budget) -> Result<Vec<Node>> {
+    parse_documents(text, file, budget, false)
+}
+
+fn parse_documents(text: &str, file: &Arc<str>, budget: &mut Budget, is_typed: bool) -> Result<Vec<Node>> {
     let mut options = granit_parser::Options::default();
     options.block_scalar_eof_without_line_feed = true;
     options.block_scalar_indent_at_least_one = true;
     let parser = Parser::new_from_str_with_options(text, options);
-    let mut builder = Builder { parser, text, file, budget, anchors: BTreeMap::new() };
+    let mut builder = Builder { parser, text, file, budget, anchors: BTreeMap::new(), is_typed };
     let mut documents = Vec::new();
     loop {
         let (event, at) = builder.next()?;
@@ -36,6 +46,8 @@ struct Builder<'a> {
     file: &'a Arc<str>,
     budget: &'a mut Budget,
     anchors: BTreeMap<usize, Node>,
+    /// Whether numbers and booleans get their types, and custom tags are accepted.
+    is_typed: bool,
 }
 
 impl<'a> Builder<'a> {
@@ -54,8 +66,11 @@ impl<'a> Builder<'a> {
     /// The error for invalid YAML, with a hint if the text around it looks copied from a web page.
     fn syntax_error(&self, at: &Position, cause: &str) -> Error {
         let error = at.error(format!("invalid YAML: {cause}"));
-        let nearby = (1..).zip(self.text.lines()).take(at.line).skip(at.line.saturating_sub(2));
-        for (number, line) in nearby {
+        // The parser notices some mistakes only at the next line that is neither blank nor a comment.
+        let has_content = |line: &str| !matches!(line.trim_start_matches(' ').chars().next(), None | Some('#'));
+        let lines: Vec<(usize, &str)> =
+            (1..).zip(self.text.lines()).take(at.line).filter(|(_, line)| has_content(line)).collect();
+        for (number, line) in &lines[lines.len().saturating_sub(2)..] {
             if line.contains('\u{a0}') {
                 return error.hint(format!("line {number} contains a no-break space; replace it with an ordinary space"));
             } else if line.starts_with("```") {
@@ -75,9 +90,12 @@ impl<'a> Builder<'a> {
         }
         self.budget.add_value(0, at)?;
         let core_tag = event.tag().and_then(|tag| tag.core_suffix());
+        if !self.is_typed && event.tag().is_some() && core_tag.is_none() {
+            return Err(at.error("tags such as !reset have no meaning in this file; put a value that starts with ! in quotes"));
+        }
         let value = match event {
-            Event::Scalar { value, .. } if matches!(core_tag, Some("int" | "float" | "bool" | "null")) => scalar::resolve(value),
-            Event::Scalar { value, style: ScalarStyle::Plain { .. }, .. } if event.tag().is_none() => scalar::resolve(value),
+            Event::Scalar { value, .. } if matches!(core_tag, Some("int" | "float" | "bool" | "null")) => self.scalar(value),
+            Event::Scalar { value, style: ScalarStyle::Plain { .. }, .. } if event.tag().is_none() => self.scalar(value),
             Event::Scalar { value, .. } => Value::Text(value.to_string()),
             Event::SequenceStart { .. } => Value::List(self.list(depth)?),
             _ => Value::Map(self.mapping(depth)?),
@@ -92,6 +110,11 @@ impl<'a> Builder<'a> {
             self.anchors.insert(id, node.clone());
         }
         Ok(node)
+    }
+
+    fn scalar(&self, text: &str) -> Value {
+        let value = scalar::resolve(text);
+        if self.is_typed || value == Value::Null { value } else { text.into() }
     }
 
     fn list(&mut self, depth: usize) -> Result<Vec<Node>> {

@@ -108,6 +108,7 @@ fn unknown_keys_are_found_without_interpolation() {
 #[test]
 fn text_that_was_copied_from_a_web_page_gets_a_hint() {
     let hint = |text: String| load(&[("compose.yaml", text)]).err().unwrap().hint.unwrap();
+    assert!(hint("name:\u{a0}shop\n\n# A comment.\nservices: {}\n".to_owned()).starts_with("line 1 contains a no-break space"));
     assert!(hint(service("user:\u{a0}a\n    tty: true")).starts_with("line 4 contains a no-break space"));
     assert!(hint(format!("```yaml\n{}```\n", service(""))).starts_with("line 1 is a Markdown code fence"));
 }

@@ -1,4 +1,4 @@
-//! The routes that create, show, scale, upgrade and delete jobs.
+//! The routes that create, show, change, run and delete jobs.
 
 use super::{
     Acting, ApiState, JsonResult,
@@ -8,16 +8,16 @@ use super::{
 };
 use api::{
     Name, path,
-    view::{ChangeSummary, JobCreated, JobRequest, ScaleRequest, UpgradeRequest},
+    view::{ChangeSummary, JobCreated, JobRequest, RunRequest, RunView, ScaleRequest, UpgradeRequest},
 };
 use axum::{
     Json, Router,
     extract::{Path, Query, State},
     response::{IntoResponse, Response},
-    routing::{get, post},
+    routing::{MethodRouter, get, post},
 };
 use cluster::{CachedState, Cluster};
-use service::jobs::{Jobs, redacted_view};
+use service::jobs::{Jobs, StateChange, redacted_view};
 use wire::server::{ApiError, Body};
 
 pub fn routes() -> Router<ApiState> {
@@ -28,13 +28,40 @@ pub fn routes() -> Router<ApiState> {
         .route(&format!("{one}/scale"), post(scale))
         .route(&format!("{one}/upgrade"), post(upgrade))
         .route(&format!("{one}/start-empty/{{slot}}"), post(start_empty))
+        .route(&format!("{one}/stop"), change_state(StateChange::Stop))
+        .route(&format!("{one}/start"), change_state(StateChange::Start))
+        .route(&format!("{one}/restart"), change_state(StateChange::Restart))
+        .route(&format!("{one}/pause"), change_state(StateChange::Pause))
+        .route(&format!("{one}/resume"), change_state(StateChange::Resume))
+        .route(&format!("{one}/runs"), get(list_runs).post(start_run))
+}
+
+fn change_state(change: StateChange) -> MethodRouter<ApiState> {
+    post(move |Acting { subject: jobs, actor }: Acting<Jobs>, Path(name): Path<Name>, Query(query): Query<DryRun>| async move {
+        jobs.change_state(&actor, &name, change, query.dry_run).await.map(Json).map_err(ApiError)
+    })
+}
+
+async fn list_runs(Acting { subject: jobs, .. }: Acting<Jobs>, Path(name): Path<Name>) -> JsonResult<Vec<RunView>> {
+    Ok(Json(jobs.runs(&name)?))
+}
+
+async fn start_run(
+    Acting { subject: jobs, actor }: Acting<Jobs>,
+    Path(name): Path<Name>,
+    Body(request): Body<RunRequest>,
+) -> JsonResult<JobCreated> {
+    Ok(Json(jobs.start_run(&actor, &name, &request).await?))
 }
 
 async fn list(Acting { subject: cluster, actor }: Acting<Cluster>, Query(query): Query<ListQuery>) -> Response {
     if !query.watch {
         cluster.wait_for_reports().await;
     }
-    let all = |cached: &CachedState| cached.state.jobs.keys().map(|name| (name.to_string(), name.clone())).collect();
+    let all = |cached: &CachedState| {
+        let jobs = cached.state.jobs.values().filter(|job| job.run.is_none());
+        jobs.map(|job| (job.name.to_string(), job.name.clone())).collect()
+    };
     list_response(&cluster, query, all, move |cached, name| redacted_view(&actor, &cached.state, name))
 }
 

@@ -21,6 +21,7 @@ mod jobs;
 mod keyring;
 mod launch;
 mod list;
+mod logs;
 mod managed_services;
 mod metrics;
 mod network_attach;
@@ -35,6 +36,7 @@ mod resources;
 mod servers;
 mod services;
 mod shared_storage;
+mod stacks;
 mod state;
 mod streams;
 mod tokens;
@@ -96,6 +98,8 @@ fn router(api: ApiState) -> Router {
         .merge(objects::routes())
         .merge(operations::routes())
         .merge(apply::routes())
+        .merge(stacks::routes())
+        .merge(logs::routes())
         .merge(launch::routes())
         .merge(prune::routes())
         .merge(databases::routes())

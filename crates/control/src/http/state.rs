@@ -72,6 +72,7 @@ subjects! {
     service::servers::Servers: |all| all.servers.clone();
     service::servers::Sessions: |all| all.sessions();
     service::service_catalogue::ServiceCatalogue: |all| all.service_catalogue();
+    service::stacks::Stacks: |all| all.stacks();
     service::tokens::Tokens: |all| all.tokens.clone();
     service::transfers::Transfers: |all| all.transfers.clone();
     service::volumes::SharedStorage: |all| all.shared_storage.clone();

@@ -2,19 +2,32 @@
 //! the subnet changes.
 
 use api::assignment::{Assignment, NameTable};
-use base::supervise::Scope;
+use base::{supervise::Scope, sync::IgnorePoison as _};
 use edge::dns::{DnsServer, Options, Upstreams};
 use ipnet::Ipv4Net;
 use std::{
     net::{Ipv4Addr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, Mutex},
 };
 use tokio::sync::watch;
 
 /// The DNS port (RFC 1035, section 4.2).
 const PORT: u16 = 53;
 
-type DnsSettings = Option<(Binding, Arc<NameTable>)>;
+/// The latest names and the server that is listening, once they exist.
+#[derive(Default)]
+struct Served {
+    names: Option<Arc<NameTable>>,
+    server: Option<DnsServer>,
+}
+
+impl Served {
+    fn publish(&self) {
+        if let (Some(server), Some(names)) = (&self.server, &self.names) {
+            server.set_names(Arc::clone(names));
+        }
+    }
+}
 
 /// The address on which the DNS server listens, and the cluster's range of container addresses.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -23,42 +36,50 @@ struct Binding {
     range: Ipv4Net,
 }
 
-/// Starts the DNS task. Returns the callback with which the agent passes it each assignment's names.
+/// Starts the DNS task. Returns the callback with which the agent passes it each assignment's names. A listening server answers
+/// from those names before the callback returns, so a pod's first query never meets an older table.
 pub fn start(domain: String, scope: &Scope) -> Arc<dyn Fn(&Assignment) + Send + Sync> {
-    let (tell, told) = watch::channel::<DnsSettings>(None);
-    scope.component("names", serve(domain, told, scope.clone()));
+    let (sender, bindings) = watch::channel::<Option<Binding>>(None);
+    let served = Arc::new(Mutex::new(Served::default()));
+    scope.component("names", serve(domain, bindings, Arc::clone(&served), scope.clone()));
     Arc::new(move |assignment| {
+        let mut served = served.lock().ignore_poison();
+        served.names = Some(Arc::clone(&assignment.names));
+        served.publish();
         let gateway = assignment.network.subnet.hosts().next().unwrap_or(Ipv4Addr::UNSPECIFIED);
-        let place = Binding { gateway, range: assignment.network.range };
-        tell.send_replace(Some((place, Arc::clone(&assignment.names))));
+        let binding = Some(Binding { gateway, range: assignment.network.range });
+        sender.send_if_modified(|known| std::mem::replace(known, binding) != binding);
     })
 }
 
-async fn serve(domain: String, mut told: watch::Receiver<DnsSettings>, scope: Scope) -> Result<(), String> {
-    let mut server: Option<(Binding, DnsServer, Scope)> = None;
+async fn serve(
+    domain: String,
+    mut bindings: watch::Receiver<Option<Binding>>,
+    served: Arc<Mutex<Served>>,
+    scope: Scope,
+) -> Result<(), String> {
+    let mut listening: Option<(Binding, Scope)> = None;
     loop {
-        let now = told.borrow_and_update().clone();
-        if let Some((place, names)) = now {
-            if server.as_ref().is_none_or(|(at, ..)| *at != place) {
-                if let Some((.., old)) = server.take() {
-                    old.stop();
-                }
-                let own = Scope::new();
-                let options = Options {
-                    addresses: vec![SocketAddr::from((place.gateway, PORT))],
-                    domain: domain.clone(),
-                    range: place.range,
-                    upstreams: Upstreams::File("/etc/resolv.conf".into()),
-                };
-                let bound = DnsServer::bind(options, &own).await;
-                server = Some((place, bound.map_err(|error| error.to_string())?, own));
+        let wanted = *bindings.borrow_and_update();
+        if let Some(binding) = wanted.filter(|wanted| listening.as_ref().is_none_or(|(bound, _)| bound != wanted)) {
+            if let Some((_, old)) = listening.take() {
+                old.stop();
             }
-            if let Some((_, dns, _)) = &server {
-                dns.set_names(names);
-            }
+            let own = Scope::new();
+            let options = Options {
+                addresses: vec![SocketAddr::from((binding.gateway, PORT))],
+                domain: domain.clone(),
+                range: binding.range,
+                upstreams: Upstreams::File("/etc/resolv.conf".into()),
+            };
+            let server = DnsServer::bind(options, &own).await.map_err(|error| error.to_string())?;
+            listening = Some((binding, own));
+            let mut served = served.lock().ignore_poison();
+            served.server = Some(server);
+            served.publish();
         }
         tokio::select! {
-            changed = told.changed() => if changed.is_err() { return Ok(()) },
+            changed = bindings.changed() => if changed.is_err() { return Ok(()) },
             () = scope.stopping() => return Ok(()),
         }
     }

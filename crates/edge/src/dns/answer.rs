@@ -70,7 +70,7 @@ fn respond(zone: &Zone, question: &Question<'_>, transport: Transport, content: 
 mod tests {
     use super::*;
     use crate::dns::TTL;
-    use api::assignment::NameTable;
+    use api::assignment::{NameTable, StackMember};
     use hickory_proto::{
         op::{Edns, Message, MessageType, OpCode, Query},
         rr::{Name, RecordType},
@@ -143,6 +143,60 @@ mod tests {
         assert_eq!(data(ask(&arpa("fd00::a09:5"), RecordType::PTR)), ["web.internal."]);
         assert_eq!(ask(&arpa("fd00::a09:6"), RecordType::PTR).metadata.response_code, ResponseCode::NXDomain);
         assert_eq!(handle_query(&zone, &question(&arpa("fd01::a09:5"), RecordType::PTR, None), Transport::Udp), Verdict::Forward);
+    }
+
+    /// Returns a zone with a cluster-wide `db` and `cache`, and the stacks `shop` and `blog`. The client 10.88.1.5 is in `shop`,
+    /// and has the address 172.20.0.5 too. The client 10.88.1.6 is in `blog`.
+    fn zone_with_stacks() -> Arc<Zone> {
+        let addresses = |list: &str| list.split_whitespace().map(|text| text.parse().unwrap()).collect::<Vec<Ipv4Addr>>();
+        let names = |all: &[(&str, &str)]| all.iter().map(|(name, list)| ((*name).to_owned(), addresses(list))).collect();
+        let mut table = NameTable { names: names(&[("db", "10.88.9.1"), ("cache", "10.88.9.2")]), ..NameTable::default() };
+        let shop = [("db", "10.88.2.1"), ("my_db.example.org", "10.88.2.1"), ("cache", ""), ("api", "172.20.0.7 172.21.0.7")];
+        table.stacks.insert("shop".parse().unwrap(), names(&shop));
+        table.stacks.insert("blog".parse().unwrap(), names(&[("db", "10.88.3.1")]));
+        table.networks = vec!["172.20.0.0/24".parse().unwrap(), "172.21.0.0/24".parse().unwrap()];
+        for (stack, own) in [("shop", "10.88.1.5 172.20.0.5"), ("blog", "10.88.1.6")] {
+            let member = Arc::new(StackMember { stack: stack.parse().unwrap(), addresses: addresses(own) });
+            table.members.extend(member.addresses.iter().map(|address| (*address, Arc::clone(&member))));
+        }
+        Arc::new(zone(0).with_names(Arc::new(table)))
+    }
+
+    #[test]
+    fn the_names_of_a_stack_are_seen_only_by_its_pods_and_hide_all_others() {
+        let zone = zone_with_stacks();
+        let ask = |client: &str, name: &str, kind| {
+            let seen = Arc::clone(&zone).for_client(client.parse().unwrap());
+            let Verdict::Reply(bytes) = handle_query(&seen, &question(name, kind, None), Transport::Udp) else {
+                return "forwarded".to_owned();
+            };
+            let reply = Message::from_vec(&bytes).unwrap();
+            let addresses = reply.answers.iter().map(|record| format!(" {}", record.data)).collect::<Vec<_>>().concat();
+            format!("{:?}{addresses}", reply.metadata.response_code)
+        };
+        for (client, name, answer) in [
+            ("10.88.1.5", "db.", "NoError 10.88.2.1"),
+            ("10.88.1.5", "DB.internal.", "NoError 10.88.2.1"),
+            ("10.88.1.5", "db.app.", "NoError 10.88.2.1"),
+            ("172.20.0.5", "db.", "NoError 10.88.2.1"),
+            ("::ffff:10.88.1.5", "db.", "NoError 10.88.2.1"),
+            ("10.88.1.5", "my_db.example.org.", "NoError 10.88.2.1"),
+            ("10.88.1.5", "my_db.example.org.internal.", "NoError 10.88.2.1"),
+            ("10.88.1.5", "cache.", "NoError"),
+            ("10.88.1.5", "cache.internal.", "NoError"),
+            ("10.88.1.5", "api.", "NoError 172.20.0.7"),
+            ("10.88.1.6", "db.internal.", "NoError 10.88.3.1"),
+            ("10.88.1.6", "cache.", "NoError 10.88.9.2"),
+            ("10.88.1.6", "api.internal.", "NXDomain"),
+            ("10.88.1.6", "my_db.example.org.", "forwarded"),
+            ("10.88.1.7", "db.", "NoError 10.88.9.1"),
+            ("10.88.1.7", "api.", "forwarded"),
+        ] {
+            assert_eq!(ask(client, name, RecordType::A), answer, "{name} for {client}");
+        }
+        for kind in [RecordType::AAAA, RecordType::MX] {
+            assert_eq!(ask("10.88.1.5", "cache.", kind), "NoError", "{kind}");
+        }
     }
 
     #[test]

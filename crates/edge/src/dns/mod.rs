@@ -5,6 +5,9 @@
 //! order. The server is authoritative for the domain: other record types get an empty answer and unknown names get `NXDOMAIN`,
 //! both with an SOA record. Addresses in the cluster's range have a PTR record or get `NXDOMAIN`. Everything else is forwarded to
 //! the host's own resolvers. Every reply includes the query's question section.
+//!
+//! A client whose address belongs to a pod of a stack also resolves that stack's names, with or without the domain. They take
+//! precedence over all other names.
 
 pub(crate) mod answer;
 pub(crate) mod cname;

@@ -1,7 +1,7 @@
 //! Looks up names and addresses in the cluster's name table. The only mutable state is the set of round-robin counters.
 
 use super::question::Question;
-use api::assignment::NameTable;
+use api::{Name, assignment::NameTable};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use std::{
     collections::HashMap,
@@ -29,6 +29,8 @@ pub struct Zone {
     rotations: Arc<[AtomicU32; ROTATION_COUNTERS]>,
     /// The subnets of the networks that the querying client is in. `None` stands for the default network.
     client_networks: Vec<Option<Ipv4Net>>,
+    /// The stack that the querying client belongs to.
+    client_stack: Option<Name>,
 }
 
 /// The result of looking up a query in the cluster's zone.
@@ -60,7 +62,7 @@ impl Zone {
     pub fn new(domain: &str, range: Ipv4Net) -> Self {
         let rotations = Arc::new([const { AtomicU32::new(0) }; ROTATION_COUNTERS]);
         let domain = domain.trim_end_matches('.').to_ascii_lowercase().into();
-        Self { domain, range, names: None, reverse: Arc::default(), rotations, client_networks: vec![None] }
+        Self { domain, range, names: None, reverse: Arc::default(), rotations, client_networks: vec![None], client_stack: None }
     }
 
     /// Returns a copy of the zone with a new name table. The round-robin counters are shared.
@@ -73,12 +75,17 @@ impl Zone {
             reverse: Arc::default(),
             rotations,
             client_networks: vec![None],
+            client_stack: None,
         }
     }
 
-    /// Returns the zone as seen by the client at `address`, whose networks determine which addresses it gets.
+    /// Returns the zone as seen by the client at `address`, whose stack and networks determine which addresses it gets.
     pub fn for_client(self: Arc<Self>, address: IpAddr) -> Arc<Self> {
         let IpAddr::V4(address) = address.to_canonical() else { return self };
+        if let Some(member) = self.names.as_ref().and_then(|table| table.members.get(&address)) {
+            let networks = member.addresses.iter().map(|own| self.network_of(*own)).collect();
+            return self.with_client(networks, Some(member.stack.clone()));
+        }
         let Some(table) = self.names.as_ref().filter(|names| !names.networks.is_empty()) else { return self };
         // If the client has a DNS name, the client counts as a member of every network in which that name has an address.
         let name = self.reverse.get_or_init(|| reverse_map(table)).get(&address);
@@ -87,6 +94,10 @@ impl Zone {
         if client_networks == [None] {
             return self;
         }
+        self.with_client(client_networks, None)
+    }
+
+    fn with_client(&self, client_networks: Vec<Option<Ipv4Net>>, client_stack: Option<Name>) -> Arc<Self> {
         Arc::new(Self {
             domain: Arc::clone(&self.domain),
             range: self.range,
@@ -94,6 +105,7 @@ impl Zone {
             reverse: Arc::clone(&self.reverse),
             rotations: Arc::clone(&self.rotations),
             client_networks,
+            client_stack,
         })
     }
 
@@ -118,6 +130,9 @@ impl Zone {
     /// Looks up the name or reverse address of a query.
     pub fn find(&self, question: &Question<'_>) -> ZoneLookup<'_> {
         let name = &question.name;
+        if let Some(addresses) = self.find_in_stack(name) {
+            return self.rotate(name, addresses);
+        }
         match name.strip_suffix(&*self.domain).map(|rest| (rest, rest.strip_suffix('.'))) {
             Some(("", _)) => return ZoneLookup::Known(Content::Apex),
             Some((_, Some(below))) => return self.find_relative(below),
@@ -181,8 +196,22 @@ impl Zone {
     fn find_relative(&self, name: &str) -> ZoneLookup<'_> {
         let Some(table) = &self.names else { return ZoneLookup::NotReady };
         // Accept underscores for hyphens, so that a Docker-style name such as `DB_HOST=my_db` resolves too.
-        let plain = || name.contains('_').then(|| table.names.get(&name.replace('_', "-"))).flatten();
-        let Some(addresses) = table.names.get(name).or_else(plain) else { return ZoneLookup::Unknown };
+        let plain = name.contains('_').then(|| name.replace('_', "-"));
+        let spellings = || std::iter::once(name).chain(plain.as_deref());
+        let in_stack = spellings().find_map(|name| self.find_in_stack(name));
+        let found = in_stack.or_else(|| spellings().find_map(|name| table.names.get(name)).map(Vec::as_slice));
+        found.map_or(ZoneLookup::Unknown, |addresses| self.rotate(name, addresses))
+    }
+
+    /// Looks up a name among those of the client's stack. A name without addresses is found too, so that its queries reach neither
+    /// a cluster-wide name nor the upstream resolvers.
+    fn find_in_stack(&self, name: &str) -> Option<&[Ipv4Addr]> {
+        let stack = self.client_stack.as_ref()?;
+        self.names.as_ref()?.stacks.get(stack)?.get(name).map(Vec::as_slice)
+    }
+
+    /// Returns a name's addresses with its next round-robin offset.
+    fn rotate<'a>(&self, name: &str, addresses: &'a [Ipv4Addr]) -> ZoneLookup<'a> {
         let mut hasher = DefaultHasher::new();
         name.hash(&mut hasher);
         let turn = self.rotations[hasher.finish() as usize % ROTATION_COUNTERS].fetch_add(1, Ordering::Relaxed);

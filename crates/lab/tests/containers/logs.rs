@@ -36,7 +36,9 @@ fn a_failed_upgrade_shows_the_last_log_lines() {
     let all = lab.ok(&["logs", "app"]).stdout;
     let mut lines: Vec<&str> = all.lines().collect();
     lines.sort_unstable();
-    assert_eq!(lines, ["app/1 | first", "app/2 | first"]);
+    let (failed, first): (Vec<&str>, Vec<&str>) = lines.into_iter().partition(|line| line.ends_with(" | no such table"));
+    assert_eq!(first, ["app/1 | first", "app/2 | first"]);
+    assert!(!failed.is_empty(), "the log includes the instance of the failed revision: {all}");
 }
 
 #[test]

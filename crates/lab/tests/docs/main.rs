@@ -48,6 +48,7 @@ pages! {
     http: "docs/http.md", Start::Packaged(1, &["haproxy", "nginx"]);
     images: "docs/images.md", Start::Cluster(1);
     jobs: "docs/jobs.md", Start::Cluster(2);
+    logs: "docs/logs.md", Start::Cluster(2);
     monitoring: "docs/monitoring.md", Start::Cluster(1);
     moving: "docs/moving.md", Start::Cluster(3);
     networks: "docs/networks.md", Start::Cluster(2);
@@ -57,6 +58,8 @@ pages! {
     registry: "docs/registry.md", Start::Cluster(1);
     secrets: "docs/secrets.md", Start::Cluster(1);
     servers: "docs/servers.md", Start::Cluster(2);
+    stacks: "docs/stacks.md", Start::Cluster(1);
+    tasks: "docs/tasks.md", Start::Cluster(1);
     system_containers: "docs/system-containers.md", Start::Cluster(1);
     troubleshooting: "docs/troubleshooting.md", Start::Cluster(2);
     upgrade: "docs/upgrade.md", Start::Cluster(2);
@@ -76,8 +79,10 @@ const PROSE: &[&str] = &[
     "docs/install.md",
     "docs/performance.md",
     "docs/reference/commands.md",
+    "docs/reference/compose-keys.md",
     "docs/reference/files.md",
     "docs/reference/flat-commands.md",
+    "docs/reference/stack-files.md",
     "docs/reference/firewall.md",
     "docs/shared-storage.md",
 ];

@@ -118,6 +118,7 @@ impl Consolidation<'_> {
         };
         if let Some(plan) = state.job_plans.get_mut(&spec.name).map(Arc::make_mut) {
             if !plan.homes.iter().all(|home| is_intact(&home.server)) {
+                spec.stopped |= spec.placement.global;
                 let (name, count) = (&spec.name, std::mem::take(&mut spec.count));
                 self.notes
                     .push(format!("job {name} is scaled from {count} to 0, because some of its volumes are renamed or missing"));

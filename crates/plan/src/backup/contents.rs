@@ -14,6 +14,7 @@ use api::{
     },
     cluster::server::Liveness,
     network::request_chain::control_command,
+    object::{ObjectKind, ObjectRef},
     plan::{Owner, Placement, Wanted},
     report::Phase,
     resource::{Backup, Db, Kind, Spec, backup::Hooks},
@@ -54,6 +55,18 @@ pub fn servers(state: &ClusterState, subject: &Subject) -> Result<Vec<Name>> {
         Subject::Volume(name) => all.filter(|server| volumes(state, server).contains(name)).collect(),
     };
     if found.is_empty() { Err(Error::not_found(format!("there is no {subject} on any server"))) } else { Ok(found) }
+}
+
+/// Whether `subject` is a stack's volume or container that has no server yet. A stack creates it together with its backup, whose
+/// first run waits for that server.
+pub fn awaits_server(state: &ClusterState, subject: &Subject) -> bool {
+    let object = match subject {
+        Subject::Volume(name) => ObjectRef::new(ObjectKind::Volume, name),
+        Subject::Container(name) => ObjectRef::new(ObjectKind::Container, name),
+        _ => return false,
+    };
+    let owner = state.metadata.get(&object.path()).and_then(|metadata| metadata.owner.as_ref());
+    owner.is_some_and(|owner| owner.kind == ObjectKind::Stack) && servers(state, subject).is_err()
 }
 
 /// Returns the servers that have volumes of a job. A job without volumes still gets one server, which saves its settings and

@@ -3,7 +3,7 @@
 use super::{consolidate::ServerContents, restored_container};
 use crate::{
     storage::volume::{is_shared, servers_of},
-    workload::template::{effective_revision, template_of},
+    workload::template::{effective_revision, task_status, template_of},
 };
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
@@ -114,7 +114,15 @@ impl Request<'_> {
         let done = plan.into_iter().flat_map(|plan| &plan.completed).filter(|done| done.revision == revision);
         let completed = done.filter(|_| self.copy_name.is_none()).map(|done| done.slot).collect();
         let (template, history, emptied) = (Arc::clone(template), Vec::new(), Vec::new());
-        let spec = self.adapt_spec(JobSpec { template, revision, history, emptied, ..JobSpec::clone(spec) }, &homes);
+        let mut restored = JobSpec { template, revision, history, emptied, ..JobSpec::clone(spec) };
+        restored.set_settings(spec.settings_in_force(revision));
+        // The schedule begins anew, so that it does not make up for the time since the backup.
+        (restored.timetable, restored.failed_settings, restored.paused) = (None, None, false);
+        if task_status(saved, spec).is_some_and(|status| status.failure.is_some()) {
+            warnings.push(format!("task {name} had failed, so it is restored stopped"));
+            restored.stopped = true;
+        }
+        let spec = self.adapt_spec(restored, &homes);
         Ok((RestoredJob { spec, homes, completed }, deliveries, warnings))
     }
 
@@ -210,6 +218,7 @@ impl Request<'_> {
         if let Some(name) = self.copy_name {
             (spec.name, spec.template) = (name.clone(), Arc::new(restored_container::copy_template(&spec.template, name)));
             (spec.count, spec.vip, spec.offers, spec.follow, spec.placement.group) = Default::default();
+            spec.stopped |= spec.placement.global;
         }
         spec
     }

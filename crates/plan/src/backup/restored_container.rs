@@ -31,7 +31,7 @@ pub fn stopped_spec(name: Name, template: PodTemplate, server: &Name, now: Times
 pub fn isolated_template(original: &PodTemplate, backup: &Name, volumes: &BTreeSet<String>, directory: &str) -> PodTemplate {
     let mut copy = original.clone();
     (copy.publish, copy.after, copy.attachments, copy.allow, copy.shared, copy.naming.aliases) = Default::default();
-    (copy.network, copy.stop_grace) = (NetworkMode::None, Span(0));
+    (copy.network, copy.stop_grace, copy.stack) = (NetworkMode::None, Span(0), None);
     copy.labels = [(PROOF_LABEL.to_owned(), backup.to_string())].into();
     for member in &mut copy.containers {
         member.mounts.retain(|mount| volumes.contains(&mount.source));
@@ -59,6 +59,7 @@ pub fn copy_volume_name(container: &Name, volume: &str) -> String {
 pub fn copy_template(original: &PodTemplate, name: &Name) -> PodTemplate {
     let mut copy = original.clone();
     (copy.publish, copy.naming.aliases) = Default::default();
+    copy.stack.iter_mut().for_each(|scope| scope.names.clear());
     copy.attachments.iter_mut().for_each(|own| (own.address, own.aliases) = Default::default());
     let mounts = copy.containers.iter_mut().flat_map(|member| &mut member.mounts);
     mounts.filter(|mount| !mount.source.starts_with('/')).for_each(|mount| mount.source = copy_volume_name(name, &mount.source));

@@ -1,6 +1,7 @@
 //! Diagnostics for users: the explanations of `roost why`, network path checks, and the hops of a request that `roost show`
 //! draws.
 
-pub mod path_check;
+pub(crate) mod job_kinds;
+pub(crate) mod path_check;
 pub mod service_chain;
 pub mod why;

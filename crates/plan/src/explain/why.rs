@@ -19,7 +19,7 @@ use api::{
     ClusterState, Error, Name, Result, Target, Timestamp,
     cluster::server::Liveness,
     plan::{JobPlan, Placement, RolloutState, Wanted},
-    report::{InstanceReport, Phase},
+    report::{InstanceReport, Phase, describe_exit_code},
     spec::{ContainerSpec, JobSpec, StartDependency},
     view::Explanation,
 };
@@ -198,6 +198,7 @@ fn explain_placed(view: &ClusterView<'_>, display: &str, one: &Placement) -> Exp
     };
     let mut facts = vec![format!("placed {} ago: {}", view.now.since(one.placed), one.reason)];
     facts.extend(report.and_then(|report| report.message.clone()));
+    facts.extend(report.and_then(|report| describe_crash(view, report)).map(|crash| format!("it {crash}")));
     facts.extend(report.into_iter().flat_map(|report| report.last_lines.iter().cloned()));
     facts.extend(server_fact(view, server));
     Explanation { answer: format!("{display} {state}"), facts, fix: None }
@@ -205,7 +206,16 @@ fn explain_placed(view: &ClusterView<'_>, display: &str, one: &Placement) -> Exp
 
 fn describe_exit(report: &InstanceReport) -> String {
     let how = if report.phase == Phase::Failed { "failed" } else { "has ended" };
-    report.exit_code.map_or_else(|| how.to_owned(), |code| format!("{how} with exit code {code}"))
+    report.exit_code.map_or_else(|| how.to_owned(), |code| format!("{how} with {}", describe_exit_code(code)))
+}
+
+/// Describes the latest crash of an instance that was or will be restarted in place. For one that stays down, [`describe_exit`]
+/// gives the exit code.
+fn describe_crash(view: &ClusterView<'_>, report: &InstanceReport) -> Option<String> {
+    let crash = report.last_crash.as_ref().filter(|_| !matches!(report.phase, Phase::Exited | Phase::Failed))?;
+    let cause = crash.message.as_ref().filter(|_| crash.message != report.message);
+    let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+    Some(format!("last crashed {} ago with {}{cause}", view.now.since(crash.at), describe_exit_code(crash.exit_code)))
 }
 
 fn describe_phase(report: &InstanceReport) -> &'static str {
@@ -290,6 +300,8 @@ fn explain_job(view: &ClusterView<'_>, spec: &JobSpec) -> Explanation {
         let said = view.report(one).and_then(|report| report.message.as_ref()).map(|message| format!(": {message}"));
         explain_placed(view, &format!("{name}/{}", one.slot), one).answer + &said.unwrap_or_default()
     }));
+    let crash = |one: &Placement| Some(format!("{name}/{} {}", one.slot, describe_crash(view, view.report(one)?)?));
+    facts.extend(plan.placements.iter().filter_map(crash).take(MAX_LISTED_INSTANCES));
     facts.extend(last_failure(&plan));
     let placeless = plan.waiting.iter().find(|waiting| waiting.after.is_none() && !waiting.paused);
     let fix = placeless.and_then(|waiting| placement_failure(view, Job { spec, plan: &plan }, waiting.slot).fix);

@@ -3,7 +3,7 @@
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
     resource::network,
-    workload::workloads,
+    workload::{Workload, workloads},
 };
 use api::{
     ClusterState, Name, Timestamp,
@@ -11,10 +11,10 @@ use api::{
     cluster::server::Liveness,
     plan::{Placement, Wanted},
     resource::{Kind, Webserver},
-    spec::{NetworkMode, PodTemplate},
+    spec::{NetworkMode, PodTemplate, Power, StackScope},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr},
 };
 
@@ -64,6 +64,74 @@ impl Aliases {
     }
 }
 
+/// The addresses that one name of a stack may resolve to.
+#[derive(Default)]
+struct Candidates {
+    ready: BTreeSet<Ipv4Addr>,
+    /// The addresses of instances that are meant to run but are not ready. Programs resolve their own name, or that of a peer,
+    /// before it is healthy, so these are used while no instance is ready.
+    unready: BTreeSet<Ipv4Addr>,
+}
+
+/// Collects the names that the pods of each stack have for each other.
+#[derive(Default)]
+struct StackNames {
+    stacks: BTreeMap<Name, BTreeMap<String, Candidates>>,
+    /// The server of each address in an additional network that a name may resolve to.
+    lease_servers: BTreeMap<Ipv4Addr, Name>,
+}
+
+impl StackNames {
+    /// Adds the names of a workload in a stack. They are listed even if the workload has no instance.
+    fn add_workload(&mut self, view: &ClusterView<'_>, workload: Workload<'_>, current: &StackScope) {
+        self.add(current, "", false, &[]);
+        let ready = routable_by_slot(view, workload.placements());
+        for placement in workload.placements() {
+            let Some(template) = workload.template_of(placement) else { continue };
+            let Some(address) = address(view.state, template, placement) else { continue };
+            let is_ready = ready.get(&placement.slot).is_some_and(|one| one.id == placement.id);
+            if !is_ready && !is_expected(view, workload, placement) {
+                continue;
+            }
+            // An instance that was started before its job joined the stack has no names of its own.
+            let scope = template.stack.as_ref().unwrap_or(current);
+            let own: Vec<Ipv4Addr> = placement.leases.iter().map(|lease| lease.address).chain([address]).collect();
+            self.lease_servers.extend(placement.leases.iter().map(|lease| (lease.address, placement.server.clone())));
+            match workload.vip() {
+                Some(vip) => {
+                    self.add(scope, "", is_ready, if is_ready { std::slice::from_ref(&vip) } else { &own });
+                    self.add(scope, "tasks.", is_ready, &own);
+                }
+                None => self.add(scope, "", is_ready, &own),
+            }
+        }
+    }
+
+    fn add(&mut self, scope: &StackScope, prefix: &str, is_ready: bool, addresses: &[Ipv4Addr]) {
+        let names = self.stacks.entry(scope.name.clone()).or_default();
+        for name in &scope.names {
+            let Candidates { ready, unready } = names.entry(format!("{prefix}{}", name.to_ascii_lowercase())).or_default();
+            let candidates = if is_ready { ready } else { unready };
+            candidates.extend(addresses);
+        }
+    }
+
+    fn resolve(&self) -> BTreeMap<Name, BTreeMap<String, Vec<Ipv4Addr>>> {
+        let choose = |(name, Candidates { ready, unready }): (&String, &Candidates)| -> (String, Vec<Ipv4Addr>) {
+            (name.clone(), if ready.is_empty() { unready } else { ready }.iter().copied().collect())
+        };
+        self.stacks.iter().map(|(stack, names)| (stack.clone(), names.iter().map(choose).collect())).collect()
+    }
+}
+
+/// Whether an instance is meant to run on a server that can run it, and has not completed.
+fn is_expected(view: &ClusterView<'_>, workload: Workload<'_>, placement: &Placement) -> bool {
+    placement.wanted == Wanted::Run
+        && workload.lifecycle().power != Power::Off
+        && !workload.is_predecessor(placement)
+        && !matches!(view.observe(placement), ObservedState::NoServer | ObservedState::Lost | ObservedState::Completed)
+}
+
 /// Builds the DNS name table, with names relative to the cluster's domain. A job or container without a ready instance has no
 /// entry.
 ///
@@ -72,7 +140,11 @@ impl Aliases {
 pub fn name_table(state: &ClusterState) -> NameTable {
     let view = ClusterView::new(state, Timestamp::default());
     let (mut names, mut aliases, mut lease_servers) = (BTreeMap::new(), Aliases::default(), BTreeMap::new());
+    let mut stacks = StackNames::default();
     for workload in workloads(state) {
+        if let Some(scope) = &workload.template().stack {
+            stacks.add_workload(&view, workload, scope);
+        }
         let mut addresses = Vec::new();
         for placement in routable_by_slot(&view, workload.placements()).into_values() {
             let Some(template) = workload.template_of(placement) else { continue };
@@ -97,6 +169,7 @@ pub fn name_table(state: &ClusterState) -> NameTable {
         names.insert(name, vip.map_or(addresses, |vip| vec![vip]));
     }
     aliases.merge_into(state, &mut names);
+    lease_servers.append(&mut stacks.lease_servers);
     NameTable {
         names,
         hosts: host_names(&view),
@@ -106,6 +179,8 @@ pub fn name_table(state: &ClusterState) -> NameTable {
         ipv6: network::ipv6_prefixes(state),
         lease_servers,
         withheld: Default::default(),
+        stacks: stacks.resolve(),
+        members: Default::default(),
     }
 }
 

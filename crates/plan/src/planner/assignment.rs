@@ -97,6 +97,8 @@ struct Pod<'a> {
     template: &'a Arc<PodTemplate>,
     orders: Lifecycle,
     keeps_files: bool,
+    once: bool,
+    run_of: Option<&'a Name>,
     withdrawn: Option<bool>,
     checks: &'a BTreeMap<Name, HealthCheck>,
 }
@@ -120,6 +122,8 @@ fn pods(state: &ClusterState) -> impl Iterator<Item = Pod<'_>> {
                 template,
                 orders: workload.lifecycle(),
                 keeps_files,
+                once: workload.runs_once(placement),
+                run_of: workload.run_of(),
                 withdrawn,
                 checks,
             })
@@ -140,6 +144,8 @@ fn parked_pods(state: &ClusterState) -> impl Iterator<Item = Pod<'_>> {
             template: &spec.template,
             orders,
             keeps_files: false,
+            once: false,
+            run_of: None,
             withdrawn: None,
             checks: &spec.offers.checks,
         })
@@ -188,6 +194,8 @@ impl AssignmentBuilder {
             grace: pod.orders.grace,
             checks: pod.checks.clone(),
             keeps_files: pod.keeps_files,
+            once: pod.once,
+            run_of: pod.run_of.cloned(),
             withdrawn: pod.withdrawn,
         };
         self.pods.insert(pod.placement.id, assigned);

@@ -158,17 +158,44 @@ fn check_job(state: &ClusterState, spec: &JobSpec, plan: &JobPlan, out: &mut Vec
         out.extend(check_slot(state, spec, *slot, ones));
     }
     let newest: Vec<&Placement> = slots.values().filter_map(|ones| ones.iter().max_by_key(|one| one.id).copied()).collect();
-    for one in newest.iter().filter(|one| is_on_stable_server(state, one)) {
+    // A task's instance finishes its work where it began.
+    for one in newest.iter().filter(|one| is_on_stable_server(state, one) && spec.task.is_none()) {
         if let Some(server) = state.servers.get(&one.server) {
             check_placement_rules(spec, one, server, out);
         }
     }
     check_per_server_limit(spec, &slots, out);
+    check_task(spec, plan, out);
+    if let Some(hold) = plan.hold.as_ref().filter(|hold| hold.revision == spec.revision) {
+        let early = slots.values().flatten().filter(|one| one.revision == hold.revision && one.placed >= spec.revised());
+        out.extend(early.map(|one| format!("{name}/{} runs revision {}, whose rollout is held", one.slot, hold.revision)));
+    }
+}
+
+/// Reports a task that runs a slot twice or two revisions at once, or that exceeds its parallelism.
+fn check_task(spec: &JobSpec, plan: &JobPlan, out: &mut Vec<String>) {
+    let Some(rules) = spec.task.as_ref().filter(|_| plan.hold.is_none()) else { return };
+    let is_done = |one: &Placement| plan.completed.iter().any(|done| (done.slot, done.revision) == (one.slot, one.revision));
+    let working: Vec<&Placement> = plan.placements.iter().filter(|one| one.wanted == Wanted::Run && !is_done(one)).collect();
+    let slots: BTreeSet<u32> = working.iter().map(|one| one.slot).collect();
+    if slots.len() < working.len() || working.iter().any(|one| one.revision != spec.revision) {
+        out.push(format!("task {} runs a slot twice, or an old revision", spec.name));
+    }
+    if let Some(most) = rules.parallelism.filter(|most| working.len() > *most as usize) {
+        out.push(format!("task {} runs {} instances: at most {most} may run at once", spec.name, working.len()));
+    }
 }
 
 fn check_slot(state: &ClusterState, spec: &JobSpec, slot: u32, ones: &[&Placement]) -> Vec<String> {
     let (name, mut out) = (&spec.name, Vec::new());
-    if slot == 0 || slot > spec.count {
+    if spec.stopped || spec.schedule.is_some() {
+        out.push(format!("{name}/{slot} shall run, and job {name} is stopped or only starts runs"));
+    }
+    let is_at_home = |one: &&Placement| state.servers.get(&one.server).is_some_and(|server| u32::from(server.number) == slot);
+    if spec.placement.global && spec.revision == 1 && !ones.iter().all(is_at_home) {
+        out.push(format!("{name}/{slot} of a global job is not on the server with that number"));
+    }
+    if slot == 0 || slot > spec.count && !spec.placement.global {
         out.push(format!("{name}/{slot} shall run, and job {name} asks for {}", spec.count));
     }
     if ones.len() > 2 {

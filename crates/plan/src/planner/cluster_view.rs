@@ -69,17 +69,17 @@ fn server_views(state: &ClusterState) -> Vec<ServerView<'_>> {
     servers
 }
 
-/// Returns the instances of jobs that run to completion, which are those with the restart policy `on-failure`. The policy `no`
-/// does not count: a job created from a container usually inherits it, and must still keep running.
+/// Returns the instances of jobs that run to completion, which are tasks and those with the restart policy `on-failure`. The
+/// policy `no` alone does not count: a job created from a container usually inherits it, and must still keep running.
 fn run_to_completion_instances(state: &ClusterState) -> HashSet<InstanceId> {
     let ends = |template: &PodTemplate| template.containers.first().is_some_and(|main| main.restart == Restart::OnFailure);
-    let may_end = |spec: &JobSpec| ends(&spec.template) || spec.history.iter().any(|past| ends(&past.template));
+    let ends_at =
+        |spec: &JobSpec, revision: u32| spec.is_task_at(revision) || template_of(spec, revision).is_some_and(|own| ends(own));
+    let may_end = |spec: &JobSpec| ends_at(spec, spec.revision) || spec.history.iter().any(|past| ends_at(spec, past.revision));
     let plans = state.job_plans.iter().filter_map(|(job, plan)| Some((state.jobs.get(job)?, plan)));
     let ones =
         plans.filter(|(spec, _)| may_end(spec)).flat_map(|(spec, plan)| plan.placements.iter().map(move |one| (spec, one)));
-    ones.filter(|(spec, one)| template_of(spec, one.revision).is_some_and(|template| ends(template)))
-        .map(|(_, one)| one.id)
-        .collect()
+    ones.filter(|(spec, one)| ends_at(spec, one.revision)).map(|(_, one)| one.id).collect()
 }
 
 impl<'a> ClusterView<'a> {

@@ -85,7 +85,9 @@ pub(crate) fn summary(lines: &[String]) -> String {
 fn rejections<'v>(view: SchedulingContext<'v, '_>, slot: &Slot) -> Vec<Rejection<'v>> {
     let mut counts: Vec<Rejection<'_>> = Vec::new();
     for server in 0..view.fleet.hosts.len() {
-        let Err(reason) = fit(view, server, slot) else { continue };
+        // A slot of a global job belongs to one server, so the others say nothing about it.
+        let is_relevant = !view.request.rules.global || slot.homes.contains(&server);
+        let Some(reason) = fit(view, server, slot).err().filter(|_| is_relevant) else { continue };
         match counts.iter_mut().find(|count| count.reason == reason) {
             Some(count) => count.servers.push(server),
             None => counts.push(Rejection { reason, servers: vec![server] }),

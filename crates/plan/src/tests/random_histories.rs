@@ -30,6 +30,8 @@ fn events() -> impl Strategy<Value = Vec<String>> {
         3 => server.clone().prop_map(|server| format!("back s{server}")),
         2 => server.clone().prop_map(|server| format!("drain s{server}")),
         2 => server.prop_map(|server| format!("undrain s{server}")),
+        1 => job.clone().prop_map(|job| format!("stop {job}")),
+        2 => job.clone().prop_map(|job| format!("start {job}")),
         1 => job.prop_map(|job| format!("deljob {job}")),
         1 => Just("container c1 memory=1G".to_owned()),
         1 => Just("rm c1".to_owned()),
@@ -50,6 +52,8 @@ fn initial_cluster() -> impl Strategy<Value = String> {
         "avoid=c",
         "monitor=3s",
         "restart=on-failure",
+        "global=yes",
+        "retries=1000 together=2",
     ];
     let rules = prop::sample::select(
         [rules, vec!["per=1 monitor=2s", "parallel=2 monitor=5s", "volume=data", "volume=data per=1 monitor=2s"]].concat(),
@@ -72,7 +76,7 @@ fn initial_cluster() -> impl Strategy<Value = String> {
 fn is_applicable(world: &World, event: &str) -> bool {
     let words: Vec<&str> = event.split_whitespace().collect();
     match words[0] {
-        "scale" | "upgrade" => world.state.jobs.contains_key(words[1]),
+        "scale" | "upgrade" | "stop" | "start" => world.state.jobs.contains_key(words[1]),
         "fail" | "sick" | "done" => {
             let (job, slot) = words[1].split_once('/').unwrap();
             let runs = |plan: &api::plan::JobPlan| {
@@ -122,18 +126,25 @@ fn has_capacity_for(world: &World, server: &Name, job: &JobSpec) -> bool {
 /// Checks that every slot of every job is ready, completed, or waiting because no server can run it.
 fn check_converged(world: &World) -> Result<(), String> {
     for (name, job) in &world.state.jobs {
+        let count = crate::workload::slots::Slots::of(&world.state, job).count();
         let Some(plan) = world.state.job_plans.get(name) else {
-            return if job.count == 0 { Ok(()) } else { Err(format!("{name} has no plan")) };
+            return if count == 0 { Ok(()) } else { Err(format!("{name} has no plan")) };
         };
         let hopeless = plan.placements.iter().any(|one| !world.state.is_ready(one));
         let revision = crate::effective_revision(job, Some(plan));
         let done = plan.completed.iter().filter(|done| done.revision == revision).count();
-        if world.ready_count(name.as_str()) + plan.waiting.len() + done < job.count as usize && !hopeless {
+        let at_once = job.task.as_ref().and_then(|task| task.parallelism).map_or(usize::MAX, |most| most as usize);
+        if world.ready_count(name.as_str()) + plan.waiting.len() < (count as usize).saturating_sub(done).min(at_once) && !hopeless
+        {
             return Err(format!("{name}: slots are neither ready nor waiting"));
         }
         let group = job.placement.group.is_some();
+        let is_awaited = |server: &Name| {
+            let number = u32::from(world.state.servers[server].number);
+            plan.waiting.iter().any(|waiting| !job.placement.global || waiting.slot == number)
+        };
         if let Some(server) =
-            world.state.servers.keys().find(|server| !plan.waiting.is_empty() && !group && has_capacity_for(world, server, job))
+            world.state.servers.keys().find(|server| is_awaited(server) && !group && has_capacity_for(world, server, job))
         {
             return Err(format!("{name} waits, and {server} would take it"));
         }

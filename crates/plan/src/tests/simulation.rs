@@ -128,7 +128,13 @@ impl<'a> Options<'a> {
         let naming = DnsOptions { aliases: self.list("alias").into_iter().map(name).collect(), ..DnsOptions::default() };
         let publish = self.list("port").into_iter().map(port).collect();
         let attachments = self.list("in").into_iter().map(attachment).collect();
-        PodTemplate { publish, network, attachments, naming, ..PodTemplate::new(container) }
+        let dependency = |text: &str| {
+            let (other, is) = text.split_once(':').unwrap_or((text, "healthy"));
+            StartDependency { name: name(other), is: serde_json::from_value(is.into()).unwrap() }
+        };
+        let after = self.list("after").into_iter().map(dependency).collect();
+        let stack = self.get("stack").map(|stack| StackScope { name: name(stack), names: Vec::new() });
+        PodTemplate { publish, network, attachments, naming, after, stack, ..PodTemplate::new(container) }
     }
 
     fn rules(&self) -> PlacementRules {
@@ -144,6 +150,7 @@ impl<'a> Options<'a> {
             require: self.list("require").into_iter().map(pair).collect(),
             avoid: self.list("avoid").into_iter().map(name).collect(),
             servers: self.list("on").into_iter().map(name).collect(),
+            global: self.get("global").is_some(),
         }
     }
 }
@@ -166,6 +173,12 @@ impl World {
             "container" => self.container(words[0], &options),
             "scale" => self.change(words[0], |job| job.count = words[1].parse().unwrap()),
             "group" => self.change(words[0], |job| job.placement.group = Some(name(words[1]))),
+            "stop" | "start" => self.change(words[0], |job| job.stopped = verb == "stop"),
+            "pause" | "resume" => self.change(words[0], |job| job.paused = verb == "pause"),
+            "restore" => {
+                let (now, revision) = (self.now, words[1].parse().unwrap());
+                self.change(words[0], |job| job.revise(revision, Arc::clone(&job.past(revision).unwrap().template), false, now));
+            }
             "upgrade" => self.upgrade(words[0], options.template()),
             "empty" => {
                 let (now, (job, slot)) = (self.now, words[0].split_once('/').unwrap());
@@ -233,23 +246,21 @@ impl World {
     }
 
     fn job(&mut self, words: &[&str], options: &Options<'_>) {
+        let task = options.number("retries").map(|retries| TaskRules {
+            retries,
+            deadline: options.get("deadline").map(|text| text.parse().unwrap()),
+            parallelism: options.number("together"),
+        });
         let spec = JobSpec {
-            name: name(words[0]),
             count: words[1].parse().unwrap(),
-            template: Arc::new(options.template()),
-            revision: 1,
-            history: Vec::new(),
+            task,
             placement: options.rules(),
             update: UpdateRules {
                 interval: options.get("interval").map_or(Span(0), |text| text.parse().unwrap()),
                 parallel: options.number("parallel"),
                 monitor: Some(options.get("monitor").map_or(Span(0), |text| text.parse().unwrap())),
             },
-            follow: None,
-            emptied: Vec::new(),
-            vip: None,
-            offers: Default::default(),
-            created: self.now,
+            ..JobSpec::new(name(words[0]), options.template(), self.now)
         };
         self.state.jobs.insert(spec.name.clone(), Arc::new(spec));
     }
@@ -308,17 +319,10 @@ impl World {
     fn upgrade(&mut self, job: &str, template: PodTemplate) {
         let until = self.now;
         self.change(job, |spec| {
-            spec.history.push(JobRevision {
-                revision: spec.revision,
-                template: Arc::clone(&spec.template),
-                until,
-                failed: false,
-            });
+            spec.revise(spec.next_revision(), Arc::new(template), false, until);
             if spec.history.len() > JobSpec::HISTORY_MAX {
                 spec.history.remove(0);
             }
-            spec.revision += 1;
-            spec.template = Arc::new(template);
         });
     }
 
@@ -372,7 +376,9 @@ impl World {
         let proposal = propose(&self.state, self.now, 0);
         let next = apply(&self.state, &proposal);
         let again = propose(&next, self.now, 0);
-        if !again.is_empty() {
+        let has_dependencies = |job: &Name| next.jobs.get(job).is_some_and(|spec| !spec.template.after.is_empty());
+        let is_released = again.containers.is_empty() && again.jobs.iter().all(|(job, _)| has_dependencies(job));
+        if !is_released || !again.remove_containers.is_empty() {
             let then = show(&apply(&next, &again));
             panic!("planning the result again changes it: {:?}\n{}---\n{}---\n{then}", again.notes, self.show(), show(&next));
         }
@@ -489,6 +495,8 @@ impl World {
             last_failure: None,
             homes: Vec::new(),
             completed: Vec::new(),
+            task: None,
+            hold: None,
         };
         self.state.job_plans.get(job).map_or(&NONE, AsRef::as_ref)
     }
@@ -560,6 +568,7 @@ pub fn report(phase: Phase, health: Health) -> InstanceReport {
         checks: BTreeMap::new(),
         started_with: BTreeMap::new(),
         undelivered: false,
+        last_crash: None,
     }
 }
 

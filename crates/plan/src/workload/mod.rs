@@ -2,15 +2,19 @@
 //! derived from them in the same way.
 
 pub(crate) mod container;
+pub mod cron;
 pub mod follow_tag;
 pub(crate) mod job;
 pub(crate) mod projected_files;
 pub(crate) mod rolling_restart;
+pub mod runs;
+pub(crate) mod slots;
 pub(crate) mod start_order;
 pub(crate) mod template;
+pub mod timetable;
 pub(crate) mod withdrawal;
 
-use crate::workload::template::template_of;
+use crate::workload::{slots::Slots, template::template_of};
 use api::{
     ClusterState, Name, Span,
     plan::{ContainerPlan, JobPlan, Owner, Placement},
@@ -92,18 +96,18 @@ impl<'a> Workload<'a> {
     }
 
     /// Returns the desired number of instances.
-    pub fn count(self) -> u32 {
+    pub fn count(self, state: &ClusterState) -> u32 {
         match self.kind {
             WorkloadKind::Container(..) => 1,
-            WorkloadKind::Job(spec, _) => spec.count,
+            WorkloadKind::Job(spec, _) => Slots::of(state, spec).count(),
         }
     }
 
     /// Returns the number of instances that may be restarted at the same time.
-    pub fn batch_size(self) -> u32 {
+    pub fn batch_size(self, state: &ClusterState) -> u32 {
         match self.kind {
             WorkloadKind::Container(..) => 1,
-            WorkloadKind::Job(spec, _) => spec.update.batch_size(spec.count),
+            WorkloadKind::Job(spec, _) => spec.update.batch_size(self.count(state)),
         }
     }
 
@@ -134,6 +138,19 @@ impl<'a> Workload<'a> {
         match self.kind {
             WorkloadKind::Container(spec, _) => Lifecycle { power: spec.power, restarts: spec.restarts, grace: spec.grace },
             WorkloadKind::Job(..) => Lifecycle { power: Power::On, restarts: 0, grace: None },
+        }
+    }
+
+    /// Whether the instance belongs to a task, so that its program must not be started a second time.
+    pub fn runs_once(self, placement: &Placement) -> bool {
+        matches!(self.kind, WorkloadKind::Job(spec, _) if spec.is_task_at(placement.revision))
+    }
+
+    /// Returns the job that this workload is a run of.
+    pub fn run_of(self) -> Option<&'a Name> {
+        match self.kind {
+            WorkloadKind::Container(..) => None,
+            WorkloadKind::Job(spec, _) => spec.run.as_ref().map(|run| &run.job),
         }
     }
 

@@ -1,8 +1,17 @@
 //! Restarts a job's instances in batches when their projected files change, so that the job stays available.
 
 use crate::workload::{Workload, projected_files};
-use api::{ClusterState, InstanceId, cluster::server::Liveness, plan::Wanted, report::InstanceReport};
+use api::{ClusterState, InstanceId, cluster::server::Liveness, plan::Wanted, report::InstanceReport, spec::JobSpec};
 use std::collections::BTreeSet;
+
+/// Whether a ready instance of a job has yet to restart for a changed config or secret.
+pub fn awaits_restart(state: &ClusterState, spec: &JobSpec) -> bool {
+    let Some(plan) = state.job_plans.get(&spec.name) else { return false };
+    let now = projected_files::contents(state, [&spec.template].into_iter());
+    let alive = plan.placements.iter().filter(|one| one.wanted == Wanted::Run && state.liveness(&one.server) == Liveness::Alive);
+    let ready = alive.filter_map(|one| state.report_of(one)).filter(|report| report.is_ready());
+    ready.flat_map(|report| &report.started_with).any(|(key, had)| now.get(key).is_some_and(|now| now.version != *had))
+}
 
 /// Returns the instances that must keep running with their old config files and secrets for now. Instances restart in batches of
 /// the same size as in an upgrade.
@@ -20,7 +29,7 @@ pub(crate) fn deferred_restarts(state: &ClusterState, workload: Workload<'_>) ->
         report.started_with.iter().any(|(key, had)| now.get(key).is_some_and(|now| now.version != *had))
     };
     let well = reports().filter(|(_, report)| report.is_ready() || report.has_completed()).count();
-    let busy = (workload.count() as usize).saturating_sub(well);
+    let busy = (workload.count(state) as usize).saturating_sub(well);
     let stale: BTreeSet<_> = reports().filter(|(_, report)| report.is_ready() && is_stale(report)).map(|(id, _)| id).collect();
-    stale.into_iter().skip((workload.batch_size() as usize).saturating_sub(busy)).collect()
+    stale.into_iter().skip((workload.batch_size(state) as usize).saturating_sub(busy)).collect()
 }

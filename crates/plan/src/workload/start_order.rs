@@ -3,13 +3,16 @@
 
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
-    workload::template::{effective_revision, is_completed},
+    workload::{
+        slots::Slots,
+        template::{effective_revision, is_completed, is_rollout_finished, task_status},
+    },
 };
 use api::{
     ClusterState, Name,
     plan::{JobPlan, Placement, Wanted},
     report::{InstanceReport, Phase},
-    spec::{Condition, JobSpec, PodTemplate, StartDependency},
+    spec::{Condition, JobSpec, PodTemplate, Restart, StartDependency},
 };
 use std::collections::BTreeSet;
 
@@ -18,24 +21,94 @@ pub(crate) fn unmet_dependency<'t>(view: &ClusterView<'_>, template: &'t PodTemp
     template.after.iter().find(|after| !is_met(view, after))
 }
 
+/// Returns the first dependency that the newest revision of a job in a stack must still wait for. A job among them must have
+/// finished its own rollout too.
+pub(crate) fn awaited_by_revision<'s>(view: &ClusterView<'_>, spec: &'s JobSpec) -> Option<&'s StartDependency> {
+    spec.template.stack.as_ref()?;
+    let is_pending =
+        |after: &StartDependency| is_upgrading(view.state, after) || failed_together(view.state, spec, after).is_some();
+    spec.template.after.iter().find(|after| is_pending(after) || !is_met(view, after))
+}
+
+/// Returns a deleted job that still has an instance on data which this template of a stack mounts. That is the case after a
+/// service was renamed, and two copies of a database must not work on the same files.
+pub(crate) fn stopping_predecessor(view: &ClusterView<'_>, template: &PodTemplate) -> Option<Name> {
+    template.stack.as_ref()?;
+    let state = view.state;
+    let is_stopping = |name: &Name| {
+        let plan = state.job_plans.get(name).filter(|_| !state.jobs.contains_key(name));
+        plan.is_some_and(|plan| plan.placements.iter().any(|one| !view.is_gone(one, Wanted::Stop)))
+    };
+    template.containers.iter().flat_map(|container| &container.mounts).find_map(|mount| {
+        let users = state.deleted_jobs.iter().filter(|(_, record)| record.sources.contains(mount.source.as_str()));
+        users.map(|(name, _)| name).find(|name| is_stopping(name)).cloned()
+    })
+}
+
+fn is_upgrading(state: &ClusterState, after: &StartDependency) -> bool {
+    state.jobs.get(&after.name).zip(state.job_plans.get(&after.name)).is_some_and(|(spec, plan)| !is_rollout_finished(spec, plan))
+}
+
+/// Returns the failure of a dependency whose upgrade was rolled back, if it got that revision in the same commit as `dependant`.
+/// An upgrade that failed at another time says nothing about the dependant's revision.
+fn failed_together<'s>(state: &'s ClusterState, dependant: &JobSpec, after: &StartDependency) -> Option<&'s str> {
+    let (spec, plan) = (state.jobs.get(&after.name)?, state.job_plans.get(&after.name)?);
+    let is_back = is_rollout_finished(spec, plan) && effective_revision(spec, Some(plan)) != spec.revision;
+    plan.rollout.as_ref().filter(|_| is_back && spec.revised() == dependant.revised())?.message.as_deref()
+}
+
 /// Explains why an instance is waiting for this dependency.
 pub(crate) fn waiting_reason(view: &ClusterView<'_>, after: &StartDependency) -> String {
     let name = &after.name;
-    let known = view.state.containers.contains_key(name) || view.state.jobs.contains_key(name);
-    if let Some(report) = failed_dependency(view.state, after) {
-        let how = report.exit_code.map_or_else(|| "failed".to_owned(), |code| format!("has ended with exit code {code}"));
-        return format!("it comes after {name}, which {how}");
+    match dead_end(view.state, after) {
+        Some(why) => format!("it comes after {name}, which {}", why.lines().next().unwrap_or_default()),
+        None if !exists(view.state, name) => format!("it comes after {name}, which is not there"),
+        None if is_met(view, after) => format!("it comes after {name}, whose upgrade has not succeeded yet"),
+        None => after.reason("it"),
     }
-    if known { after.reason("it") } else { format!("it comes after {name}, which is not there") }
 }
 
-/// Whether the template depends on a container that has ended without meeting its condition, so that waiting will not help.
+fn exists(state: &ClusterState, name: &Name) -> bool {
+    state.containers.contains_key(name) || state.jobs.contains_key(name)
+}
+
+/// Whether the template has a dependency that will not meet its condition by itself, so that waiting will not help.
 pub fn is_stuck(state: &ClusterState, template: &PodTemplate) -> bool {
-    template.after.iter().any(|after| failed_dependency(state, after).is_some())
+    template.after.iter().any(|after| dead_end(state, after).is_some())
 }
 
-/// Returns the report of a dependency that has ended without meeting its condition and will not be restarted. Only containers are
-/// considered, because a job replaces instances that end.
+/// Explains why waiting for its dependencies will not help a job: a sentence, and then the dependency's last lines. The result is
+/// empty if waiting may help.
+pub fn stuck_reasons(state: &ClusterState, spec: &JobSpec) -> Vec<String> {
+    let explain = |after: &StartDependency| {
+        let in_stack = || match failed_together(state, spec, after) {
+            Some(failure) => Some(format!("was rolled back: {failure}")),
+            None => (!exists(state, &after.name)).then(|| "is not there".to_owned()),
+        };
+        let why = dead_end(state, after).or_else(|| spec.template.stack.as_ref().and_then(|_| in_stack()))?;
+        Some(format!("it comes after {}, which {why}", after.name))
+    };
+    spec.template.after.iter().find_map(explain).iter().flat_map(|text| text.lines()).map(str::to_owned).collect()
+}
+
+/// Says what keeps a dependency from ever meeting its condition, such as `is stopped`. A failure's last lines follow.
+fn dead_end(state: &ClusterState, after: &StartDependency) -> Option<String> {
+    if state.containers.contains_key(&after.name) {
+        let code = failed_dependency(state, after)?.exit_code;
+        return Some(code.map_or_else(|| "failed".to_owned(), |code| format!("has ended with exit code {code}")));
+    }
+    let spec = state.jobs.get(&after.name)?;
+    let can_complete = spec.is_task() || spec.template.containers.first().is_some_and(|main| main.restart == Restart::OnFailure);
+    match task_status(state, spec).map(|status| (&status.failure, status.ended)) {
+        Some((Some(failure), _)) => Some(format!("has failed: {failure}")),
+        _ if spec.schedule.is_some() => Some("runs on a schedule, and has no instances of its own".to_owned()),
+        Some((None, Some(_))) => None,
+        _ if spec.stopped => Some("is stopped".to_owned()),
+        _ => (after.is == Condition::Completed && !can_complete).then(|| "is not a task, and so never completes".to_owned()),
+    }
+}
+
+/// Returns the report of a dependency that has ended without meeting its condition and will not be restarted.
 fn failed_dependency<'s>(state: &'s ClusterState, after: &StartDependency) -> Option<&'s InstanceReport> {
     let spec = state.containers.get(&after.name)?;
     let placement = state.container_plans.get(&after.name)?.placement.as_ref().filter(|one| one.belongs_to(spec.created))?;
@@ -54,6 +127,10 @@ pub fn dependency_cycle(state: &ClusterState, name: &Name, template: &PodTemplat
         let job = state.jobs.get(name).map(|spec| &spec.template);
         job.or_else(|| state.containers.get(name).map(|spec| &spec.template))
     };
+    if template.after.iter().all(|after| after.name != *name) && (template.after.is_empty() || dependants(state, name).is_empty())
+    {
+        return None;
+    }
     // Depth-first search. Each stack entry is the path of dependencies that reached it.
     let mut open: Vec<Vec<&Name>> = template.after.iter().map(|after| vec![&after.name]).collect();
     let mut seen = BTreeSet::new();
@@ -84,15 +161,17 @@ fn is_met(view: &ClusterView<'_>, after: &StartDependency) -> bool {
         let placement = state.container_plans.get(name).and_then(|plan| plan.placement.as_ref());
         return placement.is_some_and(|one| one.belongs_to(spec.created) && meets_condition(view, one, after.is));
     }
-    state.jobs.get(name).is_some_and(|spec| all_slots_meet(view, spec, after.is))
+    state.jobs.get(name).is_some_and(|spec| dead_end(state, after).is_none() && all_slots_meet(view, spec, after.is))
 }
 
 fn all_slots_meet(view: &ClusterView<'_>, spec: &JobSpec, condition: Condition) -> bool {
     let none = JobPlan::default();
     let plan = view.state.job_plans.get(&spec.name).map_or(&none, |plan| plan.as_ref());
     let revision = effective_revision(spec, Some(plan));
-    (1..=spec.count).all(|slot| {
-        let own = plan.placements.iter().filter(|one| one.slot == slot && one.belongs_to(spec.created));
+    // An older revision still serves during an upgrade, but its work is not that of the new one.
+    let counts = |one: &Placement| one.revision == revision || (condition != Condition::Completed && !spec.is_task());
+    Slots::of(view.state, spec).iter().all(|slot| {
+        let own = plan.placements.iter().filter(|one| one.slot == slot && one.belongs_to(spec.created) && counts(one));
         is_completed(plan, slot, revision) || own.into_iter().any(|one| meets_condition(view, one, condition))
     })
 }

@@ -1,8 +1,9 @@
 //! Looks up the pod template of a job's revision, and computes the digest by which assignments refer to a template.
 
 use api::{
-    plan::{JobPlan, RolloutState},
-    spec::{JobSpec, PodTemplate},
+    ClusterState,
+    plan::{JobPlan, RolloutState, TaskStatus},
+    spec::{JobDefinition, JobSpec, PodTemplate},
 };
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -40,4 +41,41 @@ pub fn template_of(spec: &JobSpec, revision: u32) -> Option<&Arc<PodTemplate>> {
 /// Whether the slot has run to completion with this revision.
 pub(crate) fn is_completed(plan: &JobPlan, slot: u32, revision: u32) -> bool {
     plan.completed.iter().any(|done| (done.slot, done.revision) == (slot, revision))
+}
+
+/// Returns the settings that a job has in force, without those of an upgrade that the planner has rolled back.
+pub fn effective_definition(state: &ClusterState, spec: &JobSpec) -> JobDefinition {
+    spec.definition_in_force(effective_revision(spec, state.job_plans.get(&spec.name).map(AsRef::as_ref)))
+}
+
+/// Returns the job with the settings of the revision that the planner has gone back to. Returns `None` if the job was not rolled
+/// back, or has those settings already.
+pub fn with_restored_settings(state: &ClusterState, spec: &JobSpec) -> Option<JobSpec> {
+    let active = effective_revision(spec, state.job_plans.get(&spec.name).map(AsRef::as_ref));
+    let mut settings = spec.past(active).filter(|_| spec.failed_settings.is_none())?.settings.clone()?;
+    let address = settings.vip.as_ref().and_then(|vip| vip.address);
+    let has_address = |other: &JobSpec| other.name != spec.name && other.vip.as_ref().is_some_and(|vip| vip.address == address);
+    // Another job may have taken the address since the upgrade released it.
+    if address.is_some() && state.jobs.values().any(|other| has_address(other)) {
+        settings.vip.clone_from(&spec.vip);
+    }
+    let mut restored = JobSpec { failed_settings: Some(spec.settings()), ..spec.clone() };
+    restored.set_settings(settings);
+    Some(restored)
+}
+
+/// Returns the state of a job's newest revision, if it is a task that the planner has begun.
+pub fn task_status<'a>(state: &'a ClusterState, spec: &JobSpec) -> Option<&'a TaskStatus> {
+    state.job_plans.get(&spec.name)?.task.as_ref().filter(|status| status.revision == spec.revision && spec.is_task())
+}
+
+/// Whether the job has no upgrade pending or in progress.
+pub(crate) fn is_rollout_finished(spec: &JobSpec, plan: &JobPlan) -> bool {
+    match &plan.rollout {
+        None => spec.revision == 1,
+        Some(rollout) => {
+            let ended = matches!(rollout.state, RolloutState::Done | RolloutState::RolledBack);
+            ended && rollout.to == spec.revision && rollout.started >= spec.created
+        }
+    }
 }

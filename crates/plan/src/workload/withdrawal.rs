@@ -54,7 +54,7 @@ pub fn withdrawals(state: &ClusterState, known: &BTreeSet<InstanceId>) -> Vec<Wi
         let stops_first = |old: &&Placement| {
             let has_data = plan.homes.iter().any(|home| home.slot == old.slot);
             has_data
-                && old.slot <= spec.count
+                && (old.slot <= spec.count || spec.placement.global)
                 && !plan.placements.iter().any(|one| one.slot == old.slot && one.wanted == Wanted::Run)
         };
         let others_serve = plan.placements.iter().any(|one| one.wanted == Wanted::Run && state.is_ready(one));

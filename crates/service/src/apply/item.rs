@@ -73,18 +73,6 @@ impl Item {
         Ok(Self { object, spec, patch })
     }
 
-    /// Returns the item's position among the kinds, where a kind can use only those before it.
-    const fn rank(&self) -> u8 {
-        let ItemSpec::Resource(id, _) = &self.spec else { return 3 };
-        match id.kind {
-            Kind::Config | Kind::Secret | Kind::Network => 0,
-            Kind::Rule | Kind::Pool | Kind::Share => 1,
-            Kind::Db | Kind::Endpoint => 2,
-            Kind::Lb | Kind::Webserver | Kind::Vip => 4,
-            Kind::Backup | Kind::Webhook => 5,
-        }
-    }
-
     /// Whether this item can be admitted only once `other` exists, whatever their ranks are.
     fn needs(&self, other: &Self) -> bool {
         let is_workload = match other.object.kind {
@@ -101,6 +89,18 @@ impl Item {
             }
         };
         is_workload && is_named && other.object != self.object
+    }
+}
+
+/// Returns a kind's position among the kinds, where a kind can use only those before it.
+pub(crate) const fn rank(kind: ObjectKind) -> u8 {
+    match kind {
+        ObjectKind::Volume | ObjectKind::Other(Kind::Config | Kind::Secret | Kind::Network) => 0,
+        ObjectKind::Other(Kind::Rule | Kind::Pool | Kind::Share) => 1,
+        ObjectKind::Other(Kind::Db | Kind::Endpoint) => 2,
+        ObjectKind::Other(Kind::Lb | Kind::Webserver | Kind::Vip) => 4,
+        ObjectKind::Other(Kind::Backup | Kind::Webhook) => 5,
+        _ => 3,
     }
 }
 
@@ -133,7 +133,7 @@ fn parse_workload<T: DeserializeOwned + Serialize>(name: &Name, spec: &Value) ->
 /// Orders items by rank and then as requested, except that an item waits for those that it needs. Items that need each other keep
 /// their order, and admission then rejects the first.
 fn in_order_of_use(mut pending: Vec<Item>) -> Vec<Item> {
-    pending.sort_by_key(Item::rank);
+    pending.sort_by_key(|item| rank(item.object.kind));
     let mut ordered = Vec::with_capacity(pending.len());
     while !pending.is_empty() {
         let ready = pending.iter().position(|item| !pending.iter().any(|other| item.needs(other)));

@@ -3,7 +3,9 @@
 mod item;
 #[cfg(test)]
 mod tests;
-mod unknown_fields;
+pub(crate) mod unknown_fields;
+
+pub(crate) use item::rank;
 
 use crate::{
     containers::{self, Containers},
@@ -47,7 +49,7 @@ impl Apply {
         actor.may(Verb::Administer)?;
         let items = item::parse_all(request.objects)?;
         // Preparing a resource may initialise a repository or a directory, which must not happen for a request that is invalid.
-        if !dry_run && items.len() > 1 && items.iter().any(involves_servers) {
+        if !dry_run && items.len() > 1 && items.iter().any(|item| involves_servers(item.object.kind)) {
             Box::pin(self.run(actor, &items, true)).await?;
         }
         let changed = Box::pin(self.run(actor, &items, dry_run)).await?;
@@ -64,7 +66,7 @@ impl Apply {
         let mut ready = Vec::new();
         for item in items {
             let mut staged = None;
-            if involves_servers(item) && !ready.is_empty() {
+            if involves_servers(item.object.kind) && !ready.is_empty() {
                 let tried =
                     self.cluster.transact_with(actor, true, |txn| self.stage_all(txn, items, &ready).map(|()| txn.state()));
                 staged = Some(tried.await?.0);
@@ -121,8 +123,8 @@ impl Apply {
     }
 }
 
-/// Whether preparing an item may make servers check it or act on it.
-const fn involves_servers(item: &Item) -> bool {
-    let ObjectKind::Other(kind) = item.object.kind else { return false };
+/// Whether preparing an object of this kind may make servers check it or act on it.
+pub(crate) const fn involves_servers(kind: ObjectKind) -> bool {
+    let ObjectKind::Other(kind) = kind else { return false };
     !matches!(kind, Kind::Config | Kind::Secret | Kind::Network | Kind::Rule | Kind::Webhook)
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 /// Returns the path of the first field of `given` that parsing has ignored, such as `template/atachments`. `parsed` is the result
 /// of parsing `complete`, which is `given` with further fields.
-pub(super) fn find<T: DeserializeOwned + Serialize>(given: &Value, complete: &Value, parsed: &T) -> Option<String> {
+pub(crate) fn find<T: DeserializeOwned + Serialize>(given: &Value, complete: &Value, parsed: &T) -> Option<String> {
     let kept = serde_json::to_value(parsed).ok()?;
     // A known field is also missing from `kept` if it has its default value, but no such field accepts this value.
     let is_ignored = |pointer: &str| {

@@ -88,7 +88,7 @@ impl Backups {
         let (access, before) = (job.access()?, self.find(state, &record.name).ok());
         let is_new = before.as_ref().is_none_or(|before| before.identity != job.identity);
         // A paused backup may exist only to restore an object that is gone.
-        if is_new && !job.spec.paused {
+        if is_new && !job.spec.paused && !contents::awaits_server(state, &job.spec.subject) {
             contents::servers(state, &job.spec.subject)?;
         }
         if dry_run || before.is_some_and(|before| before.access().is_ok_and(|known| known == access)) {

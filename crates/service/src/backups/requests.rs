@@ -124,6 +124,9 @@ impl Backups {
     }
 }
 
+/// How often a new backup checks whether the object that it saves is ready.
+const FIRST_RUN_RECHECK: Duration = Duration::from_secs(10);
+
 impl BackupContext {
     /// Returns `None` if the backup is paused or busy.
     fn due(&self, cached: &CachedState) -> Option<Due> {
@@ -131,6 +134,14 @@ impl BackupContext {
             return None;
         }
         let status = self.status_in(cached);
+        // A stack may create a backup together with the volume or database that it saves.
+        let is_early = || {
+            plan::backup::contents::awaits_server(&cached.state, &self.spec.subject)
+                || crate::stacks::is_being_applied(cached, &ObjectRef::new(Kind::Backup, &self.name))
+        };
+        if status.run.is_none() && is_early() {
+            return Some(Due::After(FIRST_RUN_RECHECK));
+        }
         let wait = plan::backup::next_run(&self.spec, &status).since(clock::now()).duration();
         Some(match (wait.is_zero(), plan::backup::is_proof_due(&self.spec, &status)) {
             (true, _) => Due::Run,

@@ -5,6 +5,7 @@ pub mod commit;
 mod content;
 mod copy;
 mod export;
+mod follow;
 mod incoming;
 mod names;
 pub mod own_binary;
@@ -13,6 +14,7 @@ mod task;
 
 pub use content::PruneBlocker;
 pub use export::ExportSource;
+pub use follow::follow_fetch;
 pub use incoming::{is_temporary, with_registry_settings};
 pub use names::with_metadata;
 pub use prune::{PruneLock, stage_unused_names};

@@ -1,6 +1,7 @@
 //! Requests that only agents can answer. This module finds the agent for exec, attach, logs, files and signals, and collects
 //! resource usage and network checks from all agents.
 
+mod job_logs;
 mod network_check;
 mod stats;
 
@@ -14,10 +15,13 @@ use api::{
     stream::LogQuery,
 };
 use cluster::Cluster;
+use std::time::Duration;
 use wire::client::Client;
 
 /// The default signal, as in `docker kill`.
 pub const SIGKILL: i32 = 9;
+/// How long a server has to say whether it keeps the log of a removed instance.
+const PREVIOUS_LOG_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The place on an agent that serves a request about an instance.
 pub struct Destination {
@@ -89,7 +93,7 @@ impl Instances {
         let name = Target { server: None, ..target.clone() }.to_string();
         let alive = state.servers.keys().filter(|name| state.liveness(name) == Liveness::Alive);
         let asked = alive.map(|server| {
-            let agent = self.agents.of(state, server);
+            let agent = self.agents.of(state, server).map(|agent| agent.with_timeout(PREVIOUS_LOG_TIMEOUT));
             let path = format!("{}?name={}", path::PREVIOUS_LOGS, path::segment(&name));
             async move { Some((server.clone(), agent.ok()?.get::<Option<InstanceId>>(&path).await.ok()??)) }
         });

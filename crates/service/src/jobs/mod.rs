@@ -1,12 +1,18 @@
-//! Jobs: their creation, scaling, upgrades and deletion.
+//! Jobs: their creation, scaling, upgrades, runs and deletion.
 
+mod definition;
 mod rollout;
+mod runs;
 mod stall;
+mod state;
 #[cfg(test)]
 mod tests;
 mod upgrade;
 
+pub use admit::job::DefineMode;
+pub use definition::stage_definition;
 pub use rollout::Rollout;
+pub use state::StateChange;
 pub use upgrade::stage_upgrade;
 
 use crate::{
@@ -17,7 +23,7 @@ use crate::{
 };
 use admit::{Actor, Verb, job::NewJob};
 use api::{
-    ClusterState, Error, Name, Result,
+    ClusterState, Error, Name, Result, Timestamp,
     cluster::store_key,
     spec::JobSpec,
     view::{ChangeSummary, JobCreated, JobRequest, JobView, ScaleRequest},
@@ -77,11 +83,50 @@ pub fn stage_create(txn: &mut Transaction, request: &JobRequest) -> Result<JobSp
 /// Stages a new job, which is validated against `state`.
 fn stage_from_state(txn: &mut Transaction, state: &ClusterState, request: &JobRequest) -> Result<JobSpec> {
     let NewJob { spec, homes } = admit::job::prepare(state, request.clone(), txn.now())?;
-    txn.note(format!("make job {} of {} instances", spec.name, spec.count));
+    let size = if spec.placement.global { "on every server".to_owned() } else { format!("of {} instances", spec.count) };
+    txn.note(format!("make job {} {size}", spec.name));
     txn.notes(warnings::create_job(state, &spec, &homes));
+    txn.notes(settings_notes(state, None, &spec));
     txn.put(&spec)?;
     txn.require_new_job_placement(&spec.name, homes);
     Ok(spec)
+}
+
+/// Returns the time on the wall clock, which schedules follow.
+fn wall_time() -> Timestamp {
+    Timestamp(base::env::now_millis())
+}
+
+/// Returns what the user should know about a job's new settings: the next times of a new schedule, and that a global job has no
+/// server.
+fn settings_notes(state: &ClusterState, before: Option<&JobSpec>, spec: &JobSpec) -> Vec<String> {
+    let schedule = spec.schedule.as_ref().filter(|_| before.is_none_or(|before| before.schedule != spec.schedule));
+    let mut lines = schedule.map(|schedule| plan::workload::cron::describe(schedule, wall_time())).unwrap_or_default();
+    if spec.placement.global && plan::eligible_servers(state, spec).is_empty() {
+        lines.push(format!("no server meets the rules of job {} at present, so it has no instance", spec.name));
+    }
+    lines
+}
+
+/// Stages the deletion of a job and its runs. If its instances have volumes, their servers are recorded for a later job of the
+/// same name.
+pub fn stage_delete(txn: &mut Transaction, name: &Name) -> Result<()> {
+    let state = txn.state();
+    let spec = find(&state, name)?;
+    txn.note(format!("delete job {name}"));
+    txn.remove(spec)?;
+    if spec.run.is_some() {
+        return Ok(());
+    }
+    if spec.schedule.is_none() {
+        txn.notes(warnings::delete_job(&state, spec));
+    }
+    plan::workload::runs::of_job(&state, name).into_iter().try_for_each(|run| txn.remove(run))?;
+    let Some(record) = locality::deleted_job_record(&state, spec, txn.now()) else { return Ok(()) };
+    for expired in locality::expired_records(&state, name) {
+        txn.delete(store_key::for_name(store_key::DELETED_JOBS, expired))?;
+    }
+    txn.put_at(store_key::for_name(store_key::DELETED_JOBS, name), &record)
 }
 
 impl Jobs {
@@ -167,20 +212,8 @@ impl Jobs {
         Ok(changed)
     }
 
-    /// Deletes a job. If its instances have volumes, their servers are recorded for a later job of the same name.
+    /// Deletes a job and its runs.
     pub async fn delete(&self, actor: &Actor, name: &Name, dry_run: bool) -> Result<ChangeSummary> {
-        let changed = self.cluster.transact(actor, dry_run, |txn| {
-            let state = txn.state();
-            let spec = find(&state, name)?;
-            txn.note(format!("delete job {name}"));
-            txn.notes(warnings::delete_job(&state, spec));
-            txn.remove(spec)?;
-            let Some(record) = locality::deleted_job_record(&state, spec, txn.now()) else { return Ok(()) };
-            for expired in locality::expired_records(&state, name) {
-                txn.delete(store_key::for_name(store_key::DELETED_JOBS, expired))?;
-            }
-            txn.put_at(store_key::for_name(store_key::DELETED_JOBS, name), &record)
-        });
-        changed.await
+        self.cluster.transact(actor, dry_run, |txn| stage_delete(txn, name)).await
     }
 }

@@ -155,12 +155,19 @@ fn previous_revision(state: &ClusterState, spec: &JobSpec) -> u32 {
     match state.job_plans.get(&spec.name).and_then(|plan| plan.rollout.as_ref()) {
         Some(rollout) if rollout.to != spec.revision && rollout.state == RolloutState::Done => rollout.to,
         Some(rollout) => rollout.from,
-        None => spec.revision.saturating_sub(1),
+        None => 1,
     }
 }
 
 fn describe(job: &JobView) -> String {
-    format!("job {} runs revision {}, {}/{} healthy", job.spec.name, job.active_revision(), job.running, job.spec.count)
+    let (name, revision) = (&job.spec.name, job.active_revision());
+    match (job.spec.is_idle(), job.spec.is_task()) {
+        (true, _) => {
+            format!("job {name} has revision {revision}, and is {}", if job.spec.stopped { "stopped" } else { "scheduled" })
+        }
+        (false, true) => format!("task {name} has completed revision {revision}"),
+        (false, false) => format!("job {name} runs revision {revision}, {}/{} healthy", job.running, job.spec.count),
+    }
 }
 
 impl Procedure for Rollout {
@@ -192,6 +199,7 @@ impl Procedure for Rollout {
         }
         let End::Verdict(job, verdict) = self.follow(ctx, &ctx.data()?).await else { return Ok(()) };
         match verdict {
+            Ok(()) if job.spec.stopped => Ok(()),
             Err(error) if error.kind != Kind::RolledBack => Err(error),
             _ => {
                 let details = vec![format!("rolled back: {}", describe(&job))];
@@ -200,12 +208,16 @@ impl Procedure for Rollout {
         }
     }
 
-    /// Stages the rollback as the job's next revision, unless the job is gone, has a newer revision or is already going back.
+    /// Stages the rollback as the job's next revision, unless the job is gone, has a newer revision or is already going back. A
+    /// task is stopped instead, because a rollback would run its previous revision again.
     fn on_cancel(txn: &mut Transaction, Step::Replace: Step, data: &Data) -> Result<()> {
         let state = txn.state();
         let Some(spec) = data.spec(&state).filter(|spec| spec.revision == data.revision) else { return Ok(()) };
         if plan::effective_revision(spec, state.job_plans.get(&spec.name).map(AsRef::as_ref)) != spec.revision {
             return Ok(());
+        }
+        if spec.schedule.is_none() && spec.task.is_some() {
+            return txn.put(&JobSpec { stopped: true, ..spec.clone() });
         }
         let request = UpgradeRequest { rollback: Some(previous_revision(&state, spec)), ..UpgradeRequest::default() };
         let fresh = admit::job::upgrade(&state, spec, &request, txn.now())?;

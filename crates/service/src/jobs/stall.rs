@@ -33,7 +33,10 @@ impl StallTimer {
     pub(super) fn check(&mut self, job: &JobView) -> Option<Error> {
         let stage = Some((job.spec.revision, job.rollout.as_ref().map(|rollout| rollout.state)));
         let healthy = job.healthy.saturating_add(job.completed);
-        if stage != self.stage || healthy > self.most_healthy {
+        // A task takes as long as its work does, and a held or paused rollout waits on purpose.
+        let is_patient =
+            job.spec.is_task() || job.spec.paused || job.hold.is_some() || job.waiting.iter().any(|one| one.after.is_some());
+        if is_patient || stage != self.stage || healthy > self.most_healthy {
             *self = Self { stage, most_healthy: healthy, since: base::env::timer(), limit: limit(job) };
         }
         self.remaining().is_zero().then(|| self.error(job, healthy))

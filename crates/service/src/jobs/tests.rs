@@ -1,6 +1,6 @@
 //! Tests of jobs and their rollouts on the sample cluster. No planner runs, so the tests write its decisions themselves.
 
-use super::{Rollout, stage_create};
+use super::{DefineMode, Rollout, stage_create, stage_definition};
 use crate::Services;
 use admit::Actor;
 use api::{
@@ -129,4 +129,47 @@ async fn staged_jobs_are_admitted_against_each_other_and_fail_together() {
         assert_eq!(cluster.transact(&Actor::ROOT, false, stage).await.unwrap_err().kind, kind);
         assert!(!cluster.state().jobs.contains_key("one"));
     }
+}
+
+/// Stages the definition of a job with an automatic host port and virtual address, changed by `more`. Returns the job, and whether
+/// the store was left as it was.
+async fn define(fixture: &Fixture, mode: DefineMode, version: &str, more: serde_json::Value) -> (api::spec::JobSpec, bool) {
+    let main = json!({"name": "main", "image": {"name": "web"}, "env": {"V": version}, "volumes": ["/data"]});
+    let mut definition = json!({"template": {"containers": [main], "publish": [{"host": 0, "container": 7443}]}, "vip": {}});
+    definition.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    let definition = serde_json::from_value(definition).unwrap();
+    let stage = |txn: &mut cluster::Transaction| stage_definition(txn, &api(), &definition, mode);
+    let (spec, changed) = fixture.services.cluster.transact_with(&Actor::ROOT, false, stage).await.unwrap();
+    (spec, changed.unchanged)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_definition_makes_a_revision_only_if_the_template_changes() {
+    let fixture = Fixture::new().await;
+    let (first, _) = define(&fixture, DefineMode::Apply, "2", json!({})).await;
+    assert!(first.revision == 2 && first.count == 0 && first.template.publish[0].host > 7443);
+    assert_eq!(define(&fixture, DefineMode::Apply, "2", json!({})).await, (first.clone(), true));
+    let more = json!({"count": 3, "stopped": true, "update": {"parallel": 2}});
+    let (changed, is_unchanged) = define(&fixture, DefineMode::Apply, "2", more).await;
+    assert_eq!((changed.revision, changed.count, changed.update.parallel, is_unchanged), (2, 3, Some(2), false));
+    let (task, _) = define(&fixture, DefineMode::Apply, "2", json!({"task": {}, "count": 0})).await;
+    assert_eq!((task.revision, &task.template, &task.vip), (3, &first.template, &first.vip));
+    assert!(fixture.services.operations.list().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_definition_gets_its_revision_number_back() {
+    let fixture = Fixture::new().await;
+    let (second, _) = define(&fixture, DefineMode::Apply, "2", json!({})).await;
+    define(&fixture, DefineMode::Apply, "3", json!({})).await;
+    let (restored, _) = define(&fixture, DefineMode::Restore, "2", json!({})).await;
+    assert_eq!((restored.revision, &restored.template, restored.monitor_time().0), (2, &second.template, 0));
+    assert_eq!(define(&fixture, DefineMode::Apply, "3", json!({})).await.0.revision, 4);
+    // After a rollback by the planner, a definition is compared with the revision in force.
+    let rollout = json!({"from": 2, "to": 4, "state": "rolled_back", "started": 0, "last_batch": 0});
+    let (key, plan) = (store_key::for_name(store_key::JOB_PLANS, &api()), json!({"placements": [], "rollout": rollout}));
+    fixture.services.cluster.transact(&Actor::ROOT, false, |txn| txn.put_at(&key, &plan)).await.unwrap();
+    assert!(define(&fixture, DefineMode::Apply, "2", json!({})).await.1);
+    assert_eq!(define(&fixture, DefineMode::Restore, "2", json!({})).await.0.revision, 2);
+    assert_eq!(define(&fixture, DefineMode::Apply, "3", json!({})).await.0.revision, 5);
 }

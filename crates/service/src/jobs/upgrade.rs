@@ -1,6 +1,6 @@
 //! Upgrades and rollbacks. Each stores a new revision of the job, and starts the operation that follows its rollout.
 
-use super::{Jobs, Rollout, find, no_job_for_actor};
+use super::{Jobs, Rollout, find, no_job_for_actor, settings_notes};
 use crate::{commits::base_commit_error, images::commit::resolve_subject};
 use admit::Actor;
 use api::{
@@ -15,10 +15,12 @@ use plan::storage::locality::warnings;
 pub fn stage_upgrade(txn: &mut Transaction, name: &Name, request: &UpgradeRequest) -> Result<String> {
     let state = txn.state();
     authorise(txn.actor(), &state, name, request)?;
-    let fresh = admit::job::upgrade(&state, find(&state, name)?, request, txn.now())?;
+    let spec = find(&state, name)?;
+    let fresh = admit::job::upgrade(&state, spec, request, txn.now())?;
     txn.actor().may_control(&fresh.template)?;
     txn.note(format!("upgrade job {name} to revision {}", fresh.revision));
     txn.notes(warnings::upgrade_job(&state, &fresh));
+    txn.notes(settings_notes(&state, Some(spec), &fresh));
     txn.put(&fresh)?;
     Rollout::stage(txn, &fresh)
 }
@@ -45,7 +47,9 @@ impl Jobs {
     /// Commits the job's base container again, if the job was created from one, and returns the new image. Does nothing if the
     /// request names an image or an earlier revision.
     async fn recommit_base(&self, name: &Name, request: &UpgradeRequest) -> Result<Option<ImageRecord>> {
-        if request.image.is_some() || request.rollback.is_some() || request.dry_run {
+        let names_images =
+            request.edit.iter().flat_map(|edit| &edit.to.template.containers).any(|one| one.image.digest.is_none());
+        if request.image.is_some() || names_images || request.rollback.is_some() || request.dry_run {
             return Ok(None);
         }
         let state = self.cluster.state_with_liveness().await;
@@ -53,7 +57,11 @@ impl Jobs {
         let in_force = plan::effective_revision(spec, state.job_plans.get(name).map(AsRef::as_ref));
         let template = plan::template_of(spec, in_force).unwrap_or(&spec.template);
         let Some(base) = admit::committed_image::base_of(&state, template) else { return Ok(None) };
-        let other = !request.env.is_empty() || request.command.is_some() || request.limits.is_some() || request.changes_files();
+        let other = !request.env.is_empty()
+            || request.command.is_some()
+            || request.limits.is_some()
+            || request.changes_files()
+            || request.edit.is_some();
         // Check that the base container still exists. A name without an instance number could otherwise resolve to the job that
         // was created from it.
         let subject = match base.slot.is_some() || state.containers.contains_key(&base.name) {

@@ -4,21 +4,16 @@
 //! cancellation, so that the next attempt finds the image. The change itself is a single commit.
 
 use super::{Launch, image_options};
-use crate::{containers, images::ProgressLines, jobs};
+use crate::{containers, images::follow_fetch, jobs};
 use api::{
-    Bytes, Error, Result,
-    image::{ImageProgress, ImageRecord, registry::external::registry_of_image},
-    operation::{OperationKind, OperationProgress, OperationResult},
+    Error, Result,
+    image::{ImageRecord, registry::external::registry_of_image},
+    operation::{OperationKind, OperationResult},
     view::{BootstrapRequest, LaunchRequest, LaunchResult, LaunchWorkload, Login, PullRequest},
 };
 use cluster::{CachedState, Transaction};
 use operation::{Context, Procedure};
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
-
-/// The wait before a fetch that ended without a result fails the operation. A manager that is stopping drops its fetches, and the
-/// next one must still find the operation running.
-const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -104,12 +99,12 @@ impl Launch {
         if let Some(request) = BootstrapRequest::for_image(image) {
             let server = if let LaunchWorkload::Container(container) = workload { container.spec.server.clone() } else { None };
             let lines = self.images.stream_bootstrap(ctx.actor(), BootstrapRequest { server, ..request }).await?;
-            return receive(ctx, lines).await;
+            return follow_fetch(ctx, lines).await;
         }
         // The login must not be sent to the registries of a pod's other containers.
         let is_own = workload.images().first().is_some_and(|first| registry_of_image(first) == registry_of_image(image));
         let request = PullRequest { login: ctx.secret::<Login>()?.filter(|_| is_own), ..PullRequest::new(image) };
-        let pulled = async { receive(ctx, self.images.stream_pull(ctx.actor(), request).await?).await };
+        let pulled = async { follow_fetch(ctx, self.images.stream_pull(ctx.actor(), request).await?).await };
         pulled.await.map_err(|why| match missing {
             Some(missing) => Error { details: vec![format!("and it cannot be pulled: {}", why.message)], ..missing.clone() },
             None => why,
@@ -158,22 +153,4 @@ fn check_same_target(cached: &CachedState, id: &str) -> Result<()> {
         return Err(Error::conflict(format!("{target} was deleted meanwhile")));
     }
     Ok(())
-}
-
-/// Shows the progress of a fetch until it ends. The amount done is absent only while the fetch waits for its turn or for a
-/// response.
-async fn receive(ctx: &Context<Data>, mut lines: ProgressLines) -> Result<ImageRecord> {
-    while let Some(line) = lines.recv().await {
-        let (message, done, total) = match line {
-            ImageProgress::Done { image } => return Ok(*image),
-            ImageProgress::Failed { error } => return Err(error),
-            ImageProgress::Fetching { what, done, total } => (what, Some(Bytes(done)), (total > 0).then_some(Bytes(total))),
-            ImageProgress::Working { message } | ImageProgress::Step { text: message, .. } => (message, Some(Bytes(0)), None),
-            ImageProgress::Waiting { message } => (message, None, None),
-            ImageProgress::Output { .. } | ImageProgress::Loaded { .. } | ImageProgress::Pushed { .. } => continue,
-        };
-        ctx.progress(OperationProgress { message, done, total });
-    }
-    tokio::time::sleep(SHUTDOWN_GRACE).await;
-    Err(Error::failed("the fetch of the image ended without a result"))
 }

@@ -142,7 +142,7 @@ const ROLLOUTS: [(RolloutState, &str); 4] = [
 fn job(page: &mut Page, job: &JobView) {
     let name = ("name", job.spec.name.as_str());
     let mut own = page.with_labels(&[name]);
-    own.gauge("roost_job_instances_wanted", "Instances the job asks for", job.spec.count);
+    own.gauge("roost_job_instances_wanted", "Instances the job asks for", job.wanted());
     own.gauge("roost_job_instances_healthy", "Instances of the job that are healthy", job.running);
     own.gauge("roost_job_instances_completed", "Instances of the job that have done their work", job.completed);
     for state in InstanceState::ALL {

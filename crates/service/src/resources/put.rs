@@ -154,6 +154,14 @@ impl Resources {
         Ok(prepared)
     }
 
+    /// Returns the spec that a request would store, without contacting any server.
+    pub fn preview(&self, state: &ClusterState, PutRequest { id, spec, .. }: &PutRequest) -> Result<Spec> {
+        let stored = id.stored(state);
+        let spec = keyring::encrypt_secrets(&self.cluster, parse(id, spec.clone(), stored)?)?;
+        let next = next_version(stored, &id.name, records::with_digests(state, spec, stored)?, None)?;
+        Ok(records::admit_content(&self.cluster, state, next)?.spec)
+    }
+
     /// Returns the state to check a resource against, and the record that would be stored in it.
     async fn admitted(
         &self,

@@ -5,7 +5,7 @@ use api::{
     Name,
     cluster::event::EventReason,
     object::{ObjectKind, ObjectRef},
-    report::{Health, InstanceReport, Phase, Report},
+    report::{Health, InstanceReport, Phase, Report, describe_exit_code},
 };
 use cluster::Cluster;
 
@@ -16,14 +16,29 @@ pub fn record(cluster: &Cluster, server: &Name, previous: Option<&Report>) {
     for (owner, placement) in state.placements().filter(|(_, placement)| placement.server == *server) {
         let Some(now) = report.instances.get(&placement.id) else { continue };
         let before = previous.and_then(|former| former.instances.get(&placement.id));
-        if let Some((reason, message)) = transition(before, now) {
+        for (reason, message) in missed_crash(before, now).into_iter().chain(transition(before, now)) {
             let uid = state.instance_metadata(owner, placement).map(|metadata| metadata.uid);
             let object = ObjectRef { uid, ..ObjectRef::new(ObjectKind::Container, owner.instance_name(placement)) };
-            let message =
-                if now.phase == Phase::Running { format!("{message} on {server} at {}", placement.address) } else { message };
+            let is_current = now.phase == Phase::Running && reason != EventReason::Restarting;
+            let message = if is_current { format!("{message} on {server} at {}", placement.address) } else { message };
             cluster.record(&actor, object, reason, message);
         }
     }
+}
+
+/// Returns the event for a crash that no change of phase shows, because the instance was restarted between two reports.
+fn missed_crash(before: Option<&InstanceReport>, now: &InstanceReport) -> Option<(EventReason, String)> {
+    let (before, crash) = (before?, now.last_crash.as_ref()?);
+    let is_shown = matches!(now.phase, Phase::Exited | Phase::Failed) || now.phase == Phase::BackOff && before.phase != now.phase;
+    if is_shown || before.last_crash == now.last_crash {
+        return None;
+    }
+    let because = crash.message.as_deref().map(|why| format!(": {why}")).unwrap_or_default();
+    let how = describe_exit_code(crash.exit_code);
+    Some(match now.phase {
+        Phase::Stopping => (EventReason::Exited, format!("ended with {how}{because}")),
+        _ => (EventReason::Restarting, format!("ended with {how}, will be started again{because}")),
+    })
 }
 
 /// Returns the event for an instance's new state, or `None` if the change is not worth an event.
@@ -31,14 +46,13 @@ fn transition(before: Option<&InstanceReport>, now: &InstanceReport) -> Option<(
     let (phase, health) = before.map_or((None, None), |before| (Some(before.phase), Some(before.health)));
     let because = now.message.as_deref().map(|why| format!(": {why}")).unwrap_or_default();
     if phase != Some(now.phase) {
+        let how = now.exit_code.map(|code| format!(" with {}", describe_exit_code(code))).unwrap_or_default();
         return match now.phase {
             Phase::Running => Some((EventReason::Started, "running".to_owned())),
-            Phase::Failed => Some((EventReason::Failed, format!("failed{because}"))),
-            Phase::BackOff => Some((EventReason::Restarting, format!("ended, will be started again{because}"))),
-            Phase::Exited => Some((
-                EventReason::Exited,
-                now.exit_code.map_or_else(|| "stopped".to_owned(), |code| format!("ended with exit code {code}")),
-            )),
+            Phase::Failed => Some((EventReason::Failed, format!("failed{how}{because}"))),
+            Phase::BackOff => Some((EventReason::Restarting, format!("ended{how}, will be started again{because}"))),
+            Phase::Exited if now.exit_code.is_none() => Some((EventReason::Exited, "stopped".to_owned())),
+            Phase::Exited => Some((EventReason::Exited, format!("ended{how}{because}"))),
             Phase::Frozen => Some((EventReason::Frozen, "frozen".to_owned())),
             Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Stopping => None,
         };
@@ -62,5 +76,34 @@ fn transition(before: Option<&InstanceReport>, now: &InstanceReport) -> Option<(
         Health::Unready if changed => Some((EventReason::Unready, format!("not ready{because}"))),
         Health::Healthy if changed && health == Some(Health::Unready) => Some((EventReason::Ready, "ready again".to_owned())),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    /// Returns the messages of the events for an instance that ran and is now reported as `now`.
+    fn messages(mut now: Value) -> Vec<String> {
+        let before: InstanceReport = serde_json::from_value(json!({"phase": "running", "health": "healthy"})).unwrap();
+        now["health"] = json!("healthy");
+        let now: InstanceReport = serde_json::from_value(now).unwrap();
+        assert_eq!(missed_crash(Some(&now), &now), None, "a crash is recorded once");
+        missed_crash(Some(&before), &now).into_iter().chain(transition(Some(&before), &now)).map(|(_, text)| text).collect()
+    }
+
+    #[test]
+    fn every_crash_gives_one_event_with_its_exit_code_signal_and_cause() {
+        let crash = json!({"at": 5, "exit_code": 137, "message": "no memory"});
+        let ended =
+            |phase: &str| messages(json!({"phase": phase, "exit_code": 137, "message": "no memory", "last_crash": crash}));
+        assert_eq!(ended("exited"), ["ended with exit code 137 (SIGKILL): no memory"]);
+        assert_eq!(ended("failed"), ["failed with exit code 137 (SIGKILL): no memory"]);
+        let again = ["ended with exit code 137 (SIGKILL), will be started again: no memory"];
+        assert_eq!(ended("back_off"), again);
+        assert_eq!(messages(json!({"phase": "running", "restarts": 1, "last_crash": crash})), again);
+        assert_eq!(messages(json!({"phase": "exited", "exit_code": 128})), ["ended with exit code 128"]);
+        assert_eq!(messages(json!({"phase": "exited"})), ["stopped"]);
     }
 }

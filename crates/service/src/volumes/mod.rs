@@ -1,6 +1,7 @@
 //! Volumes: their records, snapshots, moves, leases and fail-over, and the shares and pools that shared volumes are in.
 
 mod changes;
+mod declared;
 pub mod failover;
 mod moving;
 mod records;
@@ -12,6 +13,7 @@ mod sync;
 mod tests;
 mod tracker;
 
+pub use declared::stage_declared;
 pub use moving::VolumeMove;
 pub use records::volume_key;
 pub use shared_storage::SharedStorage;

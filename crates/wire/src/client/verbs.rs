@@ -28,6 +28,11 @@ impl Client {
         self.lines(Method::GET, path, None, &[]).await
     }
 
+    /// Like [`Self::get_lines`], with additional headers.
+    pub async fn get_lines_with<T: DeserializeOwned>(&self, path: &str, headers: &[(&str, String)]) -> Result<Lines<T>> {
+        self.lines(Method::GET, path, None, headers).await
+    }
+
     /// Like [`Self::lines`], with `POST` and a JSON body.
     pub async fn post_lines<B: Serialize + Sync, T: DeserializeOwned>(&self, path: &str, body: &B) -> Result<Lines<T>> {
         self.lines(Method::POST, path, Some(encode(body)?), &[]).await

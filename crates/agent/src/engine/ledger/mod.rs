@@ -4,6 +4,8 @@
 //! protects against a crash of the agent. After a power cut the manager resends whatever was lost. On a full disk a file is
 //! overwritten in place. If that fails too the file is deleted, because no data is better than stale data.
 //!
+//! `pods/<id>.started` is a copy of a task's record. It is flushed before the task starts, so that a power cut does not repeat it.
+//!
 //! *Invariant:* an assignment is rejected if it has an older generation, or the same generation with different content.
 
 use crate::files::projected::FileVersions;
@@ -13,6 +15,7 @@ use api::{
         name::{InstanceId, Name},
         quantity::Span,
     },
+    report::Crash,
     spec::{ContainerKind, Limits, default_grace},
 };
 use base::disk;
@@ -31,6 +34,9 @@ pub const VERSION: u32 = 1;
 
 /// Extension of a file that is being written.
 const TEMP_EXTENSION: &str = "new";
+
+/// Extension of the copy of a task's record that is flushed before the task starts, and never rewritten.
+const STARTED_EXTENSION: &str = "started";
 
 /// Why the ledger cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -116,6 +122,15 @@ pub struct PodRecord {
     /// The names of the volume write leases that the pod was last started with.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub leases: BTreeSet<String>,
+    /// The pod's first container, whose log is shown by default. It is needed after the template has left the assignment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub main_container: Option<Name>,
+    /// The job whose run the pod belongs to. That job's logs include the pod's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_of: Option<Name>,
+    /// The latest crash since the last start that a user requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_crash: Option<Crash>,
 }
 
 impl PodRecord {
@@ -143,6 +158,9 @@ impl PodRecord {
             given: None,
             volumes: BTreeSet::new(),
             leases: BTreeSet::new(),
+            main_container: None,
+            run_of: None,
+            last_crash: None,
         }
     }
 }
@@ -224,6 +242,15 @@ impl Ledger {
                 records.insert(id, record);
             }
         }
+        let entries = fs::read_dir(&directory).into_iter().flatten().flatten().map(|entry| entry.path());
+        for path in entries.filter(|path| path.extension().is_some_and(|extension| extension == STARTED_EXTENSION)) {
+            if let Some(id) = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok())
+                && let Some(started) = load::<PodRecord>(&path)?
+            {
+                let record = records.entry(id).or_insert(started);
+                record.starts = record.starts.max(1);
+            }
+        }
         Ok(records)
     }
 
@@ -235,8 +262,17 @@ impl Ledger {
         store(&self.record_path(id), record)
     }
 
+    /// Records durably that a pod which may run only once is about to start, so that it is not started again after a power cut.
+    pub fn flush_start(&self, id: InstanceId, record: &PodRecord) -> Result<(), LedgerError> {
+        let path = self.record_path(id).with_extension(STARTED_EXTENSION);
+        store(&path, PodRecord { starting: false, ..record.clone() })?;
+        let flush = |path: PathBuf| disk::sync(&path).map_err(|source| LedgerError::Io { path, source });
+        flush(path).and_then(|()| flush(self.pods_dir()))
+    }
+
     /// Deletes a pod's record, if it exists.
     pub fn remove_record(&self, id: InstanceId) -> Result<(), LedgerError> {
+        remove(self.record_path(id).with_extension(STARTED_EXTENSION))?;
         remove(self.record_path(id))
     }
 

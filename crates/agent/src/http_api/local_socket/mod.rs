@@ -161,8 +161,7 @@ async fn logs(
 ) -> ApiResult<Response> {
     let (ctx, target) = (Arc::clone(&local.ctx), text.parse::<Target>()?);
     if query.0.previous && target.slot.is_some() {
-        let (root, name) =
-            (ctx.state_dir.join(crate::logs::previous::PREVIOUS_LOGS_DIR), Target { server: None, ..target }.to_string());
+        let (root, name) = (ctx.retained_logs_dir(), Target { server: None, ..target }.to_string());
         let found =
             base::supervise::Scope::blocking(move || crate::logs::previous::find(&root, &name)).await.map_err(Error::failed)?;
         let id = found.ok_or_else(|| local.not_here(&format!("the previous log of {text}")))?;

@@ -13,7 +13,7 @@ pub use peer_polling::{STATUS_PATH, StatusRequest};
 
 use crate::{
     engine::{context::AgentContext, state::State},
-    manager::outage::withheld_backends::{Status, Withheld},
+    manager::outage::withheld_backends::{Status, Withheld, scoped_name},
     pod::desired::Desired,
 };
 use api::{
@@ -125,7 +125,8 @@ fn dns_names(told: &Desired<'_>) -> Vec<String> {
         Some((job, slot)) => vec![job.to_owned(), format!("tasks.{job}"), format!("{job}-{slot}.{job}")],
         None => vec![told.pod.display.clone()],
     };
-    own.into_iter().chain(told.template.naming.aliases.iter().map(ToString::to_string)).collect()
+    let scoped = told.template.stack.iter().flat_map(|scope| scope.names.iter().map(|name| scoped_name(&scope.name, name)));
+    own.into_iter().chain(told.template.naming.aliases.iter().map(ToString::to_string)).chain(scoped).collect()
 }
 
 /// Returns the path of the file that lists the backends removed during an outage. It is in the run directory, so it survives an

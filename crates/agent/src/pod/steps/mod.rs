@@ -195,7 +195,8 @@ fn power_on_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
             stop_step(observed, told.grace().min(FAILED_GRACE))
         }
         (Some(PodState::Running), Power::On)
-            if observed.needs_restart || needs_restart_for_files(told, observed.record) && !told.pod.keeps_files =>
+            if observed.needs_restart
+                || needs_restart_for_files(told, observed.record) && !told.pod.keeps_files && !told.pod.once =>
         {
             Step::StopForRestart(told.template.stop_grace)
         }
@@ -209,6 +210,10 @@ fn power_on_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
         (Some(PodState::Running), Power::On) if has_stale_files(told, observed.record) && !told.pod.keeps_files => Step::Deliver,
         (Some(PodState::Frozen), Power::On) => Step::Freeze(false),
         (Some(PodState::Running | PodState::Frozen), _) => Step::Idle,
+        // The planner decides whether a task is tried again, and does so with a new instance.
+        (Some(PodState::Stopped) | None, _) if told.pod.once && (observed.record.starts > 0 || observed.exit_code.is_some()) => {
+            Step::Idle
+        }
         (Some(PodState::Stopped), _) if !restart && !must_start(observed.record) => exit_step(told, observed),
         (Some(PodState::Stopped) | None, _) => restart_step(told, observed, restart),
     }

@@ -78,6 +78,18 @@ fn ended(restart: Restart, code: Option<i32>) -> (Step, Phase) {
 }
 
 #[test]
+fn the_program_of_a_task_is_never_started_twice() {
+    for (run, code) in [(Some(PodState::Stopped), Some(3)), (Some(PodState::Stopped), None), (None, None)] {
+        let after_one_start = case(|c| {
+            c.template.containers[0].restart = Restart::Always;
+            (c.pod.once, c.record.starts, c.run, c.exit_code) = (true, 1, run, code);
+        });
+        assert_eq!(after_one_start, (Step::Idle, Phase::Exited), "{run:?} {code:?}");
+    }
+    assert_eq!(case(|c| c.pod.once = true), (Step::Run, Phase::Starting));
+}
+
+#[test]
 fn a_start_goes_through_image_link_and_run_in_this_order() {
     let pull = Step::Pull(vec![testing::DIGEST.to_owned()]);
     assert_eq!(case(|c| (c.image, c.link) = (false, LinkState::Absent)), (pull, Phase::Pulling));

@@ -7,7 +7,7 @@ use crate::{
     primitives::name::Name,
     spec::{
         ContainerKind, ContainerTemplate, HealthCheck, HostNamespaces, HostSharing, JobSpec, NetworkMode, PodTemplate, Probe,
-        Restart, limits, validate_files,
+        Restart, Schedule, StackScope, limits, validate_files,
     },
 };
 use std::collections::BTreeSet;
@@ -22,6 +22,9 @@ const SERVICE_MAX: usize = 255;
 
 /// Longest host name (RFC 1035, section 2.3.4).
 const HOST_MAX: usize = 253;
+
+/// The maximum number of host names that a pod has within its stack.
+const STACK_NAMES_MAX: usize = 256;
 
 /// Returns the validation errors of a pod template.
 pub fn pod(template: &PodTemplate) -> Vec<String> {
@@ -45,7 +48,19 @@ pub fn pod(template: &PodTemplate) -> Vec<String> {
     out.extend(template.naming.validate());
     out.extend(start_order::validate(template));
     out.extend(validate_namespaces(template));
+    out.extend(template.stack.iter().flat_map(validate_stack_names));
     out
+}
+
+/// Returns the errors in a pod's host names within its stack.
+fn validate_stack_names(scope: &StackScope) -> Vec<String> {
+    let (stack, count) = (&scope.name, scope.names.len());
+    if count > STACK_NAMES_MAX {
+        return vec![format!("a pod has at most {STACK_NAMES_MAX} names in stack {stack}, not {count}")];
+    }
+    let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"._-".contains(&byte);
+    let wrong = scope.names.iter().filter(|name| !(1..=HOST_MAX).contains(&name.len()) || !name.bytes().all(is_letter));
+    wrong.map(|name| format!("{name:?} is not a name in stack {stack}: use 1 to {HOST_MAX} of a-z, 0-9 and ._-")).collect()
 }
 
 /// Returns errors for settings that conflict with the pod's network mode or with the host namespaces that it uses.
@@ -264,7 +279,29 @@ pub fn job(spec: &JobSpec) -> Vec<String> {
     if spec.update.parallel == Some(0) {
         out.push("an upgrade of 0 instances at a time never ends: use 1 or more".to_owned());
     }
+    out.extend(validate_job_kind(spec));
     out
+}
+
+/// Returns errors for settings that do not suit a task, a scheduled job or a global job.
+fn validate_job_kind(spec: &JobSpec) -> Vec<String> {
+    let (task, is_scheduled) = (spec.task.clone().unwrap_or_default(), spec.schedule.is_some());
+    let too_long =
+        format!("the runs of a scheduled job are named after it, so its name has at most {} characters", Schedule::NAME_MAX);
+    let all = [
+        (task.parallelism == Some(0), "a task that runs 0 instances at a time never ends: use 1 or more"),
+        (task.deadline.is_some_and(|deadline| deadline.0 == 0), "a task's deadline must be longer than 0"),
+        (
+            is_scheduled && (!spec.template.publish.is_empty() || spec.vip.is_some()),
+            "the runs of a scheduled job have no published ports and no virtual address: leave those out",
+        ),
+        (is_scheduled && spec.name.as_str().len() > Schedule::NAME_MAX, too_long.as_str()),
+        (
+            spec.placement.global && spec.placement.group.is_some(),
+            "a global job runs on every server, and a group on one: leave out one of the two",
+        ),
+    ];
+    all.into_iter().filter(|(wrong, _)| *wrong).map(|(_, why)| why.to_owned()).collect()
 }
 
 /// Turns validation errors into one usage error. The first becomes its message, and the others its details.
@@ -339,6 +376,14 @@ mod tests {
         for (more, errors) in [("none", 0), ("cluster", 0), ("host", 1)] {
             assert_eq!(system_pod(&template(serde_json::json!({"network": more, "containers": system}))).len(), errors);
         }
+    }
+
+    #[test]
+    fn the_names_in_a_stack_are_bounded_host_names() {
+        let errors = |names: Vec<String>| validate_stack_names(&StackScope { name: "shop".parse().unwrap(), names }).len();
+        assert_eq!(errors(vec!["my_db.local-1".to_owned(), "a".repeat(253)]), 0);
+        assert_eq!(errors(vec![String::new(), "DB".to_owned(), "a b".to_owned(), "a".repeat(254)]), 4);
+        assert_eq!((errors(vec!["a".to_owned(); 256]), errors(vec!["a".to_owned(); 257])), (0, 1));
     }
 
     #[test]

@@ -2,11 +2,13 @@
 
 mod compact_progress;
 mod context;
+mod described;
 mod run_flags;
 mod stdin_context;
 mod step_progress;
 
 pub use compact_progress::follow_on_one_line;
+pub use described::build_described;
 
 use super::image;
 use crate::{

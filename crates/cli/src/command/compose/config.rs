@@ -1,6 +1,6 @@
 //! `roost compose config` prints a project after merging and interpolation, or lists its names.
 
-use super::disk::Disk;
+use super::{disk::Disk, load::warn};
 use crate::output::message;
 use api::{Error, Result};
 use clap::Args;
@@ -64,9 +64,7 @@ pub fn run(args: &ConfigArgs, options: Options) -> Result<String> {
     let options = Options { services: args.names.clone(), skip_service_env_files: args.listing().is_some(), ..options };
     let mut warnings = Vec::new();
     let text = render(args, &options, &mut warnings);
-    for warning in warnings {
-        message::note(&format!("warning: {}", api::error::printable(warning.to_string())));
-    }
+    warn(&warnings);
     let text = text?;
     match &args.output {
         _ if args.quiet => {}
@@ -84,9 +82,9 @@ fn render(args: &ConfigArgs, options: &Options, warnings: &mut Vec<Warning>) -> 
         if !args.names.is_empty() {
             message::note("warning: --no-interpolate prints every service, not only the named ones");
         }
-        let template = compose::load_template(options, &Disk, warnings)?;
+        let template = compose::load_template(options, &Disk::default(), warnings)?;
         return Ok(args.listing().map_or_else(|| template.render(format), |listing| lines(template.list(listing))));
     }
-    let project = compose::load(options, &Disk, warnings)?;
+    let project = compose::load(options, &Disk::default(), warnings)?;
     Ok(args.listing().map_or_else(|| project.model.render(format), |listing| lines(project.list(listing))))
 }

@@ -1,20 +1,45 @@
 //! `roost compose`, and the flags that select a project's files.
 
 mod config;
+mod deployed;
 mod disk;
+mod down;
+mod exec;
+mod images;
+mod inspect;
+mod load;
+mod prepare;
+mod state;
 #[cfg(test)]
 mod tests;
+mod up;
 
+pub use load::{load_stack, load_stack_from_text};
+pub use prepare::deploy;
+
+use crate::{
+    client::connect,
+    command::job::StateVerb,
+    output::{self, message},
+    parser::flags::Global,
+    stack_client,
+};
 use api::Result;
 use clap::{Args, Subcommand};
+use wire::client::Client;
 
-/// Check Compose files, and print the project that they describe
+/// Run Compose files, with the commands of docker compose
 ///
-/// Example: roost compose config
+/// A project becomes a stack, and each service a job named PROJECT-SERVICE.
+///
+/// Example: roost compose up -d
 #[derive(Args)]
 pub struct ComposeArgs {
     #[command(flatten)]
     project: ProjectArgs,
+    /// Only show what would change; the exit code is 0 for no change, 1 for an error, 2 for a change
+    #[arg(long, global = true)]
+    dry_run: bool,
     #[command(subcommand)]
     command: ComposeCommand,
 }
@@ -39,26 +64,88 @@ struct ProjectArgs {
     project_directory: Option<String>,
 }
 
+impl ProjectArgs {
+    /// Returns the loader's options for a command in the directory and with the variables of `shell`.
+    fn options(&self, shell: ::compose::Options) -> ::compose::Options {
+        ::compose::Options {
+            files: self.file.clone(),
+            name: self.project_name.clone(),
+            env_files: self.env_file.clone(),
+            profiles: self.profile.clone(),
+            project_directory: self.project_directory.clone(),
+            ..shell
+        }
+    }
+}
+
 #[derive(Subcommand)]
 enum ComposeCommand {
+    Up(up::UpArgs),
+    Down(down::DownArgs),
+    Ps(inspect::PsArgs),
+    Logs(inspect::LogsArgs),
+    Exec(exec::ExecArgs),
+    Run(exec::RunArgs),
+    /// Replace the instances of services, without applying changes of the files
+    ///
+    /// Example: roost compose restart web
+    Restart(state::StateArgs),
+    /// Stop services, and keep their settings and data
+    ///
+    /// Example: roost compose stop web
+    Stop(state::StateArgs),
+    /// Start services that were stopped
+    ///
+    /// Example: roost compose start web
+    Start(state::StateArgs),
+    Pull(images::PullArgs),
+    Build(images::BuildArgs),
+    Ls(inspect::LsArgs),
     Config(config::ConfigArgs),
 }
 
-/// Runs a `compose` command. None of them needs a cluster.
-pub fn run(args: &ComposeArgs) -> Result<()> {
-    crate::output::print(&execute(args, disk::shell()?)?)
+/// What the commands that need a cluster have in common.
+struct Session {
+    client: Client,
+    options: ::compose::Options,
+    dry_run: bool,
 }
 
-/// Runs a command in the directory and with the variables of `shell`, and returns its standard output.
-fn execute(args: &ComposeArgs, shell: ::compose::Options) -> Result<String> {
-    let options = ::compose::Options {
-        files: args.project.file.clone(),
-        name: args.project.project_name.clone(),
-        env_files: args.project.env_file.clone(),
-        profiles: args.project.profile.clone(),
-        project_directory: args.project.project_directory.clone(),
-        ..shell
+/// Runs a `compose` command. Only `config` works without a cluster.
+pub async fn run(global: &Global, args: ComposeArgs) -> Result<u8> {
+    let options = args.project.options(disk::shell()?);
+    let connect =
+        || Ok::<_, api::Error>(Session { client: connect::client(global)?, options: options.clone(), dry_run: args.dry_run });
+    let outcome = match args.command {
+        ComposeCommand::Config(config) => output::print(&config::run(&config, options)?).map(|()| 0),
+        ComposeCommand::Up(up) => up::run(&connect()?, up).await,
+        ComposeCommand::Down(down) => down::run(&connect()?, down).await,
+        ComposeCommand::Ps(ps) => inspect::ps(&connect()?, ps).await.map(|()| 0),
+        ComposeCommand::Logs(logs) => inspect::logs(&connect()?, logs).await.map(|()| 0),
+        ComposeCommand::Ls(ls) => inspect::ls(&connect()?, ls).await.map(|()| 0),
+        ComposeCommand::Exec(exec) => exec::exec(&connect()?, exec).await,
+        ComposeCommand::Run(run) => exec::run(&connect()?, run).await,
+        ComposeCommand::Restart(named) => state::change(&connect()?, named, StateVerb::Restart).await,
+        ComposeCommand::Stop(named) => state::change(&connect()?, named, StateVerb::Stop).await,
+        ComposeCommand::Start(named) => state::change(&connect()?, named, StateVerb::Start).await,
+        ComposeCommand::Pull(pull) => images::pull(&connect()?, pull).await,
+        ComposeCommand::Build(build) => images::build(&connect()?, build).await,
     };
-    let ComposeCommand::Config(config) = &args.command;
-    config::run(config, options)
+    stack_client::with_plan_exit_code(outcome, args.dry_run)
 }
+
+/// Prints a note for each given flag that has no effect. An entry has whether the flag is given, its name, and the reason.
+fn note_ignored(flags: &[(bool, &str, &str)]) {
+    for (_, flag, reason) in flags.iter().filter(|(is_given, ..)| *is_given) {
+        message::note(&format!("{flag} has no effect: {reason}"));
+    }
+}
+
+/// Fails if a flag is given that cannot be honoured. The entries are those of [`note_ignored`].
+fn refuse(flags: &[(bool, &str, &str)]) -> Result<()> {
+    let given = flags.iter().find(|(is_given, ..)| *is_given);
+    given.map_or(Ok(()), |(_, flag, reason)| Err(api::Error::usage(format!("{flag} is not supported: {reason}"))))
+}
+
+/// The reason why `--timeout` has no effect on a command that stops instances.
+const OWN_GRACE: &str = "each service has its stop_grace_period";

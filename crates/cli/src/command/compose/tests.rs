@@ -32,7 +32,9 @@ fn shop() -> TempDir {
 fn run(directory: &TempDir, line: &str) -> Result<String> {
     let words = format!("roost compose {line}").split(' ').map(str::to_owned).collect();
     let Command::Compose(args) = crate::parse_generated(words)? else { panic!("{line} is another command") };
-    super::execute(&args, compose::Options { working_directory: directory.path().display().to_string(), ..Default::default() })
+    let super::ComposeCommand::Config(config) = &args.command else { panic!("{line} is another command") };
+    let shell = compose::Options { working_directory: directory.path().display().to_string(), ..Default::default() };
+    super::config::run(config, args.project.options(shell))
 }
 
 #[test]

@@ -1,19 +1,13 @@
 //! The arguments of the `roost job` subcommands.
 
+use super::{edit::RemovalArgs, history::HistoryArgs, runs, settings::SettingArgs, state};
 use crate::{
     output::{self, Format, ListArgs},
-    parser::{
-        flags::ChangeArgs,
-        values::{PairArg, PortsArg},
-    },
-    pod_flags::{NetworkArg, ProjectedFileChanges, TemplateArgs},
+    parser::flags::ChangeArgs,
+    pod_flags::ProjectedFileChanges,
 };
-use api::{
-    Error, Name, Result, Span,
-    spec::{Spread, Vip, VipPort},
-};
-use clap::{Args, Subcommand, ValueEnum};
-use std::{net::Ipv4Addr, str::FromStr};
+use api::{Name, Span};
+use clap::{Args, Subcommand};
 
 #[derive(Subcommand)]
 pub enum JobCommand {
@@ -28,6 +22,35 @@ pub enum JobCommand {
     Set(super::set::SetArgs),
     Upgrade(Box<UpgradeArgs>),
     Rollback(RollbackArgs),
+    History(HistoryArgs),
+    /// Replace every instance of jobs in batches, or run tasks again
+    ///
+    /// The image and all settings stay as they are. A stopped job is started.
+    ///
+    /// Example: roost job restart web
+    Restart(state::StateArgs),
+    /// Remove the instances of jobs and suspend their schedules
+    ///
+    /// A stopped job keeps its settings, its history and its data.
+    ///
+    /// Example: roost job stop web
+    Stop(state::StateArgs),
+    /// Start stopped jobs
+    ///
+    /// Example: roost job start web
+    Start(state::StateArgs),
+    /// Pause a job's rollout after the current batch
+    ///
+    /// New instances that fail still roll the job back.
+    ///
+    /// Example: roost job pause web
+    Pause(state::PauseArgs),
+    /// Resume a job's paused rollout
+    ///
+    /// Example: roost job resume web
+    Resume(state::StateArgs),
+    Run(runs::RunArgs),
+    Runs(runs::RunsArgs),
     StartEmpty(StartEmptyArgs),
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
@@ -35,114 +58,32 @@ pub enum JobCommand {
 
 /// Run a number of instances of an image or of an existing container
 ///
-/// The instances are placed on any servers where they fit. With --restart on-failure they run to completion: an instance that
-/// exits with code 0 is not started again.
+/// The instances are placed on any servers where they fit. With --restart no or on-failure, the job is a task: each instance runs
+/// until its program exits with 0. The command then waits for the end, and passes the program's exit code on.
 ///
 /// Example: roost job add web 6 -r 2
+///
+/// Example: roost job add app 1 --name backup --schedule "0 3 * * *" --tz Europe/Berlin -- backup.sh
 #[derive(Args)]
 pub struct AddArgs {
-    /// An image, or a container to copy in its current state
-    pub base: String,
-    /// Number of instances
-    #[arg(allow_negative_numbers = true)]
-    pub count: i64,
+    /// An image, or a container to copy in its current state. With --file, only the number of instances is given
+    #[arg(required_unless_present = "file")]
+    pub base: Option<String>,
+    /// Number of instances; optional with --file or --schedule (default: 1), and left out with --global
+    #[arg(allow_negative_numbers = true, required_unless_present_any = ["file", "global", "schedule"], conflicts_with_all = ["file", "global"])]
+    pub count: Option<i64>,
     /// Program and arguments, replacing the image's command
     #[arg(last = true)]
     pub command: Vec<String>,
     /// Name of the job (default: the name of the image or container)
     #[arg(long)]
     pub name: Option<Name>,
-    /// Network to attach to
-    #[arg(short = 'n', value_name = "NETWORK")]
-    pub net: Option<NetworkArg>,
-    /// Placement group; jobs in the same group run on one server
-    #[arg(short, long)]
-    pub group: Option<Name>,
-    /// Maximum number of instances per server
-    #[arg(short = 'r', long = "per-server", value_name = "COUNT")]
-    pub per_server: Option<u32>,
-    /// How to choose among the servers where an instance fits
-    #[arg(short, long, value_enum, default_value_t = StrategyArg::Resource)]
-    pub strategy: StrategyArg,
-    /// Use only servers with this label
-    #[arg(long, value_name = "KEY=VALUE")]
-    pub require: Vec<PairArg>,
-    /// Avoid servers that run this job or container
-    #[arg(long, value_name = "NAME")]
-    pub avoid: Vec<Name>,
-    /// Use only these servers
-    #[arg(long = "on", value_name = "SERVER")]
-    pub servers: Vec<Name>,
-    /// Delay between two batches of an upgrade
-    #[arg(short = 'i', long, value_name = "DURATION")]
-    pub interval: Option<Span>,
-    /// Number of instances that an upgrade replaces at a time
-    #[arg(long, value_name = "COUNT")]
-    pub parallel: Option<u32>,
     #[command(flatten)]
-    pub vip: VipArgs,
-    #[command(flatten)]
-    pub template: TemplateArgs,
+    pub settings: SettingArgs,
     #[command(flatten)]
     pub places: InstanceListArgs,
     #[command(flatten)]
     pub change: ChangeArgs,
-}
-
-/// The flags for a job's virtual IP address, which balances over all instances.
-#[derive(Args)]
-pub struct VipArgs {
-    /// Give the job a stable virtual IP that balances over all instances: auto, or an address
-    #[arg(long, value_name = "ADDRESS")]
-    pub vip: Option<VipArg>,
-    /// Map a port of the virtual IP to a container port (default: the published ports)
-    #[arg(long, value_name = "PORT[:CONTAINER]", requires = "vip")]
-    pub vip_port: Vec<PortsArg>,
-    /// Send each client address to the same instance, instead of round-robin
-    #[arg(long, requires = "vip")]
-    pub vip_by_source: bool,
-    /// Weight, from 1 to 100, of each instance on this server; instances on other servers have weight 1
-    #[arg(long, value_name = "SERVER=WEIGHT", requires = "vip", value_delimiter = ',', value_parser = parse_weight)]
-    pub vip_weight: Vec<(Name, u16)>,
-}
-
-fn parse_weight(text: &str) -> Result<(Name, u16)> {
-    let wrong = || Error::usage(format!("{text:?} is not a weight: write a server and a number from 1 to 100, as in s1=3"));
-    let (server, weight) = text.split_once('=').ok_or_else(wrong)?;
-    Ok((Name::parse("server", server)?, weight.parse().map_err(|_| wrong())?))
-}
-
-/// The value of `--vip`: an address, or `None` for the next free one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct VipArg(pub Option<Ipv4Addr>);
-
-impl FromStr for VipArg {
-    type Err = Error;
-    fn from_str(text: &str) -> Result<Self> {
-        match text {
-            "auto" => Ok(Self(None)),
-            _ => text
-                .parse()
-                .map(|address| Self(Some(address)))
-                .map_err(|_| Error::usage(format!("{text:?} is not an address: write auto, or an address such as 10.0.0.5"))),
-        }
-    }
-}
-
-impl VipArgs {
-    /// Returns the requested virtual IP, or `None` without `--vip`.
-    pub fn to_vip(&self) -> Option<Vip> {
-        let VipArg(address) = self.vip?;
-        let port = |PortsArg(port): &PortsArg| VipPort {
-            port: if port.host == 0 { port.container } else { port.host },
-            target: port.container,
-            count: port.count,
-            protocol: port.protocol,
-        };
-        let spread = if self.vip_by_source { Spread::Source } else { Spread::Turns };
-        let weights = self.vip_weight.iter().cloned().collect();
-        Some(Vip { address, ports: self.vip_port.iter().map(port).collect(), spread, weights })
-    }
 }
 
 /// The flag that controls how a job's instances are listed once they run.
@@ -151,14 +92,6 @@ pub struct InstanceListArgs {
     /// Output format; wide lists every instance, while table prints only counts if there are more than 20
     #[arg(short, long, value_parser = output::format_parser(&["table", "wide"]), default_value = "table")]
     pub output: Format,
-}
-
-/// The placement strategies that `--strategy` accepts.
-#[derive(Clone, Copy, ValueEnum)]
-pub enum StrategyArg {
-    Resource,
-    Spread,
-    Binpack,
 }
 
 /// Show a job with its instances
@@ -195,11 +128,14 @@ pub struct ScaleArgs {
     pub change: ChangeArgs,
 }
 
-/// Replace a job's instances with new ones, in batches
+/// Change a job's image or settings, and replace its instances in batches
 ///
+/// The flags are those of job add. Settings that are not named stay as they are, and the defaults below apply only after --reset.
 /// The job is rolled back automatically if the new instances are not healthy.
 ///
 /// Example: roost job upgrade web --image nginx:1.29 -i 20
+///
+/// Example: roost job upgrade web --health-http 80/ready --env-rm DEBUG
 #[derive(Args)]
 pub struct UpgradeArgs {
     /// Name of the job
@@ -208,27 +144,16 @@ pub struct UpgradeArgs {
     /// again
     #[arg(long)]
     pub image: Option<String>,
-    /// Delay between two batches
-    #[arg(short, long, value_name = "DURATION")]
-    pub interval: Option<Span>,
-    /// Number of instances to replace at a time
-    #[arg(long, value_name = "COUNT")]
-    pub parallel: Option<u32>,
     /// How long new instances must stay healthy, after the first batch and at the end, or the upgrade is rolled back (default:
     /// 10s, or the time that the slowest health check needs to fail)
     #[arg(long, value_name = "DURATION")]
     pub monitor: Option<Span>,
-    /// Set an environment variable
-    #[arg(short, long = "env", value_name = "KEY=VALUE")]
-    pub env: Vec<PairArg>,
-    /// Memory limit and reservation of each instance
-    #[arg(long, value_name = "SIZE")]
-    pub memory: Option<api::Bytes>,
-    /// CPU limit and reservation of each instance, in cores
-    #[arg(long, value_name = "CORES")]
-    pub cpu: Option<api::Cpu>,
+    #[command(flatten)]
+    pub removals: RemovalArgs,
     #[command(flatten)]
     pub given: ProjectedFileChanges,
+    #[command(flatten)]
+    pub settings: SettingArgs,
     /// Program and arguments, replacing the image's command
     #[arg(last = true)]
     pub command: Vec<String>,

@@ -1,6 +1,6 @@
 //! Tests how a job's instances are listed, and when waiting for a job ends.
 
-use super::{active_image, placement_lines};
+use super::{active_image, wait::placement_lines};
 use crate::progress::{WaitState, job_state};
 use api::view::{ContainerView, JobChange, JobView};
 use serde_json::json;

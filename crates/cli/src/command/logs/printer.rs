@@ -1,76 +1,71 @@
 //! Formats log lines and writes them to standard output and standard error.
 
-use super::LogsArgs;
-use crate::output::{self, message};
-use api::{Error, Result, path, stream::LogLine, view::ContainerView};
+use crate::output;
+use api::{Error, InstanceId, Kind, Name, Result, path, stream::LogLine, view::ContainerView};
 use std::{collections::BTreeSet, io::Write, sync::Arc};
 use wire::client::Client;
 
+/// How log lines are printed.
+pub struct Style {
+    pub json: bool,
+    pub timestamps: bool,
+    /// Whether each line starts with its container's name. By default it does once there are several names.
+    pub prefix: Option<bool>,
+    /// The text that `--details` puts before each line.
+    pub labels: String,
+}
+
 /// Formats and prints log lines from one or more containers.
 pub struct LogPrinter {
-    json: bool,
-    timestamps: bool,
-    /// The names of all containers seen or expected so far. If there are several, each line is prefixed with its container's
-    /// name.
+    style: Style,
+    /// The names of all containers seen or expected so far.
     names: BTreeSet<Arc<str>>,
-    labels: String,
+    /// The length of the longest name.
+    width: usize,
     /// Whether the last line on standard output, and on standard error, was partial and will be continued.
     is_partial: [bool; 2],
     pub buffer: OutputBuffer,
 }
 
 impl LogPrinter {
-    pub async fn new(client: &Client, args: &LogsArgs, names: &[Arc<str>]) -> Result<Self> {
-        let labels = match names {
-            [one] if args.details => labels(client, one).await?,
-            _ => String::new(),
-        };
-        Ok(Self {
-            json: args.output == output::Format::Json,
-            timestamps: args.timestamps,
-            names: names.iter().cloned().collect(),
-            labels,
-            is_partial: [false; 2],
-            buffer: OutputBuffer::default(),
-        })
+    pub fn new<'a>(style: Style, names: impl Iterator<Item = &'a Arc<str>>) -> Self {
+        let names: BTreeSet<Arc<str>> = names.cloned().collect();
+        let width = names.iter().map(|name| name.len()).max().unwrap_or_default();
+        Self { style, names, width, is_partial: [false; 2], buffer: OutputBuffer::default() }
     }
 
-    /// Handles a failed log stream. With several containers, prints a warning so that the others continue; with one, returns the
-    /// error.
-    pub fn handle_stream_error(&self, name: &str, error: Error) -> Result<()> {
-        if self.names.len() < 2 {
-            return Err(error);
-        }
-        message::note(&format!("{name}: {}", error.message));
-        Ok(())
-    }
-
-    /// Formats a line and adds it to the buffer. `name` may be a container that appeared after the command started.
-    pub fn add(&mut self, name: &Arc<str>, line: &LogLine) -> Result<()> {
+    /// Formats a line and adds it to the buffer. `name` may be a container that appeared after the command started. `origin` is
+    /// the id and the server of a job's instance.
+    pub fn add(&mut self, name: &Arc<str>, origin: Option<(InstanceId, Name)>, line: &LogLine) -> Result<()> {
         if !self.names.contains(name) {
             self.names.insert(Arc::clone(name));
+            self.width = self.width.max(name.len());
         }
-        let name = (self.names.len() > 1).then_some(name.as_ref());
-        if self.json {
-            return self.buffer.add(false, &json(line, name)?);
+        let has_prefix = self.style.prefix.unwrap_or(self.names.len() > 1);
+        if self.style.json {
+            return self.buffer.add(false, &json(line, (has_prefix || origin.is_some()).then_some(name.as_ref()), origin)?);
         }
-        let width = self.names.iter().map(|name| name.len()).max().unwrap_or_default();
+        let (name, width) = (has_prefix.then_some(name.as_ref()), self.width);
         // Join the parts of a long line, unless lines of another container could come between them.
         let within = std::mem::replace(&mut self.is_partial[usize::from(line.stderr)], line.partial) && name.is_none();
-        let time = if self.timestamps { format!("{} ", line.at) } else { String::new() };
+        let time = if self.style.timestamps { format!("{} ", line.at) } else { String::new() };
         let whose = name.map(|name| format!("{name:width$} | ")).unwrap_or_default();
-        let before = if within { String::new() } else { [&whose, &time, &self.labels].map(String::as_str).concat() };
+        let before = if within { String::new() } else { [&whose, &time, &self.style.labels].map(String::as_str).concat() };
         let end = if line.partial && name.is_none() { "" } else { "\n" };
         self.buffer.add(line.stderr, &format!("{before}{}{end}", line.message))
     }
 }
 
-/// Formats a line as JSON. `name` is added as a field when there are several containers.
-fn json(line: &LogLine, name: Option<&str>) -> Result<String> {
+/// Formats a line as JSON, with the fields `name`, `instance` and `server` if they are given.
+fn json(line: &LogLine, name: Option<&str>, origin: Option<(InstanceId, Name)>) -> Result<String> {
     let failed = |error: serde_json::Error| Error::failed(format!("cannot be written as JSON: {error}"));
     let mut value = serde_json::to_value(line).map_err(failed)?;
     if let (Some(name), Some(fields)) = (name, value.as_object_mut()) {
         fields.insert("name".to_owned(), name.into());
+    }
+    if let (Some((instance, server)), Some(fields)) = (origin, value.as_object_mut()) {
+        fields.insert("instance".to_owned(), instance.to_string().into());
+        fields.insert("server".to_owned(), server.as_str().into());
     }
     Ok(value.to_string() + "\n")
 }
@@ -118,9 +113,12 @@ impl OutputBuffer {
     }
 }
 
-/// Fetches a container's labels and formats them as the line prefix for `--details`.
-async fn labels(client: &Client, target: &str) -> Result<String> {
-    let view: ContainerView = client.get(&format!("{}/{}", path::CONTAINERS, path::segment(target))).await?;
+/// Fetches a container's labels and formats them as the line prefix for `--details`. A removed instance has none.
+pub async fn labels(client: &Client, target: &str) -> Result<String> {
+    let view = match client.get::<ContainerView>(&format!("{}/{}", path::CONTAINERS, path::segment(target))).await {
+        Err(error) if error.kind == Kind::NotFound => return Ok(String::new()),
+        view => view?,
+    };
     let all: Vec<String> = view.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
     Ok(if all.is_empty() { String::new() } else { all.join(",") + " " })
 }

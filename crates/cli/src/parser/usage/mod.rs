@@ -131,7 +131,7 @@ fn invalid_value_message(argument: &str, value: &str, error: &clap::Error) -> St
     match (why.contains(&value), argument.starts_with('-')) {
         (true, true) => format!("{argument}: {why}"),
         (true, false) => why,
-        (false, _) => format!("{value} is no value of {}: {why}", argument.trim_matches(['<', '>'])),
+        (false, _) => format!("{value} is no value of {}: {why}", argument.trim_matches(['<', '>', '[', ']'])),
     }
 }
 

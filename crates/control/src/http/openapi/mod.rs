@@ -7,7 +7,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use super::{apply, apps, backups, databases, launch, objects, operations, prune, resources, volumes};
+use super::{apply, apps, backups, databases, launch, logs, objects, operations, prune, resources, stacks, volumes};
 use api::path;
 use axum::Json;
 use operation::{Operation, PathParameter};
@@ -27,6 +27,8 @@ const TABLES: &[&[Operation]] = &[
     objects::OPERATIONS,
     operations::OPERATIONS,
     apply::OPERATIONS,
+    stacks::OPERATIONS,
+    logs::OPERATIONS,
 ];
 
 /// Returns every operation.
@@ -47,7 +49,15 @@ pub fn operation_id(method: &str, path: &str) -> Option<&'static str> {
 }
 
 fn path_parameters() -> impl Iterator<Item = &'static PathParameter> {
-    PATH_PARAMETERS.iter().chain(resources::PATH_PARAMETERS).chain(objects::PATH_PARAMETERS).chain(operations::PATH_PARAMETERS)
+    const ALL: &[&[PathParameter]] = &[
+        PATH_PARAMETERS,
+        resources::PATH_PARAMETERS,
+        objects::PATH_PARAMETERS,
+        operations::PATH_PARAMETERS,
+        stacks::PATH_PARAMETERS,
+        logs::PATH_PARAMETERS,
+    ];
+    ALL.iter().copied().flatten()
 }
 
 /// `GET /v1/openapi.json`.

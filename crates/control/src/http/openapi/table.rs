@@ -49,8 +49,8 @@ use api::{
     view::{
         BootstrapRequest, ChangeSummary, CloneRequest, CommitRequest, ContainerDetail, ContainerRequest, ContainerView,
         Explanation, JobCreated, JobRequest, JobView, JoinRequest, JoinResponse, LimitsRequest, LoginRequest, PropagationStatus,
-        Pruned, PublishRequest, PullRequest, PushRequest, ScaleRequest, ServerView, ServiceView, SizeView, SnapshotRequest,
-        StatsView, Token, UpgradeRequest, Version,
+        Pruned, PublishRequest, PullRequest, PushRequest, RunRequest, RunView, ScaleRequest, ServerView, ServiceView, SizeView,
+        SnapshotRequest, StatsView, Token, UpgradeRequest, Version,
     },
     volume::request::ContainerSchedule,
 };
@@ -198,7 +198,7 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/stats", "stats", "Show the current and recent resource usage of every instance")
         .query::<StatsQuery>()
         .json_response::<Vec<StatsView>>(),
-    get("/v1/jobs", "list_jobs", "List jobs").list_response::<JobView>(),
+    get("/v1/jobs", "list_jobs", "List jobs, without their runs").list_response::<JobView>(),
     post("/v1/jobs", "create_job", "Create a job").request_body::<JobRequest>().json_response::<JobCreated>(),
     get("/v1/jobs/{name}", "show_job", "Show a job").watch_response::<JobView>(),
     delete("/v1/jobs/{name}", "delete_job", "Delete a job").query::<DryRun>().json_response::<ChangeSummary>(),
@@ -206,6 +206,19 @@ pub const OPERATIONS: &[Operation] = &[
     post("/v1/jobs/{name}/upgrade", "upgrade_job", "Upgrade or roll back a job")
         .request_body::<UpgradeRequest>()
         .json_response::<ChangeSummary>(),
+    post("/v1/jobs/{name}/stop", "stop_job", "Stop a job's instances and its schedule")
+        .query::<DryRun>()
+        .json_response::<ChangeSummary>(),
+    post("/v1/jobs/{name}/start", "start_job", "Start a stopped job").query::<DryRun>().json_response::<ChangeSummary>(),
+    post("/v1/jobs/{name}/restart", "restart_job", "Replace a job's instances, or run a task again")
+        .query::<DryRun>()
+        .json_response::<ChangeSummary>(),
+    post("/v1/jobs/{name}/pause", "pause_job", "Pause a job's rollout").query::<DryRun>().json_response::<ChangeSummary>(),
+    post("/v1/jobs/{name}/resume", "resume_job", "Resume a job's rollout").query::<DryRun>().json_response::<ChangeSummary>(),
+    get("/v1/jobs/{name}/runs", "list_job_runs", "List a job's runs").json_response::<Vec<RunView>>(),
+    post("/v1/jobs/{name}/runs", "run_job", "Run one task with a job's settings")
+        .request_body::<RunRequest>()
+        .json_response::<JobCreated>(),
     post("/v1/jobs/{name}/start-empty/{slot}", "start_empty", "Let an instance start on another server with empty volumes")
         .query::<DryRun>()
         .json_response::<ChangeSummary>(),

@@ -21,7 +21,7 @@ use api::{
     },
     spec::{ContainerTemplate, HealthCheck, JobSpec, PodTemplate, Probe, Protocol, Spread},
 };
-use std::{num::NonZeroU16, sync::Arc};
+use std::num::NonZeroU16;
 
 /// Validates a load balancer against the cluster state, and fills in the port whose health decides which server holds its
 /// floating IP.
@@ -104,20 +104,7 @@ fn config_dir(spec: &Lb, https: Https<'_>, pool: Vec<Member>) -> ConfigDir {
 }
 
 fn job(record: &Record, template: PodTemplate) -> JobSpec {
-    JobSpec {
-        name: record.name.clone(),
-        count: 1,
-        template: Arc::new(template),
-        revision: 1,
-        history: Vec::new(),
-        placement: Default::default(),
-        update: Default::default(),
-        follow: None,
-        emptied: Vec::new(),
-        vip: None,
-        offers: Default::default(),
-        created: record.created,
-    }
+    JobSpec::new(record.name.clone(), template, record.created)
 }
 
 /// Converts a backend address into a target for kernel forwarding. Only containers qualify, because the client's source address

@@ -10,7 +10,8 @@ use crate::{
 };
 use api::{
     ClusterState, Name, Result, Timestamp,
-    plan::{DeletedJob, Home, JobPlan, Owner},
+    cluster::server::Liveness,
+    plan::{DeletedJob, Home, JobPlan, Owner, Wanted},
     spec::{JobSpec, PodTemplate},
     volume::anonymous::Slot,
 };
@@ -29,7 +30,8 @@ type Homes = BTreeMap<u32, Name>;
 /// Data on a server that `--on` excludes is ignored, because the user has explicitly asked for other servers.
 pub fn initial_homes(state: &ClusterState, spec: &JobSpec, base: Option<&Name>) -> Result<Vec<Home>> {
     let (template, count) = (spec.template.as_ref(), spec.count.max(1));
-    if !has_data(state, template) {
+    // The slots of a global job are tied to their servers anyway.
+    if !has_data(state, template) || spec.placement.global {
         return Ok(Vec::new());
     }
     let recorded = affinities(state, template);
@@ -61,6 +63,22 @@ pub fn initial_homes(state: &ClusterState, spec: &JobSpec, base: Option<&Name>) 
         return Err(split_error(state, template, "--on"));
     }
     Ok(homes.into_iter().map(|(slot, server)| Home { slot, server, since: spec.created }).collect())
+}
+
+/// Returns the server that has data of a job in this placement group, unless that server is down or draining. The group's other
+/// jobs then run elsewhere until it returns.
+pub fn group_data_server(state: &ClusterState, group: &Name) -> Option<Name> {
+    let is_usable =
+        |server: &Name| state.liveness(server) != Liveness::Lost && state.servers.get(server).is_some_and(|spec| !spec.draining);
+    let mut members = state.jobs.values().filter(|spec| spec.placement.group.as_ref() == Some(group));
+    members.find_map(|spec| {
+        let homes = match state.job_plans.get(&spec.name) {
+            Some(plan) => plan.homes.clone(),
+            None => initial_homes(state, spec, None).unwrap_or_default(),
+        };
+        let holder = || spec.template.volumes().find_map(|name| state.volumes.get(name)?.holder.clone());
+        homes.into_iter().next().map(|home| home.server).or_else(holder).filter(is_usable)
+    })
 }
 
 fn allows_server(spec: &JobSpec, server: &Name) -> bool {
@@ -162,7 +180,23 @@ pub(crate) fn servers_of_slot(state: &ClusterState, spec: &JobSpec, plan: &JobPl
 
 /// Returns the record that remembers the data of a job that is being deleted, or `None` if the job has no data.
 pub fn deleted_job_record(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> Option<DeletedJob> {
-    let homes = state.job_plans.get(&spec.name).map(|plan| plan.homes.clone()).filter(|homes| !homes.is_empty())?;
+    let plan = state.job_plans.get(&spec.name)?;
+    let mut homes = plan.homes.clone();
+    // The planner records a slot's home shortly after its first instance has started, which may be too late for this deletion.
+    for one in plan.placements.iter().filter(|one| one.wanted == Wanted::Run && one.placed >= spec.created) {
+        let has_run = state.report_of(one).is_some_and(|report| report.has_run());
+        let is_emptied = spec.emptied.iter().any(|emptied| emptied.slot == one.slot && one.placed < emptied.at);
+        if let Err(at) = homes.binary_search_by_key(&one.slot, |home| home.slot)
+            && has_run
+            && !is_emptied
+            && template_of(spec, one.revision).is_some_and(|template| has_data(state, template))
+        {
+            homes.insert(at, Home { slot: one.slot, server: one.server.clone(), since: one.placed });
+        }
+    }
+    if homes.is_empty() {
+        return None;
+    }
     let sources = sources(state, &spec.template).into_iter().map(str::to_owned).collect();
     Some(DeletedJob { deleted: now, homes, sources })
 }
@@ -176,6 +210,7 @@ pub fn expired_records<'a>(state: &'a ClusterState, job: &Name) -> Vec<&'a Name>
 
 /// Returns a slot, such as `db/2`, that would start without its data if this server were removed.
 pub fn slot_with_data_on(state: &ClusterState, server: &Name) -> Option<String> {
-    let mut homes = state.job_plans.iter().flat_map(|(job, plan)| plan.homes.iter().map(move |home| (job, home)));
+    let plans = state.job_plans.iter().filter(|(job, _)| state.jobs.get(*job).is_none_or(|spec| spec.run.is_none()));
+    let mut homes = plans.flat_map(|(job, plan)| plan.homes.iter().map(move |home| (job, home)));
     homes.find(|(_, home)| home.server == *server).map(|(job, home)| format!("{job}/{}", home.slot))
 }

@@ -77,19 +77,40 @@ pub fn servers_of<'a>(state: &'a ClusterState, owner: Owner<'_>) -> BTreeSet<&'a
 
 /// Returns a volume together with all volumes that must be on the same server.
 pub fn group(state: &ClusterState, name: &str) -> Group {
+    connected(state, name, |_| true)
+}
+
+/// Returns a volume with the local volumes that pods connect to it, following only those for which `is_followed` holds.
+fn connected(state: &ClusterState, name: &str, is_followed: impl Fn(&str) -> bool) -> Group {
     let (mut group, mut open) = (Group::new(), vec![name]);
     while let Some(name) = open.pop() {
         if group.insert(name.to_owned()) {
-            open.extend(mounting(state, name).flat_map(|(_, template)| local(state, template)));
+            open.extend(
+                mounting(state, name).flat_map(|(_, template)| local(state, template)).filter(|other| is_followed(other)),
+            );
         }
     }
     group
 }
 
 /// Returns the server of the oldest instance that mounts a volume.
+///
+/// A local volume that no server holds yet follows the registered volumes that pods mount together with it. It goes to their
+/// server, or to that of the oldest instance that mounts any of them, so that volumes which are created at once stay together.
 pub fn first_server<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Name> {
+    let own = oldest_server(state, &Group::from([name.to_owned()]))?;
+    if state.volumes.get(name).is_none_or(|volume| accessible_from(state, volume).is_some()) {
+        return Some(own);
+    }
+    let together = connected(state, name, |other| state.volumes.contains_key(other));
+    let holder = together.iter().find_map(|other| state.volumes.get(other)?.holder.as_ref());
+    holder.or_else(|| oldest_server(state, &together))
+}
+
+fn oldest_server<'a>(state: &'a ClusterState, volumes: &Group) -> Option<&'a Name> {
     let all = workloads(state).flat_map(|workload| workload.placements().iter().map(move |one| (workload.template_of(one), one)));
-    let mounting = all.filter(|(template, _)| template.is_some_and(|template| template.volumes().any(|own| own == name)));
+    let mounting =
+        all.filter(|(template, _)| template.is_some_and(|template| template.volumes().any(|own| volumes.contains(own))));
     mounting.map(|(_, one)| one).min_by_key(|one| one.id).map(|one| &one.server)
 }
 

@@ -2,4 +2,5 @@
 
 pub mod mesh;
 pub mod path_check;
+mod stack_names;
 pub mod user_networks;

@@ -103,6 +103,19 @@ fn delete(world: &mut World, job: &str) {
     world.run(&format!("deljob {job}\nsettle"));
 }
 
+#[test]
+fn a_renamed_job_of_a_stack_starts_after_its_predecessor_has_stopped() {
+    let mut world = three_servers("job old 1 volume=data stack=shop\nsettle");
+    let spec = world.state.jobs["old"].clone();
+    let record = locality::deleted_job_record(&world.state, &spec, world.now).unwrap();
+    world.state.deleted_jobs.insert(spec.name.clone(), Arc::new(record));
+    world.run("deljob old\njob new 1 volume=data stack=shop\nlook");
+    assert!(world.plan("new").placements.is_empty(), "{}", world.show());
+    assert_eq!(world.plan("new").waiting[0].after.as_ref(), Some(&spec.name));
+    world.converge();
+    assert_eq!(world.ready_count("new"), 1);
+}
+
 fn initial_homes(world: &World, job: &str) -> api::Result<Vec<String>> {
     let homes = locality::initial_homes(&world.state, &world.state.jobs[job], None)?;
     Ok(homes.into_iter().map(|home| format!("{}:{}", home.slot, home.server)).collect())

@@ -2,8 +2,12 @@
 
 pub mod completion;
 pub mod data_locality;
+pub mod global;
 pub mod jobs;
 pub mod monitor_time;
 pub mod rollouts;
+pub mod schedules;
+pub mod stack_order;
 pub mod standalone;
+pub mod tasks;
 pub mod withdrawal;

@@ -1,6 +1,6 @@
 //! Jobs that run to completion: a slot is completed when its process exits with code 0.
 //!
-//! This applies to jobs with the restart policy `on-failure`. The plan records completion, so that the work is not repeated when
+//! This applies to tasks, and to other jobs with the restart policy `on-failure`. The plan records completion, so that the work is not repeated when
 //! a server is later lost or drained. The instance is kept for its logs and files as long as its server is in the cluster.
 
 use super::Draft;
@@ -33,6 +33,6 @@ impl Draft<'_> {
     pub fn prune_completions(&mut self) {
         let JobPlan { placements, completed, .. } = &mut self.plan;
         let is_there = |done: &Completed| placements.iter().any(|one| (one.slot, one.revision) == (done.slot, done.revision));
-        completed.retain(|done| done.slot <= self.spec.count || is_there(done));
+        completed.retain(|done| done.slot <= self.spec.count || self.spec.placement.global || is_there(done));
     }
 }

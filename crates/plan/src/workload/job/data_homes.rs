@@ -76,7 +76,10 @@ pub(super) fn are_recorded(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPla
     plan.placements.iter().all(|one| !stateful.contains(&one.revision) || noted(one) || !may_have_written(view, spec, one))
 }
 
-/// The servers that have the data of a slot, if it has any.
+/// The servers that a slot is tied to: those that have its data, if it has any, or its own server in a global job.
 pub(crate) fn homes(view: &ClusterView<'_>, Job { spec, plan }: Job<'_>, slot: u32) -> Vec<usize> {
+    if spec.placement.global {
+        return Vec::from_iter(view.servers.iter().position(|server| u32::from(server.spec.number) == slot));
+    }
     view.indexes(&locality::servers_of_slot(view.state, spec, plan, slot))
 }

@@ -52,6 +52,13 @@ impl Groups {
     /// no such server.
     pub fn choose_anchor(&mut self, cluster: &ClusterView<'_>, fleet: &mut Fleet<'_>, spec: &JobSpec) {
         let Some(group) = spec.placement.group.as_ref().filter(|group| !self.anchors.contains_key(*group)) else { return };
+        // A group that is created again returns to its data.
+        if let Some(server) =
+            crate::storage::locality::group_data_server(cluster.state, group).and_then(|server| cluster.index(&server))
+        {
+            self.anchors.insert(group.clone(), server);
+            return;
+        }
         let whole = GroupRequirements::collect(cluster, group);
         let rules = PlacementRules { strategy: spec.placement.strategy, ..whole.rules };
         let allowed = allowed_servers(cluster, &rules);

@@ -4,10 +4,12 @@
 mod completion;
 mod data_homes;
 mod group;
+mod hold;
 mod place;
 mod rollout;
 mod slot;
 mod stop_first;
+mod task;
 
 pub(crate) use group::Groups;
 pub(crate) use place::{explain_unplaced, explain_waiting, place};
@@ -17,8 +19,9 @@ use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
     schedule::fleet::Fleet,
     workload::{
+        slots::Slots,
         start_order,
-        template::{effective_revision, is_completed, template_of},
+        template::{effective_revision, is_completed, is_rollout_finished, template_of},
     },
 };
 use api::{
@@ -44,6 +47,8 @@ pub(crate) struct Draft<'a> {
     pub plan: JobPlan,
     /// The revision that instances should run.
     pub target: u32,
+    /// The slots that should have an instance.
+    wanted: Slots,
     pub needs: Vec<Need>,
     /// The number of the job's slots (numbered replicas) in each state, counted before this planning pass placed anything.
     slots: slot::SlotSummary,
@@ -104,7 +109,8 @@ impl<'a> Draft<'a> {
     /// Creates the working copy of the job's plan, and applies every change that needs no new placement. Returns `None` if there
     /// is nothing to change.
     pub fn prepare(view: &ClusterView<'_>, groups: &Groups, spec: &'a JobSpec, plan: Option<&JobPlan>) -> Option<Self> {
-        if plan.is_some_and(|plan| is_steady(view, groups, spec, plan)) {
+        let wanted = Slots::of(view.state, spec);
+        if plan.is_some_and(|plan| is_steady(view, groups, Job { spec, plan }, &wanted)) {
             return None;
         }
         let plan = plan.cloned().unwrap_or_else(|| data_homes::initial_plan(view, spec));
@@ -112,6 +118,7 @@ impl<'a> Draft<'a> {
             name: &spec.name,
             spec,
             target: spec.revision,
+            wanted,
             plan,
             needs: Vec::new(),
             slots: slot::SlotSummary::default(),
@@ -150,9 +157,16 @@ impl<'a> Draft<'a> {
         self.discard_predecessor();
         self.stop_drained(view);
         self.update_homes(view);
-        self.start_rollout(view);
+        self.update_hold(view);
+        if self.spec.is_task() || self.plan.hold.as_ref().is_some_and(|hold| self.spec.is_task_at(hold.from)) {
+            return self.reconcile_task(view, groups);
+        }
+        if self.plan.hold.is_none() {
+            self.leave_task();
+            self.start_rollout(view);
+        }
         self.check_rollout(view);
-        self.target = effective_revision(self.spec, Some(&self.plan));
+        self.target = self.update_held_revision().unwrap_or_else(|| effective_revision(self.spec, Some(&self.plan)));
         self.stop_exited(view);
         self.record_completions(view);
         self.reset_failures(view);
@@ -179,7 +193,7 @@ impl<'a> Draft<'a> {
             }
         }
         self.plan.rollout = self.plan.rollout.take().filter(|rollout| rollout.started >= created);
-        self.plan.failures.retain(|failures| failures.last >= created && failures.slot <= self.spec.count);
+        self.plan.failures.retain(|failures| failures.last >= created && self.wanted.contains(failures.slot));
     }
 
     /// Stops the draining instances whose process has exited.
@@ -232,7 +246,8 @@ impl<'a> Draft<'a> {
                 failed.push(placement.clone());
             }
         }
-        for placement in failed.iter().filter(|placement| placement.slot <= self.spec.count) {
+        failed.retain(|placement| self.wanted.contains(placement.slot));
+        for placement in &failed {
             self.count_failure(placement.slot, view.now);
             self.plan.last_failure = Some(self.describe_failure(view, placement, ObservedState::Ended, false));
         }
@@ -298,14 +313,26 @@ impl<'a> Draft<'a> {
     /// Makes slots without an instance wait for the job's start-order dependencies. Slots that have an instance are not affected,
     /// even during an upgrade.
     fn apply_start_order(&mut self, view: &ClusterView<'_>) {
-        if self.is_upgrading() {
+        if self.is_upgrading() || self.plan.hold.is_some() || self.needs.is_empty() {
             return;
         }
         let template = template_of(self.spec, self.target).unwrap_or(&self.spec.template);
-        let Some(after) = start_order::unmet_dependency(view, template) else { return };
+        // Only the first instances of a revision wait for the rollouts of a stack. Replacements need the conditions alone.
+        let is_first = self.target == self.spec.revision
+            && self.plan.failures.is_empty()
+            && self.plan.placements.iter().all(|one| one.revision != self.target);
+        let awaited = if is_first { start_order::awaited_by_revision(view, self.spec) } else { None };
+        let (after, reason) = match awaited.or_else(|| start_order::unmet_dependency(view, template)) {
+            Some(after) => (after.name.clone(), start_order::waiting_reason(view, after)),
+            None => {
+                let Some(name) = is_first.then(|| start_order::stopping_predecessor(view, template)).flatten() else { return };
+                let reason = format!("the deleted job {name} is still stopping, and uses the same data");
+                (name, reason)
+            }
+        };
         for need in self.needs.extract_if(.., |need| matches!(need.cause, Cause::New | Cause::Failed | Cause::Lost(_))) {
-            let reasons = vec![start_order::waiting_reason(view, after)];
-            self.plan.waiting.push(Waiting { slot: need.slot, reasons, after: Some(after.name.clone()), paused: false });
+            let reasons = vec![reason.clone()];
+            self.plan.waiting.push(Waiting { slot: need.slot, reasons, after: Some(after.clone()), paused: false });
             self.slots.paused += 1;
         }
     }
@@ -339,17 +366,21 @@ pub(crate) fn backoff_status(failures: &SlotFailures) -> Waiting {
 
 /// Whether the job needs no change, so that planning can skip it. It is safe to return `false` when in doubt, because
 /// [`Draft::reconcile`] then runs and changes nothing.
-fn is_steady(view: &ClusterView<'_>, groups: &Groups, spec: &JobSpec, plan: &JobPlan) -> bool {
-    let quiet = plan.waiting.is_empty() && plan.failures.is_empty() && plan.placements.len() == spec.count as usize;
+fn is_steady(view: &ClusterView<'_>, groups: &Groups, Job { spec, plan }: Job<'_>, wanted: &Slots) -> bool {
+    if spec.is_task() || plan.task.is_some() || plan.hold.is_some() {
+        return spec.run.is_some() && plan.placements.is_empty() && plan.task.as_ref().is_some_and(|task| task.ended.is_some());
+    }
+    let quiet = plan.waiting.is_empty() && plan.failures.is_empty() && plan.placements.len() == wanted.count() as usize;
     let target = effective_revision(spec, Some(plan));
-    if !quiet || !rollout::is_finished(spec, plan) || !data_homes::are_recorded(view, spec, plan) {
+    if !quiet || !is_rollout_finished(spec, plan) || !data_homes::are_recorded(view, spec, plan) {
         return false;
     }
-    let mut seen = vec![false; plan.placements.len()];
+    let mut seen = vec![false; wanted.highest() as usize];
     plan.placements.iter().all(|placement| {
         let slot = (placement.slot as usize).wrapping_sub(1);
         let first = seen.get_mut(slot).is_some_and(|seen| !std::mem::replace(seen, true));
         first
+            && wanted.contains(placement.slot)
             && placement.wanted == Wanted::Run
             && placement.revision == target
             && placement.belongs_to(spec.created)

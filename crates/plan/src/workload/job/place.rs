@@ -165,12 +165,17 @@ impl Placer<'_, '_> {
         };
         avoid.extend(&taken);
         let homes = draft.homes(self.view, need.slot);
-        if (!homes.is_empty() || !taken.is_empty()) && current.is_empty() && draft.terminating_slots().contains(&need.slot) {
-            // The old instance is still stopping, and holds the slot's volumes or host ports until it is gone.
+        let has_address = draft.has_fixed_address();
+        if (!homes.is_empty() || !taken.is_empty() || has_address)
+            && current.is_empty()
+            && draft.terminating_slots().contains(&need.slot)
+        {
+            // The old instance is still stopping, and holds the slot's volumes, host ports or address until it is gone.
             return None;
         }
         // A slot with data never gets a second instance while the first one uses its volumes.
-        let busy = !homes.is_empty() && !current.is_empty();
+        let is_in_the_way = |server: &usize| !draft.spec.placement.global || homes.contains(server);
+        let busy = (!homes.is_empty() || has_address) && current.iter().any(is_in_the_way);
         let slot = Slot { current, avoid, homes };
         let view = SchedulingContext { fleet: self.fleet, request: &self.request, slot_counts: &self.slot_counts };
         let is_free = |server: &usize| need.cause != Cause::Outdated || !taken.contains(server);
@@ -250,6 +255,7 @@ impl Placer<'_, '_> {
     fn reason(&self, server: usize, slot: &Slot, cause: &Cause) -> String {
         let host = &self.fleet.hosts[server];
         let choice = match (self.request.anchor, self.request.strategy()) {
+            _ if self.request.rules.global => "the job runs on every server".to_owned(),
             (Some(_), _) => "its group is there".to_owned(),
             (None, Strategy::Resource) => format!("largest free share, {} %", host.free_share() / 10_000),
             (None, Strategy::Spread) => format!("fewest of the job, {}", self.context().other_slots_on(server, slot)),

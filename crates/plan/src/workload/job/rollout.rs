@@ -13,30 +13,19 @@ use api::{
     Span, Timestamp,
     cluster::event::EventReason,
     cluster::server::Liveness,
-    plan::{JobPlan, Placement, Rollout, RolloutState, Wanted},
-    report::{InstanceReport, Phase},
-    spec::{JobSpec, PodTemplate},
+    plan::{Placement, Rollout, RolloutState, Wanted},
+    report::{InstanceReport, Phase, describe_exit_code},
+    spec::PodTemplate,
 };
 
-/// Returns how many instances an upgrade replaces at a time: the configured number, or else a quarter of the job and at least
-/// one.
-fn batch_size(spec: &JobSpec) -> u32 {
-    spec.update.batch_size(spec.count)
-}
-
-/// Whether the job has no upgrade pending or in progress.
-pub(super) fn is_finished(spec: &JobSpec, plan: &JobPlan) -> bool {
-    match &plan.rollout {
-        None => spec.revision == 1,
-        Some(rollout) => {
-            let ended = matches!(rollout.state, RolloutState::Done | RolloutState::RolledBack);
-            ended && rollout.to == spec.revision && rollout.started >= spec.created
-        }
-    }
-}
-
 impl Draft<'_> {
-    /// Starts an upgrade if the spec has a newer revision. It supersedes any upgrade in progress.
+    /// Returns how many instances an upgrade replaces at a time: the configured number, or else a quarter of the job and at least
+    /// one.
+    fn batch_size(&self) -> u32 {
+        self.spec.update.batch_size(self.wanted.count())
+    }
+
+    /// Starts an upgrade if the spec has another revision. It supersedes any upgrade in progress.
     pub(super) fn start_rollout(&mut self, view: &ClusterView<'_>) {
         let to = self.spec.revision;
         if self.plan.rollout.as_ref().is_some_and(|rollout| rollout.to == to) {
@@ -52,6 +41,8 @@ impl Draft<'_> {
             None => to_replace.unwrap_or(to.saturating_sub(1)),
         };
         let state = if to_replace.is_some() { RolloutState::Running } else { RolloutState::Done };
+        // The planner never returns to a task, because that would run it again.
+        let from = if self.spec.is_task_at(from) && state == RolloutState::Running { to } else { from };
         let now = view.now.max(self.spec.created);
         let begun = Rollout { to, from, state, started: now, last_batch: now, healthy_since: None, proven: false, message: None };
         self.plan.rollout = Some(begun);
@@ -76,7 +67,7 @@ impl Draft<'_> {
             // After the manager's start, a server is alive before its first report arrives. Its instances would look overdue.
             let server = view.server(&placement.server);
             let heard = server.is_some_and(|server| server.liveness == Liveness::Alive && server.report.is_some());
-            let counts = placement.revision == rollout.to && placement.slot <= self.spec.count;
+            let counts = placement.revision == rollout.to && self.wanted.contains(placement.slot);
             placement.wanted == Wanted::Run && counts && heard
         };
         let youngest = self.plan.placements.iter().filter(new).map(|placement| placement.placed).max();
@@ -105,7 +96,7 @@ impl Draft<'_> {
     /// Tracks how long all new instances have been healthy. Once that reaches the job's monitor time, sets the rollout's `proven`
     /// flag. `youngest` is the time at which the newest instance was placed.
     fn monitor_rollout(&mut self, now: Timestamp, youngest: Option<Timestamp>) {
-        let monitor = self.spec.update.monitor_time(&self.spec.template);
+        let monitor = self.spec.monitor_time();
         let Some(rollout) = self.plan.rollout.as_mut() else { return };
         let Some(youngest) = youngest else {
             rollout.healthy_since = None;
@@ -139,7 +130,7 @@ impl Draft<'_> {
     /// Whether all new instances have been healthy for the upgrade's whole monitoring period. Also true if there are no new
     /// instances.
     fn has_monitor_elapsed(&self, now: Timestamp) -> bool {
-        let monitor = self.spec.update.monitor_time(&self.spec.template);
+        let monitor = self.spec.monitor_time();
         let since = self.plan.rollout.as_ref().and_then(|rollout| rollout.healthy_since);
         since.is_none_or(|since| since.after(monitor) <= now)
     }
@@ -193,7 +184,7 @@ impl Draft<'_> {
         let under_way = self.slots.starting + self.slots.stopping_first + self.slots.monitored;
         self.batch = match self.rollout_target() {
             Some(to) => self.next_batch(view, to, under_way),
-            None => batch_size(self.spec).saturating_sub(under_way),
+            None => self.batch_size().saturating_sub(under_way),
         };
         self.order_by_server(view);
         let mut left = self.batch;
@@ -217,7 +208,7 @@ impl Draft<'_> {
 
     fn next_batch(&mut self, view: &ClusterView<'_>, to: u32, in_progress: u32) -> u32 {
         let Some(rollout) = &self.plan.rollout else { return 0 };
-        if in_progress > 0 {
+        if in_progress > 0 || self.spec.paused {
             return 0;
         }
         let due = rollout.last_batch.after(self.spec.update.interval);
@@ -227,7 +218,7 @@ impl Draft<'_> {
             self.wake_at(due);
             return 0;
         }
-        batch_size(self.spec)
+        self.batch_size()
     }
 
     /// Finishes the upgrade or rollback if nothing is left to do. Slots that fit on no server do not delay it.
@@ -235,7 +226,7 @@ impl Draft<'_> {
         let slots = &self.slots;
         let busy = slots.starting + slots.stopping_first + slots.outdated + slots.unhealthy + slots.paused + self.started;
         if busy > 0
-            || (slots.serving == 0 && self.spec.count > 0)
+            || (slots.serving == 0 && self.wanted.count() > 0)
             || (self.rollout_target().is_some() && !self.has_monitor_elapsed(now))
         {
             return;
@@ -268,5 +259,9 @@ fn has_regressed(view: &ClusterView<'_>, placement: &Placement) -> bool {
 /// Returns the agent's message or the exit code for an instance that is not ready.
 fn failure_message(report: &InstanceReport) -> Option<String> {
     let exit = report.exit_code.filter(|_| matches!(report.phase, Phase::Exited | Phase::Failed | Phase::BackOff));
-    report.message.clone().or_else(|| exit.map(|code| format!("its program ended with exit code {code}")))
+    match (&report.message, exit.map(describe_exit_code)) {
+        (Some(message), Some(exit)) if !message.contains("exit code") => Some(format!("{message}; {exit}")),
+        (Some(message), _) => Some(message.clone()),
+        (None, exit) => exit.map(|exit| format!("its program ended with {exit}")),
+    }
 }

@@ -124,7 +124,9 @@ impl Draft<'_> {
         order.sort_by_key(|at| (self.plan.placements[*at].slot, self.plan.placements[*at].id));
         let mut judging = Evaluation { view, groups, slots: SlotSummary::default(), retained: HashSet::new() };
         let mut rest = order.as_slice();
-        for slot in 1..=self.spec.count {
+        let wanted = self.wanted.clone();
+        for slot in wanted.iter() {
+            rest = &rest[rest.partition_point(|at| self.plan.placements[*at].slot < slot)..];
             let length = rest.partition_point(|at| self.plan.placements[*at].slot <= slot);
             let (own, others) = rest.split_at(length);
             rest = others;
@@ -170,7 +172,7 @@ impl Draft<'_> {
 
     /// Whether to keep the instance of a slot that has run to completion. The instance is kept for its logs, unless it is
     /// outdated or has to leave its server.
-    fn should_keep_completed(&self, view: &ClusterView<'_>, groups: &Groups, at: usize) -> bool {
+    pub(super) fn should_keep_completed(&self, view: &ClusterView<'_>, groups: &Groups, at: usize) -> bool {
         let one = &self.plan.placements[at];
         let there = matches!(view.observe(one), ObservedState::Completed | ObservedState::Lost);
         one.revision == self.target && there && eviction_reason(view, groups, self.spec, one).is_none()
@@ -209,6 +211,9 @@ pub(crate) fn eviction_reason(view: &ClusterView<'_>, groups: &Groups, spec: &Jo
     }
     if server.spec.draining {
         return Some(format!("{} is draining", placement.server));
+    }
+    if rules.global && u32::from(server.spec.number) != placement.slot {
+        return Some(format!("the job is global, and {} has another number", placement.server));
     }
     if !rules.servers.is_empty() && !rules.servers.contains(&placement.server) {
         return Some(format!("{} is not among the servers asked for", placement.server));

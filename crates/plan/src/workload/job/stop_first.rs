@@ -22,6 +22,10 @@ pub(super) enum Conflict {
     Data,
     /// Both instances would listen on the same ports of their server.
     HostPorts,
+    /// Both instances would have the same address in a network.
+    Address,
+    /// The job has one instance on each server.
+    Global,
     /// No server has capacity for a second instance.
     Capacity,
 }
@@ -30,8 +34,10 @@ impl Conflict {
     /// Determines why a slot's new instance could not be placed alongside its old one.
     pub fn for_slot(draft: &Draft<'_>, slot: &Slot) -> Self {
         match (slot.homes.is_empty(), draft.replaces_on_host_network()) {
+            (false, _) if draft.spec.placement.global && draft.plan.homes.is_empty() => Self::Global,
             (false, _) => Self::Data,
             (true, true) => Self::HostPorts,
+            (true, false) if draft.has_fixed_address() => Self::Address,
             (true, false) => Self::Capacity,
         }
     }
@@ -41,6 +47,8 @@ impl Conflict {
         match self {
             Self::Data => "its volumes have one user at a time",
             Self::HostPorts => "it holds ports of its server",
+            Self::Address => "it has a fixed address",
+            Self::Global => "a server has one instance of a global job",
             Self::Capacity => "no room for a second instance",
         }
     }
@@ -50,6 +58,11 @@ impl Draft<'_> {
     /// Whether an upgrade or rollback is starting instances that use host networking.
     fn replaces_on_host_network(&self) -> bool {
         self.is_upgrading() && template_of(self.spec, self.target).is_some_and(|template| template.network == NetworkMode::Host)
+    }
+
+    /// Whether the job's new instances ask for a particular address in one of their networks.
+    pub(super) fn has_fixed_address(&self) -> bool {
+        template_of(self.spec, self.target).is_some_and(|template| template.attachments.iter().any(|one| one.address.is_some()))
     }
 
     /// The servers on which a replacement would find its ports taken by another instance of the job.
@@ -64,7 +77,7 @@ impl Draft<'_> {
     /// only instance, unless it is behind a frontend such as a load balancer or web server. Draining it would only lengthen the
     /// outage, as for a database with pooled connections.
     pub(super) fn drains_before_stop(&self, view: &ClusterView<'_>, placement: &Placement) -> bool {
-        is_routable(view, placement) && (self.spec.count > 1 || has_frontend(view.state, self.spec, &self.plan))
+        is_routable(view, placement) && (self.wanted.count() > 1 || has_frontend(view.state, self.spec, &self.plan))
     }
 
     /// Whether the job is replaced one server at a time. Each batch then waits for all other replacements, even in a rollback.
@@ -97,7 +110,7 @@ impl Draft<'_> {
                 one.revision == self.target && matches!(view.observe(one), ObservedState::Pending | ObservedState::Absent)
             };
             let mut under_way = placements.iter().filter(|one| one.wanted != Wanted::Run || is_starting(one));
-            let is_busy = under_way.any(|one| one.slot <= self.spec.count);
+            let is_busy = under_way.any(|one| self.wanted.contains(one.slot));
             outdated.retain(|need| !is_busy && server_of_slot(need.slot) == next);
         }
         self.needs.extend(outdated);

@@ -72,12 +72,16 @@ pub fn exists(subject: &Subject) -> Error {
     Error::conflict(format!("{subject} exists: overwrite it with --replace, or restore beside it with --as"))
 }
 
-/// Rejects overwriting a job if `replace` is not set, if the job belongs to a resource, or if it is not scaled to 0.
+/// Rejects overwriting a job if `replace` is not set, if the job belongs to a resource, or if it is neither stopped nor
+/// scaled to 0.
 pub fn replaceable_job(state: &ClusterState, name: &Name, replace: bool) -> Result<()> {
     admit::references::check_not_owned(state, name.as_str())?;
     match state.jobs.get(name) {
         Some(_) if !replace => Err(exists(&Subject::Job(name.clone()))),
-        Some(spec) if spec.count > 0 => {
+        Some(spec) if !spec.stopped && spec.placement.global => {
+            Err(Error::conflict(format!("job {name} has instances: stop them first")).hint(format!("roost job stop {name}")))
+        }
+        Some(spec) if !spec.stopped && spec.count > 0 => {
             Err(Error::conflict(format!("job {name} has instances: stop them first")).hint(format!("roost job scale {name} 0")))
         }
         _ => Ok(()),

@@ -276,11 +276,13 @@ impl WorkloadRestore {
         let request = JobRequest {
             base,
             name: Some(spec.name.clone()),
-            count: spec.count.into(),
+            count: if spec.stopped { 0 } else { spec.count.into() },
             template: Some(template),
             placement: spec.placement.clone(),
             update: spec.update.clone(),
             vip: spec.vip.clone().map(|vip| if is_free(&vip) { vip } else { Vip { address: None, ..vip } }),
+            task: spec.task.clone(),
+            schedule: spec.schedule.clone(),
             dry_run: false,
         };
         Ok(JobSpec { vip: admit::job::create(&state, request, now)?.vip, created: now, ..spec.clone() })

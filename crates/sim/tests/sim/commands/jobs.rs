@@ -85,7 +85,8 @@ fn placement_uses_reservations_instead_of_limits() {
 #[test]
 fn a_job_runs_to_completion_and_does_nothing_twice() {
     with_tiny(3, |lab| {
-        ok(lab, "addjob tiny 6 --name sum --strategy spread --restart on-failure -- /bin/true");
+        ok(lab, "addjob tiny 6 --name sum --strategy spread --restart on-failure --detach -- /bin/true");
+        eventually(TIMEOUT, "all six work", || lab.job("sum").running == 6);
         let finish = |slots: &[u32]| {
             for name in slots.iter().map(|slot| format!("sum/{slot}")) {
                 lab.print(&name, "worked");

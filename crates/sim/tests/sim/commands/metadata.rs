@@ -85,6 +85,11 @@ fn create(lab: &Lab, kind: ObjectKind) -> String {
             let started = send(lab, Method::POST, api::prune::PATH, json!({"images": "unnamed"}));
             lab.ok(&["operation", "wait", started["operation"].as_str().unwrap()]);
         }
+        ObjectKind::Stack => {
+            let objects = json!([{"kind": "config", "name": "of-stack", "spec": {"text": "text"}}]);
+            let started = send(lab, Method::PUT, "/v1/stacks/one", json!({"objects": objects}));
+            lab.ok(&["operation", "wait", started["operation"].as_str().unwrap()]);
+        }
         ObjectKind::Other(Kind::Webhook) => drop(ok(lab, "webhook add one http://192.0.2.1:9/in --event secret")),
         ObjectKind::Other(kind) => {
             send(lab, Method::PUT, &format!("{}/one", path::resources(kind)), resource_spec(lab, kind));
@@ -103,7 +108,7 @@ fn commands(kind: ObjectKind) -> (Option<String>, Option<String>) {
         ObjectKind::App => (Some("apps got".to_owned()), Some("apps delete".to_owned())),
         ObjectKind::Token => (None, Some("token revoke".to_owned())),
         ObjectKind::Operation => (show, None),
-        ObjectKind::Job | ObjectKind::Image | ObjectKind::Volume | ObjectKind::Other(_) => (show, delete),
+        ObjectKind::Job | ObjectKind::Image | ObjectKind::Volume | ObjectKind::Stack | ObjectKind::Other(_) => (show, delete),
     }
 }
 

@@ -1,12 +1,14 @@
 //! Tests of the real command line on the simulated cluster: its output, its refusals, and what the manager decides over time.
 
 mod access;
+mod compose;
 mod containers;
 mod contract;
 mod databases;
 mod first_commands;
 mod harness;
 mod invalid_input;
+mod job_logs;
 mod jobs;
 mod metadata;
 mod missing_names;
@@ -15,6 +17,8 @@ mod objects;
 mod projected_files;
 mod servers;
 mod services;
+mod stacks;
 mod start_order;
+mod tasks;
 mod volumes;
 mod webhooks;

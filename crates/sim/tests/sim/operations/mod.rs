@@ -6,5 +6,6 @@ pub mod kill_points;
 mod launch;
 mod prune;
 mod rollout;
+mod stack_apply;
 mod transfer;
 mod volume_move;

@@ -101,6 +101,11 @@ enum Evidence<'a> {
 /// with others.
 pub type BackendKey = (Ipv4Addr, Option<String>);
 
+/// Returns the form that a name within a stack has in a [`BackendKey`] and in a [`Status`]. No cluster-wide name has this form.
+pub fn scoped_name(stack: &Name, name: &str) -> String {
+    format!("{stack}/{name}")
+}
+
 /// The location of one backend in an assignment.
 pub struct BackendLocation<'a> {
     /// The server on which the backend runs.
@@ -139,6 +144,15 @@ pub fn locate(assignment: &Assignment) -> BTreeMap<BackendKey, BackendLocation<'
             located.insert((address, None), BackendLocation { server, is_instance: true });
         } else if let Some(server) = by_machine(address) {
             located.insert((address, Some(name.clone())), BackendLocation { server, is_instance: false });
+        }
+    }
+    let scoped = table.stacks.iter().flat_map(|(stack, names)| names.iter().map(move |(name, all)| (stack, name, all)));
+    for (stack, name, address) in scoped.flat_map(|(stack, name, all)| all.iter().map(move |address| (stack, name, *address))) {
+        // A ready instance has been located above. One that is not ready is only removed with its server.
+        if let Some(server) = by_instance(address) {
+            located.entry((address, None)).or_insert(BackendLocation { server, is_instance: false });
+        } else if let Some(server) = by_machine(address) {
+            located.insert((address, Some(scoped_name(stack, name))), BackendLocation { server, is_instance: false });
         }
     }
     located
@@ -207,8 +221,8 @@ impl Withheld {
         }
     }
 
-    /// Returns the DNS table without the withheld backends. A name that has no addresses left is omitted, as in the manager's
-    /// tables.
+    /// Returns the DNS table without the withheld backends. A cluster-wide name that has no addresses left is omitted, as in
+    /// the manager's tables.
     pub fn filter_names(&self, table: &NameTable) -> NameTable {
         let mut table = table.clone();
         let all = || self.stopped.iter().chain(&self.unreachable);
@@ -217,12 +231,27 @@ impl Withheld {
             self.filter(addresses, |address| (*address, shared.contains(address).then(|| name.clone())));
             !addresses.is_empty()
         });
+        for (stack, names) in &mut table.stacks {
+            for (name, addresses) in names {
+                self.filter_scoped(addresses, |address| (*address, shared.contains(address).then(|| scoped_name(stack, name))));
+            }
+        }
         for addresses in table.hosts.values_mut().chain(table.domains.values_mut()) {
             self.filter(addresses, |address| (*address, None));
         }
         let stopped = self.stopped.iter().filter(|(_, name)| name.is_none());
         table.withheld = stopped.chain(&self.unreachable).map(|(address, _)| *address).collect();
         table
+    }
+
+    /// Filters the addresses of a name in a stack. As in the manager's tables, the name keeps the instances that are not ready if
+    /// it has no others.
+    fn filter_scoped(&self, addresses: &mut Vec<Ipv4Addr>, key: impl Fn(&Ipv4Addr) -> BackendKey) {
+        let unready: Vec<Ipv4Addr> = addresses.iter().copied().filter(|address| self.stopped.contains(&key(address))).collect();
+        self.filter(addresses, key);
+        if addresses.is_empty() {
+            *addresses = unready;
+        }
     }
 
     fn filter<T>(&self, backends: &mut Vec<T>, key: impl Fn(&T) -> BackendKey) {

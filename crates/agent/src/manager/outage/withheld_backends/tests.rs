@@ -154,3 +154,25 @@ fn a_saved_set_holds_until_there_is_evidence_and_only_shrinks_with_a_manager() {
     fixture.withheld.limit_to(&saved);
     assert_eq!((fixture.withheld.stopped.len(), &fixture.withheld.unreachable), (0, &saved.unreachable));
 }
+
+#[test]
+fn names_of_a_stack_lose_dead_backends_and_stay_listed() {
+    let mut fixture = Fixture::new();
+    let (starting, host2, host3) = (Ipv4Addr::new(10, 70, 2, 9), Ipv4Addr::new(192, 0, 2, 2), Ipv4Addr::new(192, 0, 2, 3));
+    let names = [("api", vec![instance(2), instance(3)]), ("db", vec![starting]), ("node", vec![host2, host3])];
+    Arc::make_mut(&mut fixture.assignment.names)
+        .stacks
+        .insert(name("shop"), names.map(|(key, all)| (key.to_owned(), all)).into());
+    let all = |fixture: &mut Fixture| {
+        fixture.ports();
+        let table = fixture.withheld.filter_names(&fixture.assignment.names);
+        ["api", "db", "node"].map(|key| table.stacks["shop"][key].clone())
+    };
+    fixture.report("s2", serving(&[instance(2)]));
+    fixture.report("s3", Status { stopped_host_names: ["shop/node".to_owned()].into(), ..Status::default() });
+    assert_eq!(all(&mut fixture), [vec![instance(2)], vec![starting], vec![host2]]);
+    fixture.now += STATUS_TTL;
+    fixture.probe("s2", &[false; 2]);
+    fixture.probe("s3", &[true]);
+    assert_eq!(all(&mut fixture), [vec![instance(3)], vec![], vec![host3]], "what is not ready is used if nothing else is left");
+}

@@ -31,7 +31,7 @@ const PUBLISH: &str = "to publish a port: roost publish <name> 8080:80";
 const ADD_SERVER: &str = "to add a server: roost token create, then on that server: roost join <token>";
 const CONTEXTS: &str = "to list clusters: roost context list; to choose one: roost context use <name>";
 const LIMITS: &str = "to change the limits of a container: roost set <container> --memory 512M";
-const NO_FILES: &str = "Roost runs no Compose, Kubernetes or Nomad files; for each service: roost job add <image> <count>";
+const NO_FILES: &str = "Roost reads Compose files and its own, but no Kubernetes or Nomad files: roost apply -f <file>";
 
 /// Command patterns with their hints. The first pattern that matches is used.
 ///
@@ -49,12 +49,8 @@ const HINTS: &[(&str, &str)] = &[
     ("service logs", LOGS),
     ("service rm|remove", DELETE_JOB),
     ("service info", "to list services: roost service list"),
-    ("stack|compose ls|list|services", LIST_JOBS),
-    ("stack|compose ps", LIST_CONTAINERS),
-    ("stack|compose rm|down", DELETE_JOB),
-    ("compose logs", LOGS),
-    ("compose exec", EXEC),
-    ("stack|compose|apply|plan|validate|kustomize", NO_FILES),
+    ("stack config", "to print a Compose project: roost compose config"),
+    ("validate|kustomize", NO_FILES),
     ("swarm init", "to start a cluster: roost up -d"),
     ("swarm leave", "to leave the cluster: roost leave"),
     ("swarm", ADD_SERVER),
@@ -103,7 +99,7 @@ const HINTS: &[(&str, &str)] = &[
     ("delete|remove|destroy", "to remove a container: roost rm <container>; to delete a job: roost job delete <job>"),
     ("rollout undo", ROLL_BACK_JOB),
     ("rollout status|history", SHOW_JOB),
-    ("rollout restart", "to replace every instance, one after the other: roost job upgrade <job>"),
+    ("rollout restart", "to replace every instance, one after the other: roost job restart <job>"),
     ("rollout", "to roll out a change: roost job upgrade <job>; to undo it: roost job rollback <job>"),
     ("set image", UPGRADE_JOB),
     ("set resources", "to change the limits of a job: roost job upgrade <job> --memory 512M"),
@@ -121,13 +117,13 @@ const HINTS: &[(&str, &str)] = &[
     ("config get-contexts|current-context|use-context|set-context|view", CONTEXTS),
     ("auth|whoami", "to show your role: roost context show"),
     // Commands of Nomad.
-    ("job run|create|init|plan|validate|dispatch", ADD_JOB),
-    ("job status|inspect|history|deployments|allocs *", SHOW_JOB),
+    ("job create|init|plan|validate|dispatch", ADD_JOB),
+    ("job status|inspect|deployments|allocs *", SHOW_JOB),
     ("job status", LIST_JOBS),
-    ("job stop|remove", "to stop every instance: roost job scale <job> 0; to delete the job: roost job delete <job>"),
+    ("job stop -purge", DELETE_JOB),
+    ("job remove", "to stop every instance: roost job stop <job>; to delete the job: roost job delete <job>"),
     ("job revert|undo", ROLL_BACK_JOB),
     ("job update", UPGRADE_JOB),
-    ("job restart", "to replace every instance, one after the other: roost job upgrade <job>"),
     ("job|alloc logs", LOGS),
     ("job scale * * *", SCALE_JOB),
     ("alloc exec", EXEC),
@@ -174,10 +170,6 @@ const HINTS: &[(&str, &str)] = &[
 pub fn hint(words: &[String]) -> Option<&'static str> {
     let own = words.iter().map(String::as_str).take_while(|word| *word != "--");
     let (flags, operands): (Vec<&str>, Vec<&str>) = own.partition(|word| word.starts_with('-'));
-    // The values of flags count as operands here, so `config` can be anywhere after `compose`.
-    if operands.first() == Some(&"compose") && operands.contains(&"config") {
-        return None;
-    }
     HINTS.iter().find(|(pattern, _)| matches(pattern, &operands, &flags)).map(|(_, hint)| *hint)
 }
 

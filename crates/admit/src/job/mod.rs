@@ -1,15 +1,24 @@
-//! Admission of requests that create, scale, upgrade or roll back a job.
+//! Admission of requests that create, change or run a job.
+
+mod definition;
+mod revision;
+mod run;
+
+pub use definition::{DefineMode, DefineRequest, Defined, define};
+pub use revision::{restart, upgrade};
+pub use run::{RunTimes, run};
 
 use super::{Trial, container, image, network_attach, references};
 use crate::committed_image;
 use api::{
-    ClusterState, Error, Name, Result, Span, Target, Timestamp,
+    ClusterState, Error, Name, Result, Target, Timestamp,
     cluster::server::Liveness,
-    image::{ImageRecord, normalise},
+    image::ImageRecord,
     plan::{Home, Owner},
-    spec::{ContainerSpec, EmptiedSlot, JobRevision, JobSpec, Offers, PodTemplate, ProjectedFile, validate},
-    view::{JobRequest, ScaleRequest, UpgradeRequest},
+    spec::{ContainerSpec, EmptiedSlot, JobDefinition, JobSpec, PodTemplate, validate},
+    view::{JobRequest, ScaleRequest},
 };
+use plan::workload::cron::Times;
 use std::sync::Arc;
 
 /// A job that has passed validation, and still needs a trial placement.
@@ -39,19 +48,19 @@ pub fn prepare(state: &ClusterState, request: JobRequest, now: Timestamp) -> Res
     plan::storage::locality::carry_volumes(state, None, &mut template);
     let vip = request.vip.map(|vip| plan::virtual_address(state, vip, &template)).transpose()?;
     let spec = JobSpec {
-        name,
         count,
-        template: Arc::new(template),
-        revision: 1,
-        history: Vec::new(),
         placement: request.placement,
         update: request.update,
-        follow: None,
-        emptied: Vec::new(),
         vip,
-        offers: Offers::default(),
-        created: now,
+        task: request.task,
+        schedule: request.schedule,
+        ..JobSpec::new(name, template, now)
     };
+    check_new(state, spec, &request.base)
+}
+
+/// Validates a new job whose images, ports and virtual address have been filled in.
+fn check_new(state: &ClusterState, spec: JobSpec, base: &str) -> Result<NewJob> {
     validate::check(validate::job(&spec))?;
     if spec.name.as_str().len() > JobSpec::NAME_MAX {
         let most = JobSpec::NAME_MAX;
@@ -60,24 +69,56 @@ pub fn prepare(state: &ClusterState, request: JobRequest, now: Timestamp) -> Res
             spec.name
         )));
     }
-    check_job_name_available(state, &spec.name, &request.base)?;
-    container::check_aliases(state, &spec.name, &spec.template)?;
-    references::check_start_order(state, &spec.name, &spec.template)?;
-    plan::validate_attachments(state, Owner::Job(&spec.name), &spec.template)?;
-    for server in &spec.placement.servers {
-        if !state.servers.contains_key(server) {
-            return Err(container::no_server(state, server));
-        }
-    }
-    if let Some(first) = plan::ports_in_use(state, &spec.template.publish, plan::PortScope::Everywhere).into_iter().next() {
-        return Err(Error::conflict(first));
-    }
-    if let Some(copy) = spec.template.containers.iter().flat_map(|container| &container.copied_volumes).next() {
-        return Err(Error::usage(format!("a job cannot use {} of {}: mount a named volume instead", copy.path, copy.from)));
-    }
-    let homes = homes(state, &spec, &request.base)?;
+    check_job_name_available(state, &spec.name, base)?;
+    check_settings(state, None, &spec)?;
+    let homes = homes(state, &spec, base)?;
     check_ports(state, &spec)?;
     Ok(NewJob { spec, homes })
+}
+
+/// Checks a job's settings against the cluster. Those that it has had `before` are not checked again, so that a change is not
+/// refused because of something that it does not touch.
+fn check_settings(state: &ClusterState, before: Option<&JobDefinition>, spec: &JobSpec) -> Result<()> {
+    let (name, template, old) = (&spec.name, spec.template.as_ref(), before.map(|before| &before.template));
+    if old.is_none_or(|old| old.naming.aliases != template.naming.aliases) {
+        container::check_aliases(state, name, template)?;
+    }
+    if old.is_none_or(|old| old.after != template.after) {
+        references::check_start_order(state, name, template)?;
+    }
+    let networks = |one: &PodTemplate| (one.network, one.attachments.clone(), one.publish.is_empty());
+    if old.is_none_or(|old| networks(old) != networks(template)) {
+        plan::validate_attachments(state, Owner::Job(name), template)?;
+    }
+    let is_known =
+        |server: &Name| state.servers.contains_key(server) || before.is_some_and(|old| old.placement.servers.contains(server));
+    if let Some(server) = spec.placement.servers.iter().find(|server| !is_known(server)) {
+        return Err(container::no_server(state, server));
+    }
+    let added: Vec<_> =
+        template.publish.iter().copied().filter(|port| old.is_none_or(|old| !old.publish.contains(port))).collect();
+    if let Some(first) = plan::ports_in_use(state, &added, plan::PortScope::Everywhere).into_iter().next() {
+        return Err(Error::conflict(first));
+    }
+    if let Some(copy) = template.containers.iter().flat_map(|container| &container.copied_volumes).next() {
+        return Err(Error::usage(format!("a job cannot use {} of {}: mount a named volume instead", copy.path, copy.from)));
+    }
+    let has_data = state.job_plans.get(name).is_some_and(|plan| !plan.homes.is_empty());
+    if has_data && before.is_some_and(|old| old.placement.global != spec.placement.global) {
+        let error =
+            format!("the instances of {name} have data, and would get other numbers if the job became or ceased to be global");
+        return Err(
+            Error::conflict(error).hint(format!("delete the job first, which keeps its volumes: roost job delete {name}"))
+        );
+    }
+    spec.schedule.as_ref().map_or(Ok(()), |schedule| Times::check(schedule, spec.created))
+}
+
+/// Rejects a change to a run, which must finish as it began.
+pub fn check_not_run(spec: &JobSpec) -> Result<()> {
+    let Some(run) = &spec.run else { return Ok(()) };
+    let error = Error::usage(format!("{} is a run of job {}, and can only be stopped or deleted", spec.name, run.job));
+    Err(error.hint(format!("for another run: roost job run {}", run.job)))
 }
 
 /// Returns the servers that a new job's slots (numbered replicas) must run on, because their volumes are already there. `base` is
@@ -174,21 +215,26 @@ fn check_ports(state: &ClusterState, spec: &JobSpec) -> Result<()> {
     conflicts.into_iter().next().map_or(Ok(()), |first| Err(Error::conflict(first)))
 }
 
-/// Whether a scaled job needs a trial placement: it has more instances than before, or other placement rules.
+/// Whether a changed job needs a trial placement: it has more instances than before, or other placement rules.
 pub fn needs_placement(before: &JobSpec, after: &JobSpec) -> bool {
-    after.count > before.count || after.placement != before.placement
+    after.count > before.count || after.placement != before.placement || (before.is_idle() && !after.is_idle())
 }
 
 /// Validates a scale request and returns the job's spec with the new instance count. See also [`needs_placement`].
 pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest) -> Result<JobSpec> {
+    check_not_run(spec)?;
+    if spec.placement.global {
+        let error = Error::usage(format!("job {} is global, so its servers determine its number of instances", spec.name));
+        return Err(error.hint(format!("to stop it: roost job stop {}", spec.name)));
+    }
     let wanted = if request.relative { i64::from(spec.count) + request.count } else { request.count };
     let count = validate::count(wanted)?;
     let mut fresh = JobSpec { count, ..spec.clone() };
-    if let Some(group) = &request.group {
-        fresh.placement.group = Some(group.clone());
-    }
-    if request.per_server.is_some() {
-        fresh.placement.per_server = request.per_server;
+    // Like the count, these apply to every revision, so that a rollback leaves room for all instances.
+    let earlier = fresh.history.iter_mut().filter_map(|past| past.settings.as_mut()).map(|settings| &mut settings.placement);
+    for placement in earlier.filter(|placement| !placement.global).chain([&mut fresh.placement]) {
+        placement.group = request.group.clone().or(placement.group.take());
+        placement.per_server = request.per_server.or(placement.per_server);
     }
     validate::check(validate::job(&fresh))?;
     // A job that was created without instances has never been placed, so check now where its existing volumes are.
@@ -201,44 +247,13 @@ pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest) -> Re
     Ok(fresh)
 }
 
-/// Validates an upgrade or rollback and returns the job's spec with the new template as its next revision.
-pub fn upgrade(state: &ClusterState, spec: &JobSpec, request: &UpgradeRequest, now: Timestamp) -> Result<JobSpec> {
-    let in_force = plan::effective_revision(spec, state.job_plans.get(&spec.name).map(AsRef::as_ref));
-    let mut template = match request.rollback {
-        Some(revision) => earlier_template(spec, revision, in_force)?,
-        None => upgraded_template(state, spec, in_force, request)?,
-    };
-    plan::check_platform(state, &template, &spec.placement.servers)?;
-    plan::storage::locality::carry_volumes(state, plan::template_of(spec, in_force).map(AsRef::as_ref), &mut template);
-    let mut fresh = spec.clone();
-    if let Some(interval) = request.interval {
-        fresh.update.interval = interval;
-    }
-    if request.parallel.is_some() {
-        fresh.update.parallel = request.parallel;
-    }
-    // By default, a rollback skips the period in which new instances are monitored: the earlier revision has already worked, and
-    // the rollback is urgent.
-    fresh.update.monitor = request.monitor.or(request.rollback.map(|_| Span(0)));
-    let failed = in_force != spec.revision;
-    fresh.follow = plan::workload::follow_tag::after_upgrade(state, spec, &template, request.rollback.is_some());
-    let history = JobRevision { revision: spec.revision, template: Arc::clone(&spec.template), until: now, failed };
-    fresh.history.push(history);
-    while fresh.history.len() > JobSpec::HISTORY_MAX {
-        let oldest = fresh.history.iter().position(|old| old.revision != in_force).unwrap_or(0);
-        fresh.history.remove(oldest);
-    }
-    fresh.revision += 1;
-    fresh.template = Arc::new(template);
-    validate::check(validate::job(&fresh))?;
-    check_ports(state, &fresh)?;
-    Ok(fresh)
-}
-
 /// Returns the job's spec with the data of one slot (numbered replica) abandoned, so that the slot can start with empty volumes.
 /// Fails if the server that has the data is alive.
 pub fn start_empty(state: &ClusterState, spec: &JobSpec, slot: u32, now: Timestamp) -> Result<JobSpec> {
     let (name, display) = (&spec.name, format!("{}/{slot}", spec.name));
+    if spec.placement.global {
+        return Err(Error::usage(format!("job {name} is global, so {display} cannot start on another server")));
+    }
     if slot == 0 || slot > spec.count {
         return Err(Error::not_found(format!("job {name} has no instance {slot}: it has {}", spec.count)));
     }
@@ -261,62 +276,4 @@ pub fn start_empty(state: &ClusterState, spec: &JobSpec, slot: u32, now: Timesta
     fresh.emptied.retain(|emptied| emptied.slot != slot);
     fresh.emptied.push(EmptiedSlot { slot, at: now });
     Ok(fresh)
-}
-
-/// Returns the template of an earlier revision. Revision 0 means the last one that was in effect before the current one.
-fn earlier_template(spec: &JobSpec, revision: u32, in_force: u32) -> Result<PodTemplate> {
-    let found = if revision == 0 {
-        spec.history.iter().rev().find(|old| old.revision != in_force && !old.failed)
-    } else {
-        spec.history.iter().find(|old| old.revision == revision)
-    };
-    match found {
-        Some(old) => Ok(old.template.as_ref().clone()),
-        None if revision == 0 => Err(Error::not_found(format!("job {} has no earlier revision to go back to", spec.name))),
-        None => {
-            let known: Vec<_> = spec.history.iter().map(|old| old.revision.to_string()).collect();
-            Err(Error::not_found(format!("job {} has no revision {revision}", spec.name)).detail(if known.is_empty() {
-                "it has had no other".to_owned()
-            } else {
-                format!("revisions kept: {}", known.join(", "))
-            }))
-        }
-    }
-}
-
-/// Returns the template in effect with the request's changes applied and its images resolved again. Changes from an upgrade that
-/// was rolled back are not included.
-fn upgraded_template(state: &ClusterState, spec: &JobSpec, in_force: u32, request: &UpgradeRequest) -> Result<PodTemplate> {
-    let mut template = plan::template_of(spec, in_force).unwrap_or(&spec.template).as_ref().clone();
-    for container in &mut template.containers {
-        if normalise(&container.image.name).is_ok_and(|name| state.images.contains_key(&name)) {
-            container.image.digest = None;
-        }
-    }
-    if let Some(first) = template.containers.first_mut() {
-        if let Some(image) = &request.image {
-            first.image = api::spec::ImageRef { name: image.clone(), digest: None };
-        }
-        first.env.extend(request.env.clone());
-        if let Some(command) = &request.command {
-            first.command = Some(command.clone());
-        }
-        if let Some(limits) = &request.limits {
-            first.limits = limits.clone().or(first.limits.clone());
-        }
-        change_files(&mut first.files, request, &spec.name)?;
-    }
-    image::resolve(state, &mut template)?;
-    references::check(state, &template)?;
-    Ok(template)
-}
-
-fn change_files(files: &mut Vec<ProjectedFile>, request: &UpgradeRequest, job: &Name) -> Result<()> {
-    let unknown = request.remove_files.iter().find(|source| files.iter().all(|file| file.from != **source));
-    if let Some((kind, name)) = unknown.and_then(|source| source.resource()) {
-        return Err(Error::not_found(format!("job {job} has no {} {name}", kind.as_str())));
-    }
-    files.retain(|file| !request.remove_files.contains(&file.from) && request.files.iter().all(|new| new.path != file.path));
-    files.extend(request.files.iter().cloned());
-    Ok(())
 }

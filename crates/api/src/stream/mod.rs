@@ -3,6 +3,8 @@
 //! A frame is a one-byte kind, a four-byte big-endian length, and a payload of at most [`FRAME_MAX`] bytes. Container shims use
 //! the same frames to talk to their agent.
 
+pub mod job_logs;
+
 use crate::primitives::quantity::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -191,6 +193,23 @@ pub struct LogQuery {
     /// ready one, or else the newest.
     #[serde(default)]
     pub instance: Option<crate::InstanceId>,
+    /// Only lines that contain this text. It is case-sensitive, is not a regular expression, and has at most 1,024 bytes.
+    #[serde(default)]
+    pub grep: Option<String>,
+}
+
+/// The maximum length of the text that logs are searched for, in bytes.
+const MAX_GREP_BYTES: usize = 1024;
+
+/// Checks the text that logs are searched for.
+pub fn check_grep(text: Option<&str>) -> crate::Result<()> {
+    match text {
+        Some(text) if text.len() > MAX_GREP_BYTES => {
+            Err(crate::Error::usage(format!("the text to search for has {} bytes: use at most {MAX_GREP_BYTES}", text.len())))
+        }
+        Some(text) if text.contains('\n') => Err(crate::Error::usage("the text to search for must be a single line")),
+        _ => Ok(()),
+    }
 }
 
 /// One line of a container's output, or a part of one. Log files store the same JSON, one object per line.
@@ -208,4 +227,11 @@ pub struct LogLine {
     /// Whether the line continues in the next entry of the same stream. This happens for unfinished and very long lines.
     #[serde(rename = "p", default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
+}
+
+impl LogLine {
+    /// Whether the line contains the text that is searched for. Every line matches if there is none.
+    pub fn contains(&self, text: Option<&str>) -> bool {
+        text.is_none_or(|text| self.message.contains(text))
+    }
 }

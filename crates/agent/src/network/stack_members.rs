@@ -1,0 +1,124 @@
+//! Tracks which pods on this server belong to a stack, so that the DNS server can tell a query's stack from its source address.
+//! It does no I/O.
+
+use api::{
+    assignment::{Assignment, NameTable, PodAssignment, StackMember},
+    primitives::name::{InstanceId, Name},
+    spec::NetworkMode,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+    sync::Arc,
+};
+
+/// The pods on this server that resolve the names of a stack.
+#[derive(Default)]
+pub struct StackMembers {
+    pods: BTreeMap<InstanceId, Arc<StackMember>>,
+    /// For each stack that has a pod which is being removed: the names that the stack has had since then. They stay reserved, so
+    /// that the pod does not reach a cluster-wide `db` while its own stack is deleted.
+    reserved: BTreeMap<Name, BTreeSet<String>>,
+}
+
+impl StackMembers {
+    pub fn is_empty(&self) -> bool {
+        self.pods.is_empty()
+    }
+
+    /// Follows a new assignment. A pod that has left the assignment remains a member while `is_up` says that it still runs.
+    pub fn update(&mut self, previous: Option<&Assignment>, current: &Assignment, is_up: impl Fn(InstanceId) -> bool) {
+        let is_reused = |address: &Ipv4Addr| current.pods.values().flat_map(addresses).any(|own| own == *address);
+        self.pods.retain(|id, member| !current.pods.contains_key(id) && is_up(*id) && !member.addresses.iter().any(is_reused));
+        let leaving: BTreeSet<&Name> = self.pods.values().map(|member| &member.stack).collect();
+        self.reserved.retain(|stack, _| leaving.contains(stack));
+        for stack in leaving {
+            let names = previous.and_then(|previous| previous.names.stacks.get(stack)).into_iter().flat_map(BTreeMap::keys);
+            self.reserved.entry(stack.clone()).or_default().extend(names.cloned());
+        }
+        self.pods.extend(current.pods.iter().filter_map(|(id, pod)| Some((*id, Arc::new(member(current, pod)?)))));
+    }
+
+    /// Adds the members and the reserved names to a table for the DNS server.
+    pub fn add_to(&self, table: &mut NameTable) {
+        for member in self.pods.values() {
+            table.members.extend(member.addresses.iter().map(|address| (*address, Arc::clone(member))));
+        }
+        for (stack, names) in &self.reserved {
+            let listed = table.stacks.entry(stack.clone()).or_default();
+            for name in names {
+                listed.entry(name.clone()).or_default();
+            }
+        }
+    }
+}
+
+/// Returns a pod's membership. A pod in the host's network has none, because its queries look like those of the server itself.
+fn member(assignment: &Assignment, pod: &PodAssignment) -> Option<StackMember> {
+    let template = assignment.templates.get(&pod.template)?;
+    let scope = template.stack.as_ref().filter(|_| matches!(template.network, NetworkMode::Cluster | NetworkMode::Attached))?;
+    Some(StackMember { stack: scope.name.clone(), addresses: addresses(pod).collect() })
+}
+
+fn addresses(pod: &PodAssignment) -> impl Iterator<Item = Ipv4Addr> {
+    std::iter::once(pod.address).chain(pod.leases.iter().map(|lease| lease.address))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{self, name};
+    use api::{
+        plan::Lease,
+        spec::{PodTemplate, StackScope},
+    };
+
+    const LEASE: Ipv4Addr = Ipv4Addr::new(172, 20, 0, 9);
+
+    /// Returns an assignment in which pod 1 is in the stack `shop`, pod 2 in none, and pod 3 in `shop` and the host's network.
+    fn assignment() -> Assignment {
+        let mut assignment = testing::assignment(1);
+        for (key, network) in [("shop", NetworkMode::Cluster), ("host", NetworkMode::Host)] {
+            let stack = Some(StackScope { name: name("shop"), names: Vec::new() });
+            assignment.templates.insert(key.to_owned(), Arc::new(PodTemplate { stack, network, ..testing::template() }));
+        }
+        let leases = vec![Lease { network: name("back"), number: 1, address: LEASE }];
+        assignment.pods = BTreeMap::from([
+            (InstanceId(1), PodAssignment { template: "shop".to_owned(), leases, ..testing::pod("web/1", 5) }),
+            (InstanceId(2), testing::pod("c1", 6)),
+            (InstanceId(3), PodAssignment { template: "host".to_owned(), ..testing::pod("node/1", 7) }),
+        ]);
+        Arc::make_mut(&mut assignment.names).stacks.insert(name("shop"), [("db".to_owned(), vec![LEASE])].into());
+        assignment
+    }
+
+    fn table(members: &StackMembers, assignment: &Assignment) -> NameTable {
+        let mut table = NameTable::clone(&assignment.names);
+        members.add_to(&mut table);
+        table
+    }
+
+    #[test]
+    fn a_pod_of_a_stack_is_known_by_each_address_of_its_own() {
+        let (mut members, assignment) = (StackMembers::default(), assignment());
+        members.update(None, &assignment, |_| false);
+        assert_eq!(table(&members, &assignment).members.into_keys().collect::<Vec<_>>(), [Ipv4Addr::new(10, 70, 1, 5), LEASE]);
+    }
+
+    #[test]
+    fn a_stopping_pod_keeps_its_stack_until_it_has_ended_or_its_address_is_reused() {
+        let (before, deleted) = (assignment(), testing::assignment(2));
+        let mut reused = testing::assignment(3);
+        reused.pods.insert(InstanceId(9), testing::pod("other", 5));
+        for (next, is_up) in [(&deleted, false), (&reused, true)] {
+            let mut members = StackMembers::default();
+            members.update(None, &before, |_| true);
+            members.update(Some(&before), &deleted, |_| true);
+            members.update(Some(&deleted), &deleted, |_| true);
+            let stopping = table(&members, &deleted);
+            assert!(stopping.members.contains_key(&LEASE) && stopping.stacks["shop"]["db"].is_empty());
+            members.update(Some(&deleted), next, |_| is_up);
+            assert_eq!(table(&members, next), NameTable::default());
+        }
+    }
+}

@@ -1,0 +1,16 @@
+//! The DNS names that the pods of one stack have for each other.
+
+use crate::primitives::name::Name;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A pod's place in a stack. Its names resolve only for pods of the same stack, so that two stacks can each have a `db`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StackScope {
+    /// The stack.
+    pub name: Name,
+    /// The pod's host names within the stack, in lower case. Unlike other names, they may contain `_` and `.`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub names: Vec<String>,
+}

@@ -1,0 +1,123 @@
+//! Stacks: named sets of objects that are applied from files as one revision.
+
+mod plan;
+mod request;
+
+pub use plan::{Action, FieldChange, ObjectChange, StackPlan};
+pub use request::{DiffQuery, StackDeleteQuery, StackObject, StackRequest, UndoRequest};
+
+use crate::{
+    Name, Timestamp,
+    object::{ObjectMeta, ObjectRef},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The path of the list of stacks. One stack is at `{PATH}/{name}`, with `/undo`, `/confirm`, `/diff` and `/export` below it.
+pub const PATH: &str = "/v1/stacks";
+/// The path that exports every object of the cluster that a stack could hold.
+pub const EXPORT_PATH: &str = "/v1/stacks:export";
+/// The name of the step in which a `stack_apply` operation waits for `roost stack confirm`.
+pub const CONFIRM_STEP: &str = "confirm";
+/// The maximum number of objects in a stack. They are admitted one after the other while other transactions wait.
+pub const MAX_OBJECTS: usize = 2_000;
+/// The number of revisions that a stack keeps.
+pub const MAX_REVISIONS: usize = 20;
+
+/// A stack's stored record. Its objects name it as their owner, and the content of each revision has a key of its own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Stack {
+    /// The stack's name.
+    pub name: Name,
+    /// The revision that the stack's objects follow. It is 0 if the first revision was rolled back.
+    pub revision: u32,
+    /// The kept revisions, oldest first.
+    pub history: Vec<StackRevision>,
+    /// The time at which the current revision is undone, unless it is confirmed before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirm_by: Option<Timestamp>,
+}
+
+impl Stack {
+    /// Returns the kept revision with this number.
+    pub fn find_revision(&self, number: u32) -> Option<&StackRevision> {
+        self.history.iter().find(|revision| revision.number == number)
+    }
+}
+
+/// One change of a stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StackRevision {
+    /// The revision's number, counted from 1.
+    pub number: u32,
+    /// When the revision was committed.
+    pub applied: Timestamp,
+    /// The caller that applied the revision.
+    pub actor: String,
+    /// How the revision has fared.
+    pub state: RevisionState,
+    /// What the revision changed, such as `1 created, 2 changed`.
+    pub summary: String,
+    /// The earlier revision whose content this one restored, if it was made by an undo.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restores: Option<u32>,
+    /// Why the revision failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// The state of a stack's revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RevisionState {
+    /// The revision is committed, and its workloads are starting.
+    Applying,
+    /// The workloads are healthy, and the revision waits for its confirmation.
+    Unconfirmed,
+    /// The revision succeeded.
+    Applied,
+    /// The revision failed, was cancelled or was not confirmed, and the stack returned to the one before.
+    RolledBack,
+    /// The revision failed, and the stack could not return to the one before.
+    Failed,
+}
+
+impl RevisionState {
+    /// Returns the state as users read it.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Applying => "applying",
+            Self::Unconfirmed => "unconfirmed",
+            Self::Applied => "applied",
+            Self::RolledBack => "rolled back",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+/// A stack, as the API returns it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StackView {
+    /// The stored record.
+    #[serde(flatten)]
+    pub stack: Stack,
+    /// The objects that the stack owns, ordered by kind and name. They include data that has left its files.
+    pub objects: Vec<StackMember>,
+    /// The id of the operation that is changing the stack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
+    /// The stack's UID, labels and annotations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<ObjectMeta>,
+}
+
+/// One object of a stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StackMember {
+    /// The object.
+    pub object: ObjectRef,
+    /// Whether everything that the object runs is healthy or has completed. It is true for an object that runs nothing.
+    pub ready: bool,
+    /// A short description of what the object runs, such as `2/3 healthy`. It is empty for an object that runs nothing.
+    pub status: String,
+}

@@ -1,0 +1,104 @@
+//! The requests that change and compare stacks.
+
+use crate::{
+    Span,
+    object::{ObjectKind, ObjectRef},
+    view::{Login, PullPolicy},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A request to make a stack equal to a list of objects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StackRequest {
+    /// The stack's objects, in any order. There may be at most 2,000.
+    pub objects: Vec<StackObject>,
+    /// Objects of the stack that stay as they are although `objects` lacks them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keep: Vec<ObjectRef>,
+    /// Also removes the volumes, databases and system containers that have left the stack, with their data.
+    #[serde(default)]
+    pub remove_data: bool,
+    /// Undoes the change unless it is confirmed within this time after its workloads have become healthy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirm_within: Option<Span>,
+    /// When to fetch an image.
+    #[serde(default)]
+    pub pull: PullPolicy,
+    /// The credentials for pulling images, by registry as it appears in image names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub logins: BTreeMap<String, Login>,
+    /// In a dry run: images that the client will build, which are therefore not pulled.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub building: Vec<String>,
+    /// Applies the objects only if the stack has this revision, which is 0 for a new stack. Default: no condition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub if_revision: Option<u32>,
+}
+
+/// One object of a stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StackObject {
+    /// The object's kind: `job`, `container`, `volume`, or a kind of resource other than `share` and `pool`.
+    pub kind: ObjectKind,
+    /// The object's name in the cluster.
+    pub name: String,
+    /// The object without its name. For a job this is a `JobDefinition`, for a container a `ContainerDefinition`, for a volume a
+    /// `NewVolume`, and for a resource the body of its `PUT` route. A secret without a value refers to one that exists.
+    pub spec: serde_json::Value,
+    /// The object's labels.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// The object's annotations.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
+    /// Where the object is written, such as `compose.yaml:12:3`. Errors about the object begin with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+}
+
+impl StackObject {
+    /// Creates an object without labels, annotations or source.
+    pub fn new(kind: impl Into<ObjectKind>, name: impl Into<String>, spec: serde_json::Value) -> Self {
+        Self { kind: kind.into(), name: name.into(), spec, labels: BTreeMap::new(), annotations: BTreeMap::new(), source: None }
+    }
+
+    /// Returns the reference to the object by its name.
+    pub fn reference(&self) -> ObjectRef {
+        ObjectRef::new(self.kind, &self.name)
+    }
+}
+
+/// A request to return a stack to the content of an earlier revision.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct UndoRequest {
+    /// The revision to restore. Default: the last successful one before the current one. If a change is still in progress or waits
+    /// for its confirmation, the default cancels it.
+    pub revision: Option<u32>,
+    /// Undoes this change in turn unless it is confirmed within this time.
+    pub confirm_within: Option<Span>,
+}
+
+/// The query parameters for deleting a stack.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct StackDeleteQuery {
+    /// Also removes the stack's volumes, databases and system containers, with their data.
+    pub remove_data: bool,
+    /// Only reports what would be done.
+    pub dry_run: bool,
+}
+
+/// The query parameters for comparing two states of a stack.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct DiffQuery {
+    /// The earlier revision. Default: the current one.
+    pub from: Option<u32>,
+    /// The later revision. Default: the objects as they are now, which shows the changes that were made by hand.
+    pub to: Option<u32>,
+}

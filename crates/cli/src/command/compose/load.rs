@@ -1,0 +1,94 @@
+//! Loads a project from this machine's files, and translates it into a stack.
+
+use super::disk::{self, Disk};
+use crate::output::message;
+use api::{Error, Kind, Name, Result};
+use compose::{
+    Options, Project, Warning,
+    translate::{self, Translation},
+};
+
+/// A project with its stack.
+pub struct Loaded {
+    pub(super) project: Project,
+    pub(super) translation: Translation,
+}
+
+impl Loaded {
+    /// The stack's name.
+    pub const fn name(&self) -> &Name {
+        &self.translation.stack
+    }
+}
+
+pub(super) fn warn(warnings: &[Warning]) {
+    for warning in warnings {
+        message::note(&format!("warning: {}", api::error::printable(warning.to_string())));
+    }
+}
+
+/// Loads a project and prints the loader's warnings.
+pub(super) fn project(options: &Options, disk: &Disk) -> Result<Project> {
+    let mut warnings = Vec::new();
+    let project = compose::load(options, disk, &mut warnings);
+    warn(&warnings);
+    project
+}
+
+/// Loads and translates all enabled services. Naming a service in `options` only activates its profiles.
+pub(super) fn translated(options: Options, disk: &Disk) -> Result<Loaded> {
+    let project = project(&Options { keep_unnamed_services: true, ..options }, disk)?;
+    Ok(Loaded { translation: translate::translate(&project, disk)?, project })
+}
+
+/// Loads a project as a whole stack. It fails if profiles disable every service, because applying it would empty the stack.
+fn whole_stack(options: Options, disk: &Disk) -> Result<Loaded> {
+    let loaded = translated(options, disk)?;
+    if loaded.translation.jobs.is_empty() && !loaded.project.disabled_services.is_empty() {
+        return Err(Error::failed("the project has no enabled service").hint("activate a profile with COMPOSE_PROFILES"));
+    }
+    Ok(loaded)
+}
+
+/// Loads Compose files as a stack. The file `-` is standard input.
+pub fn load_stack(files: &[String], name: Option<&Name>) -> Result<Loaded> {
+    whole_stack(Options { files: files.to_vec(), name: name.map(ToString::to_string), ..disk::shell()? }, &Disk::default())
+}
+
+/// Loads a Compose file that was read from standard input as a stack.
+pub fn load_stack_from_text(text: &str, name: Option<&Name>) -> Result<Loaded> {
+    let options = Options { files: vec!["-".to_owned()], name: name.map(ToString::to_string), ..disk::shell()? };
+    whole_stack(options, &Disk { input: Some(text) })
+}
+
+/// Returns the name of the stack that a command refers to, and its project if there is one. A name that is given with `-p` or in
+/// the environment needs no file.
+pub(super) fn identify(options: &Options) -> Result<(Name, Option<Project>)> {
+    let quick = Options { skip_service_env_files: true, ..options.clone() };
+    let named = options.name.as_ref().or(options.environment.get("COMPOSE_PROJECT_NAME")).filter(|name| !name.is_empty());
+    match (compose::load(&quick, &Disk::default(), &mut Vec::new()), named) {
+        (Ok(project), _) => Ok((translate::stack_name(&project.model.name)?, Some(project))),
+        (Err(error), Some(name)) if options.files.is_empty() && error.kind != Kind::Usage => {
+            Ok((translate::stack_name(name)?, None))
+        }
+        (Err(error), _) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stack_whose_services_are_all_disabled_is_refused() {
+        let load = |profiles: &str| {
+            let environment = [("COMPOSE_PROFILES".into(), profiles.into())].into();
+            let (files, name) = (vec!["-".to_owned()], Some("shop".to_owned()));
+            let options = Options { files, name, environment, working_directory: "/nowhere".into(), ..Options::default() };
+            let disk = Disk { input: Some("services: {web: {image: w, profiles: [live]}}") };
+            whole_stack(options, &disk).map(|loaded| loaded.translation.jobs.len())
+        };
+        assert_eq!(load("").unwrap_err().message, "the project has no enabled service");
+        assert_eq!(load("live").unwrap(), 1);
+    }
+}

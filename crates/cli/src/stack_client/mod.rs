@@ -1,0 +1,269 @@
+//! Sends the changes of stacks to the manager, prints their plans, and follows their operations. `roost apply`, `roost stack` and
+//! `roost compose` share it.
+
+pub mod images;
+pub mod plan;
+
+use crate::{
+    client::{
+        operation::result_of,
+        operation_progress::{self, Watch},
+    },
+    command::login,
+    output::{self, message},
+    progress, terminal,
+};
+use api::{
+    Bytes, Error, Kind, Name, Result, Span,
+    error::printable,
+    object::{ObjectKind, ObjectRef},
+    operation::{OperationState, OperationView},
+    resource,
+    spec::limits::REQUEST_BODY,
+    stack::{self, Action, CONFIRM_STEP, ObjectChange, StackPlan, StackRequest, StackView, UndoRequest},
+    view::PullPolicy,
+};
+use std::collections::BTreeSet;
+use wire::client::Client;
+
+/// The exit code of a plan that has changes.
+pub const WOULD_CHANGE: u8 = 2;
+
+/// How a change of a stack is made.
+#[derive(Default)]
+pub struct Options {
+    /// Only prints the plan.
+    pub dry_run: bool,
+    /// Returns as soon as the manager has accepted the change.
+    pub detach: bool,
+    /// Removes data without asking.
+    pub yes: bool,
+    /// Removes the volumes and databases that have left the stack.
+    pub remove_data: bool,
+    /// Keeps the jobs and containers that have left the files, with everything that they may use.
+    pub keep_orphans: bool,
+    pub confirm_within: Option<Span>,
+    pub timeout: Option<Span>,
+    pub pull: PullPolicy,
+    /// Prints the plan as JSON.
+    pub json: bool,
+}
+
+/// Returns the API path of a stack.
+pub fn path_of(stack: &Name) -> String {
+    format!("{}/{stack}", stack::PATH)
+}
+
+/// Gives a failed dry run the exit code 1 instead of 2, which there means that something would change.
+pub fn with_plan_exit_code(outcome: Result<u8>, dry_run: bool) -> Result<u8> {
+    outcome.map_err(|error| if dry_run && error.kind == Kind::Usage { Error { kind: Kind::Failed, ..error } } else { error })
+}
+
+/// Prints notes about a stack's files or its change.
+pub fn print_notes(notes: &[String]) {
+    notes.iter().for_each(|note| message::note(&printable(note)));
+}
+
+/// Makes a stack equal to the objects of a request, and returns the exit code.
+pub async fn submit(client: &Client, stack: &Name, request: StackRequest, options: &Options) -> Result<u8> {
+    with_plan_exit_code(Box::pin(put(client, stack, request, options)).await, options.dry_run)
+}
+
+async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: &Options) -> Result<u8> {
+    (request.pull, request.remove_data, request.confirm_within) = (options.pull, options.remove_data, options.confirm_within);
+    check_size(stack, &request)?;
+    if options.keep_orphans {
+        let orphans = orphans(client, stack, &request).await?;
+        request.keep.extend(orphans);
+    }
+    images::provide_defaults(client, &mut request, options.dry_run).await?;
+    let (path, dry_path) = (path_of(stack), format!("{}?dry_run=true", path_of(stack)));
+    if options.dry_run {
+        return print_dry_run(&client.put(&dry_path, &request).await?, options);
+    }
+    let mut is_shown = false;
+    if options.remove_data && !options.yes {
+        let preview: StackPlan = client.put(&dry_path, &request).await?;
+        is_shown = agree_to_data_loss(&preview, options).await?;
+        request.if_revision = Some(preview.from_revision);
+    }
+    images::add_logins(&mut request);
+    let plan: StackPlan = client.put(&path, &request).await?;
+    if !is_shown {
+        print_plan(&plan, options)?;
+    }
+    finish(client, &plan, options).await
+}
+
+/// Deletes a stack, and returns the exit code.
+pub async fn delete(client: &Client, stack: &Name, options: &Options) -> Result<u8> {
+    let path = |dry_run: bool| format!("{}?remove_data={}&dry_run={dry_run}", path_of(stack), options.remove_data);
+    if options.dry_run {
+        return print_dry_run(&client.delete(&path(true), &()).await?, options);
+    }
+    let asks = options.remove_data && !options.yes;
+    let is_shown = asks && agree_to_data_loss(&client.delete(&path(true), &()).await?, options).await?;
+    let plan: StackPlan = client.delete(&path(false), &()).await?;
+    if !is_shown {
+        print_plan(&plan, options)?;
+    }
+    finish(client, &plan, options).await
+}
+
+/// Returns a stack to an earlier revision, or cancels the change that is in progress. Returns the exit code.
+pub async fn undo(client: &Client, stack: &Name, revision: Option<u32>, options: &Options) -> Result<u8> {
+    let in_progress = client.get::<StackView>(&path_of(stack)).await?.operation;
+    let path = format!("{}/undo?dry_run={}", path_of(stack), options.dry_run);
+    let plan: StackPlan = client.post(&path, &UndoRequest { revision, confirm_within: options.confirm_within }).await?;
+    if options.dry_run {
+        return print_dry_run(&plan, options);
+    }
+    print_plan(&plan, options)?;
+    let Some(id) = in_progress.filter(|id| plan.operation.as_ref() == Some(id) && !options.detach) else {
+        return finish(client, &plan, options).await;
+    };
+    let view = follow(client, stack, &id, Until::end(options.timeout)).await?;
+    match result_of(&view) {
+        Ok(_) => Err(Error::conflict(format!("the change of stack {stack} has succeeded meanwhile")).hint("repeat the command")),
+        Err(error) if error.details.iter().any(|line| line.contains("could not be undone")) => Err(error),
+        Err(_) => {
+            progress::wait_for_routes(client).await;
+            message::done(&format!("the change of stack {stack} is cancelled and undone"));
+            Ok(0)
+        }
+    }
+}
+
+/// Refuses a request that the manager would refuse for its size, with the likely cause.
+fn check_size(stack: &Name, request: &StackRequest) -> Result<()> {
+    let size = serde_json::to_vec(request).map_or(0, |body| body.len());
+    if size <= REQUEST_BODY {
+        return Ok(());
+    }
+    let (size, most) = (Bytes(size as u64), Bytes(REQUEST_BODY as u64));
+    let error =
+        Error::failed(format!("stack {stack} has {size} with its configs and mounted files, but at most {most} are allowed"));
+    Err(error.hint("put large files into an image or a volume"))
+}
+
+/// Returns the objects that have left the stack if a workload is among them, because that may use any of the others.
+async fn orphans(client: &Client, stack: &Name, request: &StackRequest) -> Result<Vec<ObjectRef>> {
+    let members = match client.get::<StackView>(&path_of(stack)).await {
+        Err(error) if error.kind == Kind::NotFound => return Ok(Vec::new()),
+        view => view?.objects,
+    };
+    let listed: BTreeSet<ObjectRef> = request.objects.iter().map(stack::StackObject::reference).collect();
+    let members = members.into_iter().map(|member| ObjectRef::new(member.object.kind, member.object.name));
+    let left: Vec<ObjectRef> = members.filter(|object| !listed.contains(object)).collect();
+    let workloads: Vec<_> = left.iter().filter(|object| matches!(object.kind, ObjectKind::Job | ObjectKind::Container)).collect();
+    workloads.iter().for_each(|object| message::note(&format!("{object} has left the files, and stays: --prune removes it")));
+    Ok(if workloads.is_empty() { Vec::new() } else { left })
+}
+
+/// Whether a change can destroy data once `remove_data` allows that. The plan does not tell which containers hold data.
+fn may_lose_data(change: &ObjectChange) -> bool {
+    match change.object.kind {
+        ObjectKind::Volume | ObjectKind::Other(resource::Kind::Db) => change.action == Action::Remove,
+        ObjectKind::Container => change.action == Action::Remove || change.restarts,
+        _ => false,
+    }
+}
+
+/// Prints a plan that removes data, and fails unless the user agrees to it. Returns whether it has printed the plan.
+async fn agree_to_data_loss(plan: &StackPlan, options: &Options) -> Result<bool> {
+    let lost: Vec<String> =
+        plan.changes.iter().filter(|change| may_lose_data(change)).map(|one| one.object.to_string()).collect();
+    if lost.is_empty() {
+        return Ok(false);
+    }
+    print_plan(plan, options)?;
+    let what = format!("this removes the data of {}", lost.join(", "));
+    if !terminal::is_interactive() {
+        return Err(Error::usage(format!("{what}, and there is no terminal to ask for confirmation: add -y to agree")));
+    }
+    message::note(&what);
+    let has_agreed = matches!(login::prompt("Continue? [y/N] ", false).await?.trim(), "y" | "Y" | "yes");
+    if has_agreed { Ok(true) } else { Err(Error::failed("nothing was changed")) }
+}
+
+/// Prints a plan and its warnings. The text of a plan that is carried out is a progress message, and goes to standard error.
+fn print_plan(plan: &StackPlan, options: &Options) -> Result<()> {
+    match (options.json, options.dry_run) {
+        (true, _) => output::print(&output::json(plan)?)?,
+        (false, true) => output::print(&plan::render(plan))?,
+        (false, false) => plan::render(plan).lines().for_each(message::note),
+    }
+    print_notes(&plan.warnings);
+    Ok(())
+}
+
+fn print_dry_run(plan: &StackPlan, options: &Options) -> Result<u8> {
+    print_plan(plan, options)?;
+    if !options.json {
+        output::print(&format!("{}\n", plan::summary(plan)))?;
+    }
+    Ok(if plan.unchanged { 0 } else { WOULD_CHANGE })
+}
+
+/// When a client stops following an operation that has not ended.
+#[derive(Clone, Copy)]
+struct Until {
+    timeout: Option<Span>,
+    step: Option<&'static str>,
+}
+
+impl Until {
+    const fn end(timeout: Option<Span>) -> Self {
+        Self { timeout, step: None }
+    }
+}
+
+async fn follow(client: &Client, stack: &Name, id: &str, until: Until) -> Result<OperationView> {
+    let name = format!("the change of stack {stack}");
+    operation_progress::follow(client, Watch { id, name: &name, timeout: until.timeout, until_step: until.step }).await
+}
+
+/// Waits for the operation of an accepted plan, and reports how it has ended.
+async fn finish(client: &Client, plan: &StackPlan, options: &Options) -> Result<u8> {
+    let stack = &plan.stack;
+    let Some(id) = &plan.operation else {
+        message::done(&plan::summary(plan));
+        return Ok(0);
+    };
+    if options.detach {
+        message::note(&format!("the change of stack {stack} has started; to wait for it: roost operation wait {id}"));
+        if let Some(within) = options.confirm_within {
+            message::note(&format!("once it is healthy, confirm it within {within}: roost stack confirm {stack}"));
+        }
+        return Ok(0);
+    }
+    let view = follow(client, stack, id, Until { timeout: options.timeout, step: Some(CONFIRM_STEP) }).await?;
+    if view.state != OperationState::Running {
+        return report(client, stack, &view).await;
+    }
+    let record = client.get::<StackView>(&path_of(stack)).await?.stack;
+    // Another client may have confirmed or undone the revision since, and a short time may have passed.
+    let Some(deadline) = record.confirm_by else { return wait(client, stack, id, options.timeout).await };
+    progress::wait_for_routes(client).await;
+    message::done(&format!(
+        "revision {} of stack {stack} is healthy, and is undone at {deadline} unless it is confirmed",
+        record.revision
+    ));
+    message::note(&format!("  to keep it: roost stack confirm {stack}"));
+    Ok(0)
+}
+
+/// Waits until the operation that changes a stack has ended, and returns the exit code.
+pub async fn wait(client: &Client, stack: &Name, id: &str, timeout: Option<Span>) -> Result<u8> {
+    report(client, stack, &follow(client, stack, id, Until::end(timeout)).await?).await
+}
+
+async fn report(client: &Client, stack: &Name, ended: &OperationView) -> Result<u8> {
+    let result = result_of(ended)?;
+    progress::wait_for_routes(client).await;
+    print_notes(&result.warnings);
+    let mut lines = result.summary.iter().map(printable);
+    message::done(&lines.next().unwrap_or_else(|| format!("the change of stack {stack} has succeeded")));
+    lines.for_each(|line| message::note(&line));
+    Ok(0)
+}

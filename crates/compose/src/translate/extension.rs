@@ -1,0 +1,138 @@
+//! Reads `x-roost`, and translates its sites, databases and backups.
+
+use super::{Entry, Translator, given, names, report::Report, span};
+use crate::{
+    Position, Project,
+    model::{
+        Field,
+        roost::{self, ProjectSettings, ServiceSettings},
+    },
+    yaml::Node,
+};
+use api::{
+    Name, Result,
+    backup::Subject,
+    object::ObjectRef,
+    primitives::name::NAME_MAX,
+    resource::{Backup, Kind, Secret, frontend::https::LETS_ENCRYPT},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+const KEY: &str = "x-roost";
+/// The maximum length of a database's name. The name of its replica is longer by a suffix.
+const DATABASE_NAME_MAX: usize = NAME_MAX - "-replica".len();
+
+fn decode<T: Field>(node: Option<&Node>) -> Result<T> {
+    node.filter(|node| !node.is_null()).map_or_else(|| Ok(T::default()), |node| T::decode(node, KEY))
+}
+
+pub(super) fn project_settings(project: &Project, report: &mut Report) -> ProjectSettings {
+    let sections = ["networks", "volumes", "secrets", "configs"].into_iter().filter_map(|section| project.node(&[section]));
+    for misplaced in sections.flat_map(Node::entries).filter_map(|(_, entry)| entry.get(KEY)) {
+        report.refuse(&misplaced.at, "x-roost belongs at the top level or in a service");
+    }
+    report.check(decode(project.node(&[KEY]))).unwrap_or_default()
+}
+
+pub(super) fn service_settings(entry: Entry) -> Result<ServiceSettings> {
+    decode(entry.project.node(&["services", entry.name, KEY]))
+}
+
+/// Adds the objects of the top-level `x-roost`. `jobs` has the job of each enabled service.
+pub(super) fn add_resources(translator: &mut Translator, settings: &ProjectSettings, jobs: &BTreeMap<&str, Name>) {
+    let project = translator.project;
+    let scoped = |keys: Vec<&String>, most| {
+        let names = names::scoped(&translator.stack, &keys.iter().map(|key| (key.as_str(), most)).collect::<Vec<_>>())?;
+        Ok(names.into_iter().map(|(key, name)| (key.to_owned(), name)).collect::<BTreeMap<String, Name>>())
+    };
+    let databases = scoped(settings.databases.keys().collect(), DATABASE_NAME_MAX);
+    let backups = scoped(settings.backups.keys().collect(), NAME_MAX);
+    let (databases, backups) = (translator.report.check(databases).unwrap_or_default(), translator.report.check(backups));
+    for ((key, own), name) in settings.databases.iter().zip(databases.values()) {
+        translator.add(ObjectRef::new(Kind::Db, name), &database(own), project.position(&[KEY, "databases", key]));
+    }
+    for ((key, own), name) in settings.backups.iter().zip(backups.unwrap_or_default().values()) {
+        let at = project.position(&[KEY, "backups", key]);
+        if let Some(Some(subject)) = translator.report.check(subject(project, own, (jobs, &databases), at)) {
+            translator.add(ObjectRef::new(Kind::Backup, name), &backup(own, subject), at);
+        }
+    }
+    let added = add_webserver(translator, settings, jobs);
+    translator.report.check(added);
+}
+
+fn secret(text: &str) -> Secret {
+    Secret { value: Some(STANDARD.encode(text)), sealed: None }
+}
+
+/// Returns the spec of a database that every container of the cluster may connect to. The manager generates the password for
+/// replication.
+fn database(own: &roost::Database) -> Value {
+    json!({
+        "engine": own.engine.as_str(),
+        "server": own.server,
+        "replica": given(&own.replica),
+        "image": {"name": own.image},
+        "clients": ["cluster"],
+        "databases": [own.database],
+        "users": {own.user.as_str(): {"databases": [own.database], "password": secret(&own.password)}},
+        "replication": {},
+        "tls": {"mode": "on"},
+    })
+}
+
+/// The cluster's names for the project's services and databases.
+type Known<'a> = (&'a BTreeMap<&'a str, Name>, &'a BTreeMap<String, Name>);
+
+/// Returns what a backup saves, or `None` if that belongs to a profile that is not active.
+fn subject(project: &Project, own: &roost::Backup, (jobs, databases): Known, at: &Position) -> Result<Option<Subject>> {
+    let unknown = |kind: &str| at.error(format!("the {kind} of this backup is not defined in the project"));
+    match (own.volume.as_str(), own.service.as_str(), own.database.as_str()) {
+        ("", "", "") => Err(at.error("a backup needs one of volume, service and database")),
+        (volume, "", "") if project.node(&["volumes", volume]).is_none() => Err(unknown("volume")),
+        (volume, "", "") => Ok(project.model.volumes.get(volume).map(|volume| Subject::Volume(volume.name.clone()))),
+        ("", service, "") if project.node(&["services", service]).is_none() => Err(unknown("service")),
+        ("", service, "") => Ok(jobs.get(service).cloned().map(Subject::Job)),
+        ("", "", database) => {
+            databases.get(database).map(|name| Some(Subject::Db(name.clone()))).ok_or_else(|| unknown("database"))
+        }
+        _ => Err(at.error("a backup has only one of volume, service and database")),
+    }
+}
+
+fn backup(own: &roost::Backup, subject: Subject) -> Backup {
+    let defaults = Backup::new(subject, own.to.clone());
+    Backup {
+        passphrase: secret(&own.passphrase),
+        credentials: given(&own.credentials).map(|text| secret(&text)),
+        known_hosts: given(&own.known_hosts),
+        every: own.every.map_or(defaults.every, span),
+        keep: own.keep.map_or(defaults.keep, u32::from),
+        ..defaults
+    }
+}
+
+fn add_webserver(translator: &mut Translator, settings: &ProjectSettings, jobs: &BTreeMap<&str, Name>) -> Result<()> {
+    let project = translator.project;
+    let Some(own) = &settings.webserver else {
+        let missing = || project.position(&[KEY, "sites"]).error("sites need x-roost.webserver, which names their server");
+        return if settings.sites.is_empty() { Ok(()) } else { Err(missing()) };
+    };
+    let mut sites = serde_json::Map::new();
+    for (host, site) in &settings.sites {
+        if project.node(&["services", &site.service]).is_none() {
+            translator.report.refuse(project.position(&[KEY, "sites", host, "service"]), "the project has no such service");
+        }
+        let Some(job) = jobs.get(site.service.as_str()) else { continue };
+        let acme = given(&site.acme).map(|email| json!({"email": email, "url": LETS_ENCRYPT}));
+        sites.insert(host.to_ascii_lowercase(), json!({"backend": format!("job:{job}:{}", site.port), "acme": acme}));
+    }
+    let publish =
+        [(own.http_port, 80), (own.https_port, 443)].map(|(host, port)| json!({"host": host.unwrap_or(port), "container": port}));
+    let spec = json!({"server": own.server, "image": {"name": own.image}, "publish": publish, "sites": sites});
+    let name = names::label(&format!("{}-sites", translator.stack), DATABASE_NAME_MAX)?;
+    translator.add(ObjectRef::new(Kind::Webserver, name), &spec, project.position(&[KEY, "webserver"]));
+    Ok(())
+}

@@ -1,0 +1,48 @@
+//! Access to the files and directories that a project mounts by a relative path.
+
+use crate::{Files, MemoryFiles};
+use std::{collections::BTreeSet, io};
+
+/// The type of a file, after symbolic links are followed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileKind {
+    File,
+    Directory,
+    /// A socket, a pipe or a device.
+    Special,
+}
+
+/// What the translation needs to know about a path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileInfo {
+    pub kind: FileKind,
+    /// The path without symbolic links.
+    pub real_path: String,
+    /// The permission bits.
+    pub mode: u32,
+    pub uid: u32,
+    pub gid: u32,
+}
+
+/// Gives the translation access to directories. Paths are absolute.
+pub trait LocalFiles: Files {
+    fn info(&self, path: &str) -> io::Result<FileInfo>;
+    /// Lists the names in a directory. An implementation may stop after `most` of them.
+    fn list(&self, path: &str, most: usize) -> io::Result<Vec<String>>;
+}
+
+impl LocalFiles for MemoryFiles {
+    fn info(&self, path: &str) -> io::Result<FileInfo> {
+        let kind = match (self.contains_key(path), self.list(path, 1)?.is_empty()) {
+            (true, _) => FileKind::File,
+            (false, false) => FileKind::Directory,
+            (false, true) => return Err(io::ErrorKind::NotFound.into()),
+        };
+        Ok(FileInfo { kind, real_path: path.to_owned(), mode: 0o644, uid: 0, gid: 0 })
+    }
+
+    fn list(&self, path: &str, most: usize) -> io::Result<Vec<String>> {
+        let below = self.keys().filter_map(|file| file.strip_prefix(path)?.strip_prefix('/')?.split('/').next());
+        Ok(below.collect::<BTreeSet<_>>().into_iter().take(most).map(str::to_owned).collect())
+    }
+}

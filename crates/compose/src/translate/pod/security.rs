@@ -1,0 +1,80 @@
+//! Translates a service's capabilities, devices and security options.
+
+use crate::{
+    model::DeviceRequest,
+    translate::{Entry, given, report::Report},
+};
+use api::spec::{Device, Privileges, is_cdi_name};
+use std::collections::BTreeSet;
+
+/// The largest number of GPUs that a service can ask for. No server has more.
+const GPUS_MAX: i64 = 64;
+
+pub(super) fn privileges(entry: Entry, report: &mut Report) -> Privileges {
+    let service = entry.service;
+    let mut rights = Privileges {
+        privileged: service.privileged,
+        add: capabilities(&service.cap_add),
+        drop: capabilities(&service.cap_drop),
+        groups: service.group_add.clone(),
+        ..Privileges::default()
+    };
+    for device in &service.devices {
+        if is_cdi_name(&device.source) {
+            rights.described.push(device.source.clone());
+        } else {
+            let access = given(&device.permissions).unwrap_or_else(|| "rwm".to_owned());
+            rights.devices.push(Device { source: device.source.clone(), target: device.target.clone(), access });
+        }
+    }
+    for (index, rule) in service.device_cgroup_rules.iter().enumerate() {
+        let wrong = |_| entry.item("device_cgroup_rules", index).error("a rule for devices has the form \"c 42:* rmw\"");
+        rights.device_rules.extend(report.check(rule.parse().map_err(wrong)));
+    }
+    let reserved = service.deploy.iter().filter_map(|deploy| deploy.resources.reservations.as_ref()).flat_map(|own| &own.devices);
+    rights.described.extend(service.gpus.iter().chain(reserved).flat_map(gpus));
+    match service.runtime.as_str() {
+        "nvidia" if rights.described.is_empty() => rights.described.push("gpu=all".to_owned()),
+        "" | "runc" | "nvidia" => {}
+        _ => report.refuse(entry.at(&["runtime"]), "Roost has its own runtime, which can stand in only for runc and nvidia"),
+    }
+    if !matches!(service.userns_mode.as_str(), "" | "host") {
+        report.refuse(entry.at(&["userns_mode"]), "userns_mode must be host");
+    }
+    apply_options(entry, &mut rights, report);
+    rights
+}
+
+/// Returns the names without `CAP_`, in capitals and in order.
+fn capabilities(names: &[String]) -> Vec<String> {
+    let normalised = names.iter().map(|name| name.to_ascii_uppercase().trim_start_matches("CAP_").to_owned());
+    normalised.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Returns the Container Device Interface (CDI) names of the requested devices.
+fn gpus(request: &DeviceRequest) -> Vec<String> {
+    let named = |id: &String| if is_cdi_name(id) { id.clone() } else { format!("gpu={id}") };
+    match request.count.0 {
+        _ if !request.device_ids.is_empty() => request.device_ids.iter().map(named).collect(),
+        ..=0 => vec!["gpu=all".to_owned()],
+        count => (0..count.min(GPUS_MAX)).map(|number| format!("gpu={number}")).collect(),
+    }
+}
+
+fn apply_options(entry: Entry, rights: &mut Privileges, report: &mut Report) {
+    for (index, option) in entry.service.security_opt.iter().enumerate() {
+        let at = entry.item("security_opt", index);
+        let (key, value) = option.split_once(['=', ':']).unwrap_or((option, "true"));
+        match (key, value.trim()) {
+            ("no-new-privileges", value @ ("true" | "false")) => rights.new_privileges = value == "false",
+            ("seccomp", "unconfined") => rights.unfiltered = true,
+            ("systempaths", "unconfined") => rights.unmasked = true,
+            ("seccomp", "builtin") | ("apparmor", "unconfined" | "docker-default") | ("label", _) => {}
+            ("seccomp", _) => {
+                report.refuse(at, "a custom system call filter is not supported; leave it out, or use seccomp=unconfined")
+            }
+            ("apparmor", _) => report.refuse(at, "a custom AppArmor profile is not supported; leave it out"),
+            _ => report.refuse(at, "the security options are no-new-privileges, seccomp, systempaths, apparmor and label"),
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Reduces a translation to some of its services.
+
+use super::{Job, Translation, names::services_of};
+use api::{
+    Name,
+    object::{ObjectKind, ObjectRef},
+    resource::Kind,
+    spec::PodTemplate,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Returns the volumes, networks, configs and secrets that a template uses.
+pub fn references(template: &PodTemplate) -> impl Iterator<Item = ObjectRef> {
+    let files = template.containers.iter().flat_map(|container| &container.files).filter_map(|file| file.from.resource());
+    let networks = template.attachments.iter().map(|attachment| (Kind::Network, &attachment.network));
+    let volumes = template.volumes().map(|name| ObjectRef::new(ObjectKind::Volume, name));
+    files.chain(networks).map(|(kind, name)| ObjectRef::new(kind, name)).chain(volumes)
+}
+
+impl Job {
+    /// Whether the job has a container for this service.
+    pub fn runs(&self, service: &str) -> bool {
+        services_of(&self.definition.template).any(|own| own == service)
+    }
+}
+
+impl Translation {
+    /// Returns the jobs of these services, and optionally all jobs that they depend on.
+    pub fn jobs_of(&self, services: &[String], with_dependencies: bool) -> BTreeSet<Name> {
+        let by_name: BTreeMap<&Name, &Job> = self.jobs.iter().map(|job| (&job.name, job)).collect();
+        let mut open: Vec<&Job> = self.jobs.iter().filter(|job| services.iter().any(|service| job.runs(service))).collect();
+        let mut found = BTreeSet::new();
+        while let Some(job) = open.pop() {
+            if found.insert(job.name.clone()) && with_dependencies {
+                open.extend(job.definition.template.after.iter().filter_map(|after| by_name.get(&after.name).copied()));
+            }
+        }
+        found
+    }
+
+    /// Keeps only these jobs, what they use, and the managed databases.
+    pub fn retain(&mut self, jobs: &BTreeSet<Name>) {
+        self.jobs.retain(|job| jobs.contains(&job.name));
+        let used: BTreeSet<ObjectRef> = self.jobs.iter().flat_map(|job| references(&job.definition.template)).collect();
+        self.resources.retain(|object| object.kind == ObjectKind::Other(Kind::Db) || used.contains(&object.reference()));
+        self.externals.retain(|external, _| used.contains(external));
+        self.builds.retain(|build| self.jobs.iter().any(|job| job.runs(&build.service)));
+    }
+}

@@ -1,0 +1,257 @@
+//! Decides whether the workloads of a stack are ready, and waits for those that a change has touched.
+
+use super::Stacks;
+use crate::view;
+use api::{
+    ClusterState, Error, Kind, Name, Result, Span,
+    object::{ObjectKind, ObjectRef},
+    plan::{RolloutState, Wanted},
+    report::Health,
+    resource::{Record, Spec},
+    spec::{ContainerSpec, PodTemplate, Power},
+    stack::StackMember,
+    view::{InstanceState, JobChange, JobView},
+};
+use cluster::CachedState;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// How long a change may go without progress, beyond the waits that its workloads are configured with.
+const STALL_MARGIN: Duration = Duration::from_secs(5 * 60);
+/// The shortest and the longest pause between two evaluations. The pause grows with the age of the change.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
+/// How long the planner gets to replace a plan that it made before the servers had reported.
+const PLANNING_GRACE: Duration = Duration::from_secs(1);
+/// How long a new job must stay ready. This catches a program that exits at once, and hardly delays an apply.
+const NEW_JOB_MONITOR: Span = Span::millis(200);
+/// The number of pending objects that the progress names.
+const NAMED_MAX: usize = 3;
+
+/// An object, or an operation on one, that a change waits for.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Awaited {
+    pub object: ObjectRef,
+    /// Whether a job got another revision, as opposed to another count.
+    pub has_new_revision: bool,
+    /// Whether a job's instances restart for a changed config or secret. The planner does not monitor such a restart.
+    #[serde(default)]
+    pub restarts_in_place: bool,
+    /// Whether the change has created the object. The planner does not monitor a job's first revision.
+    #[serde(default)]
+    pub is_new: bool,
+    /// Since when a job that the planner does not monitor has been ready without interruption.
+    #[serde(skip)]
+    pub ready_since: Option<tokio::time::Instant>,
+}
+
+impl Awaited {
+    pub fn new(object: ObjectRef) -> Self {
+        Self { object, has_new_revision: false, restarts_in_place: false, is_new: false, ready_since: None }
+    }
+}
+
+enum Status {
+    Ready(String),
+    /// The object is on its way. It may take this much longer than [`STALL_MARGIN`] for its next step, or any time if `None`.
+    Pending(String, Option<Span>),
+    Failed(Error),
+}
+
+/// Returns the state of one object of a stack.
+pub(super) fn member(cached: &CachedState, object: ObjectRef) -> StackMember {
+    let awaited = Awaited::new(object);
+    let (ready, status) = match status(cached, &awaited) {
+        Status::Ready(text) => (true, text),
+        Status::Pending(text, _) => (false, text),
+        // The message may quote a log, which not every caller may read.
+        Status::Failed(_) => (false, "failed".to_owned()),
+    };
+    StackMember { object: awaited.object, ready, status }
+}
+
+fn status(cached: &CachedState, Awaited { object, has_new_revision, .. }: &Awaited) -> Status {
+    let state = &cached.state;
+    let found = match (object.kind, object.parsed_name()) {
+        (ObjectKind::Operation, _) => Some(match cached.operations.get(&object.name).map(|one| (one.view.outcome(), one)) {
+            Some((Some(Err(error)), _)) => Status::Failed(error),
+            Some((None, one)) => Status::Pending(one.view.description.clone(), None),
+            _ => Status::Ready(String::new()),
+        }),
+        (ObjectKind::Job, Some(name)) => view::job(state, &name).map(|job| of_job(&job, *has_new_revision)),
+        (ObjectKind::Container, Some(name)) => state.containers.get(&name).map(|spec| of_container(state, spec)),
+        (ObjectKind::Other(kind), Some(name)) => state.records.get(kind, &name).map(|record| of_resource(state, record)),
+        _ => Some(Status::Ready(String::new())),
+    };
+    found.unwrap_or_else(|| Status::Failed(Error::conflict(format!("{object} was deleted meanwhile"))))
+}
+
+/// Whether a job has running instances, and is ready.
+pub(super) fn is_serving(state: &ClusterState, name: &Name) -> bool {
+    view::job(state, name)
+        .is_some_and(|job| !job.spec.is_task() && job.running > 0 && matches!(of_job(&job, false), Status::Ready(_)))
+}
+
+/// Like [`status`], but a new job must stay ready for a moment. A job that restarts in place must have restarted, and then stay
+/// ready for its monitor time.
+fn monitored_status(cached: &CachedState, awaited: &mut Awaited) -> Status {
+    let (current, since) = (status(cached, awaited), awaited.ready_since.take());
+    let is_ready_job = awaited.object.kind == ObjectKind::Job && matches!(current, Status::Ready(_));
+    let Some(spec) = cached.state.jobs.get(awaited.object.name.as_str()).filter(|_| is_ready_job) else { return current };
+    let (event, monitor) = if awaited.restarts_in_place {
+        if plan::awaits_restart(&cached.state, spec) {
+            return Status::Pending("restarting".to_owned(), Some(allowance(&spec.template)));
+        }
+        ("restarted", spec.update.monitor_time(&spec.template))
+    } else if awaited.is_new && !spec.is_task() && !spec.is_idle() {
+        ("started", NEW_JOB_MONITOR)
+    } else {
+        return current;
+    };
+    let since = since.unwrap_or_else(base::env::timer);
+    awaited.ready_since = Some(since);
+    if since.elapsed() >= monitor.duration() {
+        current
+    } else {
+        Status::Pending(format!("{event}, and being monitored"), Some(monitor))
+    }
+}
+
+/// Returns how long one instance may take to replace another.
+fn allowance(template: &PodTemplate) -> Span {
+    let waits = [template.healthy_deadline, template.start_allowance(), template.drain_timeout, template.stop_grace];
+    Span(waits.into_iter().map(|wait| wait.0).fold(0, u64::saturating_add))
+}
+
+fn of_job(job: &JobView, has_new_revision: bool) -> Status {
+    let spec = &job.spec;
+    let rollout = job.rollout.as_ref().filter(|rollout| rollout.to == spec.revision);
+    // The whole stack goes back, so there is no point in waiting for this job's own rollback.
+    if let Some(failed) =
+        rollout.filter(|one| has_new_revision && matches!(one.state, RolloutState::RollingBack | RolloutState::RolledBack))
+    {
+        let mut lines = failed.message.as_deref().unwrap_or("its new instances were not healthy").lines().map(str::to_owned);
+        let error = Error::failed(format!("job {} failed: {}", spec.name, lines.next().unwrap_or_default()));
+        return Status::Failed(Error { details: lines.collect(), ..error });
+    }
+    let text = job.progress().1;
+    match job.outcome(if has_new_revision { JobChange::Revision } else { JobChange::Count }) {
+        Some(Ok(())) if spec.is_idle() => Status::Ready(if spec.stopped { "stopped" } else { "scheduled" }.to_owned()),
+        Some(Ok(())) => Status::Ready(text),
+        Some(Err(mut error)) => {
+            // The rollback removes a new job.
+            error.details.retain(|line| !line.starts_with("the job still exists"));
+            Status::Failed(error)
+        }
+        None if spec.task.is_some() => Status::Pending(text, None),
+        None => {
+            // The planner judges the instances of an upgrade. Outside one, it replaces an unhealthy instance for ever.
+            let is_upgrading = rollout.map_or(spec.revision > 1, |one| one.state != RolloutState::Done);
+            let mut wanted = job.instances.iter().filter(|one| one.wanted == Some(Wanted::Run) && one.revision == spec.revision);
+            if let Some(unhealthy) = wanted.find(|one| !is_upgrading && one.health == Some(Health::Unhealthy)) {
+                return Status::Failed(unhealthy.failure());
+            }
+            let waits = [allowance(&spec.template), spec.update.monitor_time(&spec.template), spec.update.interval];
+            Status::Pending(text, Some(Span(waits.into_iter().map(|wait| wait.0).fold(0, u64::saturating_add))))
+        }
+    }
+}
+
+fn of_container(state: &ClusterState, spec: &ContainerSpec) -> Status {
+    let view = view::container(state, spec);
+    let outcome = match spec.power {
+        _ if view::is_outdated(state, spec) => None,
+        Power::On => view.outcome(),
+        Power::Off => (view.state == InstanceState::Stopped).then_some(Ok(())),
+        Power::Frozen => Some(Ok(())),
+    };
+    match outcome {
+        Some(Ok(())) => Status::Ready(view.state.to_string()),
+        Some(Err(error)) => Status::Failed(error),
+        None => Status::Pending(view.state.to_string(), Some(allowance(&spec.template))),
+    }
+}
+
+fn of_resource(state: &ClusterState, record: &Record) -> Status {
+    let all = view::record_containers(state, record);
+    if matches!(&record.spec, Spec::Db(db) if db.stopped) {
+        return Status::Ready("stopped".to_owned());
+    }
+    if let Some(failed) = all.iter().find(|one| one.state == InstanceState::Failed) {
+        let error = Error::failed(format!("{} failed: {}", failed.name, failed.message.as_deref().unwrap_or("it did not start")));
+        return Status::Failed(error);
+    }
+    let serving = all.iter().filter(|one| one.serves).count();
+    let text = if all.is_empty() { String::new() } else { format!("{serving}/{} healthy", all.len()) };
+    if serving == all.len() { Status::Ready(text) } else { Status::Pending(text, Some(Span(0))) }
+}
+
+/// The objects that are not ready yet.
+#[derive(Default)]
+struct Remaining {
+    awaited: Vec<Awaited>,
+    /// One line for each of them.
+    lines: Vec<String>,
+    /// The longest of their allowances, or `None` if one has no limit.
+    allowance: Option<Span>,
+}
+
+fn evaluate(cached: &CachedState, awaited: Vec<Awaited>) -> Result<Remaining> {
+    let mut remaining = Remaining { allowance: Some(Span(0)), ..Remaining::default() };
+    let mut failures = Vec::new();
+    for mut one in awaited {
+        match monitored_status(cached, &mut one) {
+            Status::Ready(_) => {}
+            Status::Failed(error) => failures.push(error),
+            Status::Pending(text, allowance) => {
+                remaining.lines.push(format!("{}: {text}", one.object));
+                remaining.allowance = remaining.allowance.zip(allowance).map(|(a, b)| a.max(b));
+                remaining.awaited.push(one);
+            }
+        }
+    }
+    // The objects are in start order, so the first failure is the cause of any others.
+    failures.into_iter().next().map_or(Ok(remaining), Err)
+}
+
+impl Stacks {
+    /// Waits until every object has been ready once. Fails as soon as one has failed, or if none makes progress.
+    pub(super) async fn wait_until_ready(&self, mut awaited: Vec<Awaited>, show: impl Fn(String)) -> Result<()> {
+        // A manager that has just started places nothing until the servers have reported.
+        self.cluster.wait_for_liveness().await;
+        self.cluster.wait_for_reports().await;
+        let (mut updates, began, total) = (self.cluster.subscribe(), base::env::timer(), awaited.len());
+        // A state that was seen before is no progress, because an instance may fail and start again for ever.
+        let (mut seen, mut since) = (std::collections::BTreeSet::new(), began);
+        loop {
+            let cached = updates.borrow_and_update().clone();
+            let Remaining { awaited: rest, lines, allowance } = match evaluate(&cached, awaited.clone()) {
+                Err(error) if error.kind == Kind::NotPlaced && began.elapsed() < PLANNING_GRACE => {
+                    tokio::time::sleep(PAUSE.1).await;
+                    continue;
+                }
+                evaluated => evaluated?,
+            };
+            if rest.is_empty() {
+                self.agents.wait_until_applied().await;
+                return Ok(());
+            }
+            let known = seen.len();
+            seen.extend(lines.iter().cloned().chain([rest.len().to_string()]));
+            if seen.len() > known || allowance.is_none() {
+                since = base::env::timer();
+            }
+            let named = lines[..lines.len().min(NAMED_MAX)].join("; ");
+            let limit = STALL_MARGIN.saturating_add(allowance.unwrap_or_default().duration());
+            if since.elapsed() >= limit {
+                let limit = Span::seconds(limit.as_secs());
+                return Err(Error::not_placed(format!("the stack has made no progress for {limit}")).detail(named));
+            }
+            show(format!("{}/{total} ready; {named}", total - rest.len()));
+            // No update announces the end of a monitor time.
+            let longest = if rest.iter().any(|one| one.ready_since.is_some()) { Duration::ZERO } else { STALL_MARGIN };
+            awaited = rest;
+            tokio::time::sleep((began.elapsed() / 32).clamp(PAUSE.0, PAUSE.1)).await;
+            let _ = tokio::time::timeout(limit.saturating_sub(since.elapsed()).min(longest), updates.changed()).await;
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The part of a stack's change that takes time or contacts servers, and so comes before its transaction.
+
+use super::{
+    Stacks,
+    change::{Change, Purpose, Ready, ReadyItem},
+    export::{self, Detail},
+    item::{Item, ItemSpec},
+    removal::STOP_TIMEOUT,
+    resource,
+};
+use crate::resources::{PutOptions, PutRequest, ResourceId};
+use admit::Actor;
+use api::{
+    ClusterState, Name, Reason, Result,
+    resource::{Kind, Spec},
+    view::{BootstrapRequest, PullPolicy},
+};
+use cluster::CachedState;
+use std::{collections::BTreeSet, time::Duration};
+
+/// The longest wait for the instances of a deleted job to go, before a job of the same name is created.
+const NAME_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A resource as a stack lists it.
+struct Resource<'a> {
+    id: &'a ResourceId,
+    spec: &'a Spec,
+}
+
+/// Returns the images that the cluster lacks, or that the policy wants pulled anyway.
+pub(super) fn images_to_fetch(state: &ClusterState, items: &[Item], pull: PullPolicy) -> Vec<String> {
+    let digests: BTreeSet<&String> = state.images.values().map(|image| &image.digest).collect();
+    let wanted = items.iter().flat_map(Item::images).filter(|image| {
+        let found = admit::image::find(state, &image.name);
+        let is_missing = found.as_ref().is_err_and(|error| error.reason == Some(Reason::NoImage));
+        // An image that was built or imported here has no registry to ask.
+        let is_pulled = found.is_ok_and(|record| record.pulled.is_some()) && BootstrapRequest::for_image(&image.name).is_none();
+        let is_pinned = image.digest.as_ref().is_some_and(|digest| digests.contains(digest));
+        !is_pinned && (is_missing && pull != PullPolicy::Never || is_pulled && pull == PullPolicy::Always)
+    });
+    wanted.map(|image| image.name).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+impl Stacks {
+    /// Prepares the items in order, so that [`Self::stage`] can stage them.
+    pub(super) async fn prepare(&self, actor: &Actor, change: &mut Change<'_>, items: Vec<Item>, dry_run: bool) -> Result<()> {
+        self.refresh(&items, change.purpose).await;
+        change.listed.extend(items.iter().map(|item| item.object.clone()));
+        for item in with_database_passes(&self.cluster.state(), items) {
+            let ready = match &item.spec {
+                ItemSpec::Resource(id, spec) => self.prepare_resource(actor, change, Resource { id, spec }, dry_run).await,
+                ItemSpec::Volume(volume) => {
+                    // A rollback must not depend on a server, which may be the reason for it.
+                    let first_record =
+                        self.volumes.prepare_declared(volume, dry_run || change.purpose == Purpose::Rollback).await;
+                    first_record.map(|record| Ready::Volume(record.map(Box::new)))
+                }
+                _ => Ok(Ready::Direct),
+            };
+            let ready = match ready {
+                // A database that cannot go back must not keep the rest of the stack from doing so.
+                Err(error) if change.purpose == Purpose::Rollback && item.object.kind == Kind::Db.into() => {
+                    change.warnings.push(format!("{} stays as it is: {}", item.object, error.message));
+                    Ready::Skipped
+                }
+                ready => ready.map_err(|error| item.error(error))?,
+            };
+            change.items.push(ReadyItem { item, ready });
+        }
+        Ok(())
+    }
+
+    /// Brings the soft state that admission reads up to date, and waits for the names of new jobs to become free.
+    async fn refresh(&self, items: &[Item], purpose: Purpose) {
+        self.cluster.wait_for_liveness().await;
+        self.cluster.wait_for_reports().await;
+        let ports: Vec<_> = items.iter().filter_map(Item::template).flat_map(|template| template.publish.clone()).collect();
+        self.agents.refresh_ports(&ports, None).await;
+        let are_free = |cached: &CachedState| {
+            let state = &cached.state;
+            let is_taken = |name: &str| state.job_plans.contains_key(name) && !state.jobs.contains_key(name);
+            !items.iter().any(|item| item.is_workload() && is_taken(&item.object.name))
+        };
+        let limit = if purpose == Purpose::Rollback { STOP_TIMEOUT } else { NAME_TIMEOUT };
+        let _ = tokio::time::timeout(limit, self.cluster.subscribe().wait_for(are_free)).await;
+    }
+
+    async fn prepare_resource(
+        &self,
+        actor: &Actor,
+        change: &mut Change<'_>,
+        Resource { id, spec }: Resource<'_>,
+        dry_run: bool,
+    ) -> Result<Ready> {
+        // Servers check some kinds against the objects before them. A dry run of those objects provides that state.
+        let staged = match crate::apply::involves_servers(id.kind.into()) {
+            true => {
+                let tried = self.cluster.transact_with(actor, true, |txn| self.stage_items(txn, change).map(|_| txn.state()));
+                Some(tried.await?.0)
+            }
+            false => None,
+        };
+        let state = staged.clone().unwrap_or_else(|| self.cluster.state());
+        let stored = state.records.get(id.kind, &id.name).map(|record| &record.spec);
+        let mut spec = resource::complete(spec.clone(), stored);
+        if let (Spec::Db(db), Some(Spec::Db(stored)), false) = (&mut spec, stored, change.purpose == Purpose::Apply) {
+            change.warnings.extend(resource::keep_data_in_place(&id.name, db, stored));
+        }
+        let options = PutOptions { dry_run, allow_missing: change.purpose != Purpose::Apply, ..PutOptions::default() };
+        let request = PutRequest { id: id.clone(), spec: export::to_value(&spec)?["spec"].take(), options };
+        let exact = |spec: &Spec| export::resource(spec.clone(), Detail::Exact(self.cluster.keys()));
+        if let Some(stored) = stored
+            && self.resources.preview(&state, &request).is_ok_and(|next| exact(&next) == exact(stored))
+        {
+            return Ok(Ready::Unchanged(Box::new(exact(stored))));
+        }
+        let prepared = Box::pin(self.resources.prepare(actor, request, staged.as_ref())).await?;
+        Ok(Ready::Resource(Box::new(prepared)))
+    }
+}
+
+/// Stages a database that allows new workloads of the stack twice: first without them, and again after all other items.
+fn with_database_passes(state: &ClusterState, mut items: Vec<Item>) -> Vec<Item> {
+    let workloads: BTreeSet<String> =
+        items.iter().filter(|item| item.is_workload()).map(|item| item.object.name.clone()).collect();
+    let is_listed = |name: &Name| workloads.contains(name.as_str());
+    let mut last = Vec::new();
+    for item in &mut items {
+        let ItemSpec::Resource(id, spec) = &item.spec else { continue };
+        let Some(first) = resource::as_db(spec).and_then(|db| resource::without_future_clients(state, db, is_listed)) else {
+            continue;
+        };
+        let first = ItemSpec::Resource(id.clone(), Box::new(first.into()));
+        last.push(item.clone());
+        item.spec = first;
+    }
+    items.extend(last);
+    items
+}

@@ -1,0 +1,137 @@
+//! Removes the objects that have left a stack.
+//!
+//! Jobs and services go in the commit, so that their ports are free for those that replace them. Whatever old instances still use,
+//! or a rollback could not bring back, goes only after the new revision has succeeded.
+
+use super::{Stacks, container, export};
+use crate::{containers, jobs, resources, resources::ResourceId};
+use admit::Actor;
+use api::{
+    ClusterState, Error, Name, Result, Target,
+    object::{ObjectKind, ObjectRef},
+    primitives::name::database_volume,
+    resource::Kind,
+    volume::anonymous::Slot,
+};
+use cluster::{CachedState, Transaction};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The longest wait for old instances to stop. A database may take two minutes.
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// What is left to remove after a commit.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Leftovers {
+    /// The objects that the commit has removed, and whose instances may still be stopping.
+    pub removed: Vec<ObjectRef>,
+    /// The objects that still exist.
+    pub pending: Vec<ObjectRef>,
+    /// Whether the volumes of removed jobs and databases go too.
+    pub remove_data: bool,
+}
+
+/// Whether an object that has left its stack is removed in the commit itself.
+pub(super) const fn goes_at_once(kind: ObjectKind) -> bool {
+    use ObjectKind::{Container, Other, Volume};
+    !matches!(kind, Container | Volume | Other(Kind::Config | Kind::Secret | Kind::Network | Kind::Db))
+}
+
+/// Whether removing an object would delete data or stop a database.
+pub(super) fn holds_data(state: &ClusterState, object: &ObjectRef) -> bool {
+    match object.kind {
+        ObjectKind::Container => {
+            state.containers.get(object.name.as_str()).is_some_and(|spec| container::holds_data(state, spec))
+        }
+        kind => matches!(kind, ObjectKind::Volume | ObjectKind::Other(Kind::Db)),
+    }
+}
+
+/// Returns a container, job or rule that uses a volume, config, secret or network.
+pub(super) fn user_of(state: &ClusterState, object: &ObjectRef) -> Option<Name> {
+    match object.kind {
+        ObjectKind::Volume => plan::storage::volume::mounting(state, &object.name).next().map(|(owner, _)| owner.name().clone()),
+        ObjectKind::Other(kind) => plan::resource_users(state, kind, &object.parsed_name()?).into_iter().next(),
+        _ => None,
+    }
+}
+
+/// Stages the removal of anything but a volume, and returns the warnings about it.
+pub(super) fn stage(txn: &mut Transaction, object: &ObjectRef) -> Result<Vec<String>> {
+    // The first line of the summary names the removal itself.
+    let (name, first) = (Name::parse(object.kind.as_str(), &object.name)?, txn.summary().len() + 1);
+    match object.kind {
+        ObjectKind::Job => jobs::stage_delete(txn, &name)?,
+        ObjectKind::Container => containers::stage_remove(txn, &Target { server: None, name, slot: None }, true)?,
+        ObjectKind::Other(kind) => resources::stage_remove(txn, &ResourceId { kind, name }, false)?,
+        _ => return Err(Error::failed(format!("{object} cannot be removed by a transaction"))),
+    }
+    Ok(txn.summary().get(first..).unwrap_or_default().to_vec())
+}
+
+/// Whether an instance of a workload that has been removed is still placed.
+fn is_stopping(state: &ClusterState, object: &ObjectRef) -> bool {
+    let name = object.name.as_str();
+    let is_planned = state.job_plans.contains_key(name) || state.container_plans.contains_key(name);
+    is_planned && !state.jobs.contains_key(name) && !state.containers.contains_key(name)
+}
+
+impl Stacks {
+    /// Removes what a commit has left, as far as the stack still owns it. Returns one line for each object that stays.
+    pub(super) async fn clean_up(&self, actor: &Actor, stack: &Name, leftovers: &Leftovers) -> Vec<String> {
+        let runs = |object: &&ObjectRef| matches!(object.kind, ObjectKind::Container | ObjectKind::Other(Kind::Db));
+        let (workloads, others): (Vec<_>, Vec<_>) = leftovers.pending.iter().partition(runs);
+        let mut problems = Vec::new();
+        for object in &workloads {
+            problems.extend(self.remove_member(actor, stack, object).await);
+        }
+        let gone: Vec<_> = leftovers.removed.iter().chain(workloads).collect();
+        let is_free = |cached: &CachedState| {
+            let state = &cached.state;
+            !gone.iter().any(|one| is_stopping(state, one)) && others.iter().all(|one| user_of(state, one).is_none())
+        };
+        let _ = timeout(STOP_TIMEOUT, self.cluster.subscribe().wait_for(is_free)).await;
+        for object in others {
+            problems.extend(self.remove_member(actor, stack, object).await);
+        }
+        if leftovers.remove_data {
+            problems.extend(self.remove_own_volumes(actor, &gone).await);
+        }
+        problems
+    }
+
+    async fn remove_member(&self, actor: &Actor, stack: &Name, object: &ObjectRef) -> Option<String> {
+        let is_member = |state: &ClusterState| {
+            let owner = state.metadata.get(&object.path()).and_then(|metadata| export::owner_of(state, metadata).cloned());
+            owner.is_some_and(|owner| owner.kind == ObjectKind::Stack && owner.name == stack.as_str())
+        };
+        let removed = if object.kind != ObjectKind::Volume {
+            self.cluster
+                .transact(actor, false, |txn| if is_member(&txn.state()) { stage(txn, object).map(drop) } else { Ok(()) })
+                .await
+        } else if is_member(&self.cluster.state()) {
+            self.volumes.delete_volume(actor, &object.name, None, false).await
+        } else {
+            return None;
+        };
+        removed.err().map(|error| format!("{object} was not removed: {}", error.message))
+    }
+
+    /// Deletes the anonymous volumes of removed jobs, and the volumes of removed databases.
+    async fn remove_own_volumes(&self, actor: &Actor, removed: &[&ObjectRef]) -> Vec<String> {
+        let is_theirs = |volume: &str, object: &ObjectRef| match object.kind {
+            ObjectKind::Job => Slot::from_volume_name(volume).is_some_and(|slot| slot.job == object.name),
+            ObjectKind::Other(Kind::Db) => object.parsed_name().is_some_and(|name| database_volume(&name) == volume),
+            _ => false,
+        };
+        let mut problems = Vec::new();
+        for view in admit::volume::views(&self.cluster.state()) {
+            if removed.iter().any(|object| is_theirs(&view.name, object)) {
+                let deleted = self.volumes.delete_volume(actor, &view.name, view.server.as_ref(), false).await;
+                problems.extend(deleted.err().map(|error| format!("volume {} was not removed: {}", view.name, error.message)));
+            }
+        }
+        problems
+    }
+}

@@ -1,0 +1,211 @@
+//! The requests that change a stack. Each is checked by a dry run, and then carried out by an operation.
+
+use super::{
+    Stacks,
+    change::{Change, Purpose, Staged},
+    diff,
+    history::{self, Content, stack_ref},
+    item, operation_of,
+    prepare::images_to_fetch,
+    procedure::{Data, Progress, Step},
+};
+use admit::{Actor, Verb};
+use api::{
+    Error, Name, Result, Span,
+    cluster::event::EventReason,
+    operation::OperationState,
+    stack::{RevisionState, StackDeleteQuery, StackPlan, StackRequest, UndoRequest},
+    view::ChangeSummary,
+};
+use cluster::CachedState;
+use operation::Start;
+use std::ops::RangeInclusive;
+
+/// The allowed times for a confirmation. No other change of the stack is possible meanwhile.
+const CONFIRM_RANGE: RangeInclusive<Span> = Span::seconds(1)..=Span::seconds(7 * 86_400);
+
+/// The stack that a request changes.
+struct Target<'a> {
+    name: &'a Name,
+    /// The revision that the objects come from, if the request is an undo.
+    restores: Option<u32>,
+}
+
+/// Fails if an operation is changing the stack, or if the stack is not at the expected revision. Returns its revision.
+fn check_idle(cached: &CachedState, name: &Name, expected: Option<u32>) -> Result<u32> {
+    let stack = cached.stacks.get(name);
+    if let Some(id) = operation_of(cached, name).map(|one| &one.view.id) {
+        return Err(match stack.filter(|stack| stack.confirm_by.is_some()) {
+            Some(stack) => Error::conflict(format!("revision {} of stack {name} has not been confirmed yet", stack.revision))
+                .hint(format!("keep it: roost stack confirm {name}; or go back: roost stack undo {name}")),
+            None => Error::conflict(format!("another change of stack {name} is in progress"))
+                .hint(format!("to wait for it: roost operation wait {id}; to cancel it: roost stack undo {name}")),
+        });
+    }
+    let revision = stack.map_or(0, |stack| stack.revision);
+    if expected.is_some_and(|expected| expected != revision) {
+        return Err(Error::conflict(format!("stack {name} was changed meanwhile")).hint("repeat the command"));
+    }
+    Ok(revision)
+}
+
+fn plan_of(name: &Name, from_revision: u32, staged: &Staged) -> StackPlan {
+    let (changes, warnings) = (staged.changes.clone(), staged.effects.warnings.clone());
+    StackPlan { stack: name.clone(), from_revision, unchanged: false, changes, fetching: Vec::new(), warnings, operation: None }
+}
+
+impl Stacks {
+    /// Makes a stack equal to the objects of a request.
+    pub async fn apply(&self, actor: &Actor, name: &Name, request: StackRequest, dry_run: bool) -> Result<StackPlan> {
+        actor.may(Verb::Administer)?;
+        Box::pin(self.submit(actor, Target { name, restores: None }, request, dry_run)).await
+    }
+
+    /// Returns a stack to an earlier revision. Without a revision, a change in progress is cancelled instead.
+    pub async fn restore(&self, actor: &Actor, name: &Name, request: &UndoRequest, dry_run: bool) -> Result<StackPlan> {
+        actor.may(Verb::Administer)?;
+        let cached = self.cluster.cached();
+        if let Some(operation) = operation_of(&cached, name).filter(|_| request.revision.is_none()) {
+            return self.cancel(actor, name, &operation.view.id, dry_run).await;
+        }
+        let stack = history::find(&cached, name)?;
+        let number = match request.revision {
+            Some(number) => history::find_revision(&stack, number)?.number,
+            None => history::previous_revision(&stack)?,
+        };
+        let request = StackRequest {
+            objects: self.read_content(name, Content::Revision(number)).await?,
+            confirm_within: request.confirm_within,
+            if_revision: Some(stack.revision),
+            ..StackRequest::default()
+        };
+        Box::pin(self.submit(actor, Target { name, restores: Some(number) }, request, dry_run)).await
+    }
+
+    /// Cancels the operation that is changing a stack, which then rolls the stack back.
+    async fn cancel(&self, actor: &Actor, name: &Name, id: &str, dry_run: bool) -> Result<StackPlan> {
+        let from_revision = self.cluster.cached().stacks.get(name).map_or(0, |stack| stack.revision);
+        let changes = match self.read_content(name, Content::BeforeChange).await {
+            Ok(before) => diff::lists(&self.read_content(name, Content::Revision(from_revision)).await?, &before),
+            // The operation has not committed anything yet.
+            Err(_) => Vec::new(),
+        };
+        self.cluster.transact(actor, dry_run, |txn| operation::cancel::<Self>(txn, id)).await?;
+        let ((fetching, warnings), operation) = (Default::default(), (!dry_run).then(|| id.to_owned()));
+        Ok(StackPlan { stack: name.clone(), from_revision, unchanged: false, changes, fetching, warnings, operation })
+    }
+
+    /// Plans a change, and starts its operation.
+    async fn submit(
+        &self,
+        actor: &Actor,
+        Target { name, restores }: Target<'_>,
+        request: StackRequest,
+        dry_run: bool,
+    ) -> Result<StackPlan> {
+        if let Some(within) = request.confirm_within.filter(|within| !CONFIRM_RANGE.contains(within)) {
+            let (least, most) = (CONFIRM_RANGE.start(), CONFIRM_RANGE.end());
+            return Err(Error::usage(format!("{within} is out of range for a confirmation: use {least} to {most}")));
+        }
+        let (items, cached) = (item::parse_all(&request.objects)?, self.cluster.cached());
+        let revision = match dry_run {
+            true => cached.stacks.get(name).map_or(0, |stack| stack.revision),
+            false => check_idle(&cached, name, request.if_revision)?,
+        };
+        let mut fetching = images_to_fetch(&cached.state, &items, request.pull);
+        fetching.retain(|image| !dry_run || !request.building.contains(image));
+        let mut change = Change::new(name, &request, if restores.is_some() { Purpose::Undo } else { Purpose::Apply });
+        change.assumed_images = fetching.iter().chain(request.building.iter().filter(|_| dry_run)).cloned().collect();
+        self.prepare(actor, &mut change, items, true).await?;
+        let tried = self.cluster.transact_with(actor, true, |txn| {
+            let staged = self.stage(txn, &change)?;
+            self.stage_content(txn, name, Content::BeforeChange, &staged.content).map(|()| staged)
+        });
+        let staged = tried.await?.0;
+        let unchanged = revision > 0 && staged.is_empty() && fetching.is_empty();
+        let plan = StackPlan { unchanged, fetching: fetching.clone(), ..plan_of(name, revision, &staged) };
+        if unchanged && !dry_run && request.keep.is_empty() {
+            self.record_drift(actor, name, revision, &staged).await?;
+        }
+        if unchanged || dry_run {
+            return Ok(plan);
+        }
+        let (confirm_within, secret) = (request.confirm_within, self.operations.seal(&request)?);
+        let steps = [Step::Fetch, Step::Commit, Step::Wait, Step::Confirm, Step::CleanUp].into_iter();
+        let steps: Vec<_> = steps.filter(|step| *step != Step::Confirm || confirm_within.is_some()).collect();
+        let description =
+            restores.map_or(format!("apply stack {name}"), |number| format!("return stack {name} to revision {number}"));
+        let started = self.cluster.transact_with(actor, false, |txn| {
+            check_idle(&txn.cached(), name, Some(revision))?;
+            let (stack, fetching, progress) = (name.clone(), fetching.clone(), Progress::default());
+            let data = Data { stack, restores, confirm_within, remove_data: request.remove_data, fetching, progress };
+            let (target, description, secret) = (stack_ref(name), description.clone(), Some(secret.clone()));
+            operation::start(txn, Start::<Self> { target, description, steps: steps.clone(), data, secret })
+        });
+        Ok(StackPlan { operation: Some(started.await?.0), ..plan })
+    }
+
+    /// Stores the objects as a new revision if they equal the files but not the current revision. That is the case once a change
+    /// that was made by hand has been written into the files.
+    async fn record_drift(&self, actor: &Actor, name: &Name, revision: u32, staged: &Staged) -> Result<()> {
+        let stored = self.read_content(name, Content::Revision(revision)).await;
+        if stored.is_ok_and(|stored| diff::lists(&stored, &staged.content).is_empty()) {
+            return Ok(());
+        }
+        let recorded = self.cluster.transact(actor, false, |txn| {
+            check_idle(&txn.cached(), name, Some(revision))?;
+            let fresh = history::new_revision(txn, RevisionState::Applied, diff::summary(&[]));
+            self.stage_revision(txn, name, fresh, &staged.content).map(drop)
+        });
+        recorded.await.map(drop)
+    }
+
+    /// Confirms the revision that waits for it, so that it is not undone.
+    pub async fn confirm(&self, actor: &Actor, name: &Name) -> Result<ChangeSummary> {
+        actor.may(Verb::Administer)?;
+        let confirmed = self.cluster.transact(actor, false, |txn| {
+            let cached = txn.cached();
+            let stack = history::find(&cached, name)?;
+            let running = operation_of(&cached, name).filter(|one| one.view.state == OperationState::Running);
+            let Some(operation) = running.filter(|_| stack.confirm_by.is_some()) else {
+                let last = stack.history.last().map(|last| format!("revision {} is {}", last.number, last.state.as_str()));
+                let error = Error::conflict(format!("no revision of stack {name} waits for a confirmation"));
+                return Err(
+                    Error { details: last.into_iter().collect(), ..error }.hint(format!("see: roost stack history {name}"))
+                );
+            };
+            let number = stack.revision;
+            txn.note(format!("confirm revision {number} of stack {name}"));
+            txn.event(stack_ref(name), EventReason::Changed, format!("revision {number} confirmed"));
+            txn.set_operation(&operation.view.id);
+            history::edit(txn, name, |stack| {
+                stack.confirm_by = None;
+                history::set_state(stack, number, RevisionState::Applied);
+            })
+        });
+        confirmed.await
+    }
+
+    /// Deletes a stack with its objects. Its data stays, unless the query says otherwise.
+    pub async fn delete(&self, actor: &Actor, name: &Name, query: StackDeleteQuery) -> Result<StackPlan> {
+        actor.may(Verb::Administer)?;
+        let request = StackRequest { remove_data: query.remove_data, ..StackRequest::default() };
+        let tried = self.cluster.transact_with(actor, true, |txn| {
+            let revision = history::find(&txn.cached(), name)?.revision;
+            Ok(plan_of(name, revision, &self.stage(txn, &Change::new(name, &request, Purpose::Apply))?))
+        });
+        let plan = tried.await?.0;
+        if query.dry_run {
+            return Ok(plan);
+        }
+        let started = self.cluster.transact_with(actor, false, |txn| {
+            check_idle(&txn.cached(), name, Some(plan.from_revision))?;
+            let (stack, fetching, progress) = (history::find(&txn.cached(), name)?.name, Vec::new(), Progress::default());
+            let data = Data { stack, restores: None, confirm_within: None, remove_data: query.remove_data, fetching, progress };
+            let (target, description) = (stack_ref(name), format!("delete stack {name}"));
+            operation::start(txn, Start::<Self> { target, description, steps: vec![Step::Delete], data, secret: None })
+        });
+        let operation = Some(started.await?.0);
+        Ok(StackPlan { operation, ..plan })
+    }
+}

@@ -1,0 +1,92 @@
+//! Completes the spec of a stack's resource with what its files leave to the manager.
+
+use super::export::acme_settings;
+use api::{
+    ClusterState, Name,
+    resource::{Db, Secret, Spec},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+
+/// The length of a VRRP password, which is the most that the protocol carries.
+const VRRP_PASSWORD_LENGTH: usize = 8;
+/// The length of a generated password, in hexadecimal digits.
+const PASSWORD_LENGTH: usize = 32;
+
+/// Returns the spec to store for a resource. An image keeps its digest while its name stays the same, so that a tag that has moved
+/// does not upgrade a database. Passwords that nothing outside the resource needs to know in advance are generated.
+pub(super) fn complete(mut spec: Spec, stored: Option<&Spec>) -> Spec {
+    let mut earlier = stored.cloned();
+    let mut known: Vec<_> = earlier.iter_mut().flat_map(Spec::images).map(|image| image.clone()).collect();
+    if let Some(Spec::Db(db)) = stored {
+        known.extend(db.upgrades.active().map(|upgrade| upgrade.image.clone()));
+    }
+    for image in spec.images().into_iter().filter(|image| image.digest.is_none()) {
+        image.digest = known.iter().rfind(|known| known.name == image.name).and_then(|known| known.digest.clone());
+    }
+    let attempts: Vec<_> = earlier.iter_mut().flat_map(acme_settings).map(|(host, acme)| (host, acme.attempt)).collect();
+    for (host, acme) in acme_settings(&mut spec) {
+        acme.attempt = attempts.iter().find(|(known, _)| *known == host).map_or(0, |(_, attempt)| *attempt);
+    }
+    let has_vip = stored.and_then(Spec::floating_ip).is_some();
+    let vip = match &mut spec {
+        Spec::Db(db) => {
+            generate_passwords(db, stored.and_then(as_db));
+            None
+        }
+        Spec::Webhook(webhook) if stored.is_none() && webhook.secret == Secret::default() => {
+            webhook.secret = random_password(PASSWORD_LENGTH);
+            None
+        }
+        Spec::Vip(vip) => Some(vip),
+        Spec::Lb(lb) => lb.vip.as_mut(),
+        Spec::Webserver(webserver) => webserver.vip.as_mut(),
+        _ => None,
+    };
+    if let Some(vip) = vip.filter(|vip| !has_vip && vip.password == Secret::default()) {
+        vip.password = random_password(VRRP_PASSWORD_LENGTH);
+    }
+    spec
+}
+
+pub(super) const fn as_db(spec: &Spec) -> Option<&Db> {
+    if let Spec::Db(db) = spec { Some(db) } else { None }
+}
+
+fn generate_passwords(db: &mut Db, stored: Option<&Db>) {
+    if stored.is_none() && db.replication == Secret::default() {
+        db.replication = random_password(PASSWORD_LENGTH);
+    }
+    for (user, account) in db.users.iter_mut().filter(|(_, account)| account.password == Secret::default()) {
+        match stored.and_then(|stored| stored.users.get(user)) {
+            Some(known) => account.unseen = known.unseen,
+            None => (account.password, account.unseen) = (random_password(PASSWORD_LENGTH), true),
+        }
+    }
+}
+
+fn random_password(length: usize) -> Secret {
+    let mut text = hex::encode(base::env::random_bytes::<{ PASSWORD_LENGTH / 2 }>());
+    text.truncate(length);
+    Secret { value: Some(STANDARD.encode(text)), sealed: None }
+}
+
+/// Keeps the image and the servers of a database whose stack returns to an earlier revision. Its data may have been converted or
+/// promoted since, and cannot follow. Returns a warning if the revision asks for something else.
+pub(super) fn keep_data_in_place(name: &Name, db: &mut Db, stored: &Db) -> Option<String> {
+    let image = stored.upgrades.active().map_or(&stored.image, |upgrade| &upgrade.image);
+    let differs = db.image.digest != image.digest || db.server != stored.server;
+    if db.server != stored.server {
+        (db.server, db.replica) = (stored.server.clone(), stored.replica.clone());
+    }
+    db.image = image.clone();
+    differs.then(|| format!("db {name} keeps the image {} and the server {}; see: roost db show {name}", image.name, db.server))
+}
+
+/// Returns a database without the clients that do not exist yet, if it has any. A job may start after the database that allows it,
+/// so the database is staged once before the workloads and once after them.
+pub(super) fn without_future_clients(state: &ClusterState, db: &Db, is_listed: impl Fn(&Name) -> bool) -> Option<Db> {
+    let exists = |name: &Name| state.jobs.contains_key(name) || state.containers.contains_key(name);
+    let mut first = db.clone();
+    first.clients.retain(|client| client.name().is_none_or(|name| exists(name) || !is_listed(name)));
+    (first.clients.len() < db.clients.len()).then_some(first)
+}
