@@ -95,7 +95,7 @@ pub(super) struct Staged {
     pub changes: Vec<ObjectChange>,
     /// The stack's objects after the change.
     pub content: Vec<StackObject>,
-    /// The stack's objects before the change, with those that it adopts.
+    /// The stack's objects before the change, with those that it adopts. A dry run leaves them out.
     pub before: Vec<StackObject>,
     pub effects: Effects,
 }
@@ -134,7 +134,8 @@ impl Stacks {
         let departed: Vec<_> = members.iter().filter(|object| !change.listed.contains(object)).collect();
         let in_use = plan_removals(after, &departed, &mut effects.leftovers, &mut changes);
         let content = content(after, change, &in_use, exact)?;
-        let before = export::objects(before, members.iter().chain(&effects.adopted), exact)?;
+        let restorable = members.iter().chain(&effects.adopted).filter(|_| !txn.is_dry_run());
+        let before = export::objects(before, restorable, exact)?;
         let warnings = change.warnings.iter().chain(&effects.warnings);
         effects.warnings = warnings.map(|line| line.trim_start_matches("warning: ").to_owned()).collect();
         Ok(Staged { changes, content, before, effects })
@@ -193,9 +194,9 @@ impl Stacks {
         }
         // Labels and annotations that have left the files are removed.
         let mut patch = item.patch();
-        if let Some(current) = export::object(&state, object, Detail::Portable)? {
-            patch.labels = current.labels.into_keys().map(|key| (key, None)).chain(patch.labels).collect();
-            patch.annotations = current.annotations.into_keys().map(|key| (key, None)).chain(patch.annotations).collect();
+        if let Some(current) = state.metadata.get(&object.path()) {
+            patch.labels = export::labels(&state, current).into_keys().map(|key| (key, None)).chain(patch.labels).collect();
+            patch.annotations = current.annotations.keys().map(|key| (key.clone(), None)).chain(patch.annotations).collect();
         }
         edit::stage_patch(txn, object, &patch)?;
         txn.set_owner(object, &stack)

@@ -44,6 +44,9 @@ const DURATION_FIELDS: [&str; 21] = [
 
 /// Returns the fields that differ between two forms of the same object.
 pub(super) fn fields(before: &StackObject, after: &StackObject) -> Vec<FieldChange> {
+    if before == after {
+        return Vec::new();
+    }
     let (old, new) = (flatten(before), flatten(after));
     let differs = |path: &str| old.get(path) != new.get(path);
     let paths: BTreeSet<&String> = old.keys().chain(new.keys()).filter(|path| differs(path)).collect();

@@ -16,6 +16,7 @@ use api::{
 };
 use serde::Serialize;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use wire::encryption::Keys;
 
 /// How much an exported object contains.
@@ -30,7 +31,7 @@ pub(super) enum Detail<'a> {
 /// Returns an object as a stack would list it, or `None` if it does not exist or a stack could not hold it.
 pub(super) fn object(state: &ClusterState, object: &ObjectRef, detail: Detail<'_>) -> Result<Option<StackObject>> {
     let (Some(metadata), name) = (state.metadata.get(&object.path()), object.name.as_str()) else { return Ok(None) };
-    let mut labels = metadata.labels.clone();
+    let labels = labels(state, metadata);
     let spec = match object.kind {
         ObjectKind::Job => state.jobs.get(name).filter(|spec| spec.run.is_none()).map(|spec| to_value(&job(state, spec, detail))),
         ObjectKind::Container => state.containers.get(name).filter(|spec| !spec.remove_on_exit).map(|spec| {
@@ -38,10 +39,7 @@ pub(super) fn object(state: &ClusterState, object: &ObjectRef, detail: Detail<'_
             clear_derived(&mut definition.template, detail);
             to_value(&definition)
         }),
-        ObjectKind::Volume => state.volumes.get(name).filter(|one| !one.storage.is_whole_share(name)).map(|one| {
-            labels.extend(one.labels.clone());
-            volume(one)
-        }),
+        ObjectKind::Volume => state.volumes.get(name).filter(|one| !one.storage.is_whole_share(name)).map(|one| volume(one)),
         ObjectKind::Other(kind) if !Kind::SHARED.contains(&kind) => {
             let record = object.parsed_name().and_then(|name| state.records.get(kind, &name));
             record.map(|record| Ok(to_value(&resource(record.spec.clone(), detail))?["spec"].take()))
@@ -51,6 +49,14 @@ pub(super) fn object(state: &ClusterState, object: &ObjectRef, detail: Detail<'_
     let listed =
         |spec| StackObject { labels, annotations: metadata.annotations.clone(), ..StackObject::new(object.kind, name, spec) };
     Ok(spec.transpose()?.map(listed))
+}
+
+/// Returns the labels that a stack's file gives an object. A volume keeps them in its own record.
+pub(super) fn labels(state: &ClusterState, metadata: &ObjectMeta) -> BTreeMap<String, String> {
+    let mut labels = metadata.labels.clone();
+    let volume = state.volumes.get(metadata.name.as_str()).filter(|_| metadata.kind == ObjectKind::Volume);
+    labels.extend(volume.into_iter().flat_map(|volume| volume.labels.clone()));
+    labels
 }
 
 /// Exports several objects, and leaves out those that [`object`] does not return.

@@ -119,7 +119,11 @@ impl Stacks {
         self.prepare(actor, &mut change, items, true).await?;
         let tried = self.cluster.transact_with(actor, true, |txn| {
             let staged = self.stage(txn, &change)?;
-            self.stage_content(txn, name, Content::BeforeChange, &staged.content).map(|()| staged)
+            if !staged.is_empty() {
+                // This fails if the revision is too large for the store.
+                self.stage_content(txn, name, Content::BeforeChange, &staged.content)?;
+            }
+            Ok(staged)
         });
         let staged = tried.await?.0;
         let unchanged = revision > 0 && staged.is_empty() && fetching.is_empty();
@@ -149,7 +153,7 @@ impl Stacks {
     /// that was made by hand has been written into the files.
     async fn record_drift(&self, actor: &Actor, name: &Name, revision: u32, staged: &Staged) -> Result<()> {
         let stored = self.read_content(name, Content::Revision(revision)).await;
-        if stored.is_ok_and(|stored| diff::lists(&stored, &staged.content).is_empty()) {
+        if stored.is_ok_and(|stored| stored == staged.content || diff::lists(&stored, &staged.content).is_empty()) {
             return Ok(());
         }
         let recorded = self.cluster.transact(actor, false, |txn| {

@@ -33,6 +33,12 @@ pub fn reference(job: &JobView) -> ObjectRef {
 impl Deployed {
     /// Fetches a stack. One that does not exist has no objects.
     pub async fn fetch(client: &Client, name: &Name) -> Result<Self> {
+        Self::fetch_if(client, name, |_| true).await
+    }
+
+    /// Like [`Self::fetch`], but `jobs` stays empty unless one of the stack's jobs is needed. Fetching them takes the time to list
+    /// every job of the cluster.
+    pub async fn fetch_if(client: &Client, name: &Name, is_needed: impl Fn(&str) -> bool) -> Result<Self> {
         let view: StackView = match client.get(&format!("{}/{name}", stack::PATH)).await {
             Err(error) if error.kind == Kind::NotFound => {
                 return Ok(Self { name: name.clone(), exists: false, objects: BTreeSet::new(), jobs: Vec::new() });
@@ -40,7 +46,8 @@ impl Deployed {
             found => found?,
         };
         let objects: BTreeSet<_> = view.objects.into_iter().map(|member| ObjectRef { uid: None, ..member.object }).collect();
-        let mut jobs: Vec<JobView> = client.get(path::JOBS).await?;
+        let needs_jobs = objects.iter().any(|object| object.kind == ObjectKind::Job && is_needed(&object.name));
+        let mut jobs: Vec<JobView> = if needs_jobs { client.get(path::JOBS).await? } else { Vec::new() };
         jobs.retain(|job| objects.contains(&reference(job)));
         Ok(Self { name: name.clone(), exists: true, objects, jobs })
     }

@@ -4,7 +4,7 @@ use super::{
     Session,
     deployed::{self, Deployed},
     load, note_ignored, refuse,
-    up::{Change, ImageArgs},
+    up::{Change, ImageArgs, Selection},
 };
 use crate::{
     client::change::print_planned_action,
@@ -170,7 +170,8 @@ impl RunArgs {
 pub async fn run(session: &Session, args: RunArgs) -> Result<u8> {
     let options = args.task_options()?;
     let (service, command) = split(args.words);
-    let mut change = Change::load(session, std::slice::from_ref(&service), !args.no_deps).await?;
+    let selection = Selection { services: std::slice::from_ref(&service), with_dependencies: !args.no_deps, reads_jobs: true };
+    let mut change = Change::load(session, selection).await?;
     job::refuse_input(options.detach || session.dry_run)?;
     let mut jobs = change.loaded.translation.jobs.iter_mut();
     let Some(own) = jobs.find(|job| services_of(&job.definition.template).next() == Some(service.as_str())) else {

@@ -142,6 +142,16 @@ fn parse_scale(text: &str) -> std::result::Result<(String, u32), &'static str> {
     Ok((service.to_owned(), count.parse().map_err(|_| "the count must be a whole number, as in web=3")?))
 }
 
+/// What a command needs of a project.
+#[derive(Clone, Copy)]
+pub struct Selection<'a> {
+    /// The named services, or none for all.
+    pub services: &'a [String],
+    pub with_dependencies: bool,
+    /// Whether the command depends on the present state of the jobs that it applies.
+    pub reads_jobs: bool,
+}
+
 /// The part of a project that is applied, and what the cluster has of it.
 pub struct Change {
     pub loaded: Loaded,
@@ -152,7 +162,7 @@ pub struct Change {
 
 impl Change {
     /// Loads a project, and reduces it to the named services if there are any.
-    pub async fn load(session: &Session, services: &[String], with_dependencies: bool) -> Result<Self> {
+    pub async fn load(session: &Session, Selection { services, with_dependencies, reads_jobs }: Selection<'_>) -> Result<Self> {
         let options = compose::Options { services: services.to_vec(), ..session.options.clone() };
         let mut loaded = load::translated(options, &Disk::default())?;
         if loaded.translation.jobs.is_empty() {
@@ -160,7 +170,9 @@ impl Change {
                 Error::usage("the project has no enabled service").hint("name a service, or activate a profile with --profile")
             );
         }
-        let deployed = Deployed::fetch(&session.client, loaded.name()).await?;
+        let listed: BTreeSet<&str> = loaded.translation.jobs.iter().map(|job| job.name.as_str()).collect();
+        let is_needed = |job: &str| reads_jobs || !services.is_empty() || !listed.contains(job);
+        let deployed = Deployed::fetch_if(&session.client, loaded.name(), is_needed).await?;
         if !services.is_empty() {
             let selected = loaded.translation.jobs_of(services, with_dependencies);
             loaded.translation.retain(&selected);
@@ -224,7 +236,9 @@ impl Change {
 
 pub async fn run(session: &Session, args: UpArgs) -> Result<u8> {
     args.other.check()?;
-    let mut change = Change::load(session, &args.services, !args.no_deps).await?;
+    let reads_jobs = args.no_start || args.no_recreate || args.force_recreate;
+    let selection = Selection { services: &args.services, with_dependencies: !args.no_deps, reads_jobs };
+    let mut change = Change::load(session, selection).await?;
     let jobs = &mut change.loaded.translation.jobs;
     for (service, count) in &args.scale {
         let missing = || Error::not_found(format!("--scale names {service}, which is not among the services to apply"));
