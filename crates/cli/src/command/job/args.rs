@@ -58,7 +58,7 @@ pub enum JobCommand {
 
 /// Run a number of instances of an image or of an existing container
 ///
-/// The instances are placed on any servers where they fit. With --restart no or on-failure, the job is a task: each instance runs
+/// The instances are placed on any servers where they fit. With --restart no or --retries, the job is a task: each instance runs
 /// until its program exits with 0. The command then waits for the end, and passes the program's exit code on.
 ///
 /// Example: roost job add web 6 -r 2

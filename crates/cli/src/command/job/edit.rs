@@ -322,8 +322,12 @@ fn take_probe(to: &mut JobDefinition, from: &JobDefinition) {
     main.health = from.template.containers[0].health.as_ref().map(|new| HealthCheck { probe: new.probe.clone(), ..timed });
 }
 
-/// Makes the job a task with the retries of the restart policy, or one that keeps running.
+/// Makes the job a task with the retries of the restart policy, or one that keeps running. With `on-failure`, a task stays one.
 fn take_restart(to: &mut JobDefinition, from: &JobDefinition) {
+    if let Some(task) = to.task.as_mut().filter(|_| from.template.containers[0].restart == Restart::OnFailure) {
+        task.retries = TaskRules::UNLIMITED;
+        return;
+    }
     to.template.containers[0].restart = from.template.containers[0].restart;
     let own = to.task.take().unwrap_or_default();
     to.task = from.task.as_ref().map(|new| TaskRules { retries: new.retries, ..own });

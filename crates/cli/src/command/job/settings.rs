@@ -145,13 +145,14 @@ impl Args for NamedFlags {
 }
 
 impl SettingArgs {
-    /// Returns the definition of a new job with these flags. Its restart policy is `always`, unless it is a task. The schedule has
-    /// an empty expression if only its other flags are given.
+    /// Returns the definition of a new job with these flags. Its restart policy is `always` by default, and `no` in a task. The
+    /// schedule has an empty expression if only its other flags are given.
     pub fn definition(&self, image: &str, command: Vec<String>) -> Result<JobDefinition> {
         let task = self.task_rules()?;
         let mut flags = self.template.clone();
         flags.naming.network.extend(self.net.clone());
-        flags.restart = Some(RestartArg(if task.is_some() { Restart::No } else { Restart::Always }, None));
+        let restart = if task.is_some() { Restart::No } else { flags.restart.map_or(Restart::Always, |given| given.0) };
+        flags.restart = Some(RestartArg(restart, None));
         Ok(JobDefinition {
             placement: self.placement(),
             update: UpdateRules { interval: self.interval.unwrap_or_default(), parallel: self.parallel, monitor: None },
@@ -198,6 +199,8 @@ impl SettingArgs {
             Some(RestartArg(Restart::OnFailure, Some(_))) if retries.is_some() => {
                 return Err(Error::usage("--retries and --restart on-failure:COUNT say the same: leave one out"));
             }
+            // Servers use this policy too, and their command must return once they are healthy.
+            Some(RestartArg(Restart::OnFailure, None)) if !is_task => return Ok(None),
             Some(RestartArg(Restart::OnFailure, most)) => most.unwrap_or(TaskRules::UNLIMITED),
             Some(RestartArg(Restart::No, _)) => 0,
             None if is_task => 0,

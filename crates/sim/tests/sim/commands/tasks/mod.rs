@@ -40,6 +40,18 @@ fn runs(lab: &Lab, job: &str) -> Vec<RunView> {
 }
 
 #[test]
+fn a_server_that_restarts_on_failure_is_not_a_task() {
+    with_tiny(1, |lab| {
+        ok(lab, "job add tiny 2 --name web --restart on-failure -- /bin/sleep 600");
+        ok(lab, "job upgrade web -e A=1");
+        assert!(lab.job("web").healthy == 2 && !lab.job("web").spec.is_task());
+        ok(lab, "job add tiny 1 --name work --restart no --detach -- /bin/sleep 600");
+        ok(lab, "job upgrade work --restart on-failure --detach");
+        assert_eq!(lab.job("work").spec.task.as_ref().map(|task| task.retries), Some(api::spec::TaskRules::UNLIMITED));
+    });
+}
+
+#[test]
 fn a_task_runs_once_and_the_command_tells_how_it_ended() {
     with_tiny(1, |lab| {
         let starts = record_starts(lab);
