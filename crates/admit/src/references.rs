@@ -70,9 +70,8 @@ pub fn check_not_owned(state: &ClusterState, name: &str) -> Result<()> {
 
 /// Returns the error for an unknown resource, with suggestions from the existing ones.
 pub fn no_resource(state: &ClusterState, kind: Kind, name: &Name) -> Error {
-    let word = kind.as_str();
-    let error =
-        Error::not_found(format!("no {word} {name}")).hint(format!("make it first: {}", ["roost", word, "--help"].join(" ")));
+    let help = ["roost", kind.command_name(), "--help"].join(" ");
+    let error = Error::not_found(format!("no {} {name}", kind.as_str())).hint(format!("make it first: {help}"));
     error.suggest(name.as_str(), state.records.of_kind(kind).map(|record| record.name.as_str()))
 }
 

@@ -35,6 +35,7 @@ fn cluster() -> ClusterState {
         network: Default::default(),
         created: NOW,
         key_age: None,
+        rebalancing: Default::default(),
         bgp: None,
     }));
     for number in 1..=3u16 {

@@ -33,22 +33,30 @@ impl Trial {
         self.names.is_empty()
     }
 
-    /// Runs the planner on a cluster state that includes the new specs. Fails if any of their instances cannot be placed.
+    /// Runs the planner on a cluster state that includes the new specs. Fails if any of their instances cannot be placed, even
+    /// on the servers that fleets may add.
     pub fn run(&self, state: &ClusterState, now: Timestamp) -> Result<Proposal> {
+        self.run_with(state, now, |state| plan::fleets::could_make_room(state, &self.names, now))
+    }
+
+    /// Like [`Self::run`]. If an instance cannot be placed, `may_wait` decides whether that is acceptable.
+    fn run_with(&self, state: &ClusterState, now: Timestamp, may_wait: impl Fn(&ClusterState) -> bool) -> Result<Proposal> {
         let mut state = state.clone();
         self.names.iter().for_each(|name| clear_start_order(&mut state, name));
         for (name, homes) in &self.homes {
             state.job_plans.insert(name.clone(), Arc::new(JobPlan { homes: homes.clone(), ..JobPlan::default() }));
         }
         let proposal = plan::propose(&state, now, 0);
-        self.names.iter().try_for_each(|name| check_placed(&state, &proposal, name, now))?;
-        Ok(proposal)
+        match self.names.iter().try_for_each(|name| check_placed(&state, &proposal, name, now)) {
+            Err(error) if !may_wait(&state) => Err(error),
+            _ => Ok(proposal),
+        }
     }
 }
 
-/// Runs a [`Trial`] for one container or job.
+/// Runs a [`Trial`] for one container or job, which must fit on the servers that the cluster has now.
 pub fn place(state: &ClusterState, name: &Name, now: Timestamp) -> Result<Proposal> {
-    Trial { names: vec![name.clone()], ..Trial::default() }.run(state, now)
+    Trial { names: vec![name.clone()], ..Trial::default() }.run_with(state, now, |_| false)
 }
 
 fn check_placed(state: &ClusterState, proposal: &Proposal, name: &Name, now: Timestamp) -> Result<()> {

@@ -7,6 +7,7 @@
 pub mod assignment;
 pub mod backup;
 pub mod cluster;
+pub mod drill;
 pub mod error;
 pub mod image;
 pub mod network;
@@ -16,6 +17,7 @@ pub mod path;
 pub mod plan;
 pub mod primitives;
 pub mod prune;
+pub mod rebalance;
 pub mod report;
 pub mod resource;
 pub mod spec;

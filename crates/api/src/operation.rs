@@ -52,6 +52,7 @@ kinds! {
     DbDrop "db_drop" "Deletes one database of an instance, with its data.";
     Launch "launch" "Pulls missing images, and then creates the container or job that needs them.";
     Prune "prune" "Removes unused objects.";
+    Rebalance "rebalance" "Moves job instances to servers that have fewer of them.";
     Rollout "rollout" "Follows a job's rolling upgrade until it has succeeded or has been rolled back.";
     StackApply "stack_apply" "Applies, undoes or deletes a stack, and returns it to its previous revision if that fails.";
 }

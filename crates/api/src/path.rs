@@ -45,6 +45,8 @@
 //! | `GET /v1/keyring`, `POST /v1/keyring/{rotate,passphrase,recover}` | `keyring::KeyringView`, `keyring::Passphrase` |
 //! | `GET /v1/{configs,secrets}/{name}/versions`, `POST …/rollback?version=` | → `resource::Record` |
 //! | `GET /v1/webhooks:status`, `POST /v1/webhooks/{name}/test` | → `resource::webhook::WebhookStatus` |
+//! | `GET /v1/autoscalers:status` | → `resource::autoscaler::AutoscalerView` |
+//! | `GET /v1/fleets:status`, `POST /v1/fleets/{name}/release` | → `resource::fleet::FleetStatus`, `view::ChangeSummary` |
 //! | `GET /v1/why/{what}` | → `view::Explanation` |
 //! | `GET /v1/networks:check?from=&to=` | → one `network::connectivity::PathCheckView` per path |
 //! | `POST /v1/containers/{target}/networks` | joins a network, or leaves it |
@@ -72,6 +74,7 @@
 //! | `POST /v1/images:check` | `image::updates::TagCheck` → the manifest's digest, if the tag has changed |
 //! | `DELETE /v1/volumes/{volume}`, `POST /v1/volumes:<verb>` | `volume::agent_request` |
 //! | `GET /v1/stats?since=` | → instance id → `report::InstanceUse` |
+//! | `POST /v1/load` | a list of `resource::autoscaler::LoadQuery` → instance id → `resource::autoscaler::LoadReading` |
 //! | `GET /v1/metrics` | container metrics in the Prometheus text format |
 //! | `POST /v1/reach` | a list of `network::connectivity::ConnectivityProbe` → a list of `network::connectivity::Outcome` |
 //! | `POST /v1/status` | → the ready instances on this server, for an agent that cannot reach a manager |

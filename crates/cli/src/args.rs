@@ -2,9 +2,9 @@
 
 use crate::{
     command::{
-        apps, build, certificates, commit, compose, context, cp, diff_export, events, exec_attach, get, hosts, image, inspect,
-        ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, registry, run, server, service, set, show,
-        site, stack, start, stats, token, transfer, volume, wait,
+        apps, autopilot, build, certificates, commit, compose, context, cp, diff_export, drill, events, exec_attach, get, hosts,
+        image, inspect, ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, rebalance, registry, run,
+        server, service, set, show, site, stack, start, stats, token, transfer, volume, wait,
     },
     parser::{flags::Global, lazy_subcommands::Deferred},
     resource,
@@ -69,6 +69,7 @@ pub enum Command {
     Search(apps::SearchArgs),
     Get(get::GetArgs),
     Compose(compose::ComposeArgs),
+    Autopilot(Box<autopilot::AutopilotArgs>),
     Apply(stack::ApplyArgs),
     Plan(stack::PlanArgs),
     /// List, compare, undo, export and delete sets of objects that were applied from files
@@ -85,6 +86,8 @@ pub enum Command {
     /// Add, list, drain and remove servers
     #[command(subcommand)]
     Server(Deferred<server::ServerCommand>),
+    Rebalance(rebalance::RebalanceArgs),
+    Drill(drill::DrillArgs),
     Login(login::LoginArgs),
     Logout(login::LogoutArgs),
     /// Configure the built-in image registry and access to other registries

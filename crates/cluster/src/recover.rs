@@ -61,7 +61,7 @@ impl RecoveredStore {
     }
 
     /// Prepares the saved cluster state for `manager`: drops temporary containers and the images that `parts` lacks, adds the
-    /// containers saved in `parts`, and pauses backups. With `gather`, the manager becomes the only server. Returns notes for the
+    /// containers saved in `parts`, and pauses backups and fleets. With `gather`, the manager becomes the only server. Returns notes for the
     /// user.
     pub fn adapt(&mut self, manager: &ServerSpec, parts: &ServerContents, gather: bool) -> Result<Vec<String>> {
         let (before, state) = (self.state.clone(), &mut self.state);
@@ -78,6 +78,7 @@ impl RecoveredStore {
             plan::storage::volume::pin_saved(state, &manager.name, parts);
         }
         notes.extend(self.pause_backups());
+        notes.extend(self.pause_fleets());
         Ok(notes)
     }
 
@@ -92,6 +93,20 @@ impl RecoveredStore {
                 notes.push(format!("backup {name} is paused, to resume it: roost backup set {name} --resume"));
                 self.state.records.insert(Arc::new(record));
             }
+        }
+        notes
+    }
+
+    /// Pauses all fleets. A trial recovery must not delete the machines of the real cluster, or create more.
+    fn pause_fleets(&mut self) -> Vec<String> {
+        let mut notes = Vec::new();
+        for (name, mut fleet) in self.state.fleets.clone() {
+            Arc::make_mut(&mut fleet).spec.paused = true;
+            if let Some(record) = self.state.records.get(api::resource::Kind::Fleet, &name).cloned() {
+                self.state.records.insert(Arc::new(Record { spec: fleet.spec.clone().into(), ..Record::clone(&record) }));
+                notes.push(format!("fleet {name} is paused, to resume it: roost fleet set {name} --resume"));
+            }
+            self.state.fleets.insert(name, fleet);
         }
         notes
     }
@@ -124,6 +139,7 @@ impl RecoveredStore {
         self.replace(store_key::VOLUMES, &state.volumes)?;
         self.entries.retain(|key, _| !key.starts_with(store_key::RESOURCES));
         self.replace(store_key::APPS, &state.apps)?;
+        self.replace(store_key::FLEETS, &state.fleets)?;
         state.records.all().try_for_each(|record| self.put(store_key::for_resource(record.spec.kind(), &record.name), record))?;
         self.put(store_key::NEXT_INSTANCE.to_owned(), &(state.next_instance + SKIPPED_IDS))?;
         if let Some(record) = self.entries.get_mut(store_key::LEADER) {
@@ -177,6 +193,25 @@ mod tests {
             authority: authority.certificate_pem().to_owned(),
             authority_key: authority.key_pem(),
         }
+    }
+
+    #[tokio::test]
+    async fn a_recovered_fleet_is_paused() {
+        use api::resource::{Fleet, fleet::FleetState};
+        let (lost, directory, scope) = (sample::store().await, tempfile::tempdir().unwrap(), Scope::new());
+        let (mut recovered, file) = (RecoveredStore::read(&back_up(&*lost).await).unwrap(), directory.path().join("store"));
+        let (name, spec, now) = ("burst".parse::<api::Name>().unwrap(), Fleet::new("cloud", 1, 2), api::Timestamp(1));
+        recovered.state.fleets.insert(name.clone(), Arc::new(FleetState::new(spec.clone(), Default::default())));
+        let record =
+            Record { name: name.clone(), generation: 1, created: now, changed: now, spec: spec.into(), history: Vec::new() };
+        recovered.state.records.insert(Arc::new(record));
+        let manager = ServerSpec::clone(&recovered.state.servers["s1"]);
+        let notes = recovered.adapt(&manager, &ServerContents::default(), false).unwrap();
+        assert_eq!(notes, ["fleet burst is paused, to resume it: roost fleet set burst --resume"]);
+        recovered.write(&file, Span(0)).await.unwrap();
+        let state = sample::open(Arc::new(Embedded::open(&file).unwrap()), &scope).await.state();
+        let stored = &state.records.get(api::resource::Kind::Fleet, &name).unwrap().spec;
+        assert!(state.fleets["burst"].spec.paused && matches!(stored, Spec::Fleet(fleet) if fleet.paused));
     }
 
     #[tokio::test]

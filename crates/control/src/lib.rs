@@ -8,6 +8,7 @@ mod http;
 mod metered_store;
 
 pub use cluster::{bootstrap, recover};
+pub use service::fleets::provider;
 
 use base::supervise::Scope;
 use cluster::Cluster;
@@ -37,6 +38,8 @@ pub struct Options {
     pub events: PathBuf,
     /// The path of the store's file, whose size is exported as a metric.
     pub store_file: PathBuf,
+    /// Creates and deletes the machines of fleets.
+    pub providers: Arc<dyn provider::Providers>,
 }
 
 /// An error that ends the control plane.
@@ -52,7 +55,7 @@ pub enum ControlError {
 
 /// Runs the control plane until the scope ends.
 pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Result<(), ControlError> {
-    let Options { server, identity, authority, listen, socket, secrets, events, store_file } = options;
+    let Options { server, identity, authority, listen, socket, secrets, events, store_file, providers } = options;
     let meters = Arc::new(Meters::new(store_file));
     let store = metered_store::instrument(store, &meters);
     let cluster = Cluster::open(cluster::Config { server, keys: secrets, events }, store, &scope).await?;
@@ -60,7 +63,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
     let (listener, heartbeats) = (wire::server::bind(listen).await?, wire::heartbeat::Listener::bind(listen).await?);
     let certificate = http::certificate(&cluster, &authority, identity.clone())?;
     let (authority, port) = (Arc::new(authority), listen.port());
-    let services = Services::new(Assembly { cluster, identity, authority, port, meters, scope: scope.clone() });
+    let services = Services::new(Assembly { cluster, identity, authority, port, meters, providers, scope: scope.clone() });
     services.start().await?;
     services.monitor().start(heartbeats);
     reconcile::start(&services);

@@ -5,6 +5,7 @@ mod commands;
 mod config;
 mod machine;
 mod processes;
+mod providers;
 
 use api::{Error, Kind, Name, Result, Span, resource::NetworkType};
 use std::{ffi::OsString, io::Write as _, net::IpAddr, process::ExitCode};
@@ -131,6 +132,7 @@ pub fn run_internal(args: &[OsString]) -> Option<ExitCode> {
         "sandbox-init" => sandbox::init_main(rest),
         "sandbox-exec" => sandbox::exec_main(rest),
         "sandbox-relay" => sandbox::relay_main(rest),
+        sandbox::PROVIDER_COMMAND => into_exit_code(providers::sandbox::answer(&rest)),
         "daemon" => into_exit_code(processes::daemon::run()),
         "manager" => into_exit_code(processes::manager::run()),
         "agent" => into_exit_code(processes::agent::run()),

@@ -12,7 +12,7 @@ use api::{
     report::HeldPort,
     spec::Protocol,
 };
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{collections::BTreeSet, os::fd::OwnedFd, path::PathBuf};
 
 /// The network namespace path for pods that use the server's own network.
 pub const OWN_NAMESPACE: &str = "/proc/self/ns/net";
@@ -62,10 +62,16 @@ pub trait Ports: Send + Sync {
     fn connections(&self, pid: u32) -> u32;
 }
 
-/// Tests network reachability.
+/// Uses the network as the server or one of its pods sees it.
 pub trait Reach: Send + Sync {
     /// Runs one reachability test, for at most two seconds.
     fn attempt(&self, attempt: &ConnectivityProbe) -> Outcome;
+
+    /// Creates a non-blocking IPv4 TCP socket in a pod's network namespace. A driver whose pods have no real namespaces returns
+    /// `None`, and the caller then uses a socket of its own.
+    fn tcp_socket(&self, _pod: InstanceId) -> Result<Option<OwnedFd>> {
+        Ok(None)
+    }
 }
 
 /// Manages the server's WireGuard keys. Private keys are never exposed through this trait.

@@ -152,6 +152,7 @@ fn cluster(servers: usize) -> ClusterState {
         network: Default::default(),
         created: NOW,
         key_age: None,
+        rebalancing: Default::default(),
         bgp: None,
     }));
     for server in (0..servers).map(server) {

@@ -9,13 +9,18 @@
 //! server from a finished plan. [`why`] explains a plan to the user. [`check`] verifies a plan independently and shares no code
 //! with the planner.
 
+pub mod autoscale;
 pub mod backup;
+pub mod drill;
 mod explain;
+pub mod fleets;
 pub mod network;
 pub mod planner;
+pub mod rebalance;
 mod resource;
 mod schedule;
 pub mod storage;
+pub mod traffic;
 pub mod workload;
 
 #[cfg(test)]

@@ -5,16 +5,19 @@
 
 mod announce_address;
 mod apps;
+mod autoscale;
 mod backups;
 mod certificates;
 mod committed_images;
 mod databases;
 mod draining;
+mod fleets;
 mod image_replication;
 mod image_updates;
 mod jobs;
 mod keyring;
 mod placements;
+mod rebalance;
 mod service_backends;
 mod services;
 mod snapshots;
@@ -31,6 +34,7 @@ pub fn start(all: &Services) {
     announce_address::start(scope, cluster, agents, &all.servers);
     draining::start(scope, cluster, agents, discovery);
     apps::start(scope, cluster);
+    fleets::start(scope, cluster, &all.fleets);
     committed_images::start(scope, cluster, images);
     image_replication::start(scope, cluster, images);
     databases::start(scope, cluster, &all.databases);
@@ -38,6 +42,8 @@ pub fn start(all: &Services) {
     snapshots::start(scope, cluster, &all.commits);
     image_updates::start(scope, cluster, &all.image_updates());
     jobs::start(scope, cluster, &all.jobs);
+    autoscale::start(scope, cluster, &all.autoscalers);
+    rebalance::start(scope, cluster);
     wireguard_keys::start(scope, cluster);
     tokens::start(scope, cluster, &all.tokens);
     keyring::start(scope, cluster);

@@ -44,7 +44,7 @@ impl Planner {
 
     async fn replan(&self, cached: &CachedState) -> Outcome {
         let begun = base::env::instant();
-        let proposal = plan::propose(&cached.state, clock::now(), base::env::seed());
+        let proposal = plan::propose(&cached.state, clock::now(), plan::planner::seed::tie_seed(&cached.state));
         self.meters.record_plan(base::env::instant().saturating_duration_since(begun));
         let committed = match self.cluster.commit_plans(cached, &proposal).await {
             Ok(committed) => committed,

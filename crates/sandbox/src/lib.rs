@@ -28,6 +28,7 @@ pub use lifecycle::create::Sandbox;
 pub use network::relay::relay_main;
 pub use server::exec::exec_main;
 pub use server::init::init_main;
+pub use server::requests::PROVIDER_SOCKET;
 pub use state::{Info, ServerInfo, ServerState};
 
 /// The name of a pseudo server that acts as an external client. It shares the machine's mount and PID namespaces, and is
@@ -37,5 +38,8 @@ pub const OUTSIDE: &str = "outside";
 pub const INIT_COMMAND: &str = "sandbox-init";
 /// The subcommand for which the binary must call [`exec_main`].
 pub const EXEC_COMMAND: &str = "sandbox-exec";
+/// The subcommand that the switch runs on the machine for each connection to [`PROVIDER_SOCKET`]. Its argument is the sandbox's
+/// directory, and its standard input and output are the connection.
+pub const PROVIDER_COMMAND: &str = "sandbox-provider";
 /// The subcommand for which the binary must call [`relay_main`].
 pub const RELAY_COMMAND: &str = "sandbox-relay";

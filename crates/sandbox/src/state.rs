@@ -27,7 +27,7 @@ pub struct State {
 /// The recorded state of one server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Server {
-    /// The server's name: `s1`, `s2` and so on.
+    /// The server's name: `s1`, `s2` and so on, or the name that a fleet has chosen.
     pub name: String,
     /// The server's number, starting at 1.
     pub index: u16,
@@ -35,6 +35,9 @@ pub struct Server {
     pub init: Option<Process>,
     /// The fault on the server's link, if any.
     pub link: Link,
+    /// The cluster for which a fleet has added the server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub added_for: Option<String>,
 }
 
 /// The condition of a server's link to the underlay network.
@@ -58,7 +61,7 @@ pub enum Link {
 impl State {
     /// Returns the state of a new sandbox whose servers are all powered off.
     pub fn new(servers: u16) -> Self {
-        let server = |index| Server { name: format!("s{index}"), index, init: None, link: Link::Whole };
+        let server = |index| Server { name: format!("s{index}"), index, init: None, link: Link::Whole, added_for: None };
         Self { version: VERSION, boot: boot_id(), switch: None, servers: (1..=servers).map(server).collect() }
     }
 
@@ -124,7 +127,7 @@ impl Server {
         self.init.filter(|init| init.is_alive()).ok_or_else(|| SandboxError::Off(self.name.clone()))
     }
 
-    fn info(&self) -> ServerInfo {
+    pub fn info(&self) -> ServerInfo {
         let init = self.init.filter(|init| init.is_alive());
         let state = match (init, self.link) {
             (None, _) => ServerState::Down,

@@ -59,7 +59,10 @@ fn a_server_has_its_own_namespaces_and_directories() {
     stdout_of(&sandbox, "s1", &["sh", "-c", "mkdir -p /run/roost && echo 1 >/run/roost/api.sock && echo 2 >/var/lib/roost/kept"]);
     assert_eq!(fs::read_to_string(sandbox.socket("s1")).unwrap(), "1\n");
     assert!(!sandbox.socket("s2").exists());
-    assert_eq!(stdout_of(&sandbox, "s2", &["ls", "/run", "/var/lib/roost"]), "/run:\nlock\nouter-network\n\n/var/lib/roost:");
+    assert_eq!(
+        stdout_of(&sandbox, "s2", &["ls", "/run", "/var/lib/roost"]),
+        "/run:\nlock\nouter-network\nsandbox-provider.sock\n\n/var/lib/roost:"
+    );
     assert!(!run(&sandbox, "s1", &["sh", "-c", "echo x >/var/lib/roost-sandbox-test-$$ && test -e /tmp/none"]).status.success());
     let leaked =
         fs::read_dir("/var/lib").unwrap().flatten().any(|e| e.file_name().to_string_lossy().starts_with("roost-sandbox-test"));

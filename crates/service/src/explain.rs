@@ -1,24 +1,26 @@
 //! Explains the state of a container or job, for `roost why`.
 
-use crate::volumes::Volumes;
+use crate::{autoscale::Autoscalers, volumes::Volumes};
 use api::{Result, Target, view::Explanation};
 use cluster::{Cluster, clock};
 
-/// Combines the planner's explanation with what the manager knows about storage.
+/// Combines the planner's explanation with what the manager knows about storage and load.
 #[derive(Clone)]
 pub struct Explainer {
     cluster: Cluster,
     volumes: Volumes,
+    autoscalers: Autoscalers,
 }
 
 impl Explainer {
-    pub fn new(cluster: &Cluster, volumes: &Volumes) -> Self {
-        Self { cluster: cluster.clone(), volumes: volumes.clone() }
+    pub fn new(cluster: &Cluster, volumes: &Volumes, autoscalers: &Autoscalers) -> Self {
+        Self { cluster: cluster.clone(), volumes: volumes.clone(), autoscalers: autoscalers.clone() }
     }
 
     pub fn why(&self, target: &Target) -> Result<Explanation> {
         let state = self.cluster.state();
         let explanation = plan::storage::shared::explain(&state, target, plan::why(&state, target, clock::now()))?;
+        let explanation = self.autoscalers.explain(&state, target, explanation);
         Ok(self.volumes.add_problems(&state, target, explanation))
     }
 }

@@ -4,12 +4,17 @@ use crate::{
     agents::Agents,
     apply::Apply,
     apps::Apps,
+    autoscale::Autoscalers,
     backups::Backups,
     commits::Commits,
     containers::Containers,
     databases::Databases,
     discovery::Discovery,
     explain::Explainer,
+    fleets::{
+        Fleets,
+        provider::{NoProviders, Providers},
+    },
     image_updates::ImageUpdates,
     images::Images,
     instances::Instances,
@@ -20,6 +25,7 @@ use crate::{
     objects::Objects,
     operations::OperationAccess,
     prune::Prune,
+    rebalance::Rebalance,
     registry::Registry,
     resources::Resources,
     secret_keys::SecretKeys,
@@ -27,6 +33,7 @@ use crate::{
     service_catalogue::ServiceCatalogue,
     stacks::Stacks,
     tokens::Tokens,
+    traffic::Traffic,
     transfers::Transfers,
     volumes::{SharedStorage, VolumeMove, Volumes},
     webhooks::Webhooks,
@@ -48,6 +55,8 @@ pub struct Assembly {
     /// The port of the manager's API.
     pub port: u16,
     pub meters: Arc<Meters>,
+    /// Creates and deletes the machines of fleets.
+    pub providers: Arc<dyn Providers>,
     /// The scope of the manager's tasks.
     pub scope: Scope,
 }
@@ -69,6 +78,7 @@ pub struct Services {
     pub runner: Runner,
     pub servers: Servers,
     pub tokens: Tokens,
+    pub traffic: Traffic,
     pub discovery: Discovery,
     pub images: Images,
     pub volumes: Volumes,
@@ -77,8 +87,10 @@ pub struct Services {
     pub transfers: Transfers,
     pub commits: Commits,
     pub jobs: Jobs,
+    pub autoscalers: Autoscalers,
     pub backups: Backups,
     pub webhooks: Webhooks,
+    pub fleets: Fleets,
     pub secret_keys: SecretKeys,
     pub databases: Databases,
     pub apps: Apps,
@@ -86,11 +98,11 @@ pub struct Services {
 
 impl Services {
     /// Builds the subjects. Nothing runs before [`Self::start`].
-    pub fn new(Assembly { cluster, identity, authority, port, meters, scope }: Assembly) -> Self {
+    pub fn new(Assembly { cluster, identity, authority, port, meters, providers, scope }: Assembly) -> Self {
         let (agents, operations) = (Agents::new(&cluster, identity), Operations::new(&cluster));
         let images = Images::new(&cluster, &agents, &scope);
         let volumes = Volumes::new(&cluster, &agents, &images, &scope);
-        let containers = Containers::new(&cluster, &agents);
+        let (containers, tokens) = (Containers::new(&cluster, &agents), Tokens::new(&cluster, &authority, port));
         let transfers = Transfers::new(&cluster, &agents, &images);
         let commits = Commits {
             cluster: cluster.clone(),
@@ -99,6 +111,7 @@ impl Services {
             volumes: volumes.clone(),
             transfers: transfers.clone(),
         };
+        let traffic = Traffic::new(&agents);
         let services = Self {
             apps: Apps {
                 cluster: cluster.clone(),
@@ -113,7 +126,10 @@ impl Services {
             heartbeats: Heartbeats::default(),
             runner: Runner::new(&operations),
             servers: Servers::new(&cluster, &authority, port),
-            tokens: Tokens::new(&cluster, &authority, port),
+            fleets: Fleets::new(&cluster, tokens.clone(), providers, &scope),
+            tokens,
+            autoscalers: Autoscalers::new(&cluster, &agents, &traffic),
+            traffic,
             discovery: Discovery::default(),
             shared_storage: SharedStorage::new(&cluster, &agents),
             jobs: Jobs::new(&cluster, &agents, &images, &commits),
@@ -144,6 +160,7 @@ impl Services {
             .with(VolumeMove::new(&self.volumes))
             .with(self.launch())
             .with(self.prune())
+            .with(Rebalance::new(&self.cluster))
             .with(self.stacks())
             .with(Rollout::new(&self.cluster));
         self.databases.add_procedures(self.backups.register(runner))
@@ -175,7 +192,7 @@ impl Services {
     }
 
     pub fn explainer(&self) -> Explainer {
-        Explainer::new(&self.cluster, &self.volumes)
+        Explainer::new(&self.cluster, &self.volumes, &self.autoscalers)
     }
 
     pub fn service_catalogue(&self) -> ServiceCatalogue {
@@ -234,6 +251,7 @@ impl Services {
             managed: self.managed_services(),
             databases: self.databases.clone(),
             storage: self.shared_storage.clone(),
+            fleets: self.fleets.clone(),
             images: self.images.clone(),
             backups: self.backups.clone(),
             discovery: self.discovery.clone(),
@@ -271,6 +289,8 @@ impl Services {
             meters: Arc::clone(&self.meters),
             backups: self.backups.clone(),
             webhooks: self.webhooks.clone(),
+            fleets: self.fleets.clone(),
+            autoscalers: self.autoscalers.clone(),
         }
     }
 
@@ -281,7 +301,8 @@ impl Services {
         let cluster = cluster::sample::open(cluster::sample::store().await, &scope).await;
         let identity = authority.issue(&Subject::Server(cluster.server().clone()), Duration::from_secs(60), &[]).unwrap();
         let meters = Arc::new(Meters::new("none".into()));
-        Self::new(Assembly { cluster, identity, authority: Arc::new(authority), port: api::path::MANAGER_PORT, meters, scope })
+        let (authority, port) = (Arc::new(authority), api::path::MANAGER_PORT);
+        Self::new(Assembly { cluster, identity, authority, port, meters, providers: Arc::new(NoProviders), scope })
     }
 }
 

@@ -303,6 +303,8 @@ pub fn job(state: &ClusterState, name: &Name) -> Option<JobView> {
     let waits = hold.is_some() || plan.is_some_and(|plan| plan.waiting.iter().any(|waiting| waiting.after.is_some()));
     let stuck_because = if waits { plan::stuck_reasons(state, &spec) } else { Vec::new() };
     Some(JobView {
+        asleep: spec.count == 0 && !spec.stopped && plan::autoscale::rule_of(state, name).is_some(),
+        awaits_servers: plan::fleets::awaits_servers(state, name, cluster::clock::now()),
         stuck: !stuck_because.is_empty(),
         stuck_because,
         hold,

@@ -173,7 +173,8 @@ impl Actor {
             let checked = checks.into_iter().flatten().flat_map(|check| sensitive_values(&mut check.probe));
             let commands = container.entrypoint.iter_mut().chain(&mut container.command).flatten();
             let told = if let OnChange::Exec(words) = &mut container.on_change { &mut words[..] } else { &mut [] };
-            container.env.values_mut().chain(commands).chain(told).chain(checked).for_each(|value| HIDDEN.clone_into(value));
+            let variables = container.env.values_mut().chain(container.secret_env.values_mut());
+            variables.chain(commands).chain(told).chain(checked).for_each(|value| HIDDEN.clone_into(value));
         }
     }
 

@@ -82,6 +82,9 @@ fn change(state: &ClusterState, spec: &JobSpec, request: DefineRequest<'_>, now:
     let is_same_revision = revision == in_force(state, spec) && settings == current.settings();
     let mut fresh = spec.clone();
     set_unrevised(&mut fresh, definition);
+    if plan::autoscale::rule_of(state, &spec.name).is_some() {
+        fresh.count = spec.count;
+    }
     // A stack that is restored must end without a failed revision, even if the planner has already gone back.
     if is_same_revision && fresh == *spec && (mode == DefineMode::Apply || revision == spec.revision) {
         return Ok(Defined::Unchanged);

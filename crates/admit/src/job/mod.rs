@@ -229,6 +229,13 @@ pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest) -> Re
     }
     let wanted = if request.relative { i64::from(spec.count) + request.count } else { request.count };
     let count = validate::count(wanted)?;
+    if count != spec.count && plan::autoscale::rule_of(state, &spec.name).is_some() {
+        let name = &spec.name;
+        let error = Error::conflict(format!("job {name} has an autoscaling rule, which sets its number of instances"));
+        let limits = format!("to change its limits: roost autoscale set {name} --min {count}");
+        let first = if count == 0 { format!("to stop it: roost job stop {name}") } else { limits };
+        return Err(error.hint(format!("{first}; to scale it yourself: roost autoscale delete {name}")));
+    }
     let mut fresh = JobSpec { count, ..spec.clone() };
     // Like the count, these apply to every revision, so that a rollback leaves room for all instances.
     let earlier = fresh.history.iter_mut().filter_map(|past| past.settings.as_mut()).map(|settings| &mut settings.placement);

@@ -91,6 +91,7 @@ pub(super) fn revised(state: &ClusterState, spec: &JobSpec, next: NextRevision, 
 /// Validates a job whose definition was `before`.
 pub(super) fn check_changed(state: &ClusterState, before: &JobDefinition, fresh: &JobSpec) -> Result<()> {
     validate::check(validate::job(fresh))?;
+    plan::autoscale::check_job(state, fresh)?;
     check_settings(state, Some(before), fresh)?;
     check_ports(state, fresh)
 }

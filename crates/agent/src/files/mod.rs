@@ -4,4 +4,5 @@ pub mod archive;
 pub mod keyring;
 pub mod projected;
 pub mod projected_writer;
+pub mod secret_env;
 pub mod unstarted_container;

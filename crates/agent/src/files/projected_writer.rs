@@ -116,7 +116,8 @@ impl Delivery {
     }
 }
 
-fn decrypt(keys: &Keys, text: &str) -> Result<Vec<u8>, String> {
+/// Returns the value of a sealed secret.
+pub(super) fn decrypt(keys: &Keys, text: &str) -> Result<Vec<u8>, String> {
     let value = keys.open(text).map_err(|error| error.message)?;
     base64::engine::general_purpose::STANDARD.decode(value).map_err(|_| "the secret is not valid Base64".to_owned())
 }

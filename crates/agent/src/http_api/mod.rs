@@ -8,11 +8,13 @@ mod exec_session;
 mod file_copy;
 mod images;
 mod job_logs;
+mod load;
 pub mod local_socket;
 mod logs_and_stats;
 pub mod metrics;
 mod previous_logs;
 mod reachability;
+mod request_counters;
 mod shared_storage;
 pub mod stream_limits;
 mod transfers;
@@ -74,6 +76,8 @@ pub fn router(engine: &Engine) -> Router {
         .route(PREVIOUS_LOGS, get(previous_logs::find))
         .route(&format!("{PREVIOUS_LOGS}/{{id}}/logs"), get(previous_logs::logs))
         .route(STATS, get(logs_and_stats::stats))
+        .route(api::resource::autoscaler::LOAD_PATH, post(load::read))
+        .route(api::network::request_counters::PATH, post(request_counters::read))
         .route(api::path::SCRAPE, get(metrics::scrape))
         .route(PORTS, get(logs_and_stats::ports))
         .route(api::volume::shared_storage::CHECK_PATH, post(shared_storage::check))
@@ -91,6 +95,18 @@ pub fn router(engine: &Engine) -> Router {
         )
         .route(MANIFESTS, post(images::blobs::put_manifest))
         .merge(volumes::routes())
+        .merge(image_routes())
+        .fallback(|request: Request| async move {
+            ApiError(Error::not_found(format!("agents have no {} {}", request.method(), request.uri().path())))
+        })
+        // Bodies here are archives and images, so there is no size limit. JSON bodies are limited by `wire::server::Body`.
+        .layer(DefaultBodyLimit::disable())
+        .layer(axum::middleware::from_fn_with_state(Arc::clone(&engine.0), servers_only))
+        .with_state(Arc::clone(&engine.0))
+}
+
+fn image_routes() -> Router<Arc<AgentContext>> {
+    Router::new()
         .route("/v1/images:import", post(images::import))
         .route("/v1/images:load", post(images::load))
         .route("/v1/images:pull", post(images::pull))
@@ -105,13 +121,6 @@ pub fn router(engine: &Engine) -> Router {
         .route("/v1/images/{digest}/history", get(images::history))
         .route("/v1/images/{digest}/fetch", post(images::fetch))
         .route("/v1/images/{digest}", delete(images::delete))
-        .fallback(|request: Request| async move {
-            ApiError(Error::not_found(format!("agents have no {} {}", request.method(), request.uri().path())))
-        })
-        // Bodies here are archives and images, so there is no size limit. JSON bodies are limited by `wire::server::Body`.
-        .layer(DefaultBodyLimit::disable())
-        .layer(axum::middleware::from_fn_with_state(Arc::clone(&engine.0), servers_only))
-        .with_state(Arc::clone(&engine.0))
 }
 
 async fn servers_only(State(ctx): AppState, who: Principal, request: Request, next: Next) -> Response {

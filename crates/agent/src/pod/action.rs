@@ -122,6 +122,7 @@ impl Action {
         let netns = pod.netns.clone().ok_or_else(not_assigned)?;
         let told = state.desired(id).ok_or_else(not_assigned)?;
         let (mut run, runtime) = pod_run(ctx, state, id, netns)?;
+        crate::files::secret_env::add(&mut run, told, &ctx.secrets)?;
         let leases = state.leases(id);
         run.leases = leases.iter().map(|lease| volumes::leases::directory(ctx).join(lease)).collect();
         let asked = pod.record.halted || pod.record.asked.is_none_or(|asked| told.pod.restarts > asked);

@@ -1,6 +1,7 @@
 //! The agent's built-in sections. Each connects one part of the assignment and of the report to the code that reconciles it.
 
 mod files;
+mod holders;
 mod images;
 pub mod names;
 mod networks;
@@ -18,6 +19,7 @@ pub fn built_in() -> Vec<Box<dyn Section>> {
         Box::new(volumes::Volumes),
         Box::new(shares::Shares::default()),
         Box::new(images::Images),
+        Box::new(holders::Holders::default()),
     ]
 }
 

@@ -1,6 +1,7 @@
 //! Assignments: the complete desired state of one server. The control plane derives them from specs, the plan and reports.
 
 mod backend;
+pub mod holders;
 pub mod sections;
 
 pub use backend::Backend;

@@ -69,6 +69,10 @@ pub enum EventReason {
     RolloutFinished,
     /// A job's rolling upgrade failed.
     RolloutFailed,
+    /// An autoscaling rule changed a job's number of instances.
+    Scaled,
+    /// A job's number of instances cannot follow its load, because of its maximum, a lack of room or missing samples.
+    ScalingLimited,
     /// Every instance of a task exited with 0.
     TaskCompleted,
     /// A task failed, and is not tried again.
@@ -137,6 +141,12 @@ pub enum EventReason {
     PassphraseChanged,
     /// An API token was created.
     TokenCreated,
+    /// A fleet requested a machine, or kept a server that it was draining.
+    FleetGrowing,
+    /// A fleet drains a server or deletes a machine.
+    FleetShrinking,
+    /// A fleet lacks servers and can add none.
+    FleetLimited,
     /// A user requested a test delivery to a webhook.
     Test,
     /// The event is from another release, and has no reason that this one knows.

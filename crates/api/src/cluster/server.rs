@@ -23,7 +23,8 @@ pub const INBOUND_LABEL: &str = "roost.inbound";
 pub struct ServerSpec {
     /// The server's unique name.
     pub name: Name,
-    /// The server's number, starting at 1 and never reused. Link addresses and packet marks are derived from it.
+    /// The server's number, starting at 1. Link addresses and packet marks are derived from it. Only a fleet reuses a number, once
+    /// the machine that had it is deleted.
     pub number: u16,
     /// The address at which other servers reach this one.
     pub address: IpAddr,

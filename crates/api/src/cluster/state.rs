@@ -64,6 +64,8 @@ pub struct ClusterState {
     pub forwards: OrdMap<Name, Forward>,
     /// Certificates that were ordered from a CA, by host name.
     pub issued: OrdMap<String, Arc<Issued>>,
+    /// The machines of each fleet. An entry outlives its fleet's record until the last machine has been deleted.
+    pub fleets: OrdMap<Name, Arc<crate::resource::fleet::FleetState>>,
     /// The ids of the keys that encrypt secrets.
     pub keyring: Arc<Keyring>,
     /// The stored metadata of objects, by `kind/name`. Read it through [`Self::metadata_of`], which also covers derived objects.

@@ -68,6 +68,8 @@ pub const DISCOVERY: &str = "discovery/";
 pub const METADATA: &str = "meta/";
 /// Operations by id: those in progress, and the last ones that have ended.
 pub const OPERATIONS: &str = "operation/";
+/// [`crate::resource::fleet::FleetState`] by name.
+pub const FLEETS: &str = "fleet/";
 /// [`crate::stack::Stack`] by name.
 pub const STACKS: &str = "stack/";
 /// The encrypted objects of a stack's revision, by stack and number: `stack-revision/shop/3`.

@@ -8,5 +8,6 @@ pub mod ipv6;
 pub mod mesh;
 pub(crate) mod network_type;
 pub mod request_chain;
+pub mod request_counters;
 pub mod segment;
 pub mod wireguard;

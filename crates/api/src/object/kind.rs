@@ -30,6 +30,8 @@ pub enum ObjectKind {
     Operation,
     /// A stack.
     Stack,
+    /// A site that a stack has on a web server which it does not own. Only stacks list it: it is stored in its web server.
+    Site,
     /// One of the resource kinds in [`crate::resource`].
     #[serde(untagged)]
     Other(Kind),
@@ -43,7 +45,7 @@ impl ObjectKind {
             .chain(Kind::ALL.iter().copied().map(Self::Other))
     }
 
-    /// Returns every kind.
+    /// Returns every kind that has metadata.
     pub fn all() -> impl Iterator<Item = Self> {
         Self::with_events().chain([Self::App, Self::Token, Self::Operation])
     }
@@ -61,6 +63,7 @@ impl ObjectKind {
             Self::Token => "token",
             Self::Operation => "operation",
             Self::Stack => "stack",
+            Self::Site => "site",
             Self::Other(kind) => kind.as_str(),
         }
     }
@@ -81,7 +84,8 @@ impl fmt::Display for ObjectKind {
 /// The derived implementation would not list the kinds in its error, because one variant is untagged.
 impl<'de> Deserialize<'de> for ObjectKind {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let parsed = String::deserialize(deserializer)?.parse::<Self>();
+        let word = String::deserialize(deserializer)?;
+        let parsed = if word == Self::Site.as_str() { Ok(Self::Site) } else { word.parse::<Self>() };
         parsed.map_err(|error| de::Error::custom(format!("{}: {}", error.message, error.details.join(", "))))
     }
 }

@@ -63,7 +63,7 @@ impl ClusterState {
             ObjectKind::App => self.apps.get(name).map(|app| app.got),
             ObjectKind::Other(kind) => self.records.get(kind, &object.parsed_name()?).map(|record| record.created),
             // An image records when it was built, which may be long before it entered the cluster.
-            ObjectKind::Image | ObjectKind::Token | ObjectKind::Operation | ObjectKind::Stack => None,
+            ObjectKind::Image | ObjectKind::Token | ObjectKind::Operation | ObjectKind::Stack | ObjectKind::Site => None,
         }
     }
 

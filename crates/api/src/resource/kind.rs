@@ -48,8 +48,13 @@ impl Kind {
         format!("{article} {}", self.as_str())
     }
 
+    /// Returns the name of the command that manages this kind.
+    pub const fn command_name(self) -> &'static str {
+        if matches!(self, Self::Autoscaler) { "autoscale" } else { self.as_str() }
+    }
+
     /// Returns the command line that applies `verb` to a resource of this kind, such as `roost config add nginx`.
     pub fn command(self, verb: &str, name: &Name) -> String {
-        ["roost", self.as_str(), verb, name.as_str()].join(" ")
+        ["roost", self.command_name(), verb, name.as_str()].join(" ")
     }
 }

@@ -4,10 +4,12 @@
 //! The list in [`resources!`](crate::resources) generates their store keys, their entries in the cluster state, their API paths
 //! and descriptions, their events and the common parts of their commands.
 
+pub mod autoscaler;
 pub mod backup;
 mod config;
 pub mod db;
 pub mod endpoint;
+pub mod fleet;
 pub mod frontend;
 mod kind;
 pub mod lb;
@@ -20,11 +22,13 @@ mod vip;
 pub mod webhook;
 pub mod webserver;
 
+pub use autoscaler::Autoscaler;
 pub use backup::Backup;
 pub use config::Config;
 pub use db::Db;
 pub use db::client::DbClient;
 pub use endpoint::{Endpoint, ROOST_IMAGE};
+pub use fleet::Fleet;
 pub use frontend::backend::Backend;
 pub use frontend::https::{Acme, Tls};
 pub use kind::Kind;
@@ -56,10 +60,12 @@ use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 macro_rules! resources {
     ($then:ident) => {
         $then! {
+            autoscaler: Autoscaler, "autoscalers", "a rule that sets a job's number of instances from its load";
             backup: Backup, "backups", "data saved on a schedule, and proven by restoring it";
             config: Config, "configs", "a text that containers see as a file";
             db: Db, "dbs", "a MariaDB or PostgreSQL with its users and databases";
             endpoint: Endpoint, "endpoints", "service discovery through DNS and a Consul-compatible API";
+            fleet: Fleet, "fleets", "a group of servers that are added and removed on demand";
             lb: Lb, "lbs", "a load balancer: HAProxy, Nginx or the kernel";
             network: Network, "networks", "an isolated network whose containers can reach each other";
             pool: Pool, "pools", "a replicated file system for volumes: GlusterFS or MooseFS";

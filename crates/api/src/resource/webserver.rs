@@ -80,6 +80,20 @@ pub struct Site {
     /// Options for individual `paths`. Their headers and timeouts override those of the host name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub path_http: BTreeMap<String, HttpOptions>,
+    /// The stack that sets this site's backend and certificate, if that is not the web server's own. The manager sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<SiteOwner>,
+}
+
+/// The stack that a single site of a web server belongs to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SiteOwner {
+    /// The stack's name.
+    pub stack: Name,
+    /// Whether the stack has asked for a self-signed certificate.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub self_signed: bool,
 }
 
 /// The destination of the requests for a path.

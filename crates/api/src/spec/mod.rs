@@ -7,6 +7,7 @@ mod health_check;
 mod namespaces;
 mod offers;
 mod ports;
+mod rebalancing;
 mod revisions;
 mod service_tags;
 mod stack_scope;
@@ -22,6 +23,7 @@ pub use container::logging::Logging;
 pub use container::privileges::{ALL_CAPABILITIES, CAPABILITIES, Device, DeviceRule, Privileges, capability_mask, is_cdi_name};
 pub use container::projected_files::{OnChange, ProjectedFile, Source, validate as validate_files};
 pub use container::resource_limits::{DEFAULT_PIDS, Limits, Swap};
+pub use container::secret_env::{expand as expand_secrets, validate as validate_secret_env};
 pub use container::tuning::{HostSharing, Tuning, ULIMITS, Ulimit, UlimitArg};
 pub use definition::{ContainerDefinition, JobDefinition};
 pub use follow::Follow;
@@ -30,6 +32,7 @@ pub use namespaces::{Attachment, DnsOptions, HostEntry, HostNamespaces, NetworkM
 pub use offers::{Offer, OfferChange, Offers};
 pub use ports::{FIRST_EPHEMERAL_PORT, PortRange, normalize_ports, validate_ports};
 pub(crate) use ports::{is_one_port, one_port};
+pub use rebalancing::{InstanceMove, Rebalancing};
 pub use revisions::JobSettings;
 pub use service_tags::{invalid_tags, oversized_tags};
 pub use stack_scope::StackScope;
@@ -398,6 +401,9 @@ pub struct ClusterSpec {
     /// The age at which WireGuard keys are rotated; [`crate::network::mesh::KEY_AGE`] when absent.
     #[serde(default)]
     pub key_age: Option<Span>,
+    /// The setting for rebalancing, and its moves in progress.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rebalancing: Rebalancing,
     /// The creation time.
     pub created: Timestamp,
 }

@@ -149,6 +149,10 @@ pub struct ContainerTemplate {
     /// Added to the image's environment.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
+    /// Variables in which `${NAME}` stands for the value of the secret NAME, which the container must also mount. They are filled
+    /// in when the container starts. An entry of `env` with the same name wins.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secret_env: BTreeMap<String, String>,
     /// `uid`, `name` or `uid:gid` as in the image; replaces the image's user.
     #[serde(default)]
     pub user: Option<String>,
@@ -266,6 +270,7 @@ impl ContainerTemplate {
             entrypoint: None,
             command: None,
             env: BTreeMap::new(),
+            secret_env: BTreeMap::new(),
             user: None,
             workdir: None,
             mounts: Vec::new(),

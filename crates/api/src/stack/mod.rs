@@ -1,10 +1,13 @@
 //! Stacks: named sets of objects that are applied from files as one revision.
 
+pub mod generated;
 mod plan;
 mod request;
+mod site;
 
 pub use plan::{Action, FieldChange, ObjectChange, StackPlan};
 pub use request::{DiffQuery, StackDeleteQuery, StackObject, StackRequest, UndoRequest};
+pub use site::StackSite;
 
 use crate::{
     Name, Timestamp,

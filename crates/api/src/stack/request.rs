@@ -42,12 +42,13 @@ pub struct StackRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StackObject {
-    /// The object's kind: `job`, `container`, `volume`, or a kind of resource other than `share` and `pool`.
+    /// The object's kind: `job`, `container`, `volume`, `site`, or a kind of resource other than `share` and `pool`.
     pub kind: ObjectKind,
     /// The object's name in the cluster.
     pub name: String,
     /// The object without its name. For a job this is a `JobDefinition`, for a container a `ContainerDefinition`, for a volume a
-    /// `NewVolume`, and for a resource the body of its `PUT` route. A secret without a value refers to one that exists.
+    /// `NewVolume`, and for a resource the body of its `PUT` route. A secret without a value refers to one that exists. A site has
+    /// `backend`, and for HTTPS `self_signed`, `tls` or `acme`.
     pub spec: serde_json::Value,
     /// The object's labels.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

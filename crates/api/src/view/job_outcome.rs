@@ -75,6 +75,10 @@ impl JobView {
         if let Some(reason) = self.hold.as_ref().map(|hold| &hold.reason).or(awaited) {
             return (0, format!("waiting: {reason}"));
         }
+        if self.awaits_servers {
+            let text = format!("{} instances wait for new servers; see: roost fleet list", self.waiting.len());
+            return (self.ready().min(self.spec.count), text);
+        }
         if self.spec.is_idle() {
             return (0, format!("{} instances left", self.instances.len()));
         }
@@ -112,8 +116,11 @@ fn fatal_error(view: &JobView) -> Option<Error> {
     placement_error(view).or_else(|| failed.map(ContainerView::failure)).or_else(paused)
 }
 
-/// Returns an error if instances fit on no server. Those that wait for a dependency or a back-off do not count.
+/// Returns an error if instances fit on no server. Those that wait for a dependency, a back-off or a fleet do not count.
 fn placement_error(view: &JobView) -> Option<Error> {
+    if view.awaits_servers {
+        return None;
+    }
     let waiting: Vec<_> = view.waiting.iter().filter(|waiting| waiting.after.is_none() && !waiting.paused).collect();
     let (name, count, first) = (&view.spec.name, view.spec.count, waiting.first()?);
     let error = Error::not_placed(format!("cannot place {} of {count} instances of {name}", waiting.len()));

@@ -236,6 +236,12 @@ pub struct JobView {
     pub completed: u32,
     /// The slots (numbered replicas) that are waiting for placement, with the reasons.
     pub waiting: Vec<crate::plan::Waiting>,
+    /// Whether a fleet can add the servers that the waiting replicas need, so that waiting for them is worthwhile.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_servers: bool,
+    /// Whether the job has no instances until a request arrives.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub asleep: bool,
     /// Whether the waiting replicas need the user's intervention, because something that they depend on has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stuck: bool,

@@ -1,6 +1,8 @@
 //! The commands, one module each, and the dispatcher that runs them.
 
 pub mod apps;
+pub mod autopilot;
+pub mod autoscaler;
 pub mod backup;
 pub mod build;
 pub mod certificates;
@@ -11,9 +13,11 @@ pub mod context;
 pub mod cp;
 pub mod db;
 pub mod diff_export;
+pub mod drill;
 pub mod endpoint;
 pub mod events;
 pub mod exec_attach;
+pub mod fleet;
 pub mod get;
 pub mod hosts;
 pub mod image;
@@ -32,6 +36,7 @@ pub mod pool;
 pub mod prune;
 pub mod ps;
 pub mod publish;
+pub mod rebalance;
 pub mod registry;
 pub mod rule;
 pub mod run;

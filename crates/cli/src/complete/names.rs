@@ -38,7 +38,7 @@ fn list_path(kind_name: &str) -> Option<String> {
         "token" => TOKENS,
         "apps" => APPS,
         "operation" => operation::PATH,
-        _ => return Kind::ALL.iter().find(|kind| kind.as_str() == kind_name).map(|kind| path::resources(*kind)),
+        _ => return Kind::ALL.iter().find(|kind| kind.command_name() == kind_name).map(|kind| path::resources(*kind)),
     };
     Some(list.to_owned())
 }

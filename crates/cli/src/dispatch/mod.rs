@@ -6,9 +6,9 @@ use crate::{
     args::Command,
     client::connect,
     command::{
-        apps, build, certificates, commit, compose, context, cp, diff_export, events, exec_attach, get, hosts, image, inspect,
-        ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, registry, run, server, service, set, show,
-        site, stack, start, stats, token, transfer, volume, wait,
+        apps, autopilot, build, certificates, commit, compose, context, cp, diff_export, drill, events, exec_attach, get, hosts,
+        image, inspect, ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, rebalance, registry, run,
+        server, service, set, show, site, stack, start, stats, token, transfer, volume, wait,
     },
     parser::{flags::Global, lazy_subcommands::Deferred},
     resource,
@@ -29,9 +29,15 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Context(Deferred(command)) => return context::run(global, command).await,
         other => other,
     };
-    let client = &outage::choose_client(connect::client(global)?, &mut command).await?;
+    let client = outage::choose_client(connect::client(global)?, &mut command).await?;
+    run_on_cluster(&client, command).await
+}
+
+/// Runs a command that needs a cluster, and returns its exit code.
+async fn run_on_cluster(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Get(args) => get::get(client, args).await,
+        Command::Autopilot(args) => Box::pin(autopilot::run(client, *args)).await,
         Command::Apply(args) => stack::apply(client, args).await,
         Command::Plan(args) => stack::plan(client, args).await,
         Command::Run(args) => run::run(client, args).await,
@@ -61,6 +67,8 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Unpublish(args) => publish::unpublish(client, args).await,
         Command::Image(Deferred(args)) => image::run(client, args).await,
         Command::Server(Deferred(args)) => server::run(client, args).await,
+        Command::Rebalance(args) => rebalance::run(client, args).await,
+        Command::Drill(args) => drill::run(client, args).await,
         Command::Registry(Deferred(args)) => registry::run(client, args).await,
         Command::Token(Deferred(args)) => token::run(client, args).await,
         Command::Volume(Deferred(args)) => volume::run(client, args).await,

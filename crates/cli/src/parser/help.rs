@@ -11,14 +11,15 @@ pub const GROUPS: &[(&str, &[&str])] = &[
         "Containers",
         &["create", "start", "stop", "restart", "kill", "freeze", "unfreeze", "wait", "attach", "set", "rename", "prune"],
     ),
-    ("Stacks", &["apply", "plan", "stack", "compose"]),
+    ("Stacks", &["autopilot", "apply", "plan", "stack", "compose"]),
+    ("Autoscaling", &["autoscale", "fleet"]),
     ("Copying containers and their files", &["cp", "diff", "export", "clone", "snapshot", "move", "transfer"]),
     ("Images and apps", &["image", "build", "commit", "pull", "push", "login", "logout", "registry", "apps", "search"]),
     ("Sites and load balancers", &["webserver", "site", "certificates", "hosts", "lb", "vip"]),
     ("Networks and discovery", &["publish", "unpublish", "port", "network", "rule", "ip", "service", "check", "endpoint"]),
     ("Data and configuration", &["db", "volume", "share", "pool", "backup", "restore", "config", "secret"]),
     ("Monitoring", &["ps", "inspect", "stats", "top", "events", "operation", "object", "metrics", "webhook"]),
-    ("Servers and access", &["server", "join", "leave", "down", "token", "context"]),
+    ("Servers and access", &["server", "rebalance", "drill", "join", "leave", "down", "token", "context"]),
     ("Tools", &["sandbox", "doctor", "completion", "version"]),
 ];
 

@@ -29,7 +29,10 @@ macro_rules! commands {
         /// One subcommand per resource kind. Each is defined in the command module of the same name.
         #[derive(Subcommand)]
         pub enum ResourceCommand {
-            $(#[command(subcommand, about = summary(Kind::$noun))] $noun(Deferred<crate::command::$word::Command>),)*
+            $(
+                #[command(subcommand, name = Kind::$noun.command_name(), aliases = aliases(Kind::$noun), about = summary(Kind::$noun))]
+                $noun(Deferred<crate::command::$word::Command>),
+            )*
         }
 
         /// Runs the subcommand of a resource kind.
@@ -40,13 +43,20 @@ macro_rules! commands {
 }
 api::resources!(commands);
 
+/// Returns the name of a kind as an alias, if its command has another name.
+fn aliases(kind: Kind) -> Option<&'static str> {
+    Some(kind.as_str()).filter(|name| *name != kind.command_name())
+}
+
 /// Returns the description of a resource kind's command in the top-level help.
 const fn summary(kind: Kind) -> &'static str {
     match kind {
+        Kind::Autoscaler => "Set the number of a job's instances from its load",
         Kind::Backup => "Back up data on a schedule, test the backups, and restore from them",
         Kind::Config => "Store configuration files that containers mount",
         Kind::Db => "Run MariaDB and PostgreSQL, with users, replicas and backups",
         Kind::Endpoint => "Run discovery endpoints, which answer DNS and the Consul API",
+        Kind::Fleet => "Add servers when instances have no room, and remove them again",
         Kind::Lb => "Balance connections over backends with HAProxy, Nginx or the kernel",
         Kind::Network => "Create networks that isolate containers, and check connections",
         Kind::Pool => "Run replicated storage for volumes on GlusterFS or MooseFS",

@@ -1,8 +1,9 @@
-//! Sends the changes of stacks to the manager, prints their plans, and follows their operations. `roost apply`, `roost stack` and
-//! `roost compose` share it.
+//! Sends the changes of stacks to the manager, prints their plans, and follows their operations. `roost apply`, `roost stack`,
+//! `roost compose` and `roost autopilot` share it.
 
 pub mod images;
 pub mod plan;
+mod shared;
 
 use crate::{
     client::{
@@ -47,6 +48,8 @@ pub struct Options {
     pub pull: PullPolicy,
     /// Prints the plan as JSON.
     pub json: bool,
+    /// Leaves out the plan, because the caller has printed it.
+    pub is_plan_shown: bool,
 }
 
 /// Returns the API path of a stack.
@@ -76,12 +79,13 @@ async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: 
         let orphans = orphans(client, stack, &request).await?;
         request.keep.extend(orphans);
     }
-    images::provide_defaults(client, &mut request, options.dry_run).await?;
-    let (path, dry_path) = (path_of(stack), format!("{}?dry_run=true", path_of(stack)));
     if options.dry_run {
-        return print_dry_run(&client.put(&dry_path, &request).await?, options);
+        return print_dry_run(&preview(client, stack, request).await?, options);
     }
-    let mut is_shown = false;
+    shared::provide(client, stack, &mut request, false).await?;
+    images::provide_defaults(client, &mut request, false).await?;
+    let (path, dry_path) = (path_of(stack), format!("{}?dry_run=true", path_of(stack)));
+    let mut is_shown = options.is_plan_shown;
     if options.remove_data && !options.yes {
         let preview: StackPlan = client.put(&dry_path, &request).await?;
         is_shown = agree_to_data_loss(&preview, options).await?;
@@ -93,6 +97,14 @@ async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: 
         print_plan(&plan, options)?;
     }
     finish(client, &plan, options).await
+}
+
+/// Returns the plan for a request, and changes nothing.
+pub async fn preview(client: &Client, stack: &Name, mut request: StackRequest) -> Result<StackPlan> {
+    check_size(stack, &request)?;
+    shared::provide(client, stack, &mut request, true).await?;
+    images::provide_defaults(client, &mut request, true).await?;
+    client.put(&format!("{}?dry_run=true", path_of(stack)), &request).await
 }
 
 /// Deletes a stack, and returns the exit code.
@@ -182,12 +194,17 @@ async fn agree_to_data_loss(plan: &StackPlan, options: &Options) -> Result<bool>
         return Err(Error::usage(format!("{what}, and there is no terminal to ask for confirmation: add -y to agree")));
     }
     message::note(&what);
+    ask_to_continue().await.map(|()| true)
+}
+
+/// Asks the user on the terminal, and fails unless the answer is yes.
+pub async fn ask_to_continue() -> Result<()> {
     let has_agreed = matches!(login::prompt("Continue? [y/N] ", false).await?.trim(), "y" | "Y" | "yes");
-    if has_agreed { Ok(true) } else { Err(Error::failed("nothing was changed")) }
+    if has_agreed { Ok(()) } else { Err(Error::failed("nothing was changed")) }
 }
 
 /// Prints a plan and its warnings. The text of a plan that is carried out is a progress message, and goes to standard error.
-fn print_plan(plan: &StackPlan, options: &Options) -> Result<()> {
+pub fn print_plan(plan: &StackPlan, options: &Options) -> Result<()> {
     match (options.json, options.dry_run) {
         (true, _) => output::print(&output::json(plan)?)?,
         (false, true) => output::print(&plan::render(plan))?,
@@ -197,7 +214,8 @@ fn print_plan(plan: &StackPlan, options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn print_dry_run(plan: &StackPlan, options: &Options) -> Result<u8> {
+/// Prints the plan of a dry run, and returns the exit code.
+pub fn print_dry_run(plan: &StackPlan, options: &Options) -> Result<u8> {
     print_plan(plan, options)?;
     if !options.json {
         output::print(&format!("{}\n", plan::summary(plan)))?;

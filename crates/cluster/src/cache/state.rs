@@ -171,6 +171,8 @@ impl CachedState {
             set_by_string(&mut self.api_tokens, key, hash, value)?;
         } else if let Some(name) = key.strip_prefix(api::backup::KEY_PREFIX) {
             set_by_string(&mut self.backups, key, name, value)?;
+        } else if let Some(name) = key.strip_prefix(store_key::FLEETS) {
+            set_by_name(&mut s.fleets, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(store_key::STACKS) {
             set_by_name(&mut self.stacks, key, name, value)?;
         } else if key == store_key::REGISTRY_SETTINGS {

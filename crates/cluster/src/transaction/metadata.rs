@@ -93,6 +93,8 @@ fn is_same(before: &CachedState, after: &CachedState, object: &ObjectRef) -> boo
         ObjectKind::Stack => before.stacks.get(name) == after.stacks.get(name),
         // What a token grants never changes. Only its uses are counted.
         ObjectKind::Token => true,
+        // A site is stored in its web server, and has no metadata.
+        ObjectKind::Site => true,
         ObjectKind::Other(kind) => {
             object.parsed_name().is_none_or(|name| old.records.get(kind, &name) == new.records.get(kind, &name))
         }

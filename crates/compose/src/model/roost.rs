@@ -4,6 +4,7 @@ use super::{
     Duration,
     field::{self, choices, records},
 };
+use crate::{Format, output::Output, yaml::Node};
 use std::collections::BTreeMap;
 
 records! {
@@ -13,6 +14,7 @@ records! {
         sites: BTreeMap<String, Site>,
         databases: BTreeMap<String, Database>,
         backups: BTreeMap<String, Backup>,
+        fleets: BTreeMap<String, Fleet>,
     }
 
     /// The web server that serves the project's sites.
@@ -55,6 +57,22 @@ records! {
         keep: Option<u16>,
     }
 
+    /// A group of servers that are added on demand.
+    Fleet {
+        provider: String = REQUIRED,
+        min: u16,
+        max: u16 = REQUIRED,
+        kinds: Vec<String>,
+        up_after: Option<Duration>,
+        down_after: Option<Duration>,
+        server_labels: BTreeMap<String, String>,
+        ssh_keys: Vec<String>,
+        network: String,
+        machines: Vec<String>,
+        power_on: Vec<String>,
+        power_off: Vec<String>,
+    }
+
     /// A service's `x-roost`.
     ServiceSettings {
         task: bool,
@@ -65,6 +83,35 @@ records! {
         overlap: Overlap,
         catch_up: CatchUp,
         healthy_deadline: Option<Duration>,
+        scale: Option<Scale>,
+    }
+
+    /// The rule that sets a service's number of instances.
+    Scale {
+        min: Option<u16>,
+        max: u16 = REQUIRED,
+        cpu: Option<Percent>,
+        memory: Option<Percent>,
+        connections: Option<u16>,
+        requests: Option<u16>,
+        warmup: Option<Duration>,
+        down_after: Option<Duration>,
+        zero_after: Option<Duration>,
+    }
+}
+
+/// A percentage, written as `50%` or `50`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Percent(pub u32);
+
+impl field::Field for Percent {
+    fn decode(node: &Node, subject: &str) -> api::Result<Self> {
+        let parse = |text: &str| text.strip_suffix('%').unwrap_or(text).parse().ok().map(Self);
+        field::parse(node, subject, "a percentage such as 50%", parse)
+    }
+
+    fn encode(&self, _: Format) -> Output {
+        Output::Text(format!("{}%", self.0))
     }
 }
 

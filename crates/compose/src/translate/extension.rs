@@ -1,4 +1,4 @@
-//! Reads `x-roost`, and translates its sites, databases and backups.
+//! Reads `x-roost`, and translates its sites, databases, backups, autoscalers and fleets.
 
 use super::{Entry, Translator, given, names, report::Report, span};
 use crate::{
@@ -14,7 +14,7 @@ use api::{
     backup::Subject,
     object::ObjectRef,
     primitives::name::NAME_MAX,
-    resource::{Backup, Kind, Secret, frontend::https::LETS_ENCRYPT},
+    resource::{Autoscaler, Backup, Fleet, Kind, Secret, frontend::https::LETS_ENCRYPT},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
@@ -23,6 +23,8 @@ use std::collections::BTreeMap;
 const KEY: &str = "x-roost";
 /// The maximum length of a database's name. The name of its replica is longer by a suffix.
 const DATABASE_NAME_MAX: usize = NAME_MAX - "-replica".len();
+/// The maximum length of a fleet's name, which leaves room for the suffix of its servers' names.
+const FLEET_NAME_MAX: usize = 40;
 
 fn decode<T: Field>(node: Option<&Node>) -> Result<T> {
     node.filter(|node| !node.is_null()).map_or_else(|| Ok(T::default()), |node| T::decode(node, KEY))
@@ -49,6 +51,7 @@ pub(super) fn add_resources(translator: &mut Translator, settings: &ProjectSetti
     };
     let databases = scoped(settings.databases.keys().collect(), DATABASE_NAME_MAX);
     let backups = scoped(settings.backups.keys().collect(), NAME_MAX);
+    let scoped_fleets = scoped(settings.fleets.keys().collect(), FLEET_NAME_MAX);
     let (databases, backups) = (translator.report.check(databases).unwrap_or_default(), translator.report.check(backups));
     for ((key, own), name) in settings.databases.iter().zip(databases.values()) {
         translator.add(ObjectRef::new(Kind::Db, name), &database(own), project.position(&[KEY, "databases", key]));
@@ -59,8 +62,43 @@ pub(super) fn add_resources(translator: &mut Translator, settings: &ProjectSetti
             translator.add(ObjectRef::new(Kind::Backup, name), &backup(own, subject), at);
         }
     }
+    let fleets = translator.report.check(scoped_fleets).unwrap_or_default();
+    for ((key, own), name) in settings.fleets.iter().zip(fleets.values()) {
+        translator.add(ObjectRef::new(Kind::Fleet, name), &fleet(own), project.position(&[KEY, "fleets", key]));
+    }
     let added = add_webserver(translator, settings, jobs);
     translator.report.check(added);
+}
+
+/// Returns the autoscaler of a service.
+pub(super) fn autoscaler(own: &roost::Scale) -> Autoscaler {
+    let defaults = Autoscaler::new(own.min.map_or(1, u32::from), own.max.into());
+    Autoscaler {
+        cpu: own.cpu.map(|percent| percent.0),
+        memory: own.memory.map(|percent| percent.0),
+        connections: own.connections.map(u32::from),
+        requests: own.requests.map(u32::from),
+        warmup: own.warmup.map_or(defaults.warmup, span),
+        down_after: own.down_after.map_or(defaults.down_after, span),
+        zero_after: own.zero_after.map(span),
+        ..defaults
+    }
+}
+
+fn fleet(own: &roost::Fleet) -> Fleet {
+    let defaults = Fleet::new(&own.provider, own.min.into(), own.max.into());
+    Fleet {
+        kinds: own.kinds.clone(),
+        up_after: own.up_after.map_or(defaults.up_after, span),
+        down_after: own.down_after.map_or(defaults.down_after, span),
+        server_labels: own.server_labels.clone(),
+        ssh_keys: own.ssh_keys.clone(),
+        network: given(&own.network),
+        machines: own.machines.clone(),
+        power_on: own.power_on.clone(),
+        power_off: own.power_off.clone(),
+        ..defaults
+    }
 }
 
 fn secret(text: &str) -> Secret {

@@ -38,11 +38,13 @@ impl Translation {
         found
     }
 
-    /// Keeps only these jobs, what they use, and the managed databases.
+    /// Keeps only these jobs, their autoscalers, what they use, and the managed databases and fleets.
     pub fn retain(&mut self, jobs: &BTreeSet<Name>) {
         self.jobs.retain(|job| jobs.contains(&job.name));
-        let used: BTreeSet<ObjectRef> = self.jobs.iter().flat_map(|job| references(&job.definition.template)).collect();
-        self.resources.retain(|object| object.kind == ObjectKind::Other(Kind::Db) || used.contains(&object.reference()));
+        let mut used: BTreeSet<ObjectRef> = self.jobs.iter().flat_map(|job| references(&job.definition.template)).collect();
+        used.extend(jobs.iter().map(|name| ObjectRef::new(Kind::Autoscaler, name)));
+        let is_shared = |kind| matches!(kind, ObjectKind::Other(Kind::Db | Kind::Fleet));
+        self.resources.retain(|object| is_shared(object.kind) || used.contains(&object.reference()));
         self.externals.retain(|external, _| used.contains(external));
         self.builds.retain(|build| self.jobs.iter().any(|job| job.runs(&build.service)));
     }

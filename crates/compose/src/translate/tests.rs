@@ -389,6 +389,26 @@ x-roost:
 }
 
 #[test]
+fn the_extension_adds_autoscalers_and_fleets() {
+    let mut shop = translate(
+        "services:
+  web: {image: i, x-roost: {scale: {min: 2, max: 9, cpu: 50%, memory: 70, down_after: 1m}}}
+  api: {image: i, x-roost: {scale: {max: 3, connections: 10}}}
+x-roost:
+  fleets: {burst: {provider: spare, max: 1, machines: [root@10.0.0.9]}}",
+    );
+    let rule: api::resource::Autoscaler = serde_json::from_value(spec(&shop, "autoscaler/shop-web").clone()).unwrap();
+    assert_eq!((rule.min, rule.max, rule.cpu, rule.memory, rule.down_after), (2, 9, Some(50), Some(70), Span::seconds(60)));
+    shop.retain(&shop.jobs_of(&["api".to_owned()], true));
+    assert_eq!(spec(&shop, "autoscaler/shop-api")["min"], 1);
+    assert_eq!(spec(&shop, "fleet/shop-burst")["machines"][0], "root@10.0.0.9");
+    assert!(shop.resources.iter().all(|object| object.name != "shop-web"));
+    for (settings, cause) in [("{min: 1}", "max is required"), ("{max: 2, cpu: half}", "a percentage")] {
+        assert!(refusals(&format!("services: {{a: {{image: i, x-roost: {{scale: {settings}}}}}}}"))[0].contains(cause));
+    }
+}
+
+#[test]
 fn a_selection_keeps_what_its_services_need() {
     let mut shop = translate(
         "services:

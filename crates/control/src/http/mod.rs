@@ -5,6 +5,7 @@ mod agent;
 mod apply;
 mod apps;
 mod auth;
+mod autoscalers;
 mod backups;
 mod binary_download;
 mod callbacks;
@@ -14,7 +15,9 @@ mod databases;
 mod deprecated;
 mod diagnostics;
 mod discovery;
+mod drill;
 mod events;
+mod fleets;
 mod image_updates;
 mod images;
 mod jobs;
@@ -31,6 +34,7 @@ mod operations;
 mod prune;
 mod published_ports;
 mod query;
+mod rebalance;
 pub mod registry;
 mod resources;
 mod servers;
@@ -102,12 +106,16 @@ fn router(api: ApiState) -> Router {
         .merge(logs::routes())
         .merge(launch::routes())
         .merge(prune::routes())
+        .merge(rebalance::routes())
+        .merge(drill::routes())
         .merge(databases::routes())
         .merge(keyring::routes())
         .merge(versions::routes())
         .merge(backups::routes())
         .merge(shared_storage::routes())
         .merge(webhooks::routes())
+        .merge(fleets::routes())
+        .merge(autoscalers::routes())
         .merge(metrics::routes())
         .merge(commits::routes())
         .merge(transfers::routes())

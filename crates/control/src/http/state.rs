@@ -50,12 +50,15 @@ subjects! {
     service::agents::Agents: |all| all.agents.clone();
     service::apply::Apply: |all| all.apply();
     service::apps::Apps: |all| all.apps.clone();
+    service::autoscale::Autoscalers: |all| all.autoscalers.clone();
     service::backups::Backups: |all| all.backups.clone();
     service::commits::Commits: |all| all.commits.clone();
     service::containers::Containers: |all| all.containers.clone();
     service::databases::Databases: |all| all.databases.clone();
     service::discovery::Discovery: |all| all.discovery.clone();
+    service::drill::Drill: |all| service::drill::Drill::new(&all.cluster);
     service::explain::Explainer: |all| all.explainer();
+    service::fleets::Fleets: |all| all.fleets.clone();
     service::image_updates::ImageUpdates: |all| all.image_updates();
     service::images::Images: |all| all.images.clone();
     service::instances::Instances: |all| all.instances();
@@ -66,6 +69,7 @@ subjects! {
     service::objects::Objects: |all| all.objects();
     service::operations::OperationAccess: |all| all.operation_access();
     service::prune::Prune: |all| all.prune();
+    service::rebalance::Rebalance: |all| service::rebalance::Rebalance::new(&all.cluster);
     service::registry::Registry: |all| all.registry();
     service::resources::Resources: |all| all.resources();
     service::secret_keys::SecretKeys: |all| all.secret_keys.clone();

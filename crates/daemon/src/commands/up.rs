@@ -142,6 +142,7 @@ fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterS
         network: request.network,
         created: now,
         key_age: None,
+        rebalancing: Default::default(),
         bgp: None,
     };
     let server = ServerSpec {

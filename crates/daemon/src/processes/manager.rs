@@ -1,6 +1,6 @@
 //! The `roost manager` process, which runs the control plane.
 
-use crate::{config, processes::daemon};
+use crate::{config, processes::daemon, providers::Local};
 use api::{Error, Kind, Result, path};
 use base::supervise::Scope;
 use std::{
@@ -73,6 +73,7 @@ pub fn run() -> Result<()> {
         socket: PathBuf::from(path::SOCKET),
         store_file: store_file(),
         events: config::state_path("events"),
+        providers: Arc::new(Local),
     };
     config::create_private_dir(&PathBuf::from(path::RUN_DIR))?;
     let _ = fs::remove_file(path::SOCKET);

@@ -8,7 +8,7 @@ use crate::{
     runtime::{Adjust, Console, ExecHandle, Inspect, PodChanged, PodRun, PodState, PodStatus, PodUsage, RuntimeInfo, StartState},
 };
 use api::{
-    Bytes, InstanceId, Name,
+    Bytes, Cpu, InstanceId, Name,
     primitives::quantity::{Span, Timestamp},
     report::InstanceStats,
     spec::{Condition, ContainerKind, Limits, StartDependency},
@@ -21,6 +21,7 @@ use std::{
     os::{fd::OwnedFd, unix::net::UnixStream},
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
+    time::Instant,
 };
 
 /// The first fake pid. It is above the kernel's maximum (4,194,304), so it never refers to a real process.
@@ -304,13 +305,39 @@ pub struct FakeInspect {
     pub faults: Faults,
     directory: PathBuf,
     console: Mutex<Option<Console>>,
+    loads: Mutex<BTreeMap<InstanceId, Load>>,
 }
+
+/// The load that a test has given a pod.
+struct Load {
+    cpu: Cpu,
+    since: Instant,
+    /// The pod's usage at the time `since`.
+    usage: PodUsage,
+}
+
+impl Load {
+    fn usage_at(&self, now: Instant) -> PodUsage {
+        let used = now.saturating_duration_since(self.since).as_micros() * u128::from(self.cpu.0) / 1_000;
+        PodUsage { cpu_micros: self.usage.cpu_micros.saturating_add(u64::try_from(used).unwrap_or(u64::MAX)), ..self.usage }
+    }
+}
+
+/// The usage of a pod without a load.
+const IDLE: PodUsage = PodUsage { memory: Bytes(4096), cpu_micros: 7 };
 
 impl FakeInspect {
     /// Creates the fake. A pod's logs are in `<directory>/<id>/logs`, its root file system in `<directory>/<id>/root`, and its
     /// writable layer, if any, in `<directory>/<id>/upper`.
     pub fn new(directory: &Path) -> Self {
-        Self { faults: Faults::default(), directory: directory.to_owned(), console: Mutex::default() }
+        Self { faults: Faults::default(), directory: directory.to_owned(), console: Mutex::default(), loads: Mutex::default() }
+    }
+
+    /// Makes a pod use this much CPU and memory from now on.
+    pub fn set_load(&self, id: InstanceId, cpu: Cpu, memory: Bytes) {
+        let (mut loads, since) = (lock(&self.loads), base::env::timer().into_std());
+        let before = loads.get(&id).map_or(IDLE, |load| load.usage_at(since));
+        loads.insert(id, Load { cpu, since, usage: PodUsage { memory, ..before } });
     }
 
     /// Sets the console that the next `attach` returns. Without one, `attach` fails.
@@ -344,7 +371,7 @@ impl Inspect for FakeInspect {
 
     fn usage(&self, id: InstanceId) -> Result<PodUsage> {
         self.faults.enter("used", id)?;
-        Ok(PodUsage { memory: Bytes(4096), cpu_micros: 7 })
+        Ok(lock(&self.loads).get(&id).map_or(IDLE, |load| load.usage_at(base::env::timer().into_std())))
     }
 
     fn oom_kills(&self, id: InstanceId) -> Result<u64> {

@@ -31,6 +31,9 @@ pages! {
     api: "docs/api.md", Start::Cluster(1);
     #[ignore = "long: makes images from packages"]
     apps: "docs/apps.md", Start::Packaged(1, &["nginx", "mariadb"]);
+    autoscaling: "docs/autoscaling.md", Start::Cluster(1);
+    #[ignore = "long: makes images from packages"]
+    autopilot: "docs/autopilot.md", Start::Packaged(1, &["nginx"]);
     backups: "docs/backups.md", Start::Cluster(1);
     #[ignore = "long: makes images from packages"]
     certificates: "docs/certificates.md", Start::Packaged(1, &["haproxy", "nginx"]);
@@ -43,10 +46,13 @@ pages! {
     discovery: "docs/discovery.md", Start::Cluster(1);
     encryption: "docs/encryption.md", Start::Cluster(2);
     errors: "docs/reference/errors.md", Start::Cluster(1);
+    fleets: "docs/fleets.md", Start::Cluster(1);
     first_cluster: "docs/first-cluster.md", Start::Nothing;
     #[ignore = "long: makes images from packages"]
     http: "docs/http.md", Start::Packaged(1, &["haproxy", "nginx"]);
     images: "docs/images.md", Start::Cluster(1);
+    drill: "docs/drill.md", Start::Cluster(2);
+    rebalance: "docs/rebalance.md", Start::Cluster(2);
     jobs: "docs/jobs.md", Start::Cluster(2);
     logs: "docs/logs.md", Start::Cluster(2);
     monitoring: "docs/monitoring.md", Start::Cluster(1);
@@ -56,6 +62,8 @@ pages! {
     operations: "docs/operations.md", Start::Cluster(1);
     ports: "docs/ports.md", Start::Cluster(1);
     registry: "docs/registry.md", Start::Cluster(1);
+    #[ignore = "long: makes images from packages"]
+    scale_to_zero: "docs/scale-to-zero.md", Start::Packaged(1, &["nginx"]);
     secrets: "docs/secrets.md", Start::Cluster(1);
     servers: "docs/servers.md", Start::Cluster(2);
     stacks: "docs/stacks.md", Start::Cluster(1);
@@ -85,6 +93,7 @@ const PROSE: &[&str] = &[
     "docs/reference/stack-files.md",
     "docs/reference/firewall.md",
     "docs/shared-storage.md",
+    "examples/providers/README.md",
 ];
 
 /// Pages for which only the links are checked here. The `docker` test program replays the tutorial on a terminal.

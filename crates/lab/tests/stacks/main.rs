@@ -6,4 +6,5 @@ mod compose;
 mod files;
 mod logs;
 mod names;
+mod scaling;
 mod tasks;

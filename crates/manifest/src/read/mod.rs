@@ -210,9 +210,10 @@ impl Loader<'_> {
     }
 
     fn read_object(&mut self, section: &Section, name: &str, node: &Node, sources: &mut Sources) -> Result<StackObject> {
-        if section.kind != ObjectKind::Volume {
+        // The manager checks the host name of a site.
+        if !matches!(section.kind, ObjectKind::Volume | ObjectKind::Site) {
             values::name(name, node)?;
-        } else if !is_volume_name(name) {
+        } else if section.kind == ObjectKind::Volume && !is_volume_name(name) {
             return Err(node.at.error(format!("{} is not a volume's name: use letters, digits and ._-", node.at.quote(name))));
         }
         let subject = format!("{} {name}", section.kind);
@@ -238,7 +239,6 @@ fn unknown_section(key: &str, node: &Node) -> Error {
     let error = node.at.error(format!("the file has the unknown key {}", node.at.quote(key)));
     match key {
         "name" => error.hint("did you mean stack?"),
-        "sites" => error.hint("write sites under their web server, in webservers"),
         "services" | "include" => error.hint("a stack has either Compose files or stack files, not both"),
         "shares" | "pools" => error.hint("shares and pools are not part of stacks; see: roost share add, roost pool add"),
         _ => error.suggest(key, sections().iter().map(|section| section.key).chain([NAME_KEY])),

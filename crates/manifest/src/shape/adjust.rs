@@ -61,10 +61,12 @@ pub fn field(owner: &str, field: Field) -> Option<Field> {
         | ("DbTls", "authority" | "issued" | "renew")
         | ("Account", "unseen")
         | ("Acme", "attempt")
+        | ("Site", "owner")
         | ("Webhook", "target") => return None,
         ("ContainerTemplate", "volumes") => list_of(&forms::ANONYMOUS_VOLUME),
         ("Lb", "backends") => list_of(&forms::BACKEND),
         ("Db", "clients") => list_of(&forms::DB_CLIENT),
+        ("Autoscaler", "cpu" | "memory") => Shape::Optional(Box::new(Shape::only(&forms::PERCENT))),
         ("GivenFile", "mode") => Shape::only(&forms::MODE),
         ("VolumeStorage", "mode") => Shape::Optional(Box::new(Shape::only(&forms::MODE))),
         ("Probe", "http") => field.shape.clone().or_short(&forms::HTTP_PROBE),

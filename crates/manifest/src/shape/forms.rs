@@ -41,6 +41,11 @@ pub const CPU: Form = Form {
     parse: parsed::<Cpu>,
     print: |value| Some(Cpu::deserialize(value).ok()?.to_string()),
 };
+pub const PERCENT: Form = Form {
+    expected: "a percentage such as 50%",
+    parse: |text| parsed::<u32>(text.strip_suffix('%').unwrap_or(text)),
+    print: |value| Some(format!("{}%", value.as_u64()?)),
+};
 pub const MODE: Form = Form {
     expected: "permissions in octal, such as 0440",
     parse: |text| Some(json!(u32::from_str_radix(text.strip_prefix("0o").unwrap_or(text), 8).ok()?)),

@@ -3,8 +3,9 @@
 use super::{Field, Record, Shape, convert::shape_of};
 use api::{
     object::ObjectKind,
-    resource::{Backup, Config, Db, Endpoint, Kind, Lb, Network, Rule, Secret, Vip, Webhook, Webserver},
+    resource::{Autoscaler, Backup, Config, Db, Endpoint, Fleet, Kind, Lb, Network, Rule, Secret, Vip, Webhook, Webserver},
     spec::{ContainerDefinition, JobDefinition, PodTemplate},
+    stack::StackSite,
     volume::request::NewVolume,
 };
 use schemars::{JsonSchema, SchemaGenerator};
@@ -48,12 +49,15 @@ pub fn sections() -> &'static [Section] {
             resource::<Config>(Kind::Config, generator),
             resource::<Secret>(Kind::Secret, generator),
             resource::<Webserver>(Kind::Webserver, generator),
+            section::<StackSite>("sites", ObjectKind::Site, generator),
             resource::<Lb>(Kind::Lb, generator),
             resource::<Db>(Kind::Db, generator),
             resource::<Vip>(Kind::Vip, generator),
             resource::<Endpoint>(Kind::Endpoint, generator),
             resource::<Backup>(Kind::Backup, generator),
             resource::<Webhook>(Kind::Webhook, generator),
+            resource::<Autoscaler>(Kind::Autoscaler, generator),
+            resource::<Fleet>(Kind::Fleet, generator),
         ]
     });
     &SECTIONS

@@ -12,11 +12,14 @@ use serde_json::{Value, json};
 use yaml::Output;
 
 /// The keys that are written first, in this order. The others follow in alphabetical order.
-const FIRST_KEYS: [&str; 18] = [
+const FIRST_KEYS: [&str; 21] = [
     "name",
     "engine",
     "image",
     "count",
+    "provider",
+    "min",
+    "max",
     "schedule",
     "task",
     "entrypoint",

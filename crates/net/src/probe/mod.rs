@@ -9,11 +9,15 @@ use crate::{
     error::{Error, Result},
     pods::namespace,
 };
-use api::network::connectivity::{ConnectivityProbe, Outcome, ProbeKind};
+use api::{
+    InstanceId,
+    network::connectivity::{ConnectivityProbe, Outcome, ProbeKind},
+};
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, getsockopt, socket, sockopt};
 use std::{
     io::{self, ErrorKind},
     net::{Ipv4Addr, SocketAddrV4, TcpStream, UdpSocket},
+    os::fd::OwnedFd,
     time::Duration,
 };
 
@@ -38,6 +42,16 @@ impl driver::Reach for KernelNetwork {
                 .and_then(|file| namespace::run_inside(&file, || run_probe(&attempt.what))),
         };
         tried.unwrap_or_else(|error| Outcome::Refused(error.to_string()))
+    }
+
+    fn tcp_socket(&self, pod: InstanceId) -> driver::Result<Option<OwnedFd>> {
+        let file = namespace::open(&self.pods().path(pod))?.ok_or(Error::NoPod(pod))?;
+        let create = || {
+            let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+            let created = socket(AddressFamily::Inet, SockType::Stream, flags, SockProtocol::Tcp);
+            created.map_err(|errno| Error::kernel("create a socket", io::Error::from(errno)))
+        };
+        Ok(Some(namespace::run_inside(&file, create)?))
     }
 }
 

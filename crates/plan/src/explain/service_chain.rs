@@ -6,7 +6,7 @@ use crate::resource::{
     db::clients::explain,
     network::{self, rule},
     proxy::{
-        backends::{Member, Resolver},
+        backends::{Member, Resolver, autoscaled},
         instances,
     },
 };
@@ -207,8 +207,17 @@ impl ChainBuilder<'_> {
         link.with_fault(error.map(|error| format!("the order of its certificate failed: {error}")))
     }
 
+    /// Whether a backend names a job that sleeps, and that this service can wake.
+    fn is_asleep(&self, backend: &Backend) -> bool {
+        let job = autoscaled::named_job(self.state, backend).filter(|_| !self.state.forwards.contains_key(&self.record.name));
+        job.is_some_and(|(job, _)| job.count == 0 && autoscaled::may_sleep(self.state, job))
+    }
+
     fn backend_links(&self, backend: &Backend, members: &[Member], found: &ProbeResults) -> Vec<Link> {
         if members.is_empty() {
+            if self.is_asleep(backend) {
+                return vec![Link::new(Part::Backend, backend, "asleep until the next request")];
+            }
             let why = match &backend.place {
                 BackendTarget::Job(name, _)
                     if !self.state.jobs.contains_key(name) && !self.state.containers.contains_key(name) =>

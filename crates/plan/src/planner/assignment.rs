@@ -3,12 +3,12 @@
 use crate::{
     network::{mesh, routes},
     planner::cluster_view::ClusterView,
-    resource,
+    resource, traffic,
     workload::{Lifecycle, projected_files, rolling_restart, template::template_digest, workloads},
 };
 use api::{
     ClusterState, InstanceId, Name, Timestamp,
-    assignment::{Assignment, NameTable, NetworkAssignment, Peer, PodAssignment, Route},
+    assignment::{AssignedSection, Assignment, NameTable, NetworkAssignment, Peer, PodAssignment, Route, holders},
     cluster::{
         server::{Liveness, ServerSpec},
         transfer::TransferState,
@@ -217,9 +217,18 @@ impl AssignmentBuilder {
             templates: self.templates,
             names: Arc::clone(names),
             routes,
-            sections: BTreeMap::new(),
+            sections: sections(state, &server.name),
         }
     }
+}
+
+/// Returns the sections that have no field of their own in an assignment.
+fn sections(state: &ClusterState, server: &Name) -> BTreeMap<String, AssignedSection> {
+    let assigned = traffic::assigned_holders(state, server);
+    if assigned.is_empty() {
+        return BTreeMap::new();
+    }
+    [(holders::SECTION.to_owned(), AssignedSection { generation: 0, desired: serde_json::json!(assigned) })].into()
 }
 
 fn network_assignment(view: &ClusterView<'_>, cluster: &ClusterSpec, own: &ServerSpec) -> NetworkAssignment {

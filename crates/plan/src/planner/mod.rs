@@ -7,3 +7,4 @@ pub(crate) mod cluster_view;
 pub mod liveness;
 pub(crate) mod proposal;
 pub(crate) mod propose;
+pub mod seed;

@@ -44,13 +44,15 @@ pub fn expand_record(state: &ClusterState, record: &Record) -> Expansion {
 fn expand_with_resolver(resolver: &Resolver<'_>, record: &Record) -> Expansion {
     let state = resolver.cluster_state();
     match &record.spec {
-        Spec::Backup(_) => Expansion::default(),
         Spec::Db(spec) => db::clients::expand(state, record, spec),
         Spec::Endpoint(spec) => endpoint::expand(state, record, spec),
         Spec::Lb(spec) => proxy::load_balancer::expand(resolver, record, spec),
         Spec::Vip(spec) => proxy::vip::expand(state, record, spec),
         Spec::Webserver(spec) => proxy::webserver::expand(resolver, record, spec),
-        Spec::Config(_)
+        Spec::Autoscaler(_)
+        | Spec::Backup(_)
+        | Spec::Config(_)
+        | Spec::Fleet(_)
         | Spec::Pool(_)
         | Spec::Share(_)
         | Spec::Secret(_)
@@ -74,7 +76,7 @@ pub struct ExpansionInputs {
 pub fn expansion_inputs(state: &ClusterState) -> ExpansionInputs {
     let resolver = Resolver::new(state);
     ExpansionInputs {
-        members: proxy::backends::all(state).map(|backend| resolver.members(&backend)).collect(),
+        members: proxy::backends::all(state).map(|backend| resolver.proxy_members(&backend)).collect(),
         replicas: state.records.of_kind(Kind::Db).map(|record| db::replica_address(state, &record.name)).collect(),
         db_clients: db::clients::all_access(state),
         checked_by_keepalived: proxy::instances::checked_addresses(state),

@@ -3,6 +3,7 @@
 mod db_clients;
 mod derived_state;
 mod explanations;
+mod fleets;
 mod image_copies;
 mod network;
 mod platforms;
@@ -10,4 +11,5 @@ mod proxy_instances;
 mod random_histories;
 mod scheduler_properties;
 mod simulation;
+mod traffic;
 mod workload;

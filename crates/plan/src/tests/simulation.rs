@@ -69,6 +69,7 @@ pub fn world(commands: &str) -> World {
         network: Default::default(),
         created: world.now,
         key_age: None,
+        rebalancing: Default::default(),
         bgp: None,
     }));
     world.run(commands);

@@ -22,7 +22,7 @@ use std::{
 };
 
 /// The name of the cgroup and directory of the switch, the process that holds the underlay's network namespace.
-const SWITCH: &str = "switch";
+pub const SWITCH: &str = "switch";
 /// The maximum size of a console log in bytes. A longer log is discarded at power-on.
 const CONSOLE_MAX: u64 = 10 * 1024 * 1024;
 
@@ -101,7 +101,7 @@ impl Sandbox {
 
     fn start_switch(&self) -> Result<Ready> {
         let mut command = Command::new(&self.binary);
-        command.args([INIT_COMMAND, SWITCH]);
+        command.args([INIT_COMMAND, SWITCH]).arg(&self.layout.dir);
         daemon::join_cgroups(&mut command, &Cgroups::find()?.create(&self.layout.group(SWITCH))?)?;
         daemon::start("the switch", command, open_log(&self.layout.dir.join("switch.log"))?)?.wait_until_ready()
     }

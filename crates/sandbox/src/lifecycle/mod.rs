@@ -2,4 +2,5 @@
 
 pub mod create;
 pub mod power;
+pub mod resize;
 pub mod teardown;

@@ -28,14 +28,19 @@ impl Sandbox {
     /// without faults.
     pub fn start(&self, server: &str) -> Result<()> {
         let _lock = self.layout.lock()?;
-        let mut state = State::load(&self.layout)?;
+        let state = State::load(&self.layout)?;
         let server = state.server(&self.layout, server)?.clone();
         if server.running().is_ok() {
             return Err(SandboxError::On(server.name));
         }
+        self.power_on(state, &server)
+    }
+
+    /// Starts a server that is off. The caller holds the lock.
+    pub(crate) fn power_on(&self, mut state: State, server: &Server) -> Result<()> {
         let (_, switch) = self.switch(&state)?;
         // Clean up first. A server that died by itself leaves its cgroups and link behind.
-        self.power_off(&server)?;
+        self.power_off(server)?;
         clear_dir(&self.layout.server(&server.name).join("run"))?;
         let ready = self.start_init(&server.name)?.wait_until_ready()?;
         state.change(server.index, |server| {
@@ -48,7 +53,7 @@ impl Sandbox {
     }
 
     /// Removes a server's processes, cgroups and link.
-    fn power_off(&self, server: &Server) -> Result<()> {
+    pub(crate) fn power_off(&self, server: &Server) -> Result<()> {
         let (groups, group) = (Cgroups::find()?, self.layout.group(&server.name));
         groups.kill_inits(&group, server.init.as_slice())?;
         // The kernel kills the other processes with the init process. Kill any that are still left.

@@ -48,7 +48,8 @@ pub fn remove_lock(layout: &Layout, lock: Lock) -> Result<()> {
     }
 }
 
-fn remove_dir(dir: &Path) -> Result<()> {
+/// Removes a directory with its contents. Succeeds if it does not exist.
+pub fn remove_dir(dir: &Path) -> Result<()> {
     let mut last = None;
     for _ in 0..MAX_REMOVE_ATTEMPTS {
         match fs::remove_dir_all(dir) {

@@ -20,6 +20,8 @@ use std::{
 const BRIDGE: &str = "ul0";
 /// The switch's own address. It is the source address of the pseudo server `outside`, and every server's default gateway.
 const GATEWAY: &str = "10.200.0.254";
+/// The last byte of [`GATEWAY`], which no server has as its index.
+const GATEWAY_INDEX: u16 = 254;
 /// The name of a server's interface on the underlay.
 pub const UPLINK: &str = "eth0";
 
@@ -88,9 +90,13 @@ pub fn port(index: u16) -> String {
 
 /// Creates the switch's bridge. Multicast snooping is off, because it would drop traffic for groups that no server has joined
 /// yet.
+///
+/// The bridge has a fixed MAC address. It would otherwise take the lowest one of its ports, and a server that comes or goes would
+/// cut the others off from the gateway until their ARP entries expire.
 pub fn create_switch(switch: &NetNamespace) -> Result<()> {
     switch.ip("link set lo up")?;
-    switch.ip(&format!("link add {BRIDGE} type bridge stp_state 0 mcast_snooping 0"))?;
+    switch
+        .ip(&format!("link add {BRIDGE} address {} type bridge stp_state 0 mcast_snooping 0", hardware_address(GATEWAY_INDEX)))?;
     switch.ip(&format!("address add {GATEWAY}/24 dev {BRIDGE}"))?;
     switch.ip(&format!("link set {BRIDGE} up"))
 }

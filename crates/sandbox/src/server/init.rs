@@ -1,6 +1,9 @@
 //! The init process of a sandbox server, and the process that holds the underlay's network namespace (the switch).
 
-use crate::{cgroup, daemon, server::mounts};
+use crate::{
+    cgroup, daemon,
+    server::{mounts, requests::Requests},
+};
 use nix::{
     errno::Errno,
     sched::{CloneFlags, unshare},
@@ -33,33 +36,30 @@ const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 
 /// The entry point of `sandbox-init`. `args` are the arguments after the subcommand. Must be called before any thread is started.
 ///
-/// `sandbox-init switch` holds the underlay's network namespace. `sandbox-init server DIR NAME [LEAF]` is the init process of the
-/// server NAME with the directory DIR. LEAF is the v2 cgroup for the server's own processes.
+/// `sandbox-init switch DIR` holds the underlay's network namespace of the sandbox in DIR. `sandbox-init server DIR NAME [LEAF]` is
+/// the init process of the server NAME with the directory DIR. LEAF is the v2 cgroup for the server's own processes.
 pub fn init_main(args: Vec<OsString>) -> ExitCode {
     let word = args.first().and_then(|word| word.to_str()).unwrap_or_default();
     match (word, args.get(1), args.get(2)) {
-        ("switch", None, None) => run_switch(),
+        ("switch", Some(dir), None) => daemon::daemonize(|| run_switch(Path::new(dir))),
         ("server", Some(dir), Some(name)) => run_server(Path::new(dir), &name.to_string_lossy(), args.get(3).map(PathBuf::from)),
-        _ => daemon::report_error("usage: sandbox-init switch | server DIR NAME [LEAF]"),
+        _ => daemon::report_error("usage: sandbox-init switch DIR | server DIR NAME [LEAF]"),
     }
 }
 
-fn run_switch() -> ExitCode {
-    if let Err(error) = unshare(CloneFlags::CLONE_NEWNET) {
-        return daemon::report_error(&format!("make a network namespace: {error}"));
-    }
+fn run_switch(dir: &Path) -> ExitCode {
+    let requests = match leave_network().and_then(|outer| Requests::listen(dir, outer)) {
+        Ok(requests) => requests,
+        Err(why) => return daemon::report_error(&why),
+    };
     // The underlay uses only IPv4. Errors are ignored, because a kernel without IPv6 lacks these files.
     for which in ["all", "default"] {
         let _ = fs::write(format!("/proc/sys/net/ipv6/conf/{which}/disable_ipv6"), "1");
     }
-    daemon::daemonize(|| {
-        if daemon::report_ready().is_err() || !daemon::wait_for_resume() {
-            return ExitCode::FAILURE;
-        }
-        loop {
-            nix::unistd::pause();
-        }
-    })
+    if daemon::report_ready().is_err() || !daemon::wait_for_resume() {
+        return ExitCode::FAILURE;
+    }
+    requests.serve()
 }
 
 fn run_server(dir: &Path, name: &str, leaf: Option<PathBuf>) -> ExitCode {

@@ -1,6 +1,9 @@
 //! Sets up a server's mounts: the machine's file system, with the server's own directories mounted over it.
 
-use crate::cgroup::Hierarchy;
+use crate::{
+    cgroup::Hierarchy,
+    server::requests::{PROVIDER_SOCKET, SOCKET_FILE},
+};
 use api::path::OUTER_NETWORK;
 use nix::{
     fcntl::OFlag,
@@ -47,6 +50,8 @@ pub fn set_up(dir: &Path, hierarchies: &[Hierarchy], outer: &OwnedFd) -> Result<
     let links = links_in(Path::new(CGROUP_DIR));
     // Open these directories first, because the following mounts hide their paths.
     let (lib, run) = (open(&dir.join("lib"))?, open(&dir.join("run"))?);
+    // A sandbox that an earlier version created has no such socket.
+    let socket = nix::fcntl::open(&dir.with_file_name(SOCKET_FILE), OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty()).ok();
     let private = MountSpec {
         source: "none",
         target: Path::new("/"),
@@ -60,6 +65,10 @@ pub fn set_up(dir: &Path, hierarchies: &[Hierarchy], outer: &OwnedFd) -> Result<
     bind(&run, "/run")?;
     fs::write(OUTER_NETWORK, "").map_err(|e| format!("make {OUTER_NETWORK}: {e}"))?;
     bind(outer, OUTER_NETWORK)?;
+    if let Some(socket) = socket {
+        fs::write(PROVIDER_SOCKET, "").map_err(|e| format!("make {PROVIDER_SOCKET}: {e}"))?;
+        bind(&socket, PROVIDER_SOCKET)?;
+    }
     fs::create_dir_all("/run/lock").map_err(|e| format!("make /run/lock: {e}"))?;
     fs::set_permissions("/run/lock", fs::Permissions::from_mode(0o1777)).map_err(|e| format!("open up /run/lock: {e}"))?;
     MountSpec { data: Some("mode=1777"), ..MountSpec::fresh("tmpfs", "/dev/shm") }.apply()?;

@@ -96,10 +96,11 @@ impl Item {
 pub(crate) const fn rank(kind: ObjectKind) -> u8 {
     match kind {
         ObjectKind::Volume | ObjectKind::Other(Kind::Config | Kind::Secret | Kind::Network) => 0,
-        ObjectKind::Other(Kind::Rule | Kind::Pool | Kind::Share) => 1,
+        ObjectKind::Other(Kind::Rule | Kind::Pool | Kind::Share | Kind::Fleet) => 1,
         ObjectKind::Other(Kind::Db | Kind::Endpoint) => 2,
         ObjectKind::Other(Kind::Lb | Kind::Webserver | Kind::Vip) => 4,
-        ObjectKind::Other(Kind::Backup | Kind::Webhook) => 5,
+        // A site sorts before the other kinds of its rank, so an autoscaler finds it.
+        ObjectKind::Site | ObjectKind::Other(Kind::Autoscaler | Kind::Backup | Kind::Webhook) => 5,
         _ => 3,
     }
 }

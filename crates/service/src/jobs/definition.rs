@@ -13,6 +13,9 @@ use plan::storage::locality::warnings;
 /// template makes a new revision, and so replaces instances.
 pub fn stage_definition(txn: &mut Transaction, name: &Name, definition: &JobDefinition, mode: DefineMode) -> Result<JobSpec> {
     let state = txn.state();
+    if let (Some(count), Some(_), DefineMode::Apply) = (definition.count, plan::autoscale::rule_of(&state, name), mode) {
+        txn.note(format!("the count {count} of job {name} has no effect, because its autoscaling rule sets the count"));
+    }
     let spec = match admit::job::define(&state, DefineRequest { name, definition, mode }, txn.now())? {
         Defined::Unchanged => return find(&state, name).map(|spec| JobSpec::clone(spec)),
         Defined::New(NewJob { spec, homes }) => {

@@ -3,6 +3,7 @@
 mod definition;
 mod rollout;
 mod runs;
+pub(crate) mod scaling;
 mod stall;
 mod state;
 #[cfg(test)]
@@ -24,7 +25,9 @@ use crate::{
 use admit::{Actor, Verb, job::NewJob};
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
-    cluster::store_key,
+    cluster::{event::EventReason, store_key},
+    object::ObjectRef,
+    resource::Kind,
     spec::JobSpec,
     view::{ChangeSummary, JobCreated, JobRequest, JobView, ScaleRequest},
 };
@@ -108,13 +111,17 @@ fn settings_notes(state: &ClusterState, before: Option<&JobSpec>, spec: &JobSpec
     lines
 }
 
-/// Stages the deletion of a job and its runs. If its instances have volumes, their servers are recorded for a later job of the
-/// same name.
+/// Stages the deletion of a job, its runs and its autoscaling rule. If its instances have volumes, their servers are recorded for
+/// a later job of the same name.
 pub fn stage_delete(txn: &mut Transaction, name: &Name) -> Result<()> {
     let state = txn.state();
     let spec = find(&state, name)?;
     txn.note(format!("delete job {name}"));
     txn.remove(spec)?;
+    if let Some(rule) = state.records.get(Kind::Autoscaler, name) {
+        txn.event(ObjectRef::new(Kind::Autoscaler, name), EventReason::Deleted, "deleted with its job");
+        txn.remove(rule)?;
+    }
     if spec.run.is_some() {
         return Ok(());
     }

@@ -49,7 +49,8 @@ fn stage(txn: &mut Transaction, name: &Name, change: StateChange) -> Result<()> 
         return Ok(());
     }
     txn.note(format!("{action} job {name}"));
-    if admit::job::needs_placement(spec, &fresh) {
+    // A rule may have stored a count that does not fit, and the user cannot lower it.
+    if admit::job::needs_placement(spec, &fresh) && plan::autoscale::rule_of(&state, name).is_none() {
         txn.require_placement(name);
     }
     txn.put(&fresh)?;

@@ -10,7 +10,9 @@ pub use targets::{TargetGroup, scrape_path};
 
 use crate::{
     agents::Agents,
+    autoscale::Autoscalers,
     backups::{self, Backups},
+    fleets::Fleets,
     managed_services::certificates,
     servers::{Heartbeats, Servers},
     view,
@@ -45,6 +47,8 @@ pub struct Metrics {
     pub(crate) meters: Arc<Meters>,
     pub(crate) backups: Backups,
     pub(crate) webhooks: Webhooks,
+    pub(crate) fleets: Fleets,
+    pub(crate) autoscalers: Autoscalers,
 }
 
 impl Metrics {
@@ -62,8 +66,10 @@ impl Metrics {
             resources(page, &view, state.reports.contains_key(&spec.name));
         }
         state.jobs.keys().filter_map(|name| view::job(state, name)).for_each(|view| job(page, &view));
+        self.autoscalers.write_metrics(page, state);
         containers(page, state);
         shared_storage::write_metrics(page, state);
+        self.fleets.write_metrics(page, state);
         certificates::list(state).iter().for_each(|view| certificate(page, view));
         self.backups.views().iter().for_each(|view| backups::metrics::write_metrics(page, view));
         self.webhooks.status().iter().for_each(|status| webhook(page, status));

@@ -52,7 +52,10 @@ pub fn admit_record(cluster: &Cluster, state: &ClusterState, record: Record) -> 
 /// Runs the part of admission that does not concern the containers, jobs and ports of the resource.
 pub(crate) fn admit_content(cluster: &Cluster, state: &ClusterState, record: Record) -> api::Result<Record> {
     let before = state.records.get(record.spec.kind(), &record.name).map(AsRef::as_ref);
-    let record = plan::admit_record(state, db_certificate::with_certificate(cluster, state, record)?, before)?;
+    let mut record = plan::admit_record(state, db_certificate::with_certificate(cluster, state, record)?, before)?;
+    if let Spec::Autoscaler(rule) = &mut record.spec {
+        *rule = plan::autoscale::admit(state, &record.name, rule.clone())?;
+    }
     let mut fresh = admit::secret_values::check(record, before, cluster.keys(), clock::now())?;
     // A version whose encryption key was abandoned cannot be restored.
     fresh.history.retain_mut(|old| old.sealed_values().iter().all(|value| cluster.keys().open(value).is_ok()));

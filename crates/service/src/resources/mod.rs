@@ -11,6 +11,7 @@ use crate::{
     backups::Backups,
     databases::Databases,
     discovery::Discovery,
+    fleets::Fleets,
     images::Images,
     managed_services::ManagedServices,
     records,
@@ -34,6 +35,7 @@ pub struct Resources {
     pub(crate) managed: ManagedServices,
     pub(crate) databases: Databases,
     pub(crate) storage: SharedStorage,
+    pub(crate) fleets: Fleets,
     pub(crate) images: Images,
     pub(crate) backups: Backups,
     pub(crate) discovery: Discovery,
@@ -103,6 +105,14 @@ pub fn stage_remove(txn: &mut Transaction, id: &ResourceId, force: bool) -> Resu
     }
     shared_storage::stage_delete_volume_records(txn, kind, name, force)?;
     txn.note(format!("delete {word} {name}"));
+    if kind == Kind::Autoscaler {
+        crate::jobs::scaling::stage_release(txn, name)?;
+    }
+    if state.fleets.get(name).is_some_and(|fleet| kind == Kind::Fleet && !fleet.machines.is_empty()) {
+        txn.note(format!(
+            "warning: the machines of fleet {name} are deleted once they are not needed; see: roost fleet show {name}"
+        ));
+    }
     txn.event(id.object(), EventReason::Deleted, "deleted");
     txn.delete(store_key::for_resource(kind, name))
 }

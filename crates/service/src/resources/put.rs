@@ -62,6 +62,8 @@ pub struct Prepared {
     /// The promotion of a database's replica that was checked or forced.
     promotion: Option<Promotion>,
     restart: Restart,
+    /// What the provider of a fleet has answered.
+    fleet: Option<crate::fleets::admission::Checked>,
     /// Further lines for the summary.
     notes: Vec<String>,
 }
@@ -134,6 +136,7 @@ impl Resources {
         let runs_own_image = spec.images().iter().any(|image| image.name == ROOST_IMAGE);
         let mut prepared = Prepared {
             notes: admit::secret_values::warnings(&spec, stored, self.cluster.keys(), clock::now()),
+            fleet: Box::pin(self.fleets.check(&id.name, &spec)).await?,
             runs_own_image,
             id,
             spec,
@@ -220,6 +223,10 @@ impl Resources {
         if is_changed {
             txn.event(id.object(), put_reason(&state, id), PUT_MESSAGE);
         }
+        if id.kind == Kind::Autoscaler {
+            crate::jobs::scaling::stage_limits(txn, &id.name)?;
+        }
+        prepared.fleet.iter().try_for_each(|fleet| fleet.stage(txn, &id.name))?;
         if id.kind == Kind::Db {
             let before = records::stored_db(&state, &id.name);
             stage_upgrade_operation(txn, &id.name, before)?;

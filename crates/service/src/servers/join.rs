@@ -1,7 +1,7 @@
 //! Adds a server that presents a join token to the cluster, and issues its certificate.
 
 use super::{CERTIFICATE_LIFETIME, Servers};
-use crate::tokens;
+use crate::{fleets::membership, tokens};
 use admit::{Actor, access::Caller};
 use api::{
     Error, Result, Timestamp,
@@ -16,6 +16,7 @@ impl Servers {
     /// Adds a server. `peer` is the address that its request came from.
     pub async fn join(&self, request: &JoinRequest, peer: Option<IpAddr>) -> Result<JoinResponse> {
         tokens::join::check(&self.cluster.cached(), &request.secret)?;
+        let request = &membership::complete_request(&self.cluster.state(), request)?;
         let address =
             request.address.or(peer).ok_or_else(|| Error::usage("a server joins over the network, or says its address"))?;
         let subject = Subject::Server(request.name.clone());
@@ -24,9 +25,13 @@ impl Servers {
         let actor = Actor::admin(Caller::Server(request.name.clone()));
         let joined = self.cluster.transact_with(&actor, false, |txn| {
             tokens::join::stage_use(txn, &request.secret)?;
+            // The machine's fleet may have given it up meanwhile.
+            membership::complete_request(&txn.state(), request)?;
+            let next = txn.cached().next_server;
+            let reused = membership::stage_join(txn, &request.name, next)?;
             let server = ServerSpec {
                 name: request.name.clone(),
-                number: txn.cached().next_server,
+                number: reused.unwrap_or(next),
                 address,
                 subnet: admit::server::join(&txn.state(), request, address)?,
                 manager: false,
@@ -38,7 +43,10 @@ impl Servers {
                 mesh: Default::default(),
             };
             txn.put(&server)?;
-            txn.put_at(store_key::NEXT_SERVER, &(server.number + 1))?;
+            if reused.is_none() {
+                let after = next.checked_add(1).ok_or_else(|| Error::conflict("the cluster has used all its server numbers"))?;
+                txn.put_at(store_key::NEXT_SERVER, &after)?;
+            }
             let message = format!("joined from {address}, containers get {}", server.subnet);
             txn.event(ObjectRef::new(ObjectKind::Server, &server.name), EventReason::Joined, message);
             Ok(server)

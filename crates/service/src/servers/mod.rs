@@ -11,7 +11,7 @@ mod wireguard_keys;
 pub use liveness::{Heartbeats, Monitor};
 pub use sessions::{AgentAddresses, Sessions};
 
-use crate::{agents, view};
+use crate::{agents, fleets::membership, view};
 use admit::{Actor, container::no_server};
 use api::{
     ClusterState, Error, Name, Result,
@@ -129,6 +129,7 @@ impl Servers {
             let spec = find(&state, name)?;
             admit::server::remove(&state, &spec, force)?;
             txn.note(format!("remove server {name}"));
+            membership::stage_user_removal(txn, name, force)?;
             txn.remove(&spec)
         });
         removed.await

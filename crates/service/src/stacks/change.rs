@@ -7,6 +7,7 @@ use super::{
     history::stack_ref,
     item::{Item, ItemSpec},
     removal::{self, Leftovers},
+    sites,
 };
 use crate::{
     jobs::{self, DefineMode},
@@ -149,7 +150,10 @@ impl Stacks {
             txn.put(&Stack { name: name.clone(), revision: 0, history: Vec::new(), confirm_by: None })?;
         }
         change.assumed_images.iter().try_for_each(|image| stage_assumed_image(txn, image))?;
-        for object in export::members(&txn.state(), name) {
+        let mut members = export::members(&txn.state(), name);
+        // An autoscaler goes before the job and the proxies that it refers to.
+        members.sort_by_key(|object| object.kind != Kind::Autoscaler.into());
+        for object in members {
             if removal::goes_at_once(object.kind) && !change.listed.contains(&object) {
                 let warnings = removal::stage(txn, &object)?;
                 // A job's only warning is that its volumes stay.
@@ -179,6 +183,14 @@ impl Stacks {
             return found
                 .map(drop)
                 .ok_or_else(|| missing().hint(format!("create it first: {}", Kind::Secret.command("add", name))));
+        }
+        if let ItemSpec::Site(site) = &item.spec {
+            let (webserver, spec) = sites::merged(txn, sites::Wanted { stack: change.name, host: &object.name, site })?;
+            if change.purpose == Purpose::Apply {
+                admit::backends::check(&state, &self.resources.discovery.feed().current(), &webserver, &spec)?;
+            }
+            effects.warnings.extend(sites::stage(txn, &self.cluster, &webserver, spec)?);
+            return Ok(());
         }
         let metadata = state.metadata_of(object);
         match metadata.as_ref().map(|metadata| export::owner_of(&state, metadata)) {
@@ -230,6 +242,9 @@ impl Stacks {
                 Ok(txn.summary().get(first + 1..).unwrap_or_default().to_vec())
             }
             (ItemSpec::Resource(id, _), Ready::Unchanged(expected)) => {
+                if id.kind == Kind::Autoscaler && !txn.state().jobs.contains_key(&id.name) {
+                    return Err(Error::not_found("the job of this name has left the stack").hint("remove the autoscaler too"));
+                }
                 let stored = txn.state().records.get(id.kind, &id.name).map(|record| record.spec.clone());
                 let is_same = stored.is_some_and(|spec| export::resource(spec, Detail::Exact(keys)) == **expected);
                 is_same.then(Vec::new).ok_or_else(|| Error::conflict("it was changed meanwhile").hint("repeat the command"))

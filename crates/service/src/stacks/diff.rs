@@ -18,10 +18,11 @@ const ITEM_KEYS: [&str; 4] = ["name", "path", "target", "network"];
 /// The words in the names of environment variables that usually hold credentials. Plans end up in the logs of CI systems.
 const CREDENTIAL_WORDS: [&str; 8] = ["PASS", "PWD", "SECRET", "TOKEN", "KEY", "CREDENTIAL", "SALT", "DSN"];
 /// The fields that hold a number of milliseconds. A plan shows their unit, because a bare number in a stack file means seconds.
-const DURATION_FIELDS: [&str; 21] = [
+const DURATION_FIELDS: [&str; 25] = [
     "autostart_delay",
     "connect_timeout",
     "deadline",
+    "down_after",
     "drain_timeout",
     "every",
     "expire",
@@ -40,6 +41,9 @@ const DURATION_FIELDS: [&str; 21] = [
     "start_period",
     "stop_grace",
     "timeout",
+    "up_after",
+    "warmup",
+    "zero_after",
 ];
 
 /// Returns the fields that differ between two forms of the same object.
@@ -159,7 +163,7 @@ fn is_secret(kind: ObjectKind, path: &str, text: &str) -> bool {
     let last = path.rsplit('.').next().unwrap_or(path);
     let variable = path.split_once(".env.").map(|(_, name)| name.to_uppercase()).unwrap_or_default();
     let has_login = text.split("://").skip(1).any(|rest| rest.split('/').next().is_some_and(|host| host.contains('@')));
-    matches!(kind, ObjectKind::Other(_)) && last == "value"
+    matches!(kind, ObjectKind::Other(_) | ObjectKind::Site) && last == "value"
         || kind == ObjectKind::Other(Kind::Webhook) && last == "url"
         || CREDENTIAL_WORDS.iter().any(|word| variable.contains(word))
         || has_login

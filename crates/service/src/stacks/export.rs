@@ -3,6 +3,7 @@
 //! Exports, the content of revisions and the comparisons behind a plan all use this one form, which lacks everything that the
 //! manager maintains by itself.
 
+use super::sites;
 use api::{
     ClusterState, Error, Result,
     object::{ObjectKind, ObjectMeta, ObjectRef},
@@ -30,6 +31,10 @@ pub(super) enum Detail<'a> {
 
 /// Returns an object as a stack would list it, or `None` if it does not exist or a stack could not hold it.
 pub(super) fn object(state: &ClusterState, object: &ObjectRef, detail: Detail<'_>) -> Result<Option<StackObject>> {
+    if object.kind == ObjectKind::Site {
+        let site = sites::listed(state, &object.name, |spec| resource(spec, detail));
+        return site.map(|site| Ok(StackObject::new(object.kind, &object.name, to_value(&site)?))).transpose();
+    }
     let (Some(metadata), name) = (state.metadata.get(&object.path()), object.name.as_str()) else { return Ok(None) };
     let labels = labels(state, metadata);
     let spec = match object.kind {
@@ -84,17 +89,23 @@ pub(super) fn owned(state: &ClusterState, accept: impl Fn(Option<&ObjectRef>) ->
 
 /// Returns the objects of a stack, ordered by kind and name.
 pub(super) fn members(state: &ClusterState, stack: &api::Name) -> Vec<ObjectRef> {
-    owned(state, |owner| owner.is_some_and(|owner| owner.kind == ObjectKind::Stack && owner.name == stack.as_str()))
+    let mut all =
+        owned(state, |owner| owner.is_some_and(|owner| owner.kind == ObjectKind::Stack && owner.name == stack.as_str()));
+    all.extend(sites::owned(state, |owner| owner == stack));
+    all.sort();
+    all
 }
 
 pub(super) fn to_value(spec: &impl Serialize) -> Result<Value> {
     serde_json::to_value(spec).map_err(|error| Error::failed(format!("an object cannot be encoded: {error}")))
 }
 
-/// Returns the definition that a job's instances run, which is the earlier one after a failed upgrade.
+/// Returns the definition that a job's instances run, which is the earlier one after a failed upgrade. A count that an
+/// autoscaler sets is left out.
 fn job(state: &ClusterState, spec: &JobSpec, detail: Detail<'_>) -> JobDefinition {
     let mut definition = plan::effective_definition(state, spec);
     clear_derived(&mut definition.template, detail);
+    definition.count.take_if(|_| state.records.get(Kind::Autoscaler, &spec.name).is_some());
     definition
 }
 
@@ -138,7 +149,10 @@ pub(super) fn resource(mut spec: Spec, detail: Detail<'_>) -> Spec {
         Spec::Network(network) => network.number = 0,
         Spec::Vip(vip) => vip.router = 0,
         Spec::Lb(lb) => lb.vip.iter_mut().for_each(|vip| vip.router = 0),
-        Spec::Webserver(webserver) => webserver.vip.iter_mut().for_each(|vip| vip.router = 0),
+        Spec::Webserver(webserver) => {
+            webserver.vip.iter_mut().for_each(|vip| vip.router = 0);
+            webserver.sites.retain(|_, site| site.owner.is_none());
+        }
         Spec::Db(db) => {
             db.image = db.upgrades.active().map_or(&db.image, |upgrade| &upgrade.image).clone();
             (db.history, db.upgrades, db.tls.authority, db.tls.issued) = Default::default();

@@ -6,7 +6,7 @@ use api::{
     object::{MetadataPatch, ObjectKind, ObjectRef},
     resource::{Kind, ROOST_IMAGE, Secret, Spec},
     spec::{ContainerDefinition, JobDefinition, PodTemplate},
-    stack::{MAX_OBJECTS, StackObject},
+    stack::{MAX_OBJECTS, StackObject, StackSite},
     volume::request::NewVolume,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -28,6 +28,7 @@ pub(super) enum ItemSpec {
     Job(Name, Box<JobDefinition>),
     Container(Name, Box<ContainerDefinition>),
     Volume(Box<NewVolume>),
+    Site(Box<StackSite>),
     Resource(ResourceId, Box<Spec>),
     /// A secret that must exist, and whose value the stack does not set.
     SecretReference(Name),
@@ -70,11 +71,19 @@ impl Item {
                 labels.append(&mut volume.labels);
                 ItemSpec::Volume(volume)
             }
+            ObjectKind::Site if !labels.is_empty() || !annotations.is_empty() => {
+                return Err(Error::usage("a site cannot have labels or annotations"));
+            }
+            ObjectKind::Site => {
+                let site: Box<StackSite> = parse_strictly(&spec)?;
+                super::sites::check(&requested.name, &site)?;
+                ItemSpec::Site(site)
+            }
             ObjectKind::Other(Kind::Pool | Kind::Share) => {
                 return Err(Error::usage("a stack cannot hold shares and pools").hint("create it first, with its own command"));
             }
             ObjectKind::Other(kind) => parse_resource(ResourceId { kind, name: name()? }, spec)?,
-            _ => return Err(Error::usage("a stack can hold only jobs, containers, volumes and resources")),
+            _ => return Err(Error::usage("a stack can hold only jobs, containers, volumes, sites and resources")),
         };
         let item = Self { object: requested.reference(), spec, labels, annotations, source };
         edit::validate(&item.patch())?;

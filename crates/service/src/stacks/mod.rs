@@ -4,6 +4,7 @@ mod change;
 mod container;
 mod diff;
 mod export;
+mod generated;
 mod health;
 mod history;
 mod item;
@@ -12,6 +13,7 @@ mod procedure;
 mod removal;
 mod requests;
 mod resource;
+mod sites;
 
 use crate::{agents::Agents, images::Images, resources::Resources, volumes::Volumes};
 use admit::{Actor, Verb};
@@ -117,7 +119,8 @@ impl Stacks {
     pub fn export_all(&self, actor: &Actor) -> Result<Vec<StackObject>> {
         actor.may(Verb::Administer)?;
         let state = self.cluster.state();
-        let all = export::owned(&state, |owner| owner.is_none_or(|owner| owner.kind == ObjectKind::Stack));
+        let mut all = export::owned(&state, |owner| owner.is_none_or(|owner| owner.kind == ObjectKind::Stack));
+        all.extend(sites::owned(&state, |_| true));
         export::objects(&state, &all, Detail::Portable)
     }
 }

@@ -6,7 +6,7 @@ use super::{
     export::{self, Detail},
     item::{Item, ItemSpec},
     removal::STOP_TIMEOUT,
-    resource,
+    resource, sites,
 };
 use crate::resources::{PutOptions, PutRequest, ResourceId};
 use admit::Actor;
@@ -106,7 +106,11 @@ impl Stacks {
         if let (Spec::Db(db), Some(Spec::Db(stored)), false) = (&mut spec, stored, change.purpose == Purpose::Apply) {
             change.warnings.extend(resource::keep_data_in_place(&id.name, db, stored));
         }
-        let options = PutOptions { dry_run, allow_missing: change.purpose != Purpose::Apply, ..PutOptions::default() };
+        // The sites of other stacks are copied into the spec, so they must not change until it is stored.
+        let is_shared = sites::keep_shared(&mut spec, stored)?;
+        let generation = state.records.get(id.kind, &id.name).filter(|_| is_shared).map(|record| record.generation);
+        let options =
+            PutOptions { dry_run, generation, allow_missing: change.purpose != Purpose::Apply, ..PutOptions::default() };
         let request = PutRequest { id: id.clone(), spec: export::to_value(&spec)?["spec"].take(), options };
         let exact = |spec: &Spec| export::resource(spec.clone(), Detail::Exact(self.cluster.keys()));
         if let Some(stored) = stored

@@ -3,7 +3,7 @@
 //! Jobs and services go in the commit, so that their ports are free for those that replace them. Whatever old instances still use,
 //! or a rollback could not bring back, goes only after the new revision has succeeded.
 
-use super::{Stacks, container, export};
+use super::{Stacks, container, export, generated, sites};
 use crate::{containers, jobs, resources, resources::ResourceId};
 use admit::Actor;
 use api::{
@@ -38,13 +38,13 @@ pub(super) const fn goes_at_once(kind: ObjectKind) -> bool {
     !matches!(kind, Container | Volume | Other(Kind::Config | Kind::Secret | Kind::Network | Kind::Db))
 }
 
-/// Whether removing an object would delete data or stop a database.
+/// Whether removing an object would delete data, stop a database, or lose a generated secret that the data needs.
 pub(super) fn holds_data(state: &ClusterState, object: &ObjectRef) -> bool {
     match object.kind {
         ObjectKind::Container => {
             state.containers.get(object.name.as_str()).is_some_and(|spec| container::holds_data(state, spec))
         }
-        kind => matches!(kind, ObjectKind::Volume | ObjectKind::Other(Kind::Db)),
+        kind => matches!(kind, ObjectKind::Volume | ObjectKind::Other(Kind::Db)) || generated::is_generated(state, object),
     }
 }
 
@@ -59,6 +59,12 @@ pub(super) fn user_of(state: &ClusterState, object: &ObjectRef) -> Option<Name> 
 
 /// Stages the removal of anything but a volume, and returns the warnings about it.
 pub(super) fn stage(txn: &mut Transaction, object: &ObjectRef) -> Result<Vec<String>> {
+    if object.kind == ObjectKind::Site {
+        return sites::stage_remove(txn, &object.name).map(|()| Vec::new());
+    }
+    if let Some(name) = object.parsed_name().filter(|_| object.kind == ObjectKind::Other(Kind::Webserver)) {
+        sites::check_unshared(&txn.state(), &name)?;
+    }
     // The first line of the summary names the removal itself.
     let (name, first) = (Name::parse(object.kind.as_str(), &object.name)?, txn.summary().len() + 1);
     match object.kind {

@@ -3,7 +3,7 @@
 use super::{
     Stacks,
     change::{Change, Purpose, Staged},
-    diff,
+    diff, generated,
     history::{self, Content, stack_ref},
     item, operation_of,
     prepare::images_to_fetch,
@@ -56,8 +56,9 @@ fn plan_of(name: &Name, from_revision: u32, staged: &Staged) -> StackPlan {
 
 impl Stacks {
     /// Makes a stack equal to the objects of a request.
-    pub async fn apply(&self, actor: &Actor, name: &Name, request: StackRequest, dry_run: bool) -> Result<StackPlan> {
+    pub async fn apply(&self, actor: &Actor, name: &Name, mut request: StackRequest, dry_run: bool) -> Result<StackPlan> {
         actor.may(Verb::Administer)?;
+        generated::complete(&self.cluster.state(), self.cluster.keys(), &mut request.objects)?;
         Box::pin(self.submit(actor, Target { name, restores: None }, request, dry_run)).await
     }
 

@@ -1,6 +1,7 @@
 //! Tokens of all kinds: for joining, for the API and for the registry. A token's secret is shown once, and only its hash is stored.
 
 pub mod bearer;
+pub mod first_boot;
 pub mod join;
 pub mod registry;
 pub mod usage;

@@ -13,9 +13,14 @@ use super::{
 use admit::{Actor, access::Caller};
 use api::{
     ClusterState, Error, Kind, Name, Result, Span, Timestamp,
-    cluster::{event::EventReason, store_key},
+    cluster::{event::EventReason, server::Liveness, store_key},
     view::ChangeSummary,
-    volume::{Departure, Volume, agent_request::Epochs, lease::TakeoverTimer, request::FailOver},
+    volume::{
+        Departure, Volume,
+        agent_request::Epochs,
+        lease::{TakeoverTimer, with_margin},
+        request::FailOver,
+    },
 };
 use cluster::{Write, clock, codec::encode};
 use plan::storage::volume::{Candidate, Group};
@@ -108,10 +113,9 @@ impl Volumes {
         }
         let candidates: Vec<_> = ready.into_iter().filter_map(|server| candidate(&state, &group, server, stopped)).collect();
         let chosen = plan::storage::volume::choose_failover(volume, &candidates, accepted.unwrap_or_default())?;
-        let Candidate { server, loss, fits, .. } = chosen;
-        if accepted.is_none() && !fits {
-            admit::volume::moves::check_some_user_fits(&state, &group, server, clock::now())
-                .map_err(|refusal| nothing_can_run(name, server, &refusal))?;
+        let Candidate { server, loss, .. } = chosen;
+        if accepted.is_none() {
+            check_some_user_fits(&state, volume, &group, chosen)?;
         }
         let changed = self.cluster.transact(actor, dry_run, |txn| {
             let now = txn.state();
@@ -174,6 +178,27 @@ fn candidate(state: &ClusterState, group: &Group, server: &Name, stopped: Timest
     }
     let fits = admit::volume::moves::state_after_move(state, group, server, clock::now()).is_ok();
     Some(Candidate { server: server.clone(), loss, is_fresh, fits })
+}
+
+/// Returns the copy that would take over by itself if the holder of a volume were lost now. `state` shows the holder as lost.
+pub fn predict_failover(state: &ClusterState, volume: &Volume) -> Result<Candidate> {
+    let group = plan::storage::volume::group(state, &volume.name);
+    let leases = members(state, volume, &group)?.1.into_iter().filter_map(|member| member.replication);
+    let stopped = clock::now().after(leases.map(|replication| with_margin(replication.lease)).max().unwrap_or_default());
+    let ready = volume.copies.keys().filter(|server| state.liveness(server) == Liveness::Alive);
+    let candidates: Vec<_> = ready.filter_map(|server| candidate(state, &group, server, stopped)).collect();
+    let chosen = plan::storage::volume::choose_failover(volume, &candidates, Span::default())?;
+    check_some_user_fits(state, volume, &group, chosen)?;
+    Ok(chosen.clone())
+}
+
+/// Refuses an automatic fail-over after which nothing that mounts the volumes could run.
+fn check_some_user_fits(state: &ClusterState, volume: &Volume, group: &Group, chosen: &Candidate) -> Result<()> {
+    if chosen.fits {
+        return Ok(());
+    }
+    admit::volume::moves::check_some_user_fits(state, group, &chosen.server, clock::now())
+        .map_err(|refusal| nothing_can_run(&volume.name, &chosen.server, &refusal))
 }
 
 /// Returns the reasons why a volume could not fail over automatically now, one sentence each.

@@ -1,26 +1,20 @@
 //! Creates a cluster's first server as `roost up` does, and adds further servers as `roost join` does.
 
 use super::{
+    cloud::CloudApi,
     daemon::Main,
-    server::{self, Layout, MANAGER_NUMBER, Server},
+    joining::present,
+    server::{self, Hardware, Layout, MANAGER_NUMBER, Server},
     store::DurableStore,
 };
-use crate::os::{Machine, Process};
-use api::{
-    Error, Kind, Name, Result, Timestamp,
-    cluster::server::ServerSpec,
-    path,
-    spec::ClusterSpec,
-    view::{JoinRequest, JoinResponse, Token},
-};
+use api::{Error, Kind, Name, Result, Timestamp, cluster::server::ServerSpec, path, spec::ClusterSpec, view::Token};
 use http::Method;
 use serde_json::json;
-use std::{net::Ipv4Addr, rc::Rc, time::Duration};
+use std::{net::Ipv4Addr, rc::Rc, sync::Arc, time::Duration};
 use wire::{
     client::Client,
     encryption::Keys,
-    identity::{self, Authority, Identity, Subject},
-    join_token::JoinToken,
+    identity::{Authority, Identity, Subject},
 };
 
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -53,6 +47,7 @@ pub async fn first_server(store: &Rc<DurableStore>) -> Result<Server> {
         network: Default::default(),
         created: now,
         key_age: None,
+        rebalancing: Default::default(),
         bgp: None,
     };
     let server = ServerSpec {
@@ -71,7 +66,7 @@ pub async fn first_server(store: &Rc<DurableStore>) -> Result<Server> {
     control::bootstrap::create_cluster(&*store.open(), &cluster, &server).await?;
     std::fs::create_dir_all(Layout::of(&name).state()).map_err(failed)?;
     let main = manager_main(name.clone(), identity.clone(), authority, Rc::clone(store));
-    Ok(Server::new(name, MANAGER_NUMBER, identity, Some(main)))
+    Ok(Server::new(Hardware { name, number: MANAGER_NUMBER, facts: server::facts() }, identity, Some(main)))
 }
 
 fn manager_main(server: Name, identity: Identity, authority: Authority, store: Rc<DurableStore>) -> Main {
@@ -86,6 +81,7 @@ fn manager_main(server: Name, identity: Identity, authority: Authority, store: R
             secrets,
             events: layout.state().join("events"),
             store_file: layout.state().join("store"),
+            providers: Arc::new(CloudApi),
         });
         let store = store.open();
         Box::pin(async move {
@@ -98,20 +94,6 @@ fn manager_main(server: Name, identity: Identity, authority: Authority, store: R
 /// Joins a new server to the cluster that `root` is a client of.
 pub async fn join(root: &Client, number: u8) -> Result<Server> {
     let token: Token = root.send(Method::POST, path::TOKENS, &json!({ "uses": 1 })).await?;
-    let token: JoinToken = token.token.unwrap_or_default().parse()?;
-    let ((csr, key), name) = (identity::signing_request()?, server_name(number)?);
-    let request = JoinRequest {
-        secret: token.secret.clone(),
-        name: name.clone(),
-        address: Some(server::address(number).into()),
-        subnet: Some(format!("10.0.{number}.0/24").parse().map_err(failed)?),
-        csr,
-        facts: server::facts(),
-        labels: Default::default(),
-    };
-    // The request comes from the server's own address, or the manager would conclude that the server is behind a router.
-    let joiner = Process::new("join", &Machine::new(server::address(number)));
-    let answer: JoinResponse =
-        joiner.run(async move { Client::join(&token)?.send(Method::POST, path::JOIN, &request).await }).await?;
-    Ok(Server::new(name, number, Identity { certificate: answer.certificate, key, authority: answer.authority }, None))
+    let hardware = Hardware { name: server_name(number)?, number, facts: server::facts() };
+    Ok(present(&token.token.unwrap_or_default(), hardware, true).await?.0)
 }

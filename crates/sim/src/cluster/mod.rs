@@ -3,14 +3,17 @@
 //! While a cluster exists, it checks that every commit has the leader's guard, that nothing has two owners, and that no pod
 //! starts without its volume's data.
 
+mod cloud;
 mod daemon;
 mod founding;
+mod joining;
 mod ownership;
 mod programs;
 mod server;
 mod store;
 
 pub use self::store::{DurableStore, KillPoint};
+pub use cloud::{Cloud, CloudFaults, CloudMachine};
 pub use daemon::Daemon;
 pub use programs::BROKEN_VARIABLE;
 pub use server::{Fakes, Layout, Server};
@@ -24,7 +27,7 @@ use api::{
     view::{ServerView, Token},
 };
 use http::Method;
-use programs::{Host, Programs};
+use programs::Programs;
 use serde_json::{Value, json};
 use std::{cell::RefCell, rc::Rc, time::Duration};
 use wire::client::Client;
@@ -43,6 +46,8 @@ pub struct Cluster {
     pub store: Rc<DurableStore>,
     /// A client of the API with the rights of root on the manager's server.
     pub root: Client,
+    /// The provider of every fleet. Its machines are not among `servers`.
+    pub cloud: Rc<Cloud>,
     programs: Rc<Programs>,
 }
 
@@ -54,7 +59,8 @@ impl Cluster {
         let first = founding::first_server(&store).await?;
         let manager = first.manager.clone().ok_or_else(|| Error::failed("the first server has no manager"))?;
         let (root, programs) = (Client::unix(first.layout.socket()), Programs::start(&store));
-        let mut cluster = Self { servers: Vec::new(), manager, store, root, programs: Rc::clone(&programs) };
+        let cloud = Cloud::start(&store, &programs);
+        let mut cluster = Self { servers: Vec::new(), manager, store, root, cloud, programs: Rc::clone(&programs) };
         cluster.add(first);
         for number in 2..=servers {
             cluster.add(founding::join(&cluster.root, number).await?);
@@ -71,9 +77,7 @@ impl Cluster {
     }
 
     fn add(&mut self, server: Server) {
-        let (machine, runtime) = (Rc::clone(&server.machine), server.fakes.runtime.clone());
-        let subnet = founding::subnet(self.servers.len() as u8 + 1);
-        self.programs.add_host(Host { machine, runtime, volumes: server.layout.volumes(), subnet });
+        self.programs.add_host(server.host(founding::subnet(self.servers.len() as u8 + 1)));
         server.power_on();
         self.servers.push(server);
     }

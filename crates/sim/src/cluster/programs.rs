@@ -102,7 +102,8 @@ impl Programs {
 
     fn find(&self, address: Ipv4Addr) -> Option<Guest> {
         self.enforce_leases();
-        let host = self.hosts.borrow().iter().find(|host| address.octets().starts_with(&host.subnet))?.machine.address;
+        // A later server may have the subnet of a removed one.
+        let host = self.hosts.borrow().iter().rfind(|host| address.octets().starts_with(&host.subnet))?.machine.address;
         Some(Guest {
             host,
             accepts: self.running.borrow().iter().any(|program| program.address == address && !program.is_broken),

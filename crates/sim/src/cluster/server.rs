@@ -1,6 +1,9 @@
 //! A simulated server: a machine with fake drivers, the real `dir` volume driver and a real agent.
 
-use super::daemon::{Daemon, Main};
+use super::{
+    daemon::{Daemon, Main},
+    programs::Host,
+};
 use crate::{
     os::{self, Machine, network},
     stand_ins::{backup_worker, database::DatabaseRuntime, shared_storage::UnmountedStorage},
@@ -126,6 +129,14 @@ impl Layout {
     }
 }
 
+/// What a server is before it joins.
+pub(super) struct Hardware {
+    pub name: Name,
+    /// The last byte of the server's address.
+    pub number: u8,
+    pub facts: ServerFacts,
+}
+
 /// One server of the cluster.
 pub struct Server {
     pub name: Name,
@@ -139,7 +150,7 @@ pub struct Server {
 
 impl Server {
     /// Creates a server that is switched off.
-    pub(super) fn new(name: Name, number: u8, identity: Identity, manager: Option<Main>) -> Self {
+    pub(super) fn new(Hardware { name, number, facts }: Hardware, identity: Identity, manager: Option<Main>) -> Self {
         let (machine, layout) = (Machine::new(address(number)), Layout::of(&name));
         let fakes = Fakes::new(&layout.state());
         let manager_ip = if manager.is_some() { Ipv4Addr::LOCALHOST } else { address(MANAGER_NUMBER) };
@@ -155,7 +166,7 @@ impl Server {
             run_dir: layout.run(),
             listen: (Ipv4Addr::UNSPECIFIED, AGENT_PORT).into(),
             parallel: 4,
-            facts: facts(),
+            facts,
             tunnel_socket: manager.is_none().then(|| layout.socket()),
             discovery_socket: None,
             forget_on_refusal: true,
@@ -163,6 +174,11 @@ impl Server {
         let agent = Daemon::new(format!("{name} agent"), &machine, agent_main(options, fakes.clone()));
         let manager = manager.map(|main| Daemon::new("manager".to_owned(), &machine, main));
         Self { name, machine, fakes, layout, agent, manager }
+    }
+
+    /// Returns the server as a host of pods, whose addresses begin with `subnet`.
+    pub(super) fn host(&self, subnet: [u8; 3]) -> Host {
+        Host { machine: Rc::clone(&self.machine), runtime: self.fakes.runtime.clone(), volumes: self.layout.volumes(), subnet }
     }
 
     fn daemons(&self) -> impl Iterator<Item = &Rc<Daemon>> {

@@ -9,14 +9,18 @@ use std::{
     future::poll_fn,
     io::{self, ErrorKind},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    os::fd::OwnedFd,
     path::Path,
     task::{Context, Poll, ready},
 };
 use tcp::Tcp;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpListener, TcpStream, UdpSocket, UnixStream},
+    net::{TcpListener, TcpSocket, TcpStream, UdpSocket, UnixStream},
 };
+
+/// The number of connections that the kernel keeps for a listener of [`Listener::bind_with`] until they are accepted.
+const BACKLOG: u32 = 4_096;
 
 /// Any bidirectional byte stream.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -41,6 +45,13 @@ pub(crate) async fn connect_monitored(address: SocketAddr) -> io::Result<Connect
         return simulated.await;
     }
     Ok(Box::new(Tcp::new(TcpStream::connect(address).await?)?))
+}
+
+/// Opens a TCP connection that fails when the peer's machine stops answering. It uses `socket` if there is one, which must be
+/// non-blocking and may belong to another network namespace.
+pub async fn connect_with(socket: Option<OwnedFd>, address: SocketAddr) -> io::Result<Connection> {
+    let Some(socket) = socket else { return connect_monitored(address).await };
+    Ok(Box::new(Tcp::new(TcpSocket::from_std_stream(socket.into()).connect(address).await?)?))
 }
 
 /// Connects to a Unix socket.
@@ -91,6 +102,17 @@ impl Listener {
             return Ok(Self { acceptor: acceptor?, address });
         }
         let listener = TcpListener::bind(address).await?;
+        Ok(Self { address: listener.local_addr()?, acceptor: Box::new(listener) })
+    }
+
+    /// Listens at an address. It uses `socket` if there is one, which must be non-blocking and may belong to another network
+    /// namespace.
+    pub async fn bind_with(socket: Option<OwnedFd>, address: SocketAddr) -> io::Result<Self> {
+        let Some(socket) = socket else { return Self::bind(address).await };
+        let socket = TcpSocket::from_std_stream(socket.into());
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        let listener = socket.listen(BACKLOG)?;
         Ok(Self { address: listener.local_addr()?, acceptor: Box::new(listener) })
     }
 

@@ -106,7 +106,8 @@ pub struct Frontend<'a> {
 impl Frontend<'_> {
     /// Returns all validation errors, one message each.
     pub fn validate(&self) -> Vec<String> {
-        let bare = self.host.map(|host| host.strip_prefix("*.").unwrap_or(host).to_owned());
+        let named = self.host.filter(|host| *host != "localhost" && host.parse::<std::net::Ipv4Addr>().is_err());
+        let bare = named.map(|host| host.strip_prefix("*.").unwrap_or(host).to_owned());
         let mut out = validate::hosts(bare.as_slice(), "");
         if self.host.is_some_and(|host| host.len() > HOST_MAX) && out.is_empty() {
             out.push(format!("the host name of a site has at most {HOST_MAX} characters"));

@@ -5,4 +5,5 @@ pub mod logging;
 pub mod privileges;
 pub mod projected_files;
 pub mod resource_limits;
+pub mod secret_env;
 pub mod tuning;

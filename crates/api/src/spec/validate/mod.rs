@@ -128,7 +128,7 @@ fn validate_container(container: &ContainerTemplate) -> Vec<String> {
             out.push(format!("environment entry {key:?} of container {name} is malformed or too long"));
         }
     }
-    out.extend(validate_mounts(container));
+    out.extend(validate_mounts(container).into_iter().chain(super::validate_secret_env(container)));
     let given = validate_files(&container.files, &container.on_change);
     out.extend(given.into_iter().map(|why| format!("files of container {name}: {why}")));
     out.extend(

@@ -247,6 +247,7 @@ pub struct KeyArgs {
 }
 
 /// The contents of the files that [`KeyArgs`] names.
+#[derive(Default)]
 pub struct Keys {
     passphrase: Option<String>,
     credentials: Option<String>,

@@ -4,7 +4,8 @@ mod args;
 mod list;
 mod wait;
 
-pub use args::{Command, RecoveryArgs};
+pub use args::{Command, KeyArgs, Keys, RecoveryArgs};
+pub use wait::for_first_run;
 
 use crate::{
     client::change::{Route, apply_change, send_dry_run},

@@ -10,8 +10,8 @@ use compose::{
 
 /// A project with its stack.
 pub struct Loaded {
-    pub(super) project: Project,
-    pub(super) translation: Translation,
+    pub project: Project,
+    pub translation: Translation,
 }
 
 impl Loaded {

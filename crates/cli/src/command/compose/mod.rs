@@ -14,8 +14,8 @@ mod state;
 mod tests;
 mod up;
 
-pub use load::{load_stack, load_stack_from_text};
-pub use prepare::deploy;
+pub use load::{Loaded, load_stack, load_stack_from_text};
+pub use prepare::{deploy, provide_externals, rebuild_images, set_default_image};
 
 use crate::{
     client::connect,

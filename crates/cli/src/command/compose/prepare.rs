@@ -64,8 +64,26 @@ pub(super) async fn apply(client: &Client, loaded: &Loaded, how: Preparation, op
     stack_client::submit(client, loaded.name(), request, &options).await
 }
 
+/// Builds every image that the project can build. A dry run returns their names instead.
+pub async fn rebuild_images(client: &Client, loaded: &Loaded, dry_run: bool) -> Result<Vec<String>> {
+    let how = Preparation { build: BuildPolicy::Always, ..Preparation::default() };
+    let planned = provide_images(client, loaded, &how, &stack_client::Options { dry_run, ..Default::default() }).await?;
+    Ok(planned.iter().map(|build| build.request.name.clone()).collect())
+}
+
+/// Checks the project's external volumes, and creates its missing external networks. A dry run returns those as objects instead.
+pub async fn provide_externals(client: &Client, loaded: &Loaded, dry_run: bool) -> Result<Vec<StackObject>> {
+    check_external_volumes(client, loaded).await?;
+    let mut notes = Vec::new();
+    let planned = provide_external_networks(client, loaded, dry_run, &mut notes).await?;
+    if dry_run {
+        stack_client::print_notes(&notes);
+    }
+    Ok(planned)
+}
+
 /// Gives a database or web server without an image the one that is built from the app store.
-fn set_default_image(object: &mut StackObject) {
+pub fn set_default_image(object: &mut StackObject) {
     let app = match (object.kind, object.spec["engine"].as_str()) {
         (ObjectKind::Other(Kind::Db), Some("mysql")) => "mariadb",
         (ObjectKind::Other(Kind::Db), _) => "postgresql",

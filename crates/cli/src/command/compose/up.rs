@@ -24,7 +24,7 @@ use api::{
     view::{JobView, PullPolicy},
 };
 use clap::Args;
-use compose::translate::{Job, references, services_of};
+use compose::translate::{Job, Translation, references, services_of};
 use std::collections::BTreeSet;
 
 /// Create or update the services of a project, and wait until they are healthy
@@ -208,9 +208,11 @@ impl Change {
                     "warning: the files no longer have the service {service}; remove it with --remove-orphans"
                 ));
             }
-            kept.extend(references(&job.spec.template).chain([deployed::reference(job)]));
+            let own = [deployed::reference(job), ObjectRef::new(Kind::Autoscaler, &job.spec.name)];
+            kept.extend(references(&job.spec.template).chain(own));
         }
-        let is_managed = |object: &&ObjectRef| matches!(object.kind, ObjectKind::Other(Kind::Webserver | Kind::Backup));
+        let is_managed =
+            |object: &&ObjectRef| matches!(object.kind, ObjectKind::Site | ObjectKind::Other(Kind::Webserver | Kind::Backup));
         kept.extend(self.deployed.objects.iter().filter(|_| self.is_partial).filter(is_managed).cloned());
         translation.resources.iter().for_each(|object| _ = kept.remove(&object.reference()));
         kept.into_iter().filter(|object| self.deployed.objects.contains(object)).collect()
@@ -239,11 +241,10 @@ pub async fn run(session: &Session, args: UpArgs) -> Result<u8> {
     let reads_jobs = args.no_start || args.no_recreate || args.force_recreate;
     let selection = Selection { services: &args.services, with_dependencies: !args.no_deps, reads_jobs };
     let mut change = Change::load(session, selection).await?;
-    let jobs = &mut change.loaded.translation.jobs;
     for (service, count) in &args.scale {
-        let missing = || Error::not_found(format!("--scale names {service}, which is not among the services to apply"));
-        jobs.iter_mut().find(|job| job.runs(service)).ok_or_else(missing)?.definition.count = Some(*count);
+        scale(&mut change.loaded.translation, service, *count)?;
     }
+    let jobs = &mut change.loaded.translation.jobs;
     for job in jobs.iter_mut().filter(|_| args.no_start) {
         job.definition.stopped = change.deployed.job(&job.name).is_none_or(|own| own.spec.stopped);
     }
@@ -262,6 +263,19 @@ pub async fn run(session: &Session, args: UpArgs) -> Result<u8> {
         return Ok(code);
     }
     follow(session, &selected, &args).await.map(|()| 0)
+}
+
+/// Sets the number of instances of a service, unless its scaling rule does.
+fn scale(translation: &mut Translation, service: &str, count: u32) -> Result<()> {
+    let missing = || Error::not_found(format!("--scale names {service}, which is not among the services to apply"));
+    let job = translation.jobs.iter_mut().find(|job| job.runs(service)).ok_or_else(missing)?;
+    let rule = ObjectRef::new(Kind::Autoscaler, &job.name);
+    if translation.resources.iter().any(|object| object.reference() == rule) {
+        return Err(Error::conflict(format!("--scale names {service}, whose scaling rule sets its number of instances"))
+            .hint("change min and max under x-roost.scale"));
+    }
+    job.definition.count = Some(count);
+    Ok(())
 }
 
 /// Restarts the jobs that the change has left as they were. Named services are restarted without their dependencies. Returns

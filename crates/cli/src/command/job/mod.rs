@@ -49,6 +49,7 @@ fn describe_state(job: &JobView) -> String {
     match job.rollout.as_ref().map(|rollout| rollout.state) {
         _ if job.task_status.as_ref().is_some_and(|status| status.failure.is_some()) => "failed".to_owned(),
         _ if job.spec.stopped => "stopped".to_owned(),
+        _ if job.asleep => "asleep".to_owned(),
         _ if job.spec.schedule.is_some() => "scheduled".to_owned(),
         _ if job.hold.is_some() => "waiting".to_owned(),
         Some(RolloutState::Running) if job.spec.paused => "paused".to_owned(),

@@ -2,7 +2,7 @@
 
 use super::{
     remote::Remote,
-    software::{FACTS_SCRIPT, PACKAGES},
+    software::{PACKAGES, facts_script},
 };
 use api::{Bytes, Result, cluster::server::ServerSpec, error::sanitise_message};
 use ipnet::Ipv4Net;
@@ -17,7 +17,7 @@ impl Facts {
         let mut args = vec![manager.ip().to_string(), manager.port().to_string()];
         args.extend(PACKAGES.iter().map(|package| format!("{}:{}", package.name, package.file)));
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        Ok(Self::parse(&remote.run(FACTS_SCRIPT, &args, tokio::io::empty()).await?))
+        Ok(Self::parse(&remote.run(&facts_script(), &args, tokio::io::empty()).await?))
     }
 
     /// Parses the script's output, ignoring anything that the login shell printed.

@@ -1,61 +1,16 @@
-//! The packages and files that are installed on a server, and the scripts that install them.
+//! What an installation over SSH needs beside the software that [`api::cluster::install::software`] lists.
 
-use api::{cluster::install::Installer, resource::NetworkType};
+pub use api::cluster::install::software::{PACKAGES, Package, STEPS_SCRIPT, UNIT};
 use sha2::{Digest as _, Sha256};
 
-/// The read-only script that prints a machine's facts.
-pub const FACTS_SCRIPT: &str = concat!(include_str!("prelude.sh"), include_str!("facts.sh"));
-/// The script that runs one installation step.
-pub const STEPS_SCRIPT: &str = concat!(include_str!("prelude.sh"), include_str!("steps.sh"));
-/// The contents of Roost's systemd unit.
-pub const UNIT: &str = include_str!("../../../../../dist/roost.service");
 /// The path at which the systemd unit is installed.
 pub const UNIT_PATH: &str = "/etc/systemd/system/roost.service";
 /// The path at which the binary is installed.
 pub const BINARY_PATH: &str = "/usr/local/bin/roost";
 
-/// A Debian package that servers use.
-pub struct Package {
-    pub name: &'static str,
-    /// A program or path whose presence shows that the package is installed, on any distribution.
-    pub file: &'static str,
-    /// The services that Debian would start on installation, and that must be masked: nftables flushes all rules, lxc-net takes
-    /// 10.0.3.0/24, and bird takes the BGP port.
-    pub services: &'static [&'static str],
-    need: Need,
-}
-
-enum Need {
-    Always,
-    ForBgp,
-    Optional,
-}
-
-/// All packages that Roost installs on a server.
-pub const PACKAGES: &[Package] = &[
-    Package { name: "nftables", file: "nft", services: &["nftables.service"], need: Need::Always },
-    Package { name: "ca-certificates", file: "/etc/ssl/certs/ca-certificates.crt", services: &[], need: Need::Optional },
-    Package { name: "bird2", file: "bird", services: &["bird.service"], need: Need::ForBgp },
-    Package {
-        name: "lxc",
-        file: "lxc-start",
-        services: &["lxc.service", "lxc-net.service", "lxc-monitord.service"],
-        need: Need::Optional,
-    },
-    Package { name: "mmdebstrap", file: "mmdebstrap", services: &[], need: Need::Optional },
-    Package { name: "restic", file: "restic", services: &[], need: Need::Optional },
-    Package { name: "arch-test", file: "arch-test", services: &[], need: Need::Optional },
-];
-
-impl Package {
-    /// Whether a server of this cluster needs the package to run any container.
-    pub fn is_required(&self, cluster: &Installer) -> bool {
-        match self.need {
-            Need::Always => true,
-            Need::ForBgp => cluster.network == NetworkType::Bgp,
-            Need::Optional => false,
-        }
-    }
+/// Returns the read-only script that prints a machine's facts.
+pub fn facts_script() -> String {
+    [api::cluster::install::software::PRELUDE, include_str!("facts.sh")].concat()
 }
 
 /// Returns the SHA-256 digest in hex, as `sha256sum` prints it.

@@ -18,7 +18,9 @@ use crate::model::{
 };
 use api::{
     Name, Result, Span,
+    object::ObjectRef,
     primitives::name::NAME_MAX,
+    resource::Kind,
     spec::{
         Condition, ContainerTemplate, HostNamespaces, JobDefinition, JobSpec, NetworkMode, OnChange, PodTemplate, Restart,
         Schedule, StackScope, StartDependency, default_grace, limits::CONTAINERS_PER_POD,
@@ -93,7 +95,12 @@ impl<'a> Pods<'a> {
             deploy::apply(leader, &mut definition, &mut translator.report);
             let lifetime = deploy::Lifetime { settings, is_awaited: self.awaited.contains(leader.name) };
             deploy::apply_lifetime(leader, lifetime, &mut definition, &mut translator.report);
-            Some(Job { name: self.job_name(leader.name)?.clone(), definition, at: leader.at(&[]).clone() })
+            let name = self.job_name(leader.name)?.clone();
+            if let Some(scale) = &settings.scale {
+                let at = leader.at(&["x-roost", "scale"]);
+                translator.add(ObjectRef::new(Kind::Autoscaler, &name), &extension::autoscaler(scale), at);
+            }
+            Some(Job { name, definition, at: leader.at(&[]).clone() })
         };
         self.members.values().filter_map(job).collect()
     }

@@ -7,7 +7,9 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use super::{apply, apps, backups, databases, launch, logs, objects, operations, prune, resources, stacks, volumes};
+use super::{
+    apply, apps, backups, databases, drill, launch, logs, objects, operations, prune, rebalance, resources, stacks, volumes,
+};
 use api::path;
 use axum::Json;
 use operation::{Operation, PathParameter};
@@ -24,6 +26,8 @@ const TABLES: &[&[Operation]] = &[
     apps::OPERATIONS,
     launch::OPERATIONS,
     prune::OPERATIONS,
+    rebalance::OPERATIONS,
+    drill::OPERATIONS,
     objects::OPERATIONS,
     operations::OPERATIONS,
     apply::OPERATIONS,
@@ -56,6 +60,7 @@ fn path_parameters() -> impl Iterator<Item = &'static PathParameter> {
         operations::PATH_PARAMETERS,
         stacks::PATH_PARAMETERS,
         logs::PATH_PARAMETERS,
+        drill::PATH_PARAMETERS,
     ];
     ALL.iter().copied().flatten()
 }

@@ -325,9 +325,16 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<DryRun>()
         .request_body::<api::resource::pool::Promotion>()
         .json_response::<ChangeSummary>(),
+    get("/v1/autoscalers:status", "autoscaler_status", "List the autoscaling rules with their load and decisions")
+        .json_response::<Vec<api::resource::autoscaler::AutoscalerView>>(),
     get("/v1/webhooks:status", "webhook_status", "Show the delivery status of each webhook")
         .json_response::<Vec<WebhookStatus>>(),
     post("/v1/webhooks/{name}/test", "test_webhook", "Send a test message").json_response::<WebhookTest>(),
+    get("/v1/fleets:status", "fleet_status", "Show the servers of each fleet, and why they stay")
+        .json_response::<Vec<api::resource::fleet::FleetStatus>>(),
+    post("/v1/fleets/{name}/release", "release_fleet", "Delete a fleet and keep its machines")
+        .query::<DryRun>()
+        .json_response::<ChangeSummary>(),
     get("/v1/metrics/targets", "metrics_targets", "Targets for the HTTP service discovery of Prometheus")
         .json_response::<Vec<TargetGroup>>(),
     get("/v1/metrics/cluster", "cluster_metrics", "Prometheus metrics of the cluster").answers_text(),

@@ -147,3 +147,14 @@ webhooks:
   ops:
     events: [job=web]
     url: "https://hooks.example.org/***"
+
+autoscalers:
+  web:
+    min: 2
+    max: 9
+    cpu: "50%"
+
+fleets:
+  burst:
+    provider: hetzner
+    max: 3

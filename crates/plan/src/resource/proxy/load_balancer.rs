@@ -62,10 +62,12 @@ fn check_change(name: &Name, before: &Lb, spec: &Lb) -> Result<()> {
 
 /// Expands a load balancer into its containers, job or forwarded port, plus the containers of its floating IP.
 pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion {
-    let (state, pool) = (resolver.cluster_state(), resolver.pool(&spec.backends));
+    let state = resolver.cluster_state();
     let mut out = spec.vip.as_ref().map(|floating| vip::expand(state, record, floating)).unwrap_or_default();
-    let Some(image) = &spec.image else { return Expansion { forward: Some(forward(state, spec, &pool)), ..out } };
-    let dir = config_dir(spec, Https::for_frontend(state, spec.frontend()), pool);
+    let Some(image) = &spec.image else {
+        return Expansion { forward: Some(forward(state, spec, &resolver.pool(&spec.backends))), ..out };
+    };
+    let dir = config_dir(spec, Https::for_frontend(state, spec.frontend()), resolver.proxy_pool(&spec.backends));
     out.checked = dir.contents();
     let health = Some(HealthCheck::new(Probe::Tcp(STATISTICS_PORT)));
     let main = ContainerTemplate { health, ..dir.into_container(&record.name, image, &mut out) };

@@ -2,9 +2,11 @@
 
 pub mod completion;
 pub mod data_locality;
+pub mod drill;
 pub mod global;
 pub mod jobs;
 pub mod monitor_time;
+pub mod rebalance;
 pub mod rollouts;
 pub mod schedules;
 pub mod stack_order;

@@ -5,6 +5,8 @@ mod completion;
 mod data_homes;
 mod group;
 mod hold;
+mod moves;
+mod notes;
 mod place;
 mod rollout;
 mod slot;
@@ -12,7 +14,9 @@ mod stop_first;
 mod task;
 
 pub(crate) use group::Groups;
-pub(crate) use place::{explain_unplaced, explain_waiting, place};
+pub(crate) use moves::move_obstacle;
+pub(crate) use place::{count_slots, explain_unplaced, explain_waiting, place, scheduling_request};
+pub(crate) use rollout::{failure_message, healthy_deadline};
 pub(crate) use slot::eviction_reason;
 
 use crate::{
@@ -64,6 +68,8 @@ pub(crate) struct Draft<'a> {
     pub wake: Option<Timestamp>,
     /// The servers on which each failing slot ran recently.
     failed_servers: HashMap<u32, Vec<usize>>,
+    /// The moves that a rebalance has requested, and that still apply.
+    moves: Vec<moves::ActiveMove>,
 }
 
 /// A job's spec together with its plan.
@@ -101,6 +107,8 @@ pub(crate) enum Cause {
     Unhealthy,
     /// The slot's instance has to leave this server.
     Moved(Name),
+    /// A rebalance moves the slot's instance to the server at this position.
+    Rebalanced(usize),
     /// The slot's instance does not run the revision that the job should run.
     Outdated,
 }
@@ -110,7 +118,8 @@ impl<'a> Draft<'a> {
     /// is nothing to change.
     pub fn prepare(view: &ClusterView<'_>, groups: &Groups, spec: &'a JobSpec, plan: Option<&JobPlan>) -> Option<Self> {
         let wanted = Slots::of(view.state, spec);
-        if plan.is_some_and(|plan| is_steady(view, groups, Job { spec, plan }, &wanted)) {
+        let has_moves = moves::requested(view.state, &spec.name).next().is_some();
+        if !has_moves && plan.is_some_and(|plan| is_steady(view, groups, Job { spec, plan }, &wanted)) {
             return None;
         }
         let plan = plan.cloned().unwrap_or_else(|| data_homes::initial_plan(view, spec));
@@ -128,6 +137,7 @@ impl<'a> Draft<'a> {
             notes: Vec::new(),
             wake: None,
             failed_servers: HashMap::new(),
+            moves: Vec::new(),
         };
         draft.reconcile(view, groups);
         Some(draft)
@@ -167,6 +177,7 @@ impl<'a> Draft<'a> {
         }
         self.check_rollout(view);
         self.target = self.update_held_revision().unwrap_or_else(|| effective_revision(self.spec, Some(&self.plan)));
+        self.update_moves(view, groups);
         self.stop_exited(view);
         self.record_completions(view);
         self.reset_failures(view);
@@ -241,7 +252,7 @@ impl<'a> Draft<'a> {
             let observed = view.observe(placement);
             if abandoned == Some(placement.revision) && !matches!(observed, ObservedState::Serving | ObservedState::Completed) {
                 placement.wanted = Wanted::Stop;
-            } else if observed == ObservedState::Ended {
+            } else if observed == ObservedState::Ended && !self.moves.iter().any(|one| one.is_replacement(placement)) {
                 placement.wanted = Wanted::Stop;
                 failed.push(placement.clone());
             }
@@ -366,7 +377,7 @@ pub(crate) fn backoff_status(failures: &SlotFailures) -> Waiting {
 
 /// Whether the job needs no change, so that planning can skip it. It is safe to return `false` when in doubt, because
 /// [`Draft::reconcile`] then runs and changes nothing.
-fn is_steady(view: &ClusterView<'_>, groups: &Groups, Job { spec, plan }: Job<'_>, wanted: &Slots) -> bool {
+pub(crate) fn is_steady(view: &ClusterView<'_>, groups: &Groups, Job { spec, plan }: Job<'_>, wanted: &Slots) -> bool {
     if spec.is_task() || plan.task.is_some() || plan.hold.is_some() {
         return spec.run.is_some() && plan.placements.is_empty() && plan.task.as_ref().is_some_and(|task| task.ended.is_some());
     }

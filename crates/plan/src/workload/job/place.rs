@@ -1,7 +1,10 @@
 //! Places a new instance for each of a job's slots (numbered replicas) that needs one.
 
 use super::{
-    Cause, Draft, Groups, Job, Need, PlacementInputs, backoff_status, data_homes::homes, group::allowed_servers,
+    Cause, Draft, Groups, Job, Need, PlacementInputs, backoff_status,
+    data_homes::homes,
+    group::allowed_servers,
+    notes::{describe_cause, notes},
     stop_first::Conflict,
 };
 use crate::{
@@ -20,10 +23,7 @@ use api::{
     plan::{JobPlan, Placement, RolloutState, Waiting, Wanted},
     spec::{JobSpec, Strategy},
 };
-use std::collections::{BTreeMap, HashMap, HashSet};
-
-/// The maximum number of instances listed in one event. The rest are only counted.
-const MAX_LISTED_INSTANCES: usize = 12;
+use std::collections::{HashMap, HashSet};
 
 /// The state that is read and changed while one job's instances are placed.
 struct Placer<'w, 'f> {
@@ -66,7 +66,7 @@ pub(crate) fn place<'f>(draft: &mut Draft<'_>, view: &ClusterView<'f>, fleet: &m
     if needs.is_empty() {
         return false;
     }
-    needs.sort_by_key(|need| need.cause == Cause::Outdated);
+    needs.sort_by_key(|need| matches!(need.cause, Cause::Outdated | Cause::Rebalanced(_)));
     groups.choose_anchor(view, fleet, draft.spec);
     let request = scheduling_request(view, groups, draft.spec, draft.target);
     let counts = count_slots(view, Job { spec: draft.spec, plan: &draft.plan });
@@ -157,6 +157,13 @@ impl Placer<'_, '_> {
             return None;
         }
         let current: Vec<usize> = self.existing.get(&need.slot).into_iter().flatten().map(|own| own.server).collect();
+        if let Cause::Rebalanced(server) = need.cause {
+            let slot = Slot { current, ..Slot::default() };
+            if fit(self.context(), server, &slot).is_ok() {
+                self.add_instance(draft, need, server, &slot);
+            }
+            return None;
+        }
         let taken = draft.servers_with_host_ports(self.view);
         let mut avoid = match need.cause {
             Cause::Failed => draft.failed_servers(need.slot).to_vec(),
@@ -256,6 +263,7 @@ impl Placer<'_, '_> {
         let host = &self.fleet.hosts[server];
         let choice = match (self.request.anchor, self.request.strategy()) {
             _ if self.request.rules.global => "the job runs on every server".to_owned(),
+            _ if matches!(cause, Cause::Rebalanced(_)) => "the server had fewer of the job".to_owned(),
             (Some(_), _) => "its group is there".to_owned(),
             (None, Strategy::Resource) => format!("largest free share, {} %", host.free_share() / 10_000),
             (None, Strategy::Spread) => format!("fewest of the job, {}", self.context().other_slots_on(server, slot)),
@@ -382,38 +390,6 @@ impl Draft<'_> {
         let rollout = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running)?;
         Some(rollout.last_batch.after(self.spec.update.interval).after(self.spec.template.healthy_deadline))
     }
-}
-
-/// Describes why a new instance replaces an earlier one. Returns `None` for new slots and upgrades.
-fn describe_cause(cause: &Cause) -> Option<String> {
-    match cause {
-        Cause::New | Cause::Outdated => None,
-        Cause::Failed => Some("the one before failed".to_owned()),
-        Cause::Lost(server) => Some(format!("{server} lost")),
-        Cause::Unhealthy => Some("the one before is unhealthy".to_owned()),
-        Cause::Moved(server) => Some(format!("moved from {server}")),
-    }
-}
-
-/// Formats one event message per cause, such as `web/2 → s1, web/5 → s3: s2 lost`.
-fn notes(draft: &Draft<'_>, view: &ClusterView<'_>, placed: Vec<(u32, usize, Cause)>) -> Vec<String> {
-    let mut causes: BTreeMap<Option<String>, Vec<String>> = BTreeMap::new();
-    let mut counts: BTreeMap<Option<String>, usize> = BTreeMap::new();
-    for (slot, server, cause) in placed {
-        let cause = describe_cause(&cause);
-        *counts.entry(cause.clone()).or_default() += 1;
-        let named = causes.entry(cause).or_default();
-        if named.len() < MAX_LISTED_INSTANCES {
-            named.push(format!("{}/{slot} → {}", draft.name, view.servers[server].spec.name));
-        }
-    }
-    let line = |(cause, named): (Option<String>, Vec<String>)| {
-        let more = counts.get(&cause).map_or(0, |count| count - named.len());
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        let cause = cause.map_or_else(String::new, |cause| format!(": {cause}"));
-        format!("{}{more}{cause}", named.join(", "))
-    };
-    causes.into_iter().map(line).collect()
 }
 
 /// Records why each unplaced slot fits on no server. Call it after all placement is done, so that the figures match the final

@@ -245,7 +245,7 @@ impl Draft<'_> {
 
 /// Returns how long a new instance may take to become healthy: the template's deadline plus the start period of its image or
 /// checks.
-fn healthy_deadline(template: &PodTemplate) -> Span {
+pub(crate) fn healthy_deadline(template: &PodTemplate) -> Span {
     Span(template.healthy_deadline.0.saturating_add(template.start_allowance().0))
 }
 
@@ -257,7 +257,7 @@ fn has_regressed(view: &ClusterView<'_>, placement: &Placement) -> bool {
 }
 
 /// Returns the agent's message or the exit code for an instance that is not ready.
-fn failure_message(report: &InstanceReport) -> Option<String> {
+pub(crate) fn failure_message(report: &InstanceReport) -> Option<String> {
     let exit = report.exit_code.filter(|_| matches!(report.phase, Phase::Exited | Phase::Failed | Phase::BackOff));
     match (&report.message, exit.map(describe_exit_code)) {
         (Some(message), Some(exit)) if !message.contains("exit code") => Some(format!("{message}; {exit}")),

@@ -157,7 +157,10 @@ impl Draft<'_> {
             (SlotState::Ready | SlotState::Monitored | SlotState::Starting, _) => return,
             (SlotState::Unhealthy, _) => Cause::Unhealthy,
             (SlotState::Outdated, _) => Cause::Outdated,
-            (SlotState::MustMove, Some(one)) => Cause::Moved(self.plan.placements[one.at].server.clone()),
+            (SlotState::MustMove, Some(one)) => match self.move_of(slot) {
+                Some(moving) => Cause::Rebalanced(moving.target),
+                None => Cause::Moved(self.plan.placements[one.at].server.clone()),
+            },
             (SlotState::MustMove | SlotState::Missing, _) => match lost.last() {
                 Some(at) => Cause::Lost(self.plan.placements[*at].server.clone()),
                 None => Cause::New,
@@ -180,11 +183,17 @@ impl Draft<'_> {
 
     fn live_instance(&self, view: &ClusterView<'_>, groups: &Groups, at: usize) -> LiveInstance {
         let placement = &self.plan.placements[at];
+        let moving = self.move_of(placement.slot);
+        let is_on_trial = moving.is_some_and(|moving| moving.is_replacement(placement));
         LiveInstance {
             at,
-            observed: view.observe(placement),
+            observed: match view.observe(placement) {
+                ObservedState::Unhealthy | ObservedState::Ended if is_on_trial => ObservedState::Pending,
+                observed => observed,
+            },
             current: placement.revision == self.target,
-            must_move: eviction_reason(view, groups, self.spec, placement).is_some(),
+            must_move: moving.is_some_and(|moving| moving.instance == placement.id)
+                || eviction_reason(view, groups, self.spec, placement).is_some(),
         }
     }
 

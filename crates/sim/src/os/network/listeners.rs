@@ -11,7 +11,7 @@ use std::{
     cell::RefCell,
     collections::BTreeMap,
     io::{self, ErrorKind},
-    net::{Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::Mutex,
     task::{Context, Poll},
     time::Duration,
@@ -60,7 +60,7 @@ impl Acceptor for Listener {
 pub fn listen(address: Address) -> io::Result<Box<dyn Acceptor>> {
     let owner = running_process()?;
     let address = match address {
-        Address::Tcp(local) if local.ip().is_loopback() => loopback_key(owner.machine, local.port()),
+        Address::Tcp(local) if local.ip().is_loopback() => loopback_key(owner.machine, local),
         Address::Tcp(local) if resolve(local.ip())? == owner.machine => Address::Tcp((owner.machine, local.port()).into()),
         Address::Tcp(_) => return Err(ErrorKind::AddrNotAvailable.into()),
         unix @ Address::Unix(_) => unix,
@@ -74,8 +74,10 @@ pub fn listen(address: Address) -> io::Result<Box<dyn Acceptor>> {
 }
 
 /// Returns the key of a machine's loopback socket, which is an address that no other machine can connect to.
-fn loopback_key(machine: Ipv4Addr, port: u16) -> Address {
-    Address::Tcp((machine.to_ipv6_mapped(), port).into())
+fn loopback_key(machine: Ipv4Addr, local: SocketAddr) -> Address {
+    let loopback = if let IpAddr::V4(address) = local.ip() { address } else { Ipv4Addr::LOCALHOST };
+    let key = Ipv6Addr::from((u128::from(u32::from(loopback)) << 32) | u128::from(u32::from(machine)));
+    Address::Tcp((key, local.port()).into())
 }
 
 fn find(address: &Address) -> Option<(Owner, mpsc::UnboundedSender<Accepted>)> {
@@ -103,7 +105,7 @@ pub async fn connect(address: Address) -> io::Result<Connection> {
             Err(ErrorKind::ConnectionRefused.into())
         };
     }
-    let loopback = target.ip().is_loopback().then(|| find(&loopback_key(ip, target.port()))).flatten();
+    let loopback = target.ip().is_loopback().then(|| find(&loopback_key(ip, target))).flatten();
     let listener = loopback.or_else(|| find(&Address::Tcp((ip, target.port()).into())));
     let (server, backlog) = listener.ok_or(ErrorKind::ConnectionRefused)?;
     hand_over([client, server], &backlog, if target.ip().is_loopback() { Ipv4Addr::LOCALHOST } else { client.machine })

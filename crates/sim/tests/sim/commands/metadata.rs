@@ -39,6 +39,12 @@ fn list(lab: &Lab, kind: ObjectKind, selector: &str) -> Vec<ObjectMeta> {
 fn resource_spec(lab: &Lab, kind: Kind) -> Value {
     let (image, secret) = (json!({"name": "tiny"}), json!({"value": "YSBsb25nIHBhc3NwaHJhc2UgZm9yIHRlc3Rz"}));
     match kind {
+        Kind::Autoscaler => {
+            if list(lab, ObjectKind::Job, "").is_empty() {
+                ok(lab, "job add tiny 1 --name one -- /bin/sleep 600");
+            }
+            json!({"max": 2, "cpu": 50})
+        }
         Kind::Backup => json!({"subject": {"kind": "cluster"}, "to": "/backups", "passphrase": secret, "paused": true}),
         Kind::Config => json!({"text": "text"}),
         Kind::Db => {
@@ -47,6 +53,7 @@ fn resource_spec(lab: &Lab, kind: Kind) -> Value {
             json!({"engine": "mysql", "server": "s1", "image": image, "databases": ["shop"], "replication": secret})
         }
         Kind::Endpoint => json!({"server": "s1", "address": "10.0.1.200", "image": image}),
+        Kind::Fleet => json!({"provider": "spare", "max": 1, "machines": ["192.0.2.50"]}),
         Kind::Lb => json!({"engine": "haproxy", "servers": ["s1"], "image": image, "port": 80}),
         Kind::Network => json!({}),
         Kind::Pool => {
@@ -81,6 +88,7 @@ fn create(lab: &Lab, kind: ObjectKind) -> String {
             lab.ok(&["operation", "wait", started["operation"].as_str().unwrap()]);
         }
         ObjectKind::Token => drop(ok(lab, "token create --role read")),
+        ObjectKind::Site => unreachable!("a site has no metadata"),
         ObjectKind::Operation => {
             let started = send(lab, Method::POST, api::prune::PATH, json!({"images": "unnamed"}));
             lab.ok(&["operation", "wait", started["operation"].as_str().unwrap()]);
@@ -102,7 +110,7 @@ fn create(lab: &Lab, kind: ObjectKind) -> String {
 fn commands(kind: ObjectKind) -> (Option<String>, Option<String>) {
     let (show, delete) = (Some(format!("{kind} show")), Some(format!("{kind} delete")));
     match kind {
-        ObjectKind::Cluster => (None, None),
+        ObjectKind::Cluster | ObjectKind::Site => (None, None),
         ObjectKind::Server => (show, Some("server delete --force --no-uninstall".to_owned())),
         ObjectKind::Container => (Some("show".to_owned()), Some("rm".to_owned())),
         ObjectKind::App => (Some("apps got".to_owned()), Some("apps delete".to_owned())),
@@ -157,7 +165,7 @@ fn check_kind(lab: &Lab, kind: ObjectKind) {
     }
     ok(lab, &format!("{delete} {name}"));
     lab.fails(&["object", "show", kind.as_str(), &name], 3);
-    eventually(TIMEOUT, "its containers are gone", || lab.containers().is_empty());
+    eventually(TIMEOUT, "its containers are gone", || kind == Kind::Autoscaler.into() || lab.containers().is_empty());
     let again = create(lab, kind);
     assert!(again == name || kind == ObjectKind::Token, "only a token's name is random");
     assert!(list(lab, kind, "team").is_empty(), "the new object has the labels of the old one");

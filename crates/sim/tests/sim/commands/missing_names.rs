@@ -37,6 +37,7 @@ const MISSING: &str = "
     db show nope; db delete nope; db shell nope; db grant nope u d; db revoke nope u; db password nope u
     db allow nope 10.0.0.0/8; db backup nope; db restore --file FILE nope; db drop nope d; db stop nope; db start nope
     db replica nope s2; db promote nope; db upgrade --image tiny nope; db add mysql nope u d
+    rebalance nope; drill nope
     endpoint show nope; endpoint delete nope
     lb show nope; lb set nope mode source; lb backends add nope c:80; lb backends delete nope c:80; lb delete nope
     lb list -f server=nope; lb add haproxy nope
@@ -51,6 +52,7 @@ const MISSING: &str = "
     secret delete nope
     share add sh nope /a; share mount nope s1; share unmount nope s1; share show nope; share delete nope
     vip show nope; vip delete nope; vip add s1 nope 10.200.0.98
+    fleet set nope --max 1; fleet show nope; fleet delete nope
     webhook set nope --event job; webhook show nope; webhook test nope; webhook delete nope
     webserver show nope; webserver delete nope; webserver add nope
     ip set nope 10.0.1.98; ip set c 10.0.1.98 --network nope

@@ -15,6 +15,7 @@ mod missing_names;
 mod networks;
 mod objects;
 mod projected_files;
+mod scaling;
 mod servers;
 mod services;
 mod stacks;

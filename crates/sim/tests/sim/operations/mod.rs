@@ -5,6 +5,7 @@ mod fixtures;
 pub mod kill_points;
 mod launch;
 mod prune;
+mod rebalance;
 mod rollout;
 mod stack_apply;
 mod transfer;

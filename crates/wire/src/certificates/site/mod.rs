@@ -22,12 +22,15 @@ use std::time::Duration;
 /// The validity of a self-signed certificate. It is Apple's limit for certificates that no public CA has signed.
 const SELF_SIGNED_VALIDITY: Duration = Duration::from_secs(825 * 86_400);
 
-/// Creates a self-signed certificate for this host name, and returns it with its key, both in PEM.
+/// Creates a self-signed certificate for this host name or IP address, and returns it with its key, both in PEM.
 pub fn self_signed(host: &str) -> Result<(String, String)> {
     let failed = |error: rcgen::Error| Error::failed(format!("cannot make a certificate for {host}: {error}"));
     let key = KeyPair::generate().map_err(failed)?;
     let mut params = params(host, &ValidityPeriod::from_now(SELF_SIGNED_VALIDITY));
-    params.subject_alt_names = vec![SanType::DnsName(host.try_into().map_err(failed)?)];
+    params.subject_alt_names = vec![match host.parse() {
+        Ok(address) => SanType::IpAddress(address),
+        Err(_) => SanType::DnsName(host.try_into().map_err(failed)?),
+    }];
     let certificate = params.self_signed(&key).map_err(failed)?;
     Ok((certificate.pem(), key.serialize_pem()))
 }

@@ -105,7 +105,6 @@ const HINTS: &[(&str, &str)] = &[
     ("set resources", "to change the limits of a job: roost job upgrade <job> --memory 512M"),
     ("edit|patch|replace", UPGRADE_JOB),
     ("scale --replicas", SCALE_JOB),
-    ("autoscale", SCALE_JOB),
     (concat!("logs ", workload!()), LOGS),
     ("logs pod", LOGS),
     ("expose|port-forward", PUBLISH),

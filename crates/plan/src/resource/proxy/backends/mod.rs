@@ -1,6 +1,7 @@
 //! Resolves the backends of load balancers and web servers to addresses. The proxies are given addresses instead of names, so
 //! that they can keep connections open and need not wait for a DNS cache to expire.
 
+pub(crate) mod autoscaled;
 pub(crate) mod missing;
 
 use crate::{
@@ -34,9 +35,28 @@ pub struct Member {
     pub weight: u8,
     /// Whether the target is a fixed container address in the cluster at which no healthy container is running at the moment.
     pub vacant: bool,
+    pub role: Role,
+    /// The job whose requests are counted at this member, if its autoscaling rule needs that.
+    pub counted_for: Option<Name>,
+}
+
+/// What a member of a backend stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// The backend itself, or one of its instances.
+    Direct,
+    /// The holder of a job that has no ready instance. It is never checked, because a connection to it wakes the job.
+    Holder,
+    /// A job's holder, for use when all other members have failed.
+    Backup,
 }
 
 impl Member {
+    /// Creates a direct member without a label.
+    pub const fn new(target: String, weight: u8) -> Self {
+        Self { target, label: None, weight, vacant: false, role: Role::Direct, counted_for: None }
+    }
+
     /// Returns the member's socket address, or `None` if the member is a host name.
     pub fn address(&self) -> Option<SocketAddrV4> {
         self.target.parse().ok()
@@ -50,7 +70,8 @@ impl Member {
     /// Returns this backend's server name in the HAProxy configuration. The name includes the address, so it changes when the
     /// address does.
     pub fn name(&self) -> String {
-        self.label.as_ref().map_or_else(|| self.target.clone(), |label| format!("{label}:{}", self.target))
+        let label = if self.role == Role::Backup { Some("backup") } else { self.label.as_ref().map(Name::as_str) };
+        label.map_or_else(|| self.target.clone(), |label| format!("{label}:{}", self.target))
     }
 }
 
@@ -61,11 +82,19 @@ pub struct Resolver<'a> {
     offerings: OnceCell<Vec<Offering<'a>>>,
     workloads: OnceCell<BTreeMap<&'a str, Workload<'a>>>,
     healthy: OnceCell<BTreeSet<Ipv4Addr>>,
+    holders: OnceCell<autoscaled::HolderAddresses<'a>>,
 }
 
 impl<'a> Resolver<'a> {
     pub const fn new(state: &'a ClusterState) -> Self {
-        Self { state, view: OnceCell::new(), offerings: OnceCell::new(), workloads: OnceCell::new(), healthy: OnceCell::new() }
+        Self {
+            state,
+            view: OnceCell::new(),
+            offerings: OnceCell::new(),
+            workloads: OnceCell::new(),
+            healthy: OnceCell::new(),
+            holders: OnceCell::new(),
+        }
     }
 
     pub const fn cluster_state(&self) -> &'a ClusterState {
@@ -84,7 +113,8 @@ impl<'a> Resolver<'a> {
 
     /// Resolves one backend to its addresses.
     pub fn members(&self, backend: &Backend) -> Vec<Member> {
-        let member = |target: String, vacant| Member { target, label: backend.label.clone(), weight: backend.weight, vacant };
+        let member =
+            |target: String, vacant| Member { label: backend.label.clone(), vacant, ..Member::new(target, backend.weight) };
         let found = match &backend.place {
             BackendTarget::Address(at) => return vec![member(at.to_string(), self.is_vacant(*at.ip()))],
             BackendTarget::Service(name, port) => self.resolve_service(name, *port),
@@ -164,7 +194,8 @@ pub fn all(state: &ClusterState) -> impl Iterator<Item = Backend> {
     proxy_records(state).flat_map(record_backends)
 }
 
-fn proxy_records(state: &ClusterState) -> impl Iterator<Item = &Record> {
+/// Returns every load balancer and web server.
+pub(crate) fn proxy_records(state: &ClusterState) -> impl Iterator<Item = &Record> {
     state.records.of_kind(Kind::Lb).chain(state.records.of_kind(Kind::Webserver)).map(AsRef::as_ref)
 }
 
@@ -189,10 +220,14 @@ pub fn proxy_for_container<'a>(state: &'a ClusterState, container: &Name) -> Opt
 
 /// Returns the names of the discovery services that any backend refers to.
 pub fn backend_services(state: &ClusterState) -> BTreeSet<Name> {
-    let service = |backend: Backend| match backend.place {
-        BackendTarget::Service(name, _) => Some(name),
-        BackendTarget::Host(host, _) => service_name(&host),
+    all(state).filter_map(|backend| backend_service(&backend)).collect()
+}
+
+/// Returns the discovery service that a backend refers to.
+pub(crate) fn backend_service(backend: &Backend) -> Option<Name> {
+    match &backend.place {
+        BackendTarget::Service(name, _) => Some(name.clone()),
+        BackendTarget::Host(host, _) => service_name(host),
         BackendTarget::Address(_) | BackendTarget::Job(..) => None,
-    };
-    all(state).filter_map(service).collect()
+    }
 }

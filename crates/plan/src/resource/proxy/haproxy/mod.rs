@@ -3,7 +3,7 @@
 
 mod http;
 
-use super::backends::Member;
+use super::backends::{Member, Role};
 use crate::resource::config_dir::{ConfigDir, Https, ca_file, https_port_suffix};
 use api::resource::{Lb, frontend::backend::Scheme, lb::Traffic};
 
@@ -113,18 +113,21 @@ fn backend(spec: &Lb, pool: &[Member]) -> String {
     // backends, the control script compares only the weights.
     let proxy = if spec.proxy_protocol { " send-proxy-v2 check-send-proxy" } else { "" };
     lines.push(format!("# {HEALTH_CHECK_OPTIONS}{proxy}{}", transport(spec, None)));
-    lines.extend(pool.iter().map(|member| {
-        // HAProxy's runtime API cannot add a server whose name has to be resolved.
-        let how = if member.address().is_some() { "# dynamic" } else { "resolvers dns resolve-prefer ipv4 init-addr none" };
-        let transport = transport(spec, member.dns_name());
-        format!(
-            "server {} {} weight {} {HEALTH_CHECK_OPTIONS}{proxy}{transport} {how}",
-            member.name(),
-            member.target,
-            member.weight
-        )
-    }));
+    lines.extend(pool.iter().map(|member| server(spec, member, proxy)));
     section("backend servers", lines)
+}
+
+/// Generates a `server` line. `proxy` has the options for the PROXY protocol.
+fn server(spec: &Lb, member: &Member, proxy: &str) -> String {
+    let check = if member.role == Role::Direct { format!(" {HEALTH_CHECK_OPTIONS}") } else { String::new() };
+    let how = match member.address() {
+        _ if member.role == Role::Backup => "backup non-stick",
+        Some(_) => "# dynamic",
+        // HAProxy's runtime API cannot add a server whose name has to be resolved.
+        None => "resolvers dns resolve-prefer ipv4 init-addr none",
+    };
+    let transport = transport(spec, member.dns_name());
+    format!("server {} {} weight {}{check}{proxy}{transport} {how}", member.name(), member.target, member.weight)
 }
 
 #[cfg(test)]
@@ -136,12 +139,7 @@ mod tests {
         let spec = serde_json::json!({"port": 80, "mode": "source", "check": "/up", "proxy_protocol": true, "resolvers": ["192.0.2.1"],
             "log": true, "publish": [{"host": 8443, "container": 443}], "tls": {"certificate": "c", "key": {}}});
         let spec: Lb = serde_json::from_value(spec).unwrap();
-        let pool = ["10.0.4.20:9000", "example.org:80"].map(|at| Member {
-            target: at.to_owned(),
-            label: None,
-            weight: 2,
-            vacant: false,
-        });
+        let pool = ["10.0.4.20:9000", "example.org:80"].map(|at| Member::new(at.to_owned(), 2));
         let https = Https { tls: spec.tls.as_ref(), thumbprint: Some("thumb") };
         insta::assert_snapshot!([resolvers(&spec), frontend(&spec, https), backend(&spec, &pool)].concat());
     }

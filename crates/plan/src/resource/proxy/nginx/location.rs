@@ -9,6 +9,9 @@ use super::{
 };
 use api::resource::{frontend::proxy::HttpOptions, webserver::target_path};
 
+/// The directive that logs each request.
+pub const ACCESS_LOG: &str = "access_log /dev/stdout combined buffer=64k flush=1s;\n";
+
 /// A rewrite of the request path that replaces `prefix` with `base`. Neither ends with a slash, and either may be empty.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rewrite<'a> {
@@ -60,8 +63,8 @@ fn escaped(path: &str) -> String {
 }
 
 /// Generates all `location` blocks of a host. `inherited` is the set of trusted proxies that the header directives in the
-/// enclosing `http` block assume.
-pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies) -> String {
+/// enclosing `http` block assume, and `log` says whether that block logs requests.
+pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies, log: bool) -> String {
     let mut text = String::new();
     if host.routes.iter().all(|(path, _)| !path.is_empty()) {
         text += &block("location /", "return 404;\n");
@@ -79,7 +82,10 @@ pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies) 
                     && options.request_headers.is_empty()
                     && prefix.is_none();
                 let own = (!is_inherited).then(|| headers::request(upstream.module(), trust, &options.request_headers, prefix));
-                own.unwrap_or_default() + &pass(&upstream, rewrite, trust)
+                // A block with an `access_log` of its own inherits none.
+                let counters = upstream.counters();
+                let log = if log && !counters.is_empty() { ACCESS_LOG } else { "" };
+                own.unwrap_or_default() + log + &counters + &pass(&upstream, rewrite, trust)
             }
         };
         let body = settings(&options) + &answer;

@@ -97,8 +97,11 @@ impl Nginx<'_> {
 
     /// Generates the part of the `http` block that depends on the settings, as opposed to the fixed `common.conf`.
     pub fn sites(&self) -> String {
-        let mut text =
-            if self.log { "access_log /dev/stdout combined buffer=64k flush=1s;\n" } else { "access_log off;\n" }.to_owned();
+        let mut text = if self.log { location::ACCESS_LOG } else { "access_log off;\n" }.to_owned();
+        let mut members = self.hosts.iter().flat_map(Host::pools).flat_map(|(_, pool)| &pool.members);
+        if members.any(|member| member.counted_for.is_some()) {
+            text += upstream::COUNTER_FORMAT;
+        }
         text += &match self.resolvers.iter().map(|resolver| format!("{resolver} ")).collect::<String>().as_str() {
             "" => "include /dev/shm/resolver.conf;\n".to_owned(),
             resolvers => format!("resolver {resolvers}ipv6=off;\n"),
@@ -113,13 +116,24 @@ impl Nginx<'_> {
         text += &self.shared_directives(&trust);
         if !self.any_name {
             text += &format!("\nserver {{\n    listen {} default_server;\n    return 404;\n}}\n", self.port);
-            text += &reject_https(&format!("{LISTEN_HTTPS} default_server"));
+            text += &self.default_https();
         }
         text += &self.upstreams();
         let wildcards: Vec<_> =
             self.hosts.iter().filter(|host| host.name.starts_with("*.") && host.https.tls.is_some()).collect();
         text.extend(self.hosts.iter().map(|host| self.servers(host, &trust, &wildcards)));
         text
+    }
+
+    /// Generates the `server` block for TLS clients that send no known host name. A client that connects to an IP address sends
+    /// none, so it gets the certificate of the first such site. Its `Host` header then selects the site.
+    fn default_https(&self) -> String {
+        let listen = format!("{LISTEN_HTTPS} default_server");
+        let Some(host) = self.hosts.iter().find(|host| host.name.parse::<Ipv4Addr>().is_ok() && host.https.tls.is_some()) else {
+            return reject_https(&listen);
+        };
+        let body = format!("{listen};\nssl_certificate {0}.crt;\nssl_certificate_key {0}.crt.key;\nreturn 404;\n", host.file());
+        format!("\n{}", block("server", &body))
     }
 
     /// Generates the variables and header directives that all hosts share.
@@ -169,7 +183,7 @@ impl Nginx<'_> {
             format!("{LISTEN_HTTPS};\nssl_certificate {0}.crt;\nssl_certificate_key {0}.crt.key;\n", owner.file())
         };
         let (plain, limits) = (format!("listen {}{};\n", self.port, if self.plain_http2 { " http2" } else { "" }), host.limits());
-        let body = limits + &location::all(host, trust, inherited);
+        let body = limits + &location::all(host, trust, inherited, self.log);
         if host.https.tls.is_some() {
             let redirect = trust.https_redirect(&self.https_port);
             if trust.is_empty() {

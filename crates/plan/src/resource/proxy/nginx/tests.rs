@@ -46,7 +46,7 @@ fn every_host_below_a_wildcard_with_a_certificate_has_its_own_https_server() {
 
 #[test]
 fn connections_are_shared_only_between_routes_that_verify_alike() {
-    let member = Member { target: "10.0.0.1:443".to_owned(), label: None, weight: 1, vacant: false };
+    let member = Member::new("10.0.0.1:443".to_owned(), 1);
     let pass = |scheme, options: &HttpOptions| {
         let pool = Pool { members: vec![member.clone()], scheme, path: None };
         Upstream::new(&pool, options, "a.example").pass("").rsplit("://").next().map(str::to_owned)

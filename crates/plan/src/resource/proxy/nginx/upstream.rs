@@ -5,9 +5,19 @@ use super::{
     Pool, block, fingerprint,
     headers::{self, Module},
 };
-use crate::resource::{config_dir::ca_file, proxy::backends::Member};
-use api::resource::frontend::proxy::{HttpOptions, IDLE_TIMEOUT_MAX};
+use crate::resource::{
+    config_dir::ca_file,
+    proxy::backends::{Member, Role},
+};
+use api::{
+    Name,
+    network::request_counters::nginx_counter_file,
+    resource::frontend::proxy::{HttpOptions, IDLE_TIMEOUT_MAX},
+};
+use std::collections::BTreeSet;
 
+/// The log format of a job's request counter. Each request is an empty line, so the log's length is the number of requests.
+pub const COUNTER_FORMAT: &str = "log_format counter '';\n";
 /// The maximum number of intermediate certificates in a backend's chain. Nginx's default is one.
 const CHAIN_DEPTH_MAX: u8 = 10;
 
@@ -44,37 +54,78 @@ impl<'a> Upstream<'a> {
 
     /// Generates the `upstream` block and the `server` blocks of its relays. Identical blocks get identical names.
     pub fn blocks(&self, mode: Option<&str>) -> Vec<String> {
+        // The method `ip_hash` allows no backup servers.
+        let members = self.members(mode != Some("ip_hash"));
         let mode = mode.map(|mode| format!("{mode};\n")).unwrap_or_default();
         // The keep-alive timeout is shorter than the 5 s of Apache and Node, so that no backend closes a connection while a
         // request is in flight.
-        let own = block(
-            &format!("upstream {}", self.name()),
-            &format!("{mode}{}keepalive 128;\nkeepalive_timeout 4s;\n", self.members()),
-        );
+        let own = block(&format!("upstream {}", self.name()), &format!("{mode}{members}keepalive 128;\nkeepalive_timeout 4s;\n"));
         let relays = self.pool.members.iter().filter_map(|member| self.relay(member)).map(|body| {
             let http2 = if self.pool.scheme.is_grpc() { " http2" } else { "" };
             block("server", &format!("listen {}{http2};\n{body}", socket(&body)))
         });
-        relays.chain([own]).collect()
+        relays.chain([own]).chain(self.counted_jobs().into_iter().filter_map(|job| self.counter_condition(job).1)).collect()
+    }
+
+    /// Generates the directives that count the requests which the pool passes to jobs with an autoscaling rule. A request that
+    /// Nginx answers itself is not counted.
+    pub fn counters(&self) -> String {
+        let line = |job: &Name| {
+            format!("access_log {} counter buffer=4k flush=50ms if={};\n", nginx_counter_file(job), self.counter_condition(job).0)
+        };
+        self.counted_jobs().into_iter().map(line).collect()
+    }
+
+    fn counted_jobs(&self) -> BTreeSet<&'a Name> {
+        self.pool.members.iter().filter_map(|member| member.counted_for.as_ref()).collect()
+    }
+
+    /// Returns a variable that is not empty if a request went to this job. If the pool has other members too, the variable comes
+    /// with the `map` block that defines it from the last address that was tried.
+    fn counter_condition(&self, job: &Name) -> (String, Option<String>) {
+        let is_own = |member: &&Member| member.counted_for.as_ref() == Some(job);
+        if self.pool.members.iter().all(|member| is_own(&member)) {
+            return ("$upstream_addr".to_owned(), None);
+        }
+        let pattern = |member: &Member| format!("\"~(?:^| ){}$\" 1;\n", self.address(member).replace('.', "[.]"));
+        let patterns: BTreeSet<String> = self.pool.members.iter().filter(is_own).map(pattern).collect();
+        let body: String = patterns.into_iter().collect();
+        let variable = format!("$counted_{:016x}", fingerprint(body.as_bytes()));
+        let map = block(&format!("map $upstream_addr {variable}"), &body);
+        (variable, Some(map))
     }
 
     /// Returns the upstream's name. Routes with the same upstream name share open connections, so the name depends on the
     /// protocol and on the TLS verification settings.
     fn name(&self) -> String {
-        let identity = format!("{}{}{}", self.pool.scheme.as_str(), self.tls(None), self.members());
+        let identity = format!("{}{}{}", self.pool.scheme.as_str(), self.tls(None), self.members(true));
         format!("pool{:016x}", fingerprint(identity.as_bytes()))
     }
 
     /// Generates the `server` lines of the upstream. A backend address without a healthy container is marked as down. If no
     /// address has one, none is marked, because trying them costs nothing.
-    fn members(&self) -> String {
-        let any = self.pool.members.iter().any(|member| !member.vacant);
+    ///
+    /// A holder that is an ordinary member is no backup as well, or a request that it has refused would wait there again.
+    fn members(&self, with_backups: bool) -> String {
+        let all = &self.pool.members;
+        let any = all.iter().any(|member| !member.vacant);
+        let is_ordinary = |backup: &Member| all.iter().any(|other| other.role == Role::Holder && other.target == backup.target);
         let line = |member: &Member| {
-            let at = self.relay(member).map_or_else(|| member.target.clone(), |body| socket(&body));
-            let down = if member.vacant && any { " down" } else { "" };
-            format!("server {at} weight={} max_fails=3 fail_timeout=3s{down};\n", member.weight)
+            let options = match member.role {
+                Role::Direct if member.vacant && any => "max_fails=3 fail_timeout=3s down",
+                Role::Direct => "max_fails=3 fail_timeout=3s",
+                Role::Holder => "max_fails=0",
+                Role::Backup if with_backups && !is_ordinary(member) => "max_fails=0 backup",
+                Role::Backup => return None,
+            };
+            Some(format!("server {} weight={} {options};\n", self.address(member), member.weight))
         };
-        self.pool.members.iter().map(line).collect()
+        all.iter().filter_map(line).collect()
+    }
+
+    /// Returns the address at which the upstream reaches a member: its own, or that of its relay.
+    fn address(&self, member: &Member) -> String {
+        self.relay(member).map_or_else(|| member.target.clone(), |body| socket(&body))
     }
 
     fn tls(&self, dns_name: Option<&str>) -> String {

@@ -298,6 +298,10 @@ backups:
   all: {subject: volume/data, to: /backups, paused: true}
 webhooks:
   ops: {url: 'http://127.0.0.1:9/***', events: [server=none]}
+autoscalers:
+  web: {min: 2, max: 4, cpu: 50%, down_after: 10m}
+fleets:
+  reserve: {provider: spare, max: 1, machines: [192.0.2.50]}
 ";
 
 /// Applies a file to an empty cluster, with the secret values that an export lacks, and returns the cluster's export.

@@ -1,5 +1,8 @@
 //! The information that a client needs to install Roost on a new server.
 
+pub mod cloud_init;
+pub mod software;
+
 use crate::{Bytes, Timestamp, resource::NetworkType};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

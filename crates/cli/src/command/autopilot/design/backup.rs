@@ -1,0 +1,95 @@
+//! The application's backups: one for the main job with its volumes, and one for each database and each other volume.
+
+use super::{
+    choices::{Choices, NONE},
+    cluster::ClusterFacts,
+    data,
+    draft::{Draft, label},
+    facts::Facts,
+};
+use api::{
+    Name, Result,
+    backup::{Location, Subject},
+    object::ObjectKind,
+    resource::{Backup, Kind, Secret},
+    stack::{StackObject, generated::GENERATE},
+};
+use serde::Deserialize as _;
+use serde_json::json;
+use std::collections::BTreeSet;
+
+/// The start of the default repository, on the server that has the data. A repository is created only in a directory that exists.
+const DEFAULT_PREFIX: &str = "/var/lib/roost-backup-";
+/// The annotation that tells Autopilot's backups from those that a Compose file declares.
+const MARK: &str = "autopilot/backup";
+
+fn earlier(cluster: &ClusterFacts) -> impl Iterator<Item = (&StackObject, Backup)> {
+    let own = cluster.owned(Kind::Backup).filter(|object| object.annotations.contains_key(MARK));
+    own.filter_map(|object| Some((object, Backup::deserialize(&object.spec).ok()?)))
+}
+
+/// Returns the repository of an application's backups: the one that the flags name, or that of earlier runs, or the default.
+pub fn repository(name: &Name, choices: &Choices, cluster: &ClusterFacts) -> String {
+    let known = choices.backup_to.clone().filter(|to| to != NONE).or_else(|| Some(earlier(cluster).next()?.1.to));
+    known.unwrap_or_else(|| format!("{DEFAULT_PREFIX}{name}"))
+}
+
+/// Returns what has to be saved, apart from what the source's own backups save.
+fn subjects(draft: &Draft) -> Result<Vec<Subject>> {
+    let of_main: BTreeSet<&str> = draft.main.definition.template.volumes().collect();
+    let others = draft.others.iter().filter(|job| job.is_service()).flat_map(|job| job.definition.template.volumes());
+    let is_own = |name: &&str| !of_main.contains(name) && draft.all(ObjectKind::Volume).any(|volume| volume.name == *name);
+    let volumes = others.filter(is_own).collect::<BTreeSet<_>>().into_iter().map(|name| Ok(Subject::Volume(name.to_owned())));
+    let databases = draft.all(Kind::Db).map(|db| Name::parse("db", &db.name).map(Subject::Db));
+    let mut all =
+        [Ok(Subject::Job(draft.main.name.clone()))].into_iter().chain(databases).chain(volumes).collect::<Result<Vec<_>>>()?;
+    all.retain(|subject| draft.all(Kind::Backup).all(|declared| declared.spec["subject"] != json!(subject)));
+    Ok(all)
+}
+
+/// Adds the backups, and returns the names of those that have not run yet.
+pub fn add(draft: &mut Draft, facts: &Facts) -> Result<Vec<Name>> {
+    if facts.choices.backup_to.as_deref() == Some(NONE) {
+        draft.explain("backup", "none, because --backup-to says so");
+        return Ok(Vec::new());
+    }
+    let to = repository(&facts.name, &facts.choices, &facts.cluster);
+    data::place_volumes(draft, facts, &Location::parse(&to)?);
+    // A proof starts its copy without a network, where a program that needs another part cannot become healthy.
+    let is_alone = draft.others.is_empty() && draft.all(Kind::Db).next().is_none();
+    let (all, mut fresh) = (subjects(draft)?, Vec::new());
+    for subject in &all {
+        let mut name = label(subject.name())?;
+        if draft.all(Kind::Backup).any(|other| other.name == name.as_str()) {
+            name = label(&subject.to_string())?;
+        }
+        let before = earlier(&facts.cluster).find(|(object, _)| object.name == name.as_str());
+        let (mut annotations, mut spec) = match before {
+            Some((object, spec)) => (object.annotations.clone(), spec),
+            None => ([(MARK.to_owned(), "yes".to_owned())].into(), Backup::new(subject.clone(), String::new())),
+        };
+        let is_new = spec.to.is_empty();
+        if spec.to != to || spec.subject != *subject {
+            (spec.subject, spec.to, spec.credentials, spec.known_hosts) = (subject.clone(), to.clone(), None, None);
+            fresh.extend((!spec.paused).then(|| name.clone()));
+        }
+        facts.keys.apply(&mut spec);
+        if is_new && spec.passphrase == Secret::default() {
+            annotations.insert(GENERATE.to_owned(), "passphrase".to_owned());
+        }
+        if !is_alone && !matches!(subject, Subject::Db(_)) {
+            spec.hooks.check.get_or_insert_with(|| NONE.to_owned());
+        }
+        draft.put(StackObject { annotations, ..StackObject::new(Kind::Backup, name.as_str(), json!(spec)) });
+    }
+    let saved: Vec<String> = all.iter().map(ToString::to_string).collect();
+    if saved.is_empty() {
+        draft.explain("backup", "those of the Compose file");
+        return Ok(fresh);
+    }
+    draft.explain("backup", format!("{} to {to}, with a test restore after each run", saved.join(", ")));
+    if to.starts_with(DEFAULT_PREFIX) {
+        draft.explain("backup", "that directory is lost with its server; --backup-to names a safer place");
+    }
+    Ok(fresh)
+}

@@ -1,0 +1,194 @@
+//! Collects the facts about an application from this machine and the cluster, and builds or pulls its images.
+
+use super::{
+    args::AutopilotArgs,
+    design::{self, Certificate, Choices, ClusterFacts, Facts, Image, Input},
+    dockerfile,
+    source::{self, Known, Source},
+};
+use crate::{
+    client::registry_credentials,
+    command::{
+        apps::local_catalogue::{self, LocalCatalogue},
+        compose::{self, Loaded},
+        get::install_progress,
+        image,
+    },
+    input,
+    output::message,
+    pod_flags::parse_variables,
+    stack_client,
+};
+use api::{
+    Error, Kind, Name, Result,
+    cluster::{
+        app::{AppImageRequest, Origin},
+        server::Liveness,
+    },
+    image::{ImageRecord, normalise},
+    path,
+    stack::{self, StackObject},
+    view::ServerView,
+};
+use catalogue::Part;
+use std::collections::BTreeMap;
+use wire::client::Client;
+
+/// Everything that a run knows before it decides.
+pub struct Gathered {
+    pub facts: Facts,
+    /// The images that a run without builds assumes.
+    pub building: Vec<String>,
+    /// Whether an image was not pulled again although its tag may have moved.
+    pub may_be_stale: bool,
+    /// The Compose project, if the source is one.
+    pub project: Option<Loaded>,
+}
+
+struct Gatherer<'a> {
+    client: &'a Client,
+    args: &'a AutopilotArgs,
+    /// Whether images may be built and pulled.
+    may_fetch: bool,
+    images: Vec<ImageRecord>,
+    building: Vec<String>,
+}
+
+/// Collects the facts. Without `may_fetch`, no image is built or pulled.
+pub async fn gather(client: &Client, args: &AutopilotArgs, may_fetch: bool) -> Result<Gathered> {
+    let mut own = Gatherer { client, args, may_fetch, images: client.get(path::IMAGES).await?, building: Vec::new() };
+    let store = local_catalogue::load_with_files()?;
+    let known = Known { is_app: store.catalogue.get(&args.source).is_some(), is_image: own.find(&args.source).is_some() };
+    let (source, mut project) = (source::identify(&args.source, args.kind, known)?, None);
+    let (origin, name) = match &source {
+        Source::Image(image) => (format!("image {}", source::repository(image)), source::repository(image).to_owned()),
+        Source::App(id) => (format!("app {}", store.catalogue.find(id)?.id), id.clone()),
+        Source::Dockerfile(file) => ("Dockerfile".to_owned(), source::context_of(file)?.display().to_string()),
+        Source::Compose(files) => {
+            let loaded = project.insert(compose::load_stack(files, args.name.as_ref())?);
+            (design::COMPOSE_ORIGIN.to_owned(), loaded.name().to_string())
+        }
+    };
+    if args.from.is_some() && !matches!(source, Source::App(_)) {
+        return Err(Error::usage(format!("--from applies to the apps of the store, and {} is none", args.source)));
+    }
+    let name = source::name_of(args.name.as_ref(), &name)?;
+    let cluster = cluster_facts(client, &name).await?;
+    cluster.check_origin(&name, &origin, args.name.is_some())?;
+    let mut choices = Choices { variables: parse_variables(&args.env, &args.env_file)?, ..args.choices.clone() };
+    choices.recall(&cluster, args.reset, &args.env_rm)?;
+    let certificate = certificate(args)?;
+    let keys = args.keys.read(&design::repository(&name, &choices, &cluster))?;
+    let input = match (&source, &project) {
+        (Source::Image(image), _) => Input::Image { image: own.image(image, cluster.main_job().is_some()).await?, files: None },
+        (Source::Dockerfile(file), _) => own.folder(&name, file).await?,
+        (Source::App(id), _) => own.app(&store, design::parts(&store.catalogue, id, &name, &choices)?, &cluster).await?,
+        (Source::Compose(_), loaded) => {
+            own.project(loaded.as_ref().ok_or_else(|| Error::failed("no project"))?, &choices).await?
+        }
+    };
+    let is_pulled = matches!(&source, Source::Image(image) if own.find(image).is_some_and(|record| record.pulled.is_some()));
+    let facts = Facts { name, origin, input, choices, certificate, keys, cluster };
+    Ok(Gathered { facts, building: own.building, may_be_stale: is_pulled && !may_fetch, project })
+}
+
+fn certificate(args: &AutopilotArgs) -> Result<Certificate> {
+    let own = args.https.certificate.is_some().then(|| args.https.tls(None)).transpose()?.flatten();
+    let acme = args.https.acme()?.map(|acme| api::resource::Acme { attempt: 0, ..acme });
+    Ok(Certificate { self_signed: args.https.self_signed, tls: own, acme })
+}
+
+async fn cluster_facts(client: &Client, name: &Name) -> Result<ClusterFacts> {
+    let own: Vec<StackObject> = match client.get(&format!("{}/export", stack_client::path_of(name))).await {
+        Err(error) if error.kind == Kind::NotFound => Vec::new(),
+        found => found?,
+    };
+    let all: Vec<StackObject> = client.get(stack::EXPORT_PATH).await?;
+    let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
+    let usable = servers.into_iter().filter(|server| server.liveness == Liveness::Alive && !server.spec.draining);
+    // The oldest server is the least likely to be removed again.
+    let server = usable.min_by_key(|server| server.spec.joined).ok_or_else(|| Error::not_placed("no server is available"))?;
+    Ok(ClusterFacts { own, all, data_server: server.spec.name })
+}
+
+impl Gatherer<'_> {
+    fn find(&self, name: &str) -> Option<&ImageRecord> {
+        self.images.iter().find(|record| normalise(name).is_ok_and(|full| record.name == full))
+    }
+
+    async fn fetch_record(&self, name: &str) -> Result<ImageRecord> {
+        self.client.get(&format!("{}/{}", path::IMAGES, path::segment(name))).await
+    }
+
+    /// Returns an image, which is pulled if the cluster lacks it. With `refresh`, one that came from a registry is pulled again.
+    async fn image(&self, name: &str, refresh: bool) -> Result<Image> {
+        let config = match self.fetch_record(name).await {
+            Ok(record) if self.may_fetch && refresh && record.pulled.is_some() && !name.contains('@') => {
+                if let Err(error) = image::pull(self.client, &image::pull_request(name)).await {
+                    message::note(&format!("warning: using the cluster's copy of {name}: {}", error.message));
+                }
+                Some(self.fetch_record(name).await?.config)
+            }
+            Ok(record) => Some(record.config),
+            Err(error) if error.kind != Kind::NotFound => return Err(error),
+            Err(_) if !self.may_fetch => None,
+            Err(missing) => {
+                image::fetch_missing(self.client, name, None, missing).await?;
+                Some(self.fetch_record(name).await?.config)
+            }
+        };
+        Ok(Image { name: name.to_owned(), config })
+    }
+
+    async fn folder(&mut self, name: &Name, file: &std::path::Path) -> Result<Input> {
+        let context = source::context_of(file)?;
+        let found = design::DEPENDENCY_FILES.into_iter().filter(|name| context.join(name).is_file());
+        // A file that cannot be read gives no hint, which is no reason to refuse the application.
+        let files = found.filter_map(|name| Some((name.to_owned(), input::text(context.join(name)).ok()?))).collect();
+        let image = if self.may_fetch {
+            dockerfile::build(self.client, name, file, &context).await?
+        } else {
+            dockerfile::predict(name, file, &self.images)?
+        };
+        self.building.extend((!self.may_fetch).then(|| image.name.clone()));
+        Ok(Input::Image { image, files: Some(files) })
+    }
+
+    async fn app(&mut self, store: &LocalCatalogue, mut parts: Vec<Part>, cluster: &ClusterFacts) -> Result<Input> {
+        let (mut images, count) = (BTreeMap::new(), parts.len());
+        for (index, part) in parts.iter_mut().enumerate().filter(|(_, part)| design::managed_engine(part).is_none()) {
+            let asked = self.args.from.is_some() && (part.app.packages.is_some() || index + 1 == count);
+            // The two images of an app may keep their data in different forms, so the first run decides.
+            let from = match (cluster.image_of(&part.container).map(|image| image.starts_with("app/")), asked) {
+                (Some(false), true) => {
+                    return Err(Error::conflict(format!("{} runs its makers' image: leave --from out", part.container)));
+                }
+                (Some(true), _) | (None, true) => Some(Origin::Packages),
+                (Some(false), false) => Some(Origin::Image),
+                (None, false) => None,
+            };
+            part.packages = from == Some(Origin::Packages);
+            if part.packages && part.app.packages.is_none() {
+                return Err(catalogue::no_packages_error(&part.app));
+            }
+            if self.may_fetch {
+                let (app, login) = (part.app.id.clone(), registry_credentials::login_for_image(&part.app.image));
+                let request = AppImageRequest { app, files: store.files.clone(), from, release: None, login };
+                part.packages = install_progress::ensure_app_image(self.client, &request).await?.starts_with("app/");
+            }
+            let image = self.image(&part.image(), false).await?;
+            self.building.extend((part.packages && image.config.is_none()).then(|| image.name.clone()));
+            images.insert(part.container.clone(), image);
+        }
+        Ok(Input::App { parts, images })
+    }
+
+    async fn project(&mut self, loaded: &Loaded, choices: &Choices) -> Result<Input> {
+        let main = design::main_service(&loaded.project, &loaded.translation, choices)?;
+        self.building = compose::rebuild_images(self.client, loaded, !self.may_fetch).await?;
+        let image = self.image(&::compose::translate::image_of(&loaded.project, &main.name), false).await?;
+        let mut translation = Box::new(loaded.translation.clone());
+        translation.resources.iter_mut().for_each(compose::set_default_image);
+        Ok(Input::Compose { translation, main, image })
+    }
+}

@@ -1,0 +1,150 @@
+//! `roost autopilot`: deploys, scales and upgrades a whole application as one stack.
+//!
+//! `gather` collects the facts, `design` turns them into the stack's objects without any I/O, and this module shows and applies them.
+
+mod args;
+mod design;
+mod dockerfile;
+mod gather;
+mod source;
+
+pub use args::AutopilotArgs;
+
+use super::{backup, certificates, compose};
+use crate::{
+    output::{self, message},
+    resource,
+    stack_client::{self, Options},
+    terminal,
+};
+use api::{
+    Error, Kind as ErrorKind, Name, Result,
+    error::printable,
+    object::ObjectKind,
+    resource::{Kind, Spec},
+    stack::{Action, StackPlan, StackRequest, generated::GENERATE},
+};
+use design::Design;
+use gather::Gathered;
+use wire::client::Client;
+
+/// Runs `roost autopilot`, and returns the exit code.
+pub async fn run(client: &Client, args: AutopilotArgs) -> Result<u8> {
+    stack_client::with_plan_exit_code(Box::pin(deploy(client, &args)).await, args.dry_run)
+}
+
+async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
+    // A run that cannot be confirmed shows its plan like a dry run, and builds nothing.
+    let may_apply = !args.dry_run && (args.yes || terminal::is_interactive());
+    let Gathered { facts, building, may_be_stale, project } =
+        Box::pin(gather::gather(client, args, may_apply || args.export)).await?;
+    let (design, name) = (design::design(&facts)?, &facts.name);
+    if args.dry_run {
+        output::print(&design.explanation())?;
+    } else {
+        design.explanation().lines().for_each(message::note);
+    }
+    if args.export {
+        return export(name, design).map(|()| 0);
+    }
+    let mut request = StackRequest { objects: design.objects.clone(), ..StackRequest::default() };
+    let mut tried = StackRequest { building: building.clone(), ..request.clone() };
+    if let Some(project) = &project {
+        tried.objects.extend(compose::provide_externals(client, project, true).await?);
+    }
+    let mut plan = stack_client::preview(client, name, tried).await?;
+    // A plan cannot know what a build or a pull would bring.
+    plan.unchanged &= building.is_empty() && (args.dry_run || !may_be_stale);
+    plan.warnings.extend(building.iter().map(|image| format!("the image {image} has to be built")));
+    plan.warnings
+        .extend(may_be_stale.then(|| "the plan uses the cluster's copy of the image, whose tag may have moved".to_owned()));
+    refuse_adoption(&plan)?;
+    let options = Options { dry_run: args.dry_run, yes: true, timeout: args.timeout, is_plan_shown: true, ..Options::default() };
+    if args.dry_run {
+        return stack_client::print_dry_run(&plan, &options);
+    }
+    stack_client::print_plan(&plan, &options)?;
+    if !plan.unchanged && !may_apply {
+        return Err(Error::usage("there is no terminal to ask for confirmation, so nothing was changed: add -y to agree"));
+    }
+    if !plan.unchanged && !args.yes {
+        stack_client::ask_to_continue().await?;
+    }
+    if let Some(project) = &project {
+        compose::provide_externals(client, project, false).await?;
+    }
+    request.if_revision = Some(plan.from_revision);
+    let code = stack_client::submit(client, name, request, &options).await.map_err(|error| with_advice(error, &design))?;
+    finish(client, &design, &plan).await.map(|()| code)
+}
+
+/// Refuses to take over a job that was made by hand and happens to have the application's name.
+fn refuse_adoption(plan: &StackPlan) -> Result<()> {
+    let taken = plan.changes.iter().find(|change| change.action == Action::Adopt && change.object.kind == ObjectKind::Job);
+    taken.map_or(Ok(()), |change| {
+        Err(Error::conflict(format!("there is a {} already", change.object))
+            .hint("give the application another name with --name"))
+    })
+}
+
+/// Adds the guesses that may have caused a failure, with the flags that correct them.
+fn with_advice(error: Error, design: &Design) -> Error {
+    match &design.guessed_port {
+        Some(port) if error.kind == ErrorKind::RolledBack => {
+            error.detail(format!("port {port} was a guess; if the application listens on another one, give it with --port"))
+        }
+        _ if !design.new_backups.is_empty() && error.message.starts_with("backup ") => {
+            error.detail("--backup-to chooses another repository, and --backup-to none leaves the backups out")
+        }
+        _ => error,
+    }
+}
+
+fn export(name: &Name, mut design: Design) -> Result<()> {
+    for object in design.objects.iter().filter(|object| !object.annotations.contains_key(GENERATE)) {
+        match object.kind {
+            ObjectKind::Other(Kind::Secret) if object.spec.get("value").is_some() => {
+                let secret = &object.name;
+                message::note(&format!(
+                    "the file lacks the value of a secret; if the cluster does too: roost secret add {secret}"
+                ));
+            }
+            ObjectKind::Other(Kind::Backup) if object.spec["passphrase"].get("value").is_some() => {
+                message::note(&format!(
+                    "the file lacks the passphrase of backup {}; add passphrase: {{file: PATH}}",
+                    object.name
+                ));
+            }
+            ObjectKind::Site if object.spec["tls"]["key"].get("value").is_some() => {
+                message::note(&format!("the file lacks the key of {}; add key: {{file: PATH}} under its tls", object.name));
+            }
+            _ => {}
+        }
+    }
+    stack_client::images::mark_defaults(&mut design.objects)?;
+    output::print(&manifest::export(&design.objects, Some(name))?)
+}
+
+/// Waits for the certificate and the first backups, which follow the stack's revision, and prints the application's address.
+async fn finish(client: &Client, design: &Design, plan: &StackPlan) -> Result<()> {
+    let applied = |error: Error| error.detail(format!("stack {} is applied, and the application runs", plan.stack));
+    let webservers = resource::fetch_all(client, &[Kind::Webserver]).await?;
+    let served = webservers.iter().find_map(|view| {
+        let (Spec::Webserver(own), host) = (&view.record.spec, design.host.as_ref()?) else { return None };
+        Some((own, host, own.sites.get(host)?))
+    });
+    if let Some((_, host, _)) = served.filter(|(.., site)| site.acme.is_some()) {
+        certificates::wait_until_issued(client, host).await.map_err(applied)?;
+    }
+    for name in &design.new_backups {
+        backup::for_first_run(client, name).await.map_err(applied)?;
+    }
+    if let Some((own, host, site)) = served {
+        let (scheme, usual) = if site.tls.is_some() || site.acme.is_some() { ("https", 443) } else { ("http", 80) };
+        let port = own.publish.iter().find(|port| port.container == usual && port.host != usual);
+        let port = port.map(|port| format!(":{}", port.host)).unwrap_or_default();
+        let line = format!("{} is at {scheme}://{host}{port}, which must lead to server {}", plan.stack, own.server);
+        message::done(&printable(line));
+    }
+    Ok(())
+}

@@ -1,0 +1,103 @@
+"""A mock of the part of Hetzner Cloud's API that the example provider uses. It listens on loopback and prints its port.
+
+Its project has room for two servers, of which one belongs to somebody else. GET /state returns the servers with their requests.
+"""
+
+import json
+import os
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from urllib.parse import parse_qs, urlparse
+
+TOKEN = os.environ["HCLOUD_TOKEN"]
+QUOTA = 2
+TIME = "2024-01-01T00:00:00Z"
+
+
+def server_type(number, name, memory, location):
+    prices = [{"location": location, "price_hourly": {"net": f"0.0{number}", "gross": "1"}, "price_monthly": {}}]
+    return {"id": number, "name": name, "cores": 2, "memory": memory, "disk": 40, "prices": prices}
+
+
+TYPES = [
+    server_type(1, "cx22", 4, "fsn1"),
+    server_type(2, "cax11", 4, "fsn1"),
+    server_type(3, "cpx11", 2, "ash"),
+]
+# The objects that a server's request refers to by name.
+NAMED = {
+    "images": {"id": 1, "name": "debian-12", "type": "system", "status": "available", "created": TIME},
+    "ssh_keys": {"id": 2, "name": "admin", "created": TIME},
+    "networks": {"id": 3, "name": "private", "ip_range": "172.16.0.0/16", "created": TIME},
+}
+DONE = {"id": 1, "status": "success", "progress": 100, "started": TIME, "finished": TIME}
+SERVERS = {}
+IDS = iter(range(41, 1000))
+
+
+def add_server(request):
+    number = next(IDS)
+    SERVERS[number] = {
+        "id": number,
+        "name": request["name"],
+        "status": "running",
+        "created": TIME,
+        "labels": request["labels"],
+        "server_type": next(one for one in TYPES if one["name"] == request["server_type"]),
+        "datacenter": {"id": 1, "name": "fsn1-dc14", "location": {"id": 1, "name": "fsn1"}},
+        "public_net": {"ipv4": {"ip": f"192.0.2.{number}"}, "ipv6": {"ip": "2001:db8::/64"}},
+        "private_net": [{"network": network, "ip": f"172.16.0.{number}"} for network in request.get("networks", [])],
+        "request": request,
+    }
+    return SERVERS[number]
+
+
+def error(status, code, message):
+    return status, {"error": {"code": code, "message": message}}
+
+
+def answer(method, path, query, body):
+    match method, path:
+        case "GET", ["state"]:
+            return 200, list(SERVERS.values())
+        case "GET", ["server_types"]:
+            return 200, {"server_types": TYPES}
+        case "GET", ["servers"]:
+            key, _, value = query["label_selector"][0].partition("=")
+            return 200, {"servers": [one for one in SERVERS.values() if one["labels"].get(key) == value]}
+        case "POST", ["servers"] if len(SERVERS) >= QUOTA:
+            return error(403, "resource_limit_exceeded", "server limit reached")
+        case "POST", ["servers"]:
+            return 201, {"server": add_server(body), "action": DONE, "next_actions": [], "root_password": "hunter2"}
+        case "GET", ["servers", number] if int(number) in SERVERS:
+            return 200, {"server": SERVERS[int(number)]}
+        case "DELETE", ["servers", number] if SERVERS.pop(int(number), None):
+            return 200, {"action": DONE}
+        case "GET", ["actions"]:
+            return 200, {"actions": [DONE]}
+        case "GET", ["actions", _]:
+            return 200, {"action": DONE}
+        case "GET", [kind] if kind in NAMED:
+            return 200, {kind: [NAMED[kind]] if query.get("name", [NAMED[kind]["name"]]) == [NAMED[kind]["name"]] else []}
+    return error(404, "not_found", "not found")
+
+
+class Handler(BaseHTTPRequestHandler):
+    def respond(self):
+        url, length = urlparse(self.path), int(self.headers.get("Content-Length", 0))
+        body = json.loads(self.rfile.read(length) or "null")
+        if self.headers.get("Authorization") == f"Bearer {TOKEN}":
+            status, document = answer(self.command, url.path.strip("/").split("/"), parse_qs(url.query), body)
+        else:
+            status, document = error(401, "unauthorized", "unable to authenticate")
+        self.send_response(status)
+        self.send_header("Content-Type", "application/json")
+        self.end_headers()
+        self.wfile.write(json.dumps(document).encode())
+
+    do_GET = do_POST = do_DELETE = respond
+
+
+add_server({"name": "foreign", "server_type": "cx22", "labels": {}})
+with HTTPServer(("127.0.0.1", 0), Handler) as httpd:
+    print(httpd.server_port, flush=True)
+    httpd.serve_forever()

@@ -1,0 +1,11 @@
+//! What autoscaling needs from the load balancers and sites in front of a job: the number of its requests, and holders that keep
+//! its connections while it sleeps.
+
+mod counters;
+mod frontends;
+mod holders;
+
+pub use counters::{CountingProxy, RequestCounter, Tally, counting_proxies, is_counted};
+pub use frontends::{check_rule, sleep_obstacle};
+pub(crate) use holders::assigned_holders;
+pub use holders::waiting;

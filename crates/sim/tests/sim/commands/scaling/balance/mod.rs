@@ -1,0 +1,5 @@
+//! Tests of `roost rebalance` and `roost drill`.
+
+mod drill;
+mod random_losses;
+mod rebalance;

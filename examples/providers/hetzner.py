@@ -1,0 +1,157 @@
+#!/usr/bin/env python3
+"""A provider of Roost for Hetzner Cloud. It needs the hcloud command and HCLOUD_TOKEN.
+
+It has been tested against a mock of the API, and has not met the real service. See README.md.
+"""
+
+import json
+import os
+import re
+import subprocess
+import sys
+
+PROTOCOL = 1
+CLUSTER_LABEL = "roost-cluster"
+IMAGE = os.environ.get("ROOST_HETZNER_IMAGE", "debian-12")
+LOCATION = os.environ.get("ROOST_HETZNER_LOCATION", "fsn1")
+# The usual seconds until a server has booted, installed Roost's packages and joined.
+BOOT_S = 120
+# The API's error codes that may go away by themselves, each with the seconds to wait.
+TEMPORARY = {
+    "conflict": 10,
+    "locked": 10,
+    "maintenance": 300,
+    "rate_limit_exceeded": 60,
+    "resource_limit_exceeded": 300,
+    "resource_unavailable": 300,
+}
+
+
+class Failure(Exception):
+    """An error, with the API's code if it came from there."""
+
+    def __init__(self, message, code=None):
+        super().__init__(message)
+        self.code = code
+
+
+def hcloud(*arguments, stdin=""):
+    """Runs hcloud and returns its output, which can hold a root password and is never passed on."""
+    try:
+        ended = subprocess.run(["hcloud", *arguments], input=stdin, capture_output=True, text=True, check=False)
+    except OSError as error:
+        raise Failure(f"cannot run hcloud: {error}") from error
+    if ended.returncode != 0:
+        # hcloud prints an API error as "hcloud: MESSAGE (CODE)".
+        lines = ended.stderr.strip().splitlines() or [f"hcloud exited with {ended.returncode}"]
+        code = re.search(r"\(([a-z_]+)[,)]", lines[-1])
+        raise Failure(lines[-1], code and code.group(1))
+    return ended.stdout
+
+
+def fetch(*arguments):
+    # Older versions print null for an empty list.
+    return json.loads(hcloud(*arguments, "--output", "json")) or []
+
+
+def servers(cluster):
+    return fetch("server", "list", "--selector", f"{CLUSTER_LABEL}={cluster}")
+
+
+def machine(server):
+    private = [network["ip"] for network in server.get("private_net") or []]
+    public = (server["public_net"].get("ipv4") or {}).get("ip")
+    return {
+        "id": str(server["id"]),
+        "name": server["name"],
+        "kind": server["server_type"]["name"],
+        "state": server["status"],
+        "created": server["created"],
+        "addresses": private + ([public] if public and public != "<nil>" else []),
+    }
+
+
+def kind(server_type, price):
+    # Older versions of hcloud omit the architecture. The names of the Arm types begin with cax.
+    is_arm = server_type.get("architecture") == "arm" or server_type["name"].startswith("cax")
+    return {
+        "kind": server_type["name"],
+        "cpu": server_type["cores"],
+        # The smaller meaning of a gigabyte allows for the kernel. Roost measures the first server of each type.
+        "memory": int(server_type["memory"] * 10**9),
+        "disk": server_type["disk"] * 10**9,
+        "arch": "aarch64" if is_arm else "x86_64",
+        "price_hour": float(price["price_hourly"]["net"]),
+        "boot_s": BOOT_S,
+    }
+
+
+def describe(_request):
+    kinds = [
+        kind(server_type, price)
+        for server_type in fetch("server-type", "list")
+        for price in server_type.get("prices") or []
+        if price["location"] == LOCATION
+    ]
+    if not kinds:
+        raise Failure(f"no server type is sold in the location {LOCATION}")
+    return {"kinds": kinds, "can": ["user_data", "private_network"]}
+
+
+def create(request):
+    def existing():
+        return next((machine(one) for one in servers(request["cluster"]) if one["name"] == request["name"]), None)
+
+    if found := existing():
+        return found
+    flags = [f"--name={request['name']}", f"--type={request['kind']}", f"--image={IMAGE}", f"--location={LOCATION}"]
+    labels = {**request["labels"], CLUSTER_LABEL: request["cluster"]}
+    flags += [f"--label={key}={value}" for key, value in labels.items()]
+    flags += [f"--ssh-key={key}" for key in request["ssh_keys"]]
+    if request["network"]:
+        flags.append(f"--network={request['network']}")
+    # The user data has the join token, so it goes through standard input.
+    hcloud("server", "create", *flags, "--user-data-from-file=-", stdin=request["user_data"])
+    if found := existing():
+        return found
+    raise Failure(f"the new server {request['name']} is not listed")
+
+
+def list_machines(request):
+    return [machine(server) for server in servers(request["cluster"])]
+
+
+def delete(request):
+    # A server without the cluster's label is never deleted, whatever its id.
+    if any(str(server["id"]) == request["id"] for server in servers(request["cluster"])):
+        hcloud("server", "delete", request["id"])
+    return {}
+
+
+VERBS = {"describe": describe, "create": create, "list": list_machines, "delete": delete}
+
+
+def main():
+    if len(sys.argv) != 2 or sys.argv[1] not in VERBS:
+        print(f"the verb must be one of: {', '.join(VERBS)}", file=sys.stderr)
+        return 3
+    try:
+        request = json.load(sys.stdin)
+        if request.get("protocol", PROTOCOL) != PROTOCOL:
+            print(f"only protocol {PROTOCOL} is supported", file=sys.stderr)
+            return 3
+        print(json.dumps(VERBS[sys.argv[1]](request)))
+    except Failure as failure:
+        print(failure, file=sys.stderr)
+        if failure.code not in TEMPORARY:
+            return 1
+        print(json.dumps({"retry_after_s": TEMPORARY[failure.code]}))
+        return 2
+    except (AttributeError, KeyError, TypeError, ValueError) as error:
+        print(f"unexpected JSON in the request or from hcloud: {error!r}", file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
