@@ -229,10 +229,13 @@ pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest) -> Re
     }
     let wanted = if request.relative { i64::from(spec.count) + request.count } else { request.count };
     let count = validate::count(wanted)?;
-    if count != spec.count && plan::autoscale::rule_of(state, &spec.name).is_some() {
+    if let Some(rule) = plan::autoscale::rule_of(state, &spec.name).filter(|_| count != spec.count) {
         let name = &spec.name;
         let error = Error::conflict(format!("job {name} has an autoscaling rule, which sets its number of instances"));
-        let limits = format!("to change its limits: roost autoscale set {name} --min {count}");
+        let mut limits = format!("to change its limits: roost autoscale set {name} --min {count}");
+        if count > rule.max {
+            limits = format!("{limits} --max {count}");
+        }
         let first = if count == 0 { format!("to stop it: roost job stop {name}") } else { limits };
         return Err(error.hint(format!("{first}; to scale it yourself: roost autoscale delete {name}")));
     }

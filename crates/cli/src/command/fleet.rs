@@ -47,7 +47,7 @@ pub enum Command {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Change a fleet
+    /// Change a fleet's settings, or pause or resume it
     ///
     /// A flag that can be repeated replaces the whole list, and an empty value clears it. Kinds that have failed are tried again
     /// immediately.
@@ -295,10 +295,6 @@ async fn show(client: &Client, args: &ShowArgs) -> Result<()> {
 async fn delete(client: &Client, name: &Name, args: &DeleteArgs) -> Result<u8> {
     let (fleet, path) = (find(client, name).await?, resource::resource_path(Kind::Fleet, name));
     let release = format!("{path}/release");
-    if fleet.spec.paused && !args.keep_servers && !fleet.servers.is_empty() {
-        let error = Error::conflict(format!("fleet {name} is paused, and would not delete its machines"));
-        return Err(error.hint(format!("repeat with --keep-servers, or first run: roost fleet set {name} --resume")));
-    }
     let (method, path) = if args.keep_servers { (Method::POST, release) } else { (Method::DELETE, path) };
     let is_repeated = fleet.deleting && !args.keep_servers;
     if args.change.dry_run {

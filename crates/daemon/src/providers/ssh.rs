@@ -9,7 +9,7 @@ use tokio::process::Command;
 pub const UNREACHABLE: i32 = 255;
 /// The pause before a machine that does not answer is tried again.
 pub const RETRY: Span = Span::seconds(3);
-/// The options of ssh. Nobody can answer a question, and a connection to a dead machine must end.
+/// The options of ssh. The manager has no terminal for prompts, and a connection to a dead machine must time out.
 const OPTIONS: [&str; 7] = [
     "BatchMode=yes",
     "ConnectTimeout=15",

@@ -51,6 +51,19 @@ impl Fleets {
     }
 }
 
+/// Refuses the deletion of a paused fleet that has machines, because they would keep running. Otherwise warns that they are deleted.
+pub fn check_deletion(txn: &mut Transaction, name: &Name) -> Result<()> {
+    let state = txn.state();
+    let Some(fleet) = state.fleets.get(name).filter(|fleet| !fleet.machines.is_empty()) else { return Ok(()) };
+    if fleet.spec.paused {
+        let error = Error::conflict(format!("fleet {name} is paused, and would not delete its machines"));
+        let keep = format!("to keep them: roost fleet delete {name} --keep-servers");
+        return Err(error.hint(format!("{keep}; to delete them, first run: roost fleet set {name} --resume")));
+    }
+    txn.note(format!("warning: the machines of fleet {name} are deleted once they are not needed; see: roost fleet show {name}"));
+    Ok(())
+}
+
 fn check_offer(state: &ClusterState, spec: &Fleet, offer: &Offer) -> Result<()> {
     let provider = &spec.provider;
     if offer.kinds.len() > KINDS_MAX {

@@ -108,10 +108,8 @@ pub fn stage_remove(txn: &mut Transaction, id: &ResourceId, force: bool) -> Resu
     if kind == Kind::Autoscaler {
         crate::jobs::scaling::stage_release(txn, name)?;
     }
-    if state.fleets.get(name).is_some_and(|fleet| kind == Kind::Fleet && !fleet.machines.is_empty()) {
-        txn.note(format!(
-            "warning: the machines of fleet {name} are deleted once they are not needed; see: roost fleet show {name}"
-        ));
+    if kind == Kind::Fleet {
+        crate::fleets::admission::check_deletion(txn, name)?;
     }
     txn.event(id.object(), EventReason::Deleted, "deleted");
     txn.delete(store_key::for_resource(kind, name))

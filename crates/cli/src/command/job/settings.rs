@@ -199,7 +199,7 @@ impl SettingArgs {
             Some(RestartArg(Restart::OnFailure, Some(_))) if retries.is_some() => {
                 return Err(Error::usage("--retries and --restart on-failure:COUNT say the same: leave one out"));
             }
-            // Servers use this policy too, and their command must return once they are healthy.
+            // Long-running services use this policy too, so the command must return once they are healthy.
             Some(RestartArg(Restart::OnFailure, None)) if !is_task => return Ok(None),
             Some(RestartArg(Restart::OnFailure, most)) => most.unwrap_or(TaskRules::UNLIMITED),
             Some(RestartArg(Restart::No, _)) => 0,

@@ -3,7 +3,7 @@
 use super::{draft::Draft, facts::Facts};
 use api::{
     Error, Result,
-    resource::{Autoscaler, Kind},
+    resource::{Autoscaler, Kind, autoscaler::DEFAULT_CPU},
     spec::NetworkMode,
     stack::StackObject,
 };
@@ -11,8 +11,6 @@ use serde::Deserialize as _;
 use serde_json::json;
 
 const DEFAULT_MAX: u32 = 10;
-/// The default target of an instance's CPU use, in percent. It leaves room for the load to rise while new instances start.
-const DEFAULT_CPU: u32 = 70;
 /// The default target of an instance's requests per second. It scales an application that waits more than it computes.
 const DEFAULT_REQUESTS: u32 = 100;
 

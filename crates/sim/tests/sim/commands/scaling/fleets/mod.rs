@@ -2,7 +2,7 @@
 
 mod faulty;
 
-use crate::commands::harness::{Lab, TIMEOUT, advance, eventually, fails, ok, with_tiny, words};
+use crate::commands::harness::{Lab, TIMEOUT, advance, block_on, eventually, fails, ok, with_tiny, words};
 use api::resource::fleet::{FleetStatus, Phase};
 use sim::cluster::CloudFaults;
 use std::{fs, time::Duration};
@@ -104,6 +104,8 @@ fn a_fleet_can_be_paused_and_can_leave_its_servers_behind() {
         ok(lab, "fleet set burst --min 0 --pause");
         advance(TIMEOUT);
         fails(lab, "fleet delete burst", 4, "is paused");
+        let refused = block_on(lab.cluster.send(http::Method::DELETE, "/v1/fleets/burst", serde_json::Value::Null));
+        assert!(refused.unwrap_err().message.contains("is paused"));
         let out = ok(lab, "fleet delete burst --keep-servers");
         assert!(out.stderr.contains("Roost will not delete it"), "{out}");
         ok(lab, ADD);

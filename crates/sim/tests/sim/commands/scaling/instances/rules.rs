@@ -56,6 +56,7 @@ fn rules_that_cannot_work_are_refused() {
         fails(lab, "autoscale add web --max 4", 4, "roost autoscale show web");
         fails(lab, "autoscale set web", 2, "no setting");
         fails(lab, "job scale web 3", 4, "roost autoscale set web --min 3");
+        fails(lab, "job scale web 99", 4, "roost autoscale set web --min 99 --max 99");
         fails(lab, "job scale web 0", 4, "roost job stop web");
         fails(lab, "job upgrade web --restart no", 4, "roost autoscale delete web");
         assert_eq!((count(lab), lab.job("web").spec.revision), (2, 1));
