@@ -13,6 +13,7 @@ pub mod image;
 pub mod network;
 pub mod object;
 pub mod operation;
+mod patch;
 pub mod path;
 pub mod plan;
 pub mod primitives;
@@ -28,6 +29,7 @@ pub mod volume;
 
 pub use cluster::state::ClusterState;
 pub use error::{Error, Kind, Reason, Result};
+pub use imbl::OrdMap;
 pub use primitives::name::{InstanceId, Name, Target};
 pub use primitives::quantity::{Bytes, Cpu, Span, Timestamp};
 

@@ -52,10 +52,12 @@
 //! | `POST /v1/containers/{target}/networks` | joins a network, or leaves it |
 //! | `GET /v1/settled` | → `view::PropagationStatus`, once every live server has applied the current names and routes |
 //! | `GET /v1/agent/assignment?generation=` | (agents) → NDJSON of `assignment::Assignment` |
+//! | `GET /v1/agent/assignment/updates` | (agents) → NDJSON of `assignment::delta::AssignmentUpdate` |
 //! | `GET /v1/agent/holders/{digest}` | (agents) → names of servers that have this image |
 //! | `GET /v1/agent/key` | (agents) → the keys that decrypt secrets |
 //! | `POST /v1/agent/renew` | (agents) a certificate signing request → the next certificate |
 //! | `POST /v1/agent/report` | (agents) `report::Report` |
+//! | `POST /v1/agent/report/updates` | (agents) `report::delta::ReportUpdate` → `report::delta::ReportReceipt` |
 //! | `GET /v1/agent/calls`, `POST …/{call}`, `POST /v1/agent/relay/{name}` | (agents) → NDJSON of call numbers; upgrade to a connection to an agent |
 //!
 //! Each agent's own API (TCP [`AGENT_PORT`] with mTLS; open to managers, and to other agents for blobs):
@@ -172,10 +174,14 @@ pub const AGENT_KEY: &str = "/v1/agent/key";
 pub const AGENT_RENEW: &str = "/v1/agent/renew";
 /// Streams each new version of a server's desired state (its assignment) to its agent.
 pub const AGENT_ASSIGNMENT: &str = "/v1/agent/assignment";
+/// Streams a server's assignment once in full, and then as deltas.
+pub const AGENT_ASSIGNMENT_UPDATES: &str = "/v1/agent/assignment/updates";
 /// Receives an agent's [`crate::cluster::server::ServerFacts`] when it connects.
 pub const AGENT_HELLO: &str = "/v1/agent/hello";
 /// Receives an agent's reports.
 pub const AGENT_REPORT: &str = "/v1/agent/report";
+/// Receives an agent's reports once in full, and then as deltas.
+pub const AGENT_REPORT_UPDATES: &str = "/v1/agent/report/updates";
 /// Streams connection requests to an agent that accepts no inbound connections. The agent answers each by opening a connection to
 /// a subpath of this path.
 pub const AGENT_CALLS: &str = "/v1/agent/calls";

@@ -19,7 +19,8 @@ use std::{
 };
 
 fn table(entries: &[(&str, &[[u8; 4]])]) -> Arc<NameTable> {
-    let names = entries.iter().map(|(name, list)| ((*name).to_owned(), list.iter().map(|a| Ipv4Addr::from(*a)).collect()));
+    let names =
+        entries.iter().map(|(name, list)| ((*name).to_owned(), list.iter().map(|a| Ipv4Addr::from(*a)).collect::<Vec<_>>()));
     Arc::new(NameTable { names: names.collect(), ..NameTable::default() })
 }
 

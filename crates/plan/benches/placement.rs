@@ -199,7 +199,7 @@ fn with_all_ready(mut state: ClusterState) -> ClusterState {
             server: server.clone(),
             generation: 1,
             applied: 1,
-            instances,
+            instances: instances.into(),
             images,
             usage: ServerUsage::default(),
             problems,

@@ -55,12 +55,13 @@ async fn an_assigned_pod_runs_and_an_unassigned_one_leaves_nothing() {
 async fn the_dataplane_and_the_names_follow_and_unchanged_ones_are_left_alone() {
     let bed = TestBed::new();
     let agent = bed.agent().await;
-    let table =
-        |host| Arc::new(NameTable { names: [("web".to_owned(), vec![[10, 70, 1, host].into()])].into(), ..NameTable::default() });
+    let table = |host| {
+        Arc::new(NameTable { names: api::OrdMap::unit("web".to_owned(), vec![[10, 70, 1, host].into()]), ..NameTable::default() })
+    };
     agent.assign(1, |assignment| assignment.names = table(5)).await;
     agent.wait_for_phase(POD_ID, Phase::Running).await;
     agent.assign(2, |assignment| assignment.names = table(5)).await;
-    agent.assign(3, |assignment| (assignment.names, assignment.network.peers) = (table(6), vec![testing::peer(2)])).await;
+    agent.assign(3, |assignment| (assignment.names, assignment.network.peers) = (table(6), vec![testing::peer(2)].into())).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(*bed.names.lock().unwrap(), [table(5), table(6)]);
     assert_eq!(bed.network.faults.count("ensure"), bed.network.faults.count("ensure_pod") + 2);

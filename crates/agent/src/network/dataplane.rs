@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn peers_become_remotes_in_order_of_number_with_computed_addresses() {
         let mut assignment = testing::assignment(1);
-        assignment.network.peers = vec![testing::peer(3), testing::peer(2)];
+        assignment.network.peers = vec![testing::peer(3), testing::peer(2)].into();
         let overlay = dataplane(&assignment).overlay.unwrap();
         assert_eq!(overlay.address, Ipv4Addr::new(10, 70, 1, 0));
         assert_eq!(overlay.mac, tunnel_mac(1));

@@ -115,7 +115,7 @@ async fn a_new_section_needs_no_change_to_the_engine() {
     send(&agent, 1, set_banner("hello")).await;
     assert_eq!(wait_until_applied(&agent, 1).await.sections[BANNER], SectionReport { applied: 1, observed: json!("hello") });
 
-    send(&agent, 2, |assignment| assignment.network.peers = vec![testing::peer(2)]).await;
+    send(&agent, 2, |assignment| assignment.network.peers = vec![testing::peer(2)].into()).await;
     assert_eq!(wait_until_applied(&agent, 2).await.sections[BANNER].applied, 1);
     assert_eq!(banner.requests(), ["hello"], "a change to another section does not reach it");
 
@@ -146,7 +146,7 @@ async fn each_built_in_section_reports_its_own_generation() {
     let bed = TestBed::new();
     let agent = bed.agent().await;
     send(&agent, 1, |_| ()).await;
-    send(&agent, 2, |assignment| assignment.network.peers = vec![testing::peer(2)]).await;
+    send(&agent, 2, |assignment| assignment.network.peers = vec![testing::peer(2)].into()).await;
     send(&agent, 3, |assignment| drop(Arc::make_mut(&mut assignment.names).names.insert("web".to_owned(), Vec::new()))).await;
     let report = wait_until_applied(&agent, 3).await;
     let generations: Vec<_> = report.sections.iter().map(|(name, section)| (name.as_str(), section.applied)).collect();
@@ -173,7 +173,7 @@ async fn a_network_change_that_fails_holds_back_the_applied_generation() {
     wait_until_applied(&agent, 1).await;
     send(&agent, 2, |_| ()).await;
     bed.network.faults.fail("ensure", 1_000, DriverError::retryable("busy"));
-    send(&agent, 3, |assignment| assignment.network.peers = vec![testing::peer(2)]).await;
+    send(&agent, 3, |assignment| assignment.network.peers = vec![testing::peer(2)].into()).await;
     send(&agent, 4, |_| ()).await;
     tokio::time::sleep(Duration::from_secs(10)).await;
     let report = agent.engine.report();
@@ -196,7 +196,7 @@ fn the_networks_section_changes_when_the_dataplane_does() {
         assert_eq!(after.section_differs(sections::NETWORKS, &before), dataplane(&after) != dataplane(&before));
         after.section_differs(sections::NETWORKS, &before)
     };
-    assert!(differs(|assignment| assignment.network.peers = vec![testing::peer(2)]));
+    assert!(differs(|assignment| assignment.network.peers = vec![testing::peer(2)].into()));
     assert!(differs(|assignment| assignment.pods.get_mut(&POD_ID).unwrap().template = "fenced".to_owned()));
     assert!(!differs(|assignment| drop(assignment.pods.insert(InstanceId(2), testing::pod("c2", 6)))));
 }

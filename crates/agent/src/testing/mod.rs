@@ -62,7 +62,7 @@ pub fn assignment(generation: u64) -> Assignment {
             vni: 7,
             kind: Default::default(),
             domain: "internal".to_owned(),
-            peers: Vec::new(),
+            peers: Default::default(),
             mesh: Default::default(),
             speaker: None,
         },

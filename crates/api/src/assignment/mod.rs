@@ -1,10 +1,13 @@
 //! Assignments: the complete desired state of one server. The control plane derives them from specs, the plan and reports.
 
 mod backend;
+pub mod delta;
 pub mod holders;
+mod peers;
 pub mod sections;
 
 pub use backend::Backend;
+pub use peers::Peers;
 pub use sections::AssignedSection;
 
 use crate::{
@@ -23,6 +26,7 @@ use crate::{
     spec::{HealthCheck, PodTemplate, Power, Protocol, Spread},
     volume::AssignedVolume,
 };
+use imbl::OrdMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -160,7 +164,8 @@ pub struct NetworkAssignment {
     /// The cluster's DNS domain.
     pub domain: String,
     /// Every other server.
-    pub peers: Vec<Peer>,
+    #[schemars(with = "Vec<Peer>")]
+    pub peers: Peers,
     /// The WireGuard mesh state: key rotations in progress, and which servers are behind NAT.
     #[serde(default)]
     pub mesh: Mesh,
@@ -193,7 +198,11 @@ pub struct Peer {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NameTable {
     /// The addresses of each name. Names are in lower case and omit the cluster's domain.
-    pub names: BTreeMap<String, Vec<Ipv4Addr>>,
+    #[schemars(with = "BTreeMap<String, Vec<Ipv4Addr>>")]
+    pub names: OrdMap<String, Vec<Ipv4Addr>>,
+    /// The names and addresses that a partial table answers for. Absent if the table is complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub covered: Option<BTreeSet<String>>,
     /// Server addresses by fully qualified, lower-case host name, without the final dot.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hosts: BTreeMap<String, Vec<Ipv4Addr>>,
@@ -212,8 +221,9 @@ pub struct NameTable {
     pub ipv6: BTreeMap<ipnet::Ipv4Net, Prefix>,
     /// Maps each pod address in an additional network to the pod's server. An agent that cannot reach a manager uses this map to
     /// drop the addresses of a failed server from DNS.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub lease_servers: BTreeMap<Ipv4Addr, Name>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    #[schemars(with = "BTreeMap<Ipv4Addr, Name>")]
+    pub lease_servers: OrdMap<Ipv4Addr, Name>,
     /// Addresses to omit from DNS responses for the delegated `domains`. An agent sets them while it cannot reach a manager. This
     /// field is never serialised.
     #[serde(skip)]

@@ -135,7 +135,7 @@ impl ClusterState {
         let server = report.server.clone();
         let previous = self.reports.insert(server.clone(), Arc::clone(&report));
         if let Some(former) = &previous {
-            self.departed.extend(former.instances.keys().filter(|id| !report.instances.contains_key(id)).copied());
+            self.departed.extend(former.instances.keys().filter(|id| !report.instances.contains_key(*id)).copied());
         }
         while self.departed.len() > MAX_DEPARTED {
             self.departed.remove_min();

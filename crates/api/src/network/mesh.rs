@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    sync::Arc,
 };
 
 /// The default age at which a server's WireGuard key is rotated.
@@ -70,7 +71,7 @@ pub struct Mesh {
     pub outbound_only: BTreeSet<Name>,
     /// Fingerprints of the TLS keys of all servers, this one included. A manager of an earlier version sends none.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub members: BTreeSet<String>,
+    pub members: Arc<BTreeSet<String>>,
 }
 
 impl Mesh {

@@ -5,6 +5,7 @@ use crate::{
     resource::network::{Lan, Router},
     spec::Protocol,
 };
+use imbl::OrdMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -68,7 +69,8 @@ pub enum Uplink {
         /// This server's underlay address.
         local: IpAddr,
         /// The underlay address of each remote container's server.
-        remotes: BTreeMap<Ipv4Addr, IpAddr>,
+        #[schemars(with = "BTreeMap<Ipv4Addr, IpAddr>")]
+        remotes: OrdMap<Ipv4Addr, IpAddr>,
     },
     /// Static routes, which map each other server's container subnet to that server's address.
     Routes(BTreeMap<ipnet::Ipv4Net, IpAddr>),

@@ -1,5 +1,6 @@
 //! The API's request and response types. They are the stable JSON contract behind every list and every `-o json`.
 
+mod hello;
 mod image;
 mod instance_state;
 mod job;
@@ -9,6 +10,7 @@ mod service;
 mod start_outcome;
 mod whoami;
 
+pub use hello::HelloResponse;
 pub use image::{
     ArchiveFormat, BootstrapRequest, CloneRequest, CommitOrder, CommitRequest, Login, LoginRequest, Pruned, PullRequest,
     PushRequest, SnapshotRequest,

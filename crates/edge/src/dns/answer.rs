@@ -79,9 +79,9 @@ mod tests {
     use std::{net::Ipv4Addr, sync::Arc};
 
     fn zone(count: u8) -> Zone {
-        let names = [("web".to_owned(), (0..count).map(|i| Ipv4Addr::new(10, 88, 1, i)).collect())];
+        let names = api::OrdMap::unit("web".to_owned(), (0..count).map(|i| Ipv4Addr::new(10, 88, 1, i)).collect());
         let zone = Zone::new("internal", "10.88.0.0/16".parse().unwrap());
-        zone.with_names(Arc::new(NameTable { names: names.into(), ..NameTable::default() }))
+        zone.with_names(Arc::new(NameTable { names, ..NameTable::default() }))
     }
 
     fn question(name: &str, kind: RecordType, payload: Option<u16>) -> Vec<u8> {
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn addresses_of_networks_with_ipv6_have_aaaa_and_ptr_records() {
-        let names = [("web".to_owned(), vec![[10, 9, 0, 5].into(), [10, 9, 1, 5].into()])].into();
+        let names = api::OrdMap::unit("web".to_owned(), vec![[10, 9, 0, 5].into(), [10, 9, 1, 5].into()]);
         let ipv6 = [("10.9.0.0/24".parse().unwrap(), api::network::ipv6::Prefix("fd00::/64".parse().unwrap()))].into();
         let zone = zone(0).with_names(Arc::new(NameTable { names, ipv6, ..NameTable::default() }));
         let ask = |name: &str, kind| reply(&zone, &question(name, kind, None), Transport::Udp).0;
@@ -149,8 +149,10 @@ mod tests {
     /// and has the address 172.20.0.5 too. The client 10.88.1.6 is in `blog`.
     fn zone_with_stacks() -> Arc<Zone> {
         let addresses = |list: &str| list.split_whitespace().map(|text| text.parse().unwrap()).collect::<Vec<Ipv4Addr>>();
-        let names = |all: &[(&str, &str)]| all.iter().map(|(name, list)| ((*name).to_owned(), addresses(list))).collect();
-        let mut table = NameTable { names: names(&[("db", "10.88.9.1"), ("cache", "10.88.9.2")]), ..NameTable::default() };
+        let names = |all: &[(&str, &str)]| {
+            all.iter().map(|(name, list)| ((*name).to_owned(), addresses(list))).collect::<std::collections::BTreeMap<_, _>>()
+        };
+        let mut table = NameTable { names: names(&[("db", "10.88.9.1"), ("cache", "10.88.9.2")]).into(), ..NameTable::default() };
         let shop = [("db", "10.88.2.1"), ("my_db.example.org", "10.88.2.1"), ("cache", ""), ("api", "172.20.0.7 172.21.0.7")];
         table.stacks.insert("shop".parse().unwrap(), names(&shop));
         table.stacks.insert("blog".parse().unwrap(), names(&[("db", "10.88.3.1")]));

@@ -16,7 +16,10 @@ use crate::{
         routing::{Forwarding, MAX_PACKET_BYTES, Neighbour, encrypted_mtu, tunnel_mtu},
     },
 };
-use api::network::dataplane::{SEGMENT_PREFIX, SEGMENT_TUNNEL_PREFIX, Segment, Uplink, VXLAN_PORT};
+use api::{
+    OrdMap,
+    network::dataplane::{SEGMENT_PREFIX, SEGMENT_TUNNEL_PREFIX, Segment, Uplink, VXLAN_PORT},
+};
 use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_EXCL},
     packet_route::{
@@ -121,7 +124,7 @@ fn tunnel_mac(segment: &Segment) -> [u8; 6] {
 }
 
 /// Returns the neighbour and forwarding entries that a tunnel needs for these remote containers.
-fn entries(remotes: &BTreeMap<Ipv4Addr, IpAddr>) -> (BTreeSet<Neighbour>, BTreeSet<Forwarding>) {
+fn entries(remotes: &OrdMap<Ipv4Addr, IpAddr>) -> (BTreeSet<Neighbour>, BTreeSet<Forwarding>) {
     let neighbours = remotes.keys().map(|address| (*address, address_mac(*address))).collect();
     (neighbours, remotes.iter().map(|(address, underlay)| (address_mac(*address), *underlay)).collect())
 }
@@ -224,7 +227,7 @@ fn attach(name: &str, index: u32, bridge: u32) -> [Request; 3] {
     ]
 }
 
-fn ensure_remotes(netlink: &Netlink, tunnel: &str, remotes: &BTreeMap<Ipv4Addr, IpAddr>) -> Result<usize> {
+fn ensure_remotes(netlink: &Netlink, tunnel: &str, remotes: &OrdMap<Ipv4Addr, IpAddr>) -> Result<usize> {
     let index = netlink.link(tunnel)?.ok_or_else(|| Error::NoBridge(tunnel.to_owned()))?.index;
     let (neighbours, forwarding) = entries(remotes);
     let mut requests = changes(&netlink.forwarding(index)?, &forwarding, |c, v| forwarding_request(c, index, v));

@@ -171,13 +171,14 @@ pub fn name_table(state: &ClusterState) -> NameTable {
     aliases.merge_into(state, &mut names);
     lease_servers.append(&mut stacks.lease_servers);
     NameTable {
-        names,
+        names: names.into(),
+        covered: None,
         hosts: host_names(&view),
         domains: forwarded_domains(&view),
         networks: network::subnets(state),
         lans: network::lan_subnets(state),
         ipv6: network::ipv6_prefixes(state),
-        lease_servers,
+        lease_servers: lease_servers.into(),
         withheld: Default::default(),
         stacks: stacks.resolve(),
         members: Default::default(),

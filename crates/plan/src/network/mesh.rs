@@ -43,7 +43,7 @@ pub(crate) fn mesh_settings(state: &ClusterState, own: &ServerSpec) -> Mesh {
         successors: rotations.filter_map(|rotation| Some((rotation.old, rotation.new?))).collect(),
         behind_nat: others().filter_map(|server| server.facts.wireguard.filter(|_| !server.accepts_inbound())).collect(),
         outbound_only: closed.map(|server| server.name.clone()).collect(),
-        members: state.servers.values().map(|server| server.key_fingerprint.clone()).collect(),
+        members: std::sync::Arc::new(state.servers.values().map(|server| server.key_fingerprint.clone()).collect()),
         relay: relay.and_then(|server| Some(Relay { address: server.address, key: server.facts.wireguard? })),
     }
 }

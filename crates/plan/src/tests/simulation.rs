@@ -447,7 +447,7 @@ impl World {
                 applied: 1,
                 server: server.clone(),
                 generation: 0,
-                instances: machine.clone(),
+                instances: machine.clone().into(),
                 images: Vec::new(),
                 usage: ServerUsage { volumes: self.volumes[&server].clone(), ..ServerUsage::default() },
                 problems: Vec::new(),

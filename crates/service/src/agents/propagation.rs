@@ -107,7 +107,7 @@ mod tests {
     fn state_with_applied(applied: u64) -> ClusterState {
         let mut state = ClusterState::default();
         state.liveness.insert(name("s1"), Liveness::Alive);
-        let (instances, images, problems) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let (instances, images, problems) = (OrdMap::new(), Vec::new(), Vec::new());
         let report = Report {
             sections: Default::default(),
             shared: Default::default(),

@@ -74,7 +74,7 @@ impl LocalState {
         } else {
             let peer = assignment
                 .iter()
-                .flat_map(|assignment| &assignment.network.peers)
+                .flat_map(|assignment| assignment.network.peers.iter())
                 .find(|peer| peer.underlay == self.manager.ip());
             outage::manager_down(peer.map(|peer| &peer.name), &self.manager.to_string())
         };

@@ -47,7 +47,7 @@ fn segment(state: &ClusterState, name: &Name, network: &Network, own: &ServerSpe
     let others = state.servers.values().filter(|server| server.name != own.name && network.is_on(&server.name));
     let slices = others.filter_map(|server| Some((network.server_subnet(server.number)?, server)));
     let beyond = match network.kind {
-        NetworkType::Vxlan => Uplink::Tunnel { local: own.local_address(), remotes: BTreeMap::new() },
+        NetworkType::Vxlan => Uplink::Tunnel { local: own.local_address(), remotes: Default::default() },
         NetworkType::Bridge => network.lan.clone().map_or(Uplink::Nowhere, Uplink::Lan),
         NetworkType::Routed => Uplink::Routes(slices.map(|(slice, server)| (slice, server.address)).collect()),
         NetworkType::Bgp => Uplink::Announced(speaker(state, network, own)?),

@@ -227,10 +227,11 @@ impl Withheld {
         let mut table = table.clone();
         let all = || self.stopped.iter().chain(&self.unreachable);
         let shared: BTreeSet<Ipv4Addr> = all().filter(|(_, name)| name.is_some()).map(|(address, _)| *address).collect();
-        table.names.retain(|name, addresses| {
-            self.filter(addresses, |address| (*address, shared.contains(address).then(|| name.clone())));
-            !addresses.is_empty()
+        let names = table.names.into_iter().filter_map(|(name, mut addresses)| {
+            self.filter(&mut addresses, |address| (*address, shared.contains(address).then(|| name.clone())));
+            (!addresses.is_empty()).then_some((name, addresses))
         });
+        table.names = names.collect();
         for (stack, names) in &mut table.stacks {
             for (name, addresses) in names {
                 self.filter_scoped(addresses, |address| (*address, shared.contains(address).then(|| scoped_name(stack, name))));

@@ -36,7 +36,7 @@ impl Fixture {
             targets: servers.iter().map(|server| SocketAddrV4::new(instance(*server), 80).into()).collect(),
         };
         let mut assignment = testing::assignment(1);
-        assignment.network.peers = vec![testing::peer(2), testing::peer(3)];
+        assignment.network.peers = vec![testing::peer(2), testing::peer(3)].into();
         assignment.routes = Arc::new(vec![route(80, &[1, 2, 3]), route(81, &[2])]);
         let own = serving(&[instance(1)]);
         let mut fixture =

@@ -1,6 +1,8 @@
 //! Reports: the observed state of a server. Only the server's agent writes them. They are not stored, so the agent sends a full
 //! report whenever it reconnects.
 
+pub mod delta;
+
 use crate::{
     network::mesh::KeyReport,
     primitives::{
@@ -9,6 +11,7 @@ use crate::{
     },
     spec::{Limits, Protocol},
 };
+use imbl::OrdMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +27,8 @@ pub struct Report {
     #[serde(default)]
     pub applied: u64,
     /// Every instance on the server, including those being removed. An instance that is not listed no longer exists.
-    pub instances: BTreeMap<InstanceId, InstanceReport>,
+    #[schemars(with = "BTreeMap<InstanceId, InstanceReport>")]
+    pub instances: OrdMap<InstanceId, InstanceReport>,
     /// The digests of the image manifests whose content is on the server.
     #[serde(default)]
     pub images: Vec<String>,
