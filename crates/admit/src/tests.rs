@@ -112,7 +112,7 @@ fn with_c1() -> ClusterState {
         revision: 0,
         wanted: Wanted::Run,
         placed: NOW,
-        reason: String::new(),
+        reason: api::plan::ServerChoice::Requested.into(),
         leases: Vec::new(),
     };
     state.containers.insert(name("c1"), Arc::new(spec));

@@ -4,7 +4,7 @@ use super::{container, network_attach, place};
 use api::{
     Bytes, ClusterState, Error, InstanceId, Name, Result, Timestamp,
     cluster::transfer::{Activity, Transfer, TransferProgress, TransferRequest, TransferState, TransferView},
-    plan::{ContainerPlan, Owner, Placement},
+    plan::{ContainerPlan, Owner, Placement, ServerChoice},
     spec::{ContainerSpec, Offers, PodTemplate, Power, validate},
 };
 use std::sync::Arc;
@@ -239,7 +239,8 @@ pub fn target_placement(state: &ClusterState, transfer: &Transfer, now: Timestam
         let next = plan::apply(trial, &place(trial, &view.name, now)?);
         current_placement(&next, &view.name).cloned().ok_or_else(|| Error::not_placed(format!("cannot place {}", view.name)))
     };
-    let mut placement = Placement { id: view.id, reason: format!("transferred from {}", view.from), ..planned(&trial)? };
+    let mut placement =
+        Placement { id: view.id, reason: ServerChoice::Transferred(view.from.clone()).into(), ..planned(&trial)? };
     if view.moves {
         // The planner keeps those of the container's addresses that are valid on the target.
         placement.leases.clone_from(&transfer.placement.leases);

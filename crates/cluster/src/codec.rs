@@ -1,6 +1,6 @@
 //! Encodes and decodes values for the store, and converts store errors to API errors.
 
-use api::{Error, Result};
+use api::{Error, Name, Result};
 use serde::{Serialize, de::DeserializeOwned};
 use store::StoreError;
 
@@ -21,6 +21,11 @@ impl From<DecodeError> for Error {
 /// Deserialises a stored value. `key` is used only in the error.
 pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, DecodeError> {
     serde_json::from_slice(bytes).map_err(|source| DecodeError { key: key.to_owned(), source })
+}
+
+/// Parses a name that is part of `key`.
+pub(crate) fn decode_name(key: &str, name: &str) -> Result<Name, DecodeError> {
+    decode(key, serde_json::Value::from(name).to_string().as_bytes())
 }
 
 /// Encodes a value as JSON for the store.

@@ -1,16 +1,23 @@
 //! Brings a store to this version's format when a manager starts.
 //!
-//! Format 2 adds the metadata of objects. The step runs at every start, so it also completes an interrupted migration, a new
-//! cluster and one that was recovered from a backup. It changes no existing value.
+//! Format 2 adds the metadata of objects. Format 3 splits the plans of jobs into pieces, and stores the reasons of placements as
+//! values. Both steps run at every start, so they also complete an interrupted migration, a new cluster and one that was recovered
+//! from a backup.
 
-use crate::{CachedState, Cluster, OpenError, Transaction, codec::decode};
+use crate::{
+    CachedState, Cluster, OpenError, Transaction,
+    codec::{decode, decode_name},
+};
 use admit::Actor;
 use api::{
-    FORMAT_VERSION, Result,
+    Error, FORMAT_VERSION, Name, Result,
     cluster::store_key,
     object::{ObjectKind, ObjectRef},
+    plan::JobPlan,
     resource::Kind,
 };
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use store::Store;
 
@@ -27,7 +34,7 @@ pub async fn stored_format(store: &dyn Store) -> Result<u32, OpenError> {
 
 /// Migrates a store that has this format.
 pub async fn run(cluster: &Cluster, format: u32) -> Result<()> {
-    // The version is raised first. An older manager would leave metadata behind when it deletes an object.
+    // The version is raised first. An older manager would take a header for a plan without instances.
     if format < FORMAT_VERSION {
         cluster.transact_now(&ACTOR, false, |txn| txn.put_at(store_key::FORMAT, &FORMAT_VERSION)).await?;
     }
@@ -36,7 +43,30 @@ pub async fn run(cluster: &Cluster, format: u32) -> Result<()> {
             .transact_now(&ACTOR, false, |txn| batch.iter().try_for_each(|(object, exists)| repair(txn, object, *exists)))
             .await?;
     }
-    Ok(())
+    migrate_plans(cluster).await
+}
+
+async fn migrate_plans(cluster: &Cluster) -> Result<()> {
+    let jobs = names_where(cluster, store_key::JOB_PLANS, JobPlan::has_entries).await?;
+    let has_sentence = |plan: &Value| plan["placement"]["reason"].is_string();
+    let containers = names_where(cluster, store_key::CONTAINER_PLANS, has_sentence).await?;
+    let mut committed = cluster.rewrite_plans(&jobs, &containers).await?;
+    // No whole plan may remain, because its next change would store only the pieces that differ.
+    if committed.is_partial {
+        return Err(Error::conflict("a plan changed during its migration"));
+    }
+    committed.failed.pop().map_or(Ok(()), |(_, error)| Err(error))
+}
+
+/// Returns the names under a prefix whose stored values are selected.
+async fn names_where<T: DeserializeOwned>(cluster: &Cluster, prefix: &str, is_selected: fn(&T) -> bool) -> Result<Vec<Name>> {
+    let mut names = Vec::new();
+    for entry in cluster.read(prefix).await? {
+        if is_selected(&decode(&entry.key, &entry.value)?) {
+            names.push(decode_name(&entry.key, &entry.key[prefix.len()..])?);
+        }
+    }
+    Ok(names)
 }
 
 /// Returns the objects without metadata and the metadata without objects, each with whether the object exists. Apps come first,
@@ -78,7 +108,10 @@ mod tests {
         let (_, before) = store.read("").await.unwrap();
         let state = sample::open(store.clone(), &Scope::new()).await.state();
         let (_, after) = store.read("").await.unwrap();
-        assert!(before.iter().all(|entry| after.contains(entry)));
+        let changed: Vec<_> = before.iter().filter(|entry| !after.contains(entry)).collect();
+        assert_eq!(Vec::from_iter(changed.iter().map(|entry| &entry.key)), ["plan/container/c1", "plan/job/web"]);
+        assert_eq!(state.container_plans["c1"], decode("", &changed[0].value).unwrap());
+        assert_eq!(state.job_plans["web"], decode("", &changed[1].value).unwrap());
         assert_eq!(stored_format(&*store).await.unwrap(), FORMAT_VERSION);
         let objects: Vec<_> = before.iter().filter_map(|entry| ObjectRef::of_store_key(&entry.key)).collect();
         let uids: BTreeSet<_> = objects.iter().map(|object| state.metadata_of(object).unwrap().uid).collect();

@@ -4,6 +4,7 @@ use crate::{
     cache::CachedState,
     codec::{encode, store_error},
     leader,
+    plans::pieces,
 };
 use admit::Actor;
 use api::{
@@ -33,7 +34,7 @@ const SKIPPED_IDS: u64 = 1 << 20;
 /// Decodes the records and the encryption keys of a saved store.
 pub fn decode(state: &ManagerState) -> Result<(ClusterState, Vec<SealKey>)> {
     let mut cached = CachedState::default();
-    let read = state.store.iter().try_for_each(|(key, value)| cached.apply_change(key, Some((value.as_bytes(), 0))));
+    let read = cached.apply_changes(state.store.iter().map(|(key, value)| (key.as_str(), Some((value.as_bytes(), 0)))));
     read.map_err(|error| Error::from_chain(Kind::Failed, "the saved state cannot be read", &error))?;
     Ok((cached.state, state.keys.split_whitespace().map(SealKey::from_hex).collect::<Result<_>>()?))
 }
@@ -116,6 +117,15 @@ impl RecoveredStore {
         all.iter().try_for_each(|(name, value)| self.put(format!("{prefix}{name}"), value))
     }
 
+    fn replace_job_plans(&mut self) -> Result<()> {
+        self.entries.retain(|key, _| !pieces::is_plan_key(key));
+        for (name, plan) in &self.state.job_plans {
+            let writes = pieces::writes(name, None, Some(plan))?;
+            self.entries.extend(writes.into_iter().filter_map(|(key, value)| Some((key, value?))));
+        }
+        Ok(())
+    }
+
     fn put(&mut self, key: String, value: &impl Serialize) -> Result<()> {
         self.entries.insert(key, encode(value)?);
         Ok(())
@@ -135,7 +145,8 @@ impl RecoveredStore {
         self.replace(store_key::CONTAINERS, &state.containers)?;
         self.replace(store_key::CONTAINER_PLANS, &state.container_plans)?;
         self.replace(store_key::JOBS, &state.jobs)?;
-        self.replace(store_key::JOB_PLANS, &state.job_plans)?;
+        self.replace_job_plans()?;
+        self.put(store_key::FORMAT.to_owned(), &api::FORMAT_VERSION)?;
         self.replace(store_key::VOLUMES, &state.volumes)?;
         self.entries.retain(|key, _| !key.starts_with(store_key::RESOURCES));
         self.replace(store_key::APPS, &state.apps)?;
@@ -192,6 +203,19 @@ mod tests {
             keys: String::new(),
             authority: authority.certificate_pem().to_owned(),
             authority_key: authority.key_pem(),
+        }
+    }
+
+    #[tokio::test]
+    async fn plans_are_recovered_from_backups_before_and_after_their_migration() {
+        let (lost, directory, scope) = (sample::store().await, tempfile::tempdir().unwrap(), Scope::new());
+        let whole = back_up(&*lost).await;
+        let plans = sample::open(lost.clone(), &scope).await.state().job_plans;
+        assert_eq!(plans["web"].placements.len(), 2);
+        for (name, backup) in [("whole", whole), ("pieces", back_up(&*lost).await)] {
+            let file = directory.path().join(name);
+            RecoveredStore::read(&backup).unwrap().write(&file, Span(0)).await.unwrap();
+            assert_eq!(sample::open(Arc::new(Embedded::open(&file).unwrap()), &scope).await.state().job_plans, plans);
         }
     }
 

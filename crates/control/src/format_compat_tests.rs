@@ -3,6 +3,7 @@
 use api::{
     cluster::store_key,
     object::{ObjectKind, ObjectMeta, ObjectRef},
+    plan::PlacementReason,
     resource::Kind,
 };
 use base::supervise::Scope;
@@ -64,6 +65,9 @@ const RECORDS_OF_FORMAT_2: &[(&str, RoundTrip)] = &[
     (store_key::LAST_CHANGE, round_trip::<String>),
 ];
 
+/// The kinds of record that format 3 adds.
+const RECORDS_OF_FORMAT_3: &[(&str, RoundTrip)] = &[(store_key::JOB_PLAN_PIECES, round_trip::<api::plan::PlanPiece>)];
+
 /// The kinds of named resources in format 1.
 const RESOURCES: &str = "backup config db endpoint lb network pool rule secret share vip webhook webserver";
 
@@ -76,9 +80,15 @@ fn lost_fields(stored: &Value, written: Option<&Value>, path: &str) -> Vec<Strin
         (Value::Array(items), Some(Value::Array(kept))) if items.len() == kept.len() => {
             items.iter().zip(kept).flat_map(|(item, kept)| lost_fields(item, Some(kept), &format!("{path}[]"))).collect()
         }
+        (Value::String(sentence), Some(value)) if path.ends_with(".reason") && is_worded_as(value, sentence) => Vec::new(),
         _ if written == Some(stored) => Vec::new(),
         _ => vec![path.to_owned()],
     }
+}
+
+/// Whether a placement's reason is displayed as the sentence that an older format stored.
+fn is_worded_as(reason: &Value, sentence: &str) -> bool {
+    serde_json::from_value::<PlacementReason>(reason.clone()).is_ok_and(|reason| reason.to_string() == sentence)
 }
 
 fn unpack_fixture(format: u32) -> tempfile::TempDir {
@@ -97,6 +107,11 @@ async fn every_record_of_format_1_is_read_whole() {
 #[tokio::test]
 async fn every_record_of_format_2_is_read_whole() {
     assert_records_are_read_whole(2, &[RECORDS, RECORDS_OF_FORMAT_2].concat()).await;
+}
+
+#[tokio::test]
+async fn every_record_of_format_3_is_read_whole() {
+    assert_records_are_read_whole(3, &[RECORDS, RECORDS_OF_FORMAT_2, RECORDS_OF_FORMAT_3].concat()).await;
 }
 
 async fn assert_records_are_read_whole(format: u32, records: &[(&str, RoundTrip)]) {
@@ -129,6 +144,20 @@ fn the_assignment_of_every_format_is_read_whole() {
     }
 }
 
+fn assert_plans_are_migrated(before: &[store::Entry], after: &[store::Entry]) {
+    let plans = |entries: &[store::Entry]| {
+        let mut cached = CachedState::default();
+        cached.apply_changes(entries.iter().map(|entry| (entry.key.as_str(), Some((&entry.value[..], 1))))).unwrap();
+        assert!(!cached.state.job_plans["web"].placements.is_empty());
+        (cached.state.job_plans, cached.state.container_plans)
+    };
+    assert_eq!(plans(before), plans(after));
+    for entry in after.iter().filter(|entry| entry.key.starts_with("plan/")) {
+        let text = String::from_utf8_lossy(&entry.value);
+        assert!(!text.contains(r#""reason":""#) && !text.contains(r#""other":"#), "{} has a sentence: {text}", entry.key);
+    }
+}
+
 #[tokio::test]
 async fn a_cluster_of_every_format_opens_with_all_its_objects() {
     for format in 1..=api::FORMAT_VERSION {
@@ -141,6 +170,8 @@ async fn a_cluster_of_every_format_opens_with_all_its_objects() {
 
         let (_, after) = store.read("").await.unwrap();
         let changed = before.iter().filter(|entry| !after.contains(entry)).map(|entry| entry.key.as_str());
+        let changed = changed.filter(|key| format >= 3 || !key.starts_with("plan/"));
+        assert_plans_are_migrated(&before, &after);
         let expected =
             if format < api::FORMAT_VERSION { vec![store_key::FORMAT, store_key::LEADER] } else { vec![store_key::LEADER] };
         assert_eq!(changed.collect::<Vec<_>>(), expected, "format {format}");

@@ -57,6 +57,10 @@ impl Planner {
             self.cluster.record(&Actor::system("planner"), ObjectRef::new(note.kind, note.name), note.reason, note.message);
         }
         let again = if committed.is_partial { Some(Duration::ZERO) } else { proposal.requeue_after.map(|span| span.duration()) };
+        for (name, error) in &committed.failed {
+            tracing::error!(name, %error, details = ?error.details, "plan not committed");
+        }
+        let again = again.or((!committed.failed.is_empty()).then_some(PERIOD));
         again.map_or(Outcome::Done, Outcome::RequeueAfter)
     }
 }

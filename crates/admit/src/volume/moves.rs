@@ -4,7 +4,7 @@ use crate::{Trial, container, place, references, transfer};
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
     cluster::transfer::{InstanceFiles, TransferRequest},
-    plan::{ContainerPlan, Owner, Placement},
+    plan::{ContainerPlan, Owner, Placement, ServerChoice},
     volume::{Departure, Move, request::MoveVolume},
 };
 use plan::storage::volume::{Group, relocated, users};
@@ -106,7 +106,7 @@ pub fn state_after_move(state: &ClusterState, group: &Group, to: &Name, now: Tim
         };
         let plan = |placement| Arc::new(ContainerPlan { placement, waiting: Vec::new() });
         let Some((new, old)) = planned(&next)?.zip(container_placement(state, owner)) else { continue };
-        let reason = format!("moved from {} with its volumes", old.server);
+        let reason = ServerChoice::WithVolumes(old.server.clone()).into();
         next.container_plans
             .insert(name.clone(), plan(Some(Placement { id: old.id, leases: old.leases.clone(), reason, ..new })));
         // The planner keeps those of the container's addresses that are valid on the target.

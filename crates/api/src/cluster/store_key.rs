@@ -23,8 +23,10 @@ pub const JOBS: &str = "job/";
 pub const DELETED_JOBS: &str = "deleted/job/";
 /// [`crate::spec::ContainerSpec`] by name.
 pub const CONTAINERS: &str = "container/";
-/// [`crate::plan::JobPlan`] by job name.
+/// The header of a [`crate::plan::JobPlan`] by job name. It is written with every change to the plan.
 pub const JOB_PLANS: &str = "plan/job/";
+/// [`crate::plan::PlanPiece`] by job name and number: `plan/piece/web/0`.
+pub const JOB_PLAN_PIECES: &str = "plan/piece/";
 /// [`crate::plan::ContainerPlan`] by container name.
 pub const CONTAINER_PLANS: &str = "plan/container/";
 /// [`crate::image::ImageRecord`] by normalised name.

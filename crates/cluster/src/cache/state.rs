@@ -1,8 +1,9 @@
 //! The decoded contents of the store at one revision, with the revision of each key.
 
 use crate::{
-    codec::{DecodeError, decode},
+    codec::{DecodeError, decode, decode_name},
     operation_record::StoredOperation,
+    plans::pieces,
     token_record::{BearerRecord, RegistryToken},
 };
 use api::{
@@ -101,25 +102,40 @@ impl CachedState {
         store::Guard::Unchanged { key: key.to_owned(), revision: self.revisions.get(key).copied().unwrap_or(0) }
     }
 
-    /// Applies one change from the store. `value` is the key's new value and revision, or `None` if the key was deleted.
+    /// Applies a commit of one key. `value` is the key's new value and revision, or `None` if the key was deleted.
     pub fn apply_change(&mut self, key: &str, value: Option<(&[u8], u64)>) -> Result<(), DecodeError> {
-        match value {
-            Some((_, revision)) => self.revisions.insert(key.to_owned(), revision),
-            None => self.revisions.remove(key),
-        };
-        self.apply_value(key, value.map(|(bytes, _)| bytes))?;
-        let metadata = key.strip_prefix(store_key::METADATA).and_then(|path| self.state.metadata.get_mut(path));
-        if let Some((metadata, (_, revision))) = metadata.zip(value) {
-            Arc::make_mut(metadata).revision = revision;
+        self.apply_changes([(key, value)])
+    }
+
+    /// Applies a whole commit, or loads a whole store. The pieces of a job's plan must come in the same call as its header.
+    pub fn apply_changes<'a>(
+        &mut self,
+        changes: impl IntoIterator<Item = (&'a str, Option<(&'a [u8], u64)>)>,
+    ) -> Result<(), DecodeError> {
+        let mut plans = pieces::Assembler::default();
+        for (key, value) in changes {
+            let (bytes, revision) = value.unzip();
+            match revision {
+                Some(revision) => self.revisions.insert(key.to_owned(), revision),
+                None => self.revisions.remove(key),
+            };
+            if pieces::is_plan_key(key) {
+                plans.add(key, bytes)?;
+                continue;
+            }
+            self.apply_value(key, bytes)?;
+            let metadata = key.strip_prefix(store_key::METADATA).and_then(|path| self.state.metadata.get_mut(path));
+            if let Some((metadata, revision)) = metadata.zip(revision) {
+                Arc::make_mut(metadata).revision = revision;
+            }
         }
+        plans.apply(&mut self.state.job_plans);
         Ok(())
     }
 
     fn apply_value(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), DecodeError> {
         let s = &mut self.state;
-        if let Some(name) = key.strip_prefix(store_key::JOB_PLANS) {
-            return set_by_name(&mut s.job_plans, key, name, value);
-        } else if let Some(name) = key.strip_prefix(store_key::CONTAINER_PLANS) {
+        if let Some(name) = key.strip_prefix(store_key::CONTAINER_PLANS) {
             return set_by_name(&mut s.container_plans, key, name, value);
         } else if let Some(name) = key.strip_prefix(store_key::JOBS) {
             return set_by_name(&mut s.jobs, key, name, value);
@@ -196,7 +212,7 @@ fn set_by_name<T: DeserializeOwned>(
     name: &str,
     value: Option<&[u8]>,
 ) -> Result<(), DecodeError> {
-    let name: Name = decode(key, serde_json::Value::from(name).to_string().as_bytes())?;
+    let name = decode_name(key, name)?;
     match value {
         Some(bytes) => map.insert(name, Arc::new(decode(key, bytes)?)),
         None => map.remove(&name),
@@ -210,7 +226,7 @@ fn set_record(records: &mut Records, key: &str, kind_and_name: &str, value: Opti
     } else if let Some((word, name)) = kind_and_name.split_once('/')
         && let Some(kind) = Kind::ALL.iter().find(|kind| kind.as_str() == word)
     {
-        records.remove(*kind, &decode(key, serde_json::Value::from(name).to_string().as_bytes())?);
+        records.remove(*kind, &decode_name(key, name)?);
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::CachedState;
 use crate::{Cluster, OpenError, clock, feed};
-use store::{Event, Watch};
+use store::{Entry, Event, Watch};
 
 /// Loads the whole store into the state cache, then starts a task that applies later changes.
 pub async fn start(cluster: &Cluster) -> Result<(), OpenError> {
@@ -46,14 +46,16 @@ fn touches_only_uncached(event: &Event) -> bool {
     keys.all(|key| is_uncached(key))
 }
 
+fn as_change(entry: &Entry) -> (&str, Option<(&[u8], u64)>) {
+    (&entry.key, Some((&entry.value, entry.revision)))
+}
+
 /// Applies one store event to the cached state. A full reload preserves the soft state, which the store does not hold.
 fn apply_event(cached: &mut CachedState, event: Event) -> Result<(), OpenError> {
     match event {
         Event::StartOver { revision, entries } => {
             let mut fresh = CachedState::default();
-            for entry in entries.iter().filter(|entry| !is_uncached(&entry.key)) {
-                fresh.apply_change(&entry.key, Some((&entry.value, entry.revision)))?;
-            }
+            fresh.apply_changes(entries.iter().filter(|entry| !is_uncached(&entry.key)).map(as_change))?;
             fresh.state.revision = revision;
             fresh.state.reports = std::mem::take(&mut cached.state.reports);
             fresh.state.liveness = std::mem::take(&mut cached.state.liveness);
@@ -63,11 +65,8 @@ fn apply_event(cached: &mut CachedState, event: Event) -> Result<(), OpenError> 
             *cached = fresh;
         }
         Event::Changed { revision, puts, deletes } => {
-            for entry in puts {
-                cached.apply_change(&entry.key, Some((&entry.value, entry.revision)))?;
-            }
+            cached.apply_changes(puts.iter().map(as_change).chain(deletes.iter().map(|key| (key.as_str(), None))))?;
             for key in deletes {
-                cached.apply_change(&key, None)?;
                 if let Some(server) = key.strip_prefix(api::cluster::store_key::SERVERS) {
                     cached.state.reports.remove(server);
                     cached.state.liveness.remove(server);

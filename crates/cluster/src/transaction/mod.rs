@@ -11,13 +11,13 @@ mod tests;
 
 pub use stored::Stored;
 
-use crate::{CachedState, clock, codec::encode};
+use crate::{CachedState, clock, codec::encode, plans::pieces};
 use admit::{Actor, Trial};
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
     cluster::{event::EventReason, store_key},
     object::ObjectRef,
-    plan::Home,
+    plan::{Home, JobPlan},
 };
 use bytes::Bytes;
 use serde::Serialize;
@@ -116,6 +116,12 @@ impl Transaction {
         self.write(&key.into(), Some(value))
     }
 
+    /// Stages a job's plan. Only the pieces that differ are written.
+    pub fn put_job_plan(&mut self, name: &Name, plan: &JobPlan) -> Result<()> {
+        let old = self.staged.state.job_plans.get(name).map(AsRef::as_ref);
+        self.stage_all(pieces::writes(name, old, Some(plan))?)
+    }
+
     /// Stages the deletion of a key, which need not exist. An object loses its metadata, so it gets a new UID if it is staged
     /// again.
     pub fn delete(&mut self, key: impl Into<String>) -> Result<()> {
@@ -131,6 +137,9 @@ impl Transaction {
         if crate::cache::sync::is_uncached(key) || key == store_key::LEADER {
             return Err(Error::failed(format!("key {key} cannot be written by a transaction")));
         }
+        if pieces::is_plan_key(key) {
+            return Err(Error::failed(format!("key {key} cannot be written apart from the rest of its plan")));
+        }
         // A container or job that is derived from a resource is never stored. A stored spec of its name would outlive the resource.
         if let Some(name) = key.strip_prefix(store_key::CONTAINERS).or(key.strip_prefix(store_key::JOBS)) {
             admit::references::check_not_owned(&self.view().state, name)?;
@@ -141,14 +150,20 @@ impl Transaction {
     }
 
     fn stage(&mut self, key: &str, value: Option<Bytes>) -> Result<()> {
+        self.stage_all(vec![(key.to_owned(), value)])
+    }
+
+    fn stage_all(&mut self, writes: Vec<(String, Option<Bytes>)>) -> Result<()> {
         if let Some(expanded) = self.expanded.take() {
             self.staged = expanded;
         }
-        self.staged.apply_change(key, value.as_deref().map(|bytes| (bytes, 0)))?;
-        if value.is_some() || self.base.revisions.contains_key(key) {
-            self.writes.insert(key.to_owned(), value);
-        } else {
-            self.writes.remove(key);
+        self.staged.apply_changes(writes.iter().map(|(key, value)| (key.as_str(), value.as_deref().map(|bytes| (bytes, 0)))))?;
+        for (key, value) in writes {
+            if value.is_some() || self.base.revisions.contains_key(&key) {
+                self.writes.insert(key, value);
+            } else {
+                self.writes.remove(&key);
+            }
         }
         Ok(())
     }

@@ -105,7 +105,8 @@ impl<'a> Drafts<'a> {
 
     fn finish(self, view: &ClusterView<'_>, next_instance: u64) -> Proposal {
         let mut out = ProposalBuilder { view, proposal: Proposal { next_instance, ..Proposal::default() }, wake: None };
-        for draft in self.jobs {
+        for mut draft in self.jobs {
+            draft.plan.sort();
             out.job(draft);
         }
         for (name, plan) in self.orphans {

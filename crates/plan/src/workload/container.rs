@@ -13,7 +13,7 @@ use crate::{
 use api::{
     Name, Timestamp,
     cluster::event::EventReason,
-    plan::{ContainerPlan, Placement, Wanted},
+    plan::{ContainerPlan, Placement, ServerChoice, Wanted},
     report::Phase,
     spec::{ContainerSpec, PlacementRules},
 };
@@ -105,10 +105,10 @@ impl<'a> Draft<'a> {
         let Some((server, (id, address))) = found.and_then(|server| Some((server, fleet.allocate(server, spec.address)?))) else {
             return;
         };
-        let reason = match (&spec.server, spec.address) {
-            (Some(_), _) => "the server asked for".to_owned(),
-            (None, Some(address)) => format!("address {address} is its"),
-            (None, None) => format!("largest free share, {} %", fleet.hosts[server].free_share() / 10_000),
+        let choice = match (&spec.server, spec.address) {
+            (Some(_), _) => ServerChoice::Requested,
+            (None, Some(address)) => ServerChoice::Address(address),
+            (None, None) => ServerChoice::FreeShare(fleet.hosts[server].free_share() / 10_000),
         };
         let placed = view.now.max(spec.created);
         let server_name = view.servers[server].spec.name.clone();
@@ -121,7 +121,7 @@ impl<'a> Draft<'a> {
             revision: 0,
             wanted: Wanted::Run,
             placed,
-            reason,
+            reason: choice.into(),
             leases: Vec::new(),
         };
         fleet.add_placement(server, &placement, request.resources);

@@ -5,7 +5,6 @@ use crate::Services;
 use admit::Actor;
 use api::{
     Kind, Name,
-    cluster::store_key,
     operation::{OperationState, OperationView},
     view::{JobRequest, UpgradeRequest},
 };
@@ -47,8 +46,8 @@ impl Fixture {
     /// Writes the planner's state of the rollout from revision 1.
     async fn plan(&self, to: u32, state: &str) {
         let rollout = json!({"from": 1, "to": to, "state": state, "started": 0, "last_batch": 0, "message": "it crashed"});
-        let (key, plan) = (store_key::for_name(store_key::JOB_PLANS, &api()), json!({"placements": [], "rollout": rollout}));
-        self.services.cluster.transact(&Actor::ROOT, false, |txn| txn.put_at(&key, &plan)).await.unwrap();
+        let plan = serde_json::from_value(json!({"placements": [], "rollout": rollout})).unwrap();
+        self.services.cluster.transact(&Actor::ROOT, false, |txn| txn.put_job_plan(&api(), &plan)).await.unwrap();
     }
 
     /// Returns an operation after it has had time to react.
@@ -167,8 +166,8 @@ async fn a_restored_definition_gets_its_revision_number_back() {
     assert_eq!(define(&fixture, DefineMode::Apply, "3", json!({})).await.0.revision, 4);
     // After a rollback by the planner, a definition is compared with the revision in force.
     let rollout = json!({"from": 2, "to": 4, "state": "rolled_back", "started": 0, "last_batch": 0});
-    let (key, plan) = (store_key::for_name(store_key::JOB_PLANS, &api()), json!({"placements": [], "rollout": rollout}));
-    fixture.services.cluster.transact(&Actor::ROOT, false, |txn| txn.put_at(&key, &plan)).await.unwrap();
+    let plan = serde_json::from_value(json!({"placements": [], "rollout": rollout})).unwrap();
+    fixture.services.cluster.transact(&Actor::ROOT, false, |txn| txn.put_job_plan(&api(), &plan)).await.unwrap();
     assert!(define(&fixture, DefineMode::Apply, "2", json!({})).await.1);
     assert_eq!(define(&fixture, DefineMode::Restore, "2", json!({})).await.0.revision, 2);
     assert_eq!(define(&fixture, DefineMode::Apply, "3", json!({})).await.0.revision, 5);

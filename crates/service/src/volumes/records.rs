@@ -27,7 +27,7 @@ pub(super) fn stage_state(txn: &mut Transaction, next: &ClusterState) -> Result<
     put_changed(txn, store_key::VOLUMES, &now.volumes, &next.volumes)?;
     put_changed(txn, store_key::CONTAINERS, &now.containers, &next.containers)?;
     put_changed(txn, store_key::CONTAINER_PLANS, &now.container_plans, &next.container_plans)?;
-    put_changed(txn, store_key::JOB_PLANS, &now.job_plans, &next.job_plans)?;
+    changed(&now.job_plans, &next.job_plans).try_for_each(|(name, plan)| txn.put_job_plan(name, plan))?;
     put_changed(txn, store_key::APPS, &now.apps, &next.apps)?;
     // Every commit of a placement is guarded by the instance id counter. Incrementing the counter stops the planner from placing
     // an instance on a volume's previous server.
@@ -42,8 +42,14 @@ fn put_changed<K: Ord + Clone + Display, T: Eq + Serialize>(
     now: &OrdMap<K, Arc<T>>,
     next: &OrdMap<K, Arc<T>>,
 ) -> Result<()> {
-    let mut differing = next.iter().take_while(|_| !now.ptr_eq(next)).filter(|(name, value)| now.get(*name) != Some(*value));
-    differing.try_for_each(|(name, value)| txn.put_at(format!("{prefix}{name}"), value))
+    changed(now, next).try_for_each(|(name, value)| txn.put_at(format!("{prefix}{name}"), value))
+}
+
+fn changed<'a, K: Ord + Clone, T: Eq>(
+    now: &'a OrdMap<K, Arc<T>>,
+    next: &'a OrdMap<K, Arc<T>>,
+) -> impl Iterator<Item = (&'a K, &'a Arc<T>)> {
+    next.iter().take_while(move |_| !now.ptr_eq(next)).filter(move |(name, value)| now.get(*name) != Some(*value))
 }
 
 /// Stages a volume's record if it is new or changed.

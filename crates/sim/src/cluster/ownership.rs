@@ -4,8 +4,8 @@ use super::store::DurableStore;
 use crate::os;
 use api::{
     Name,
-    cluster::store_key::{CONTAINER_PLANS, CONTAINERS, JOB_PLANS, JOBS},
-    plan::{ContainerPlan, JobPlan, Placement, Wanted},
+    cluster::store_key::{CONTAINER_PLANS, CONTAINERS, JOB_PLAN_PIECES, JOBS},
+    plan::{ContainerPlan, Placement, PlanPiece, Wanted},
     spec::{ContainerSpec, JobSpec, Power, PublishedPort},
 };
 use std::collections::BTreeMap;
@@ -74,8 +74,8 @@ impl Claims {
 }
 
 fn read_placements(store: &DurableStore, key: &str) -> Option<Vec<Placement>> {
-    if key.starts_with(JOB_PLANS) {
-        return Some(store.get::<JobPlan>(key).unwrap_or_default().placements);
+    if key.starts_with(JOB_PLAN_PIECES) {
+        return Some(store.get::<PlanPiece>(key).unwrap_or_default().0.placements);
     }
     key.starts_with(CONTAINER_PLANS).then(|| Vec::from_iter(store.get::<ContainerPlan>(key).and_then(|plan| plan.placement)))
 }
@@ -98,7 +98,7 @@ mod tests {
 
     fn placed(id: u64, server: &str, address: &str) -> Vec<Placement> {
         let (id, server, address) = (api::InstanceId(id), server.parse().unwrap(), address.parse().unwrap());
-        let (placed, reason, leases) = (api::Timestamp(0), String::new(), Vec::new());
+        let (placed, reason, leases) = (api::Timestamp(0), api::plan::ServerChoice::Requested.into(), Vec::new());
         vec![Placement { id, slot: 1, server, address, revision: 1, wanted: Wanted::Run, placed, reason, leases }]
     }
 

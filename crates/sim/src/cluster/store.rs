@@ -2,7 +2,7 @@
 //! while the disk is full.
 
 use crate::os::{self, Process};
-use api::cluster::store_key;
+use api::{cluster::store_key, plan::JobPlan};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use std::{
@@ -47,6 +47,14 @@ impl DurableStore {
     pub fn get<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         let decoded = serde_json::from_slice(self.entries.borrow().get(key)?);
         decoded.inspect_err(|error| os::fail(format!("the value of {key} cannot be decoded: {error}"))).ok()
+    }
+
+    /// Returns a job's plan, assembled from its header and pieces.
+    pub fn job_plan(&self, job: &str) -> Option<JobPlan> {
+        let header = self.get(&format!("{}{job}", store_key::JOB_PLANS))?;
+        let prefix = format!("{}{job}/", store_key::JOB_PLAN_PIECES);
+        let pieces = self.keys(&prefix).into_iter().map(|key| key[prefix.len()..].parse().ok().zip(self.get(&key)));
+        Some(JobPlan::default().with_pieces(&header, pieces.collect::<Option<_>>()?))
     }
 
     /// Returns the keys that start with `prefix`, in order.

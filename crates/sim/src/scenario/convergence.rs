@@ -6,7 +6,7 @@ use api::{
     cluster::store_key,
     operation::{self, OperationView},
     path,
-    plan::{ContainerPlan, JobPlan, Placement, RolloutState, Wanted},
+    plan::{ContainerPlan, Placement, PlanPiece, RolloutState, Wanted},
     spec::{ContainerSpec, JobSpec, PodTemplate, Power},
     view::JobView,
     volume::{Volume, request::VolumeDetails},
@@ -56,9 +56,10 @@ fn check_job(job: &JobView) -> Result<()> {
 /// Compares the pods in the fake runtimes with the plans in the store.
 fn check_pods(cluster: &Cluster) -> Result<()> {
     let mut planned: Vec<(Placement, bool)> = Vec::new();
-    for key in cluster.store.keys(store_key::JOB_PLANS) {
-        planned
-            .extend(cluster.store.get::<JobPlan>(&key).unwrap_or_default().placements.into_iter().map(|placed| (placed, true)));
+    for key in cluster.store.keys(store_key::JOB_PLAN_PIECES) {
+        planned.extend(
+            cluster.store.get::<PlanPiece>(&key).unwrap_or_default().0.placements.into_iter().map(|placed| (placed, true)),
+        );
     }
     for (plans, specs) in [(store_key::CONTAINER_PLANS, store_key::CONTAINERS), (store_key::JOB_PLANS, store_key::JOBS)] {
         let specs_now = cluster.store.keys(specs);

@@ -2,20 +2,21 @@
 
 use super::{Cause, Draft};
 use crate::planner::cluster_view::ClusterView;
+use api::plan::ReplacementCause;
 use std::collections::BTreeMap;
 
 /// The maximum number of instances listed in one event. The rest are only counted.
 const MAX_LISTED_INSTANCES: usize = 12;
 
-/// Describes why a new instance replaces an earlier one. Returns `None` for new slots and upgrades.
-pub(super) fn describe_cause(cause: &Cause) -> Option<String> {
+/// Returns why a new instance replaces an earlier one, or `None` for new slots and upgrades.
+pub(super) fn replacement_cause(cause: &Cause) -> Option<ReplacementCause> {
     match cause {
         Cause::New | Cause::Outdated => None,
-        Cause::Failed => Some("the one before failed".to_owned()),
-        Cause::Lost(server) => Some(format!("{server} lost")),
-        Cause::Unhealthy => Some("the one before is unhealthy".to_owned()),
-        Cause::Moved(server) => Some(format!("moved from {server}")),
-        Cause::Rebalanced(_) => Some("moved by a rebalance".to_owned()),
+        Cause::Failed => Some(ReplacementCause::Failed),
+        Cause::Lost(server) => Some(ReplacementCause::Lost(server.clone())),
+        Cause::Unhealthy => Some(ReplacementCause::Unhealthy),
+        Cause::Moved(server) => Some(ReplacementCause::Moved(server.clone())),
+        Cause::Rebalanced(_) => Some(ReplacementCause::Rebalanced),
     }
 }
 
@@ -24,7 +25,7 @@ pub(super) fn notes(draft: &Draft<'_>, view: &ClusterView<'_>, placed: Vec<(u32,
     let mut causes: BTreeMap<Option<String>, Vec<String>> = BTreeMap::new();
     let mut counts: BTreeMap<Option<String>, usize> = BTreeMap::new();
     for (slot, server, cause) in placed {
-        let cause = describe_cause(&cause);
+        let cause = replacement_cause(&cause).map(|cause| cause.to_string());
         *counts.entry(cause.clone()).or_default() += 1;
         let named = causes.entry(cause).or_default();
         if named.len() < MAX_LISTED_INSTANCES {

@@ -4,7 +4,7 @@ use super::{
     Cause, Draft, Groups, Job, Need, PlacementInputs, backoff_status,
     data_homes::homes,
     group::allowed_servers,
-    notes::{describe_cause, notes},
+    notes::{notes, replacement_cause},
     stop_first::Conflict,
 };
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
 use api::{
     Timestamp,
     cluster::event::EventReason,
-    plan::{JobPlan, Placement, RolloutState, Waiting, Wanted},
+    plan::{JobPlan, Placement, PlacementReason, RolloutState, ServerChoice, Waiting, Wanted},
     spec::{JobSpec, Strategy},
 };
 use std::collections::{HashMap, HashSet};
@@ -259,21 +259,18 @@ impl Placer<'_, '_> {
         }
     }
 
-    fn reason(&self, server: usize, slot: &Slot, cause: &Cause) -> String {
+    fn reason(&self, server: usize, slot: &Slot, cause: &Cause) -> PlacementReason {
         let host = &self.fleet.hosts[server];
         let choice = match (self.request.anchor, self.request.strategy()) {
-            _ if self.request.rules.global => "the job runs on every server".to_owned(),
-            _ if matches!(cause, Cause::Rebalanced(_)) => "the server had fewer of the job".to_owned(),
-            (Some(_), _) => "its group is there".to_owned(),
-            (None, Strategy::Resource) => format!("largest free share, {} %", host.free_share() / 10_000),
-            (None, Strategy::Spread) => format!("fewest of the job, {}", self.context().other_slots_on(server, slot)),
-            (None, Strategy::Binpack) if host.instances == 0 => "none in use has room, the largest empty one".to_owned(),
-            (None, Strategy::Binpack) => "fullest with room".to_owned(),
+            _ if self.request.rules.global => ServerChoice::Global,
+            _ if matches!(cause, Cause::Rebalanced(_)) => ServerChoice::Balance,
+            (Some(_), _) => ServerChoice::Group,
+            (None, Strategy::Resource) => ServerChoice::FreeShare(host.free_share() / 10_000),
+            (None, Strategy::Spread) => ServerChoice::Fewest(self.context().other_slots_on(server, slot)),
+            (None, Strategy::Binpack) if host.instances == 0 => ServerChoice::LargestEmpty,
+            (None, Strategy::Binpack) => ServerChoice::Fullest,
         };
-        match describe_cause(cause) {
-            None => choice,
-            Some(cause) => format!("{cause}; {choice}"),
-        }
+        PlacementReason { choice, cause: replacement_cause(cause) }
     }
 
     /// Handles a slot whose new instance fits on no server while the old instance runs. If stopping the old instance would make

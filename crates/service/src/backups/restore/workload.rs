@@ -16,7 +16,6 @@ use api::{
         BackupRestore, Subject,
         contents::{Contents, Workload},
     },
-    cluster::store_key,
     object::{ObjectKind, ObjectRef},
     plan::{JobPlan, Owner},
     spec::{ContainerSpec, JobSpec, PodTemplate, Power, Vip},
@@ -257,7 +256,7 @@ impl WorkloadRestore {
         let spec = self.admit_job(state, &job.spec, now)?;
         txn.remove(&spec)?;
         txn.put(&spec)?;
-        txn.put_at(store_key::for_name(store_key::JOB_PLANS, name), &plan)?;
+        txn.put_job_plan(name, &plan)?;
         self.metadata.stage(txn, &object, replaced.as_deref())
     }
 

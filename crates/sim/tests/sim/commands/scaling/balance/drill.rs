@@ -11,7 +11,10 @@ fn a_drill_lists_what_returns_and_what_does_not_and_changes_nothing() {
         eventually(TIMEOUT, "the image has copies", || lab.roost(&words("drill --ignore manager")).code == 0);
         fails(lab, "drill", 1, "the cluster has 1 single point of failure");
         ok(lab, "run -d s2:notes tiny -v notes:/data");
-        let plans = || ["plan/job/web", "plan/container/notes"].map(|key| lab.cluster.store.get::<serde_json::Value>(key));
+        let plans = || {
+            ["plan/job/web", "plan/piece/web/0", "plan/container/notes"]
+                .map(|key| lab.cluster.store.get::<serde_json::Value>(key))
+        };
         let before = plans();
         eventually(TIMEOUT, "the volume is reported", || ok(lab, "drill s2").stdout.contains("volume notes"));
         let text = ok(lab, "drill s2").stdout;

@@ -1,11 +1,6 @@
 //! Compares drills with real losses. Each test builds random clusters, predicts the loss of a server, and then cuts its power.
 
-use api::{
-    cluster::store_key,
-    drill::DrillReport,
-    path,
-    plan::{ContainerPlan, JobPlan},
-};
+use api::{cluster::store_key, drill::DrillReport, path, plan::ContainerPlan};
 use http::Method;
 use serde_json::{Value, json};
 use sim::{Cluster, IMAGE, random::Random};
@@ -110,7 +105,8 @@ impl Builder<'_> {
 fn running(cluster: &Cluster) -> BTreeMap<String, String> {
     let mut names = BTreeMap::new();
     for key in cluster.store.keys(store_key::JOB_PLANS) {
-        let (job, plan) = (&key[store_key::JOB_PLANS.len()..], cluster.store.get::<JobPlan>(&key).unwrap());
+        let job = &key[store_key::JOB_PLANS.len()..];
+        let plan = cluster.store.job_plan(job).unwrap();
         names.extend(plan.placements.iter().map(|one| (one.id, format!("{job}/{}", one.slot))));
     }
     for key in cluster.store.keys(store_key::CONTAINER_PLANS) {

@@ -4,12 +4,7 @@ mod loads;
 mod rules;
 
 use crate::commands::harness::{Lab, advance, ok};
-use api::{
-    Bytes, Cpu, InstanceId,
-    cluster::store_key,
-    plan::{JobPlan, Wanted},
-    spec::JobSpec,
-};
+use api::{Bytes, Cpu, InstanceId, cluster::store_key, plan::Wanted, spec::JobSpec};
 use sim::{cluster::Server, os};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -62,7 +57,7 @@ impl<'a> Load<'a> {
 
     /// Gives the load in equal parts to the newest running instance of each slot, as a load balancer does.
     fn spread(&mut self, load: u32) {
-        let plan: JobPlan = self.lab.cluster.store.get(&format!("{}web", store_key::JOB_PLANS)).unwrap();
+        let plan = self.lab.cluster.store.job_plan("web").unwrap();
         let (mut running, mut newest): (Vec<(&Server, InstanceId)>, _) = (Vec::new(), BTreeMap::new());
         for one in &plan.placements {
             let server = self.lab.server(one.server.as_str());

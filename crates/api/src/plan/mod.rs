@@ -1,6 +1,14 @@
 //! The plan: the scheduler's decisions, in enough detail that executing them involves no further choices. Only the planner writes
 //! it.
 
+mod piece;
+mod reason;
+mod split;
+
+pub use piece::{PlanPiece, SLOTS_PER_PIECE};
+pub use reason::{PlacementReason, ReplacementCause, ServerChoice};
+pub use split::PlanPieces;
+
 use crate::{
     primitives::{
         name::{InstanceId, Name},
@@ -29,8 +37,8 @@ pub struct Placement {
     pub wanted: Wanted,
     /// When the instance was placed. The deadline for becoming healthy counts from this time.
     pub placed: Timestamp,
-    /// A human-readable reason for the choice of server.
-    pub reason: String,
+    /// The reason for the choice of server.
+    pub reason: PlacementReason,
     /// The instance's addresses in additional networks. An entry is added when the instance joins a network, and removed when it
     /// leaves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

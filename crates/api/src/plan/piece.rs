@@ -1,0 +1,124 @@
+//! The stored form of a job's entries for one range of slots.
+//!
+//! A piece has rows without field names. Repeated values are stored once and referred to by position, and ids and times are
+//! differences from the row before.
+
+use super::{Completed, Home, JobPlan, Lease, Placement, PlacementReason, SlotFailures, Waiting, Wanted};
+use crate::{InstanceId, Name, Timestamp};
+use serde::{Deserialize, Serialize};
+
+/// The number of slots in a piece. It is part of the stored format.
+pub const SLOTS_PER_PIECE: u32 = 64;
+
+/// The lifecycle states by their stored number.
+const WANTED: [Wanted; 3] = [Wanted::Run, Wanted::Drain, Wanted::Stop];
+
+/// The part of a plan that concerns one range of slots. Only the plan's lists are stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "Rows")]
+pub struct PlanPiece(pub JobPlan);
+
+impl Serialize for PlanPiece {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Rows::from(&self.0).serialize(serializer)
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Rows {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    placements: Vec<PlacementRow>,
+    /// The placement's position, the position in `names` of the network, the interface number and the address.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    leases: Vec<(usize, usize, u8, u32)>,
+    /// The slot, the positions in `texts` of its reasons, the position in `names` of its dependency, and whether it is paused.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    waiting: Vec<(u32, Vec<usize>, Option<usize>, bool)>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    failures: Vec<(u32, u32, Timestamp)>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    homes: Vec<(u32, Name, Timestamp)>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    completed: Vec<(u32, u32, Timestamp)>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    reasons: Vec<PlacementReason>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    names: Vec<Name>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    texts: Vec<String>,
+}
+
+/// The difference of the id, the slot, the server, the address, the revision, the position in [`WANTED`], the difference of the
+/// time, and the position in `reasons`.
+type PlacementRow = (u64, u32, Name, u32, u32, usize, i64, usize);
+
+/// Returns the position of a value in a table, and adds the value if it is new.
+fn intern<T: Clone + PartialEq>(table: &mut Vec<T>, value: &T) -> usize {
+    table.iter().rposition(|known| known == value).unwrap_or_else(|| {
+        table.push(value.clone());
+        table.len() - 1
+    })
+}
+
+const BAD_POSITION: &str = "a row refers to an entry that its piece does not have";
+
+fn look_up<T: Clone>(table: &[T], position: usize) -> Result<T, &'static str> {
+    table.get(position).cloned().ok_or(BAD_POSITION)
+}
+
+impl From<&JobPlan> for Rows {
+    fn from(plan: &JobPlan) -> Self {
+        let mut rows = Self {
+            failures: plan.failures.iter().map(|&SlotFailures { slot, count, last }| (slot, count, last)).collect(),
+            homes: plan.homes.iter().map(|Home { slot, server, since }| (*slot, server.clone(), *since)).collect(),
+            completed: plan.completed.iter().map(|&Completed { slot, revision, at }| (slot, revision, at)).collect(),
+            ..Self::default()
+        };
+        let (mut last_id, mut last_time) = (0, 0);
+        for (row, placement) in plan.placements.iter().enumerate() {
+            let Placement { id, slot, server, address, revision, wanted, placed, reason, leases } = placement;
+            let (id_step, time_step) = (id.0.wrapping_sub(last_id), placed.0.wrapping_sub(last_time) as i64);
+            (last_id, last_time) = (id.0, placed.0);
+            let (wanted, reason) = (*wanted as usize, intern(&mut rows.reasons, reason));
+            rows.placements.push((id_step, *slot, server.clone(), address.to_bits(), *revision, wanted, time_step, reason));
+            for Lease { network, number, address } in leases {
+                rows.leases.push((row, intern(&mut rows.names, network), *number, address.to_bits()));
+            }
+        }
+        for Waiting { slot, reasons, after, paused } in &plan.waiting {
+            let reasons = reasons.iter().map(|text| intern(&mut rows.texts, text)).collect();
+            rows.waiting.push((*slot, reasons, after.as_ref().map(|name| intern(&mut rows.names, name)), *paused));
+        }
+        rows
+    }
+}
+
+impl TryFrom<Rows> for PlanPiece {
+    type Error = &'static str;
+
+    fn try_from(rows: Rows) -> Result<Self, Self::Error> {
+        let mut plan = JobPlan {
+            failures: rows.failures.into_iter().map(|(slot, count, last)| SlotFailures { slot, count, last }).collect(),
+            homes: rows.homes.into_iter().map(|(slot, server, since)| Home { slot, server, since }).collect(),
+            completed: rows.completed.into_iter().map(|(slot, revision, at)| Completed { slot, revision, at }).collect(),
+            ..JobPlan::default()
+        };
+        let (mut id, mut placed) = (InstanceId(0), Timestamp(0));
+        for (id_step, slot, server, address, revision, wanted, time_step, reason) in rows.placements {
+            (id.0, placed.0) = (id.0.wrapping_add(id_step), placed.0.wrapping_add_signed(time_step));
+            let (address, wanted, reason) = (address.into(), look_up(&WANTED, wanted)?, look_up(&rows.reasons, reason)?);
+            plan.placements.push(Placement { id, slot, server, address, revision, wanted, placed, reason, leases: Vec::new() });
+        }
+        for (row, network, number, address) in rows.leases {
+            let lease = Lease { network: look_up(&rows.names, network)?, number, address: address.into() };
+            plan.placements.get_mut(row).ok_or(BAD_POSITION)?.leases.push(lease);
+        }
+        for (slot, reasons, after, paused) in rows.waiting {
+            let reasons = reasons.into_iter().map(|text| look_up(&rows.texts, text)).collect::<Result<_, _>>()?;
+            let after = after.map(|name| look_up(&rows.names, name)).transpose()?;
+            plan.waiting.push(Waiting { slot, reasons, after, paused });
+        }
+        Ok(Self(plan))
+    }
+}
