@@ -15,6 +15,9 @@ pub const PROBE_INTERVAL: Span = Span::millis(500);
 /// How long heartbeats may be missing while the machine still answers TCP probes. Containers keep running when the agent is
 /// upgraded or crashes.
 pub const AWAY_GRACE: Span = Span::seconds(30);
+/// How much each server of the cluster lengthens [`AWAY_GRACE`], in milliseconds. After a restart of the manager, thousands of agents
+/// queue for their sessions, and their heartbeats count only once they have one.
+const AWAY_GRACE_PER_SERVER_MILLIS: u64 = 20;
 /// How long after its own start the control plane waits before it marks a server without any heartbeat as lost. Agents reconnect
 /// within a second, slow ones within five.
 pub const START_GRACE: Span = Span::seconds(5);
@@ -64,4 +67,56 @@ pub fn decide(signs: Signals) -> Liveness {
 pub fn is_probe_due(signs: Signals) -> bool {
     let tried = signs.last_probe.is_some_and(|at| signs.now.since(at) < PROBE_INTERVAL);
     signs.current != Liveness::Lost && signs.heartbeat_age() >= PROBE_AFTER && !tried
+}
+
+/// What the manager knows about its own ability to observe a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Observer {
+    /// For how long the manager has been receiving heartbeats without a pause.
+    pub listening_for: Span,
+    /// Whether a probe has gone unanswered since the server's last heartbeat or answer.
+    pub probe_missed: bool,
+    /// The number of servers in the cluster.
+    pub servers: usize,
+}
+
+/// Like [`decide`], but does not hold a silence against the server if the manager may have caused it, because the manager was paused
+/// or has not had the time to probe.
+pub fn decide_as(observer: Observer, signs: Signals) -> Liveness {
+    let grace = AWAY_GRACE.duration() + Span::millis(AWAY_GRACE_PER_SERVER_MILLIS * observer.servers as u64).duration();
+    match decide(signs) {
+        decided if decided == Liveness::Alive || decided == signs.current => decided,
+        _ if observer.listening_for < PROBE_AFTER => signs.current,
+        _ if signs.heartbeat_age().duration() > grace => Liveness::Lost,
+        _ if signs.machine_answers() => Liveness::AgentAway,
+        _ if observer.probe_missed => Liveness::Lost,
+        _ => signs.current,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ATTENTIVE: Observer = Observer { listening_for: Span::seconds(60), probe_missed: true, servers: 3 };
+
+    fn silent_for(seconds: u64) -> Signals {
+        let (started, now) = (Timestamp(0), Timestamp(seconds * 1_000));
+        Signals { now, started, last_beat: Some(started), last_probe: None, last_answer: None, current: Liveness::Alive }
+    }
+
+    #[test]
+    fn a_manager_that_was_paused_or_has_not_probed_declares_no_server_lost() {
+        assert_eq!(decide_as(ATTENTIVE, silent_for(2)), Liveness::Lost);
+        assert_eq!(decide_as(Observer { probe_missed: false, ..ATTENTIVE }, silent_for(10)), Liveness::Alive);
+        assert_eq!(decide_as(Observer { listening_for: Span::millis(100), ..ATTENTIVE }, silent_for(600)), Liveness::Alive);
+    }
+
+    #[test]
+    fn agents_of_a_large_cluster_may_be_away_for_longer() {
+        let answering = |seconds| Signals { last_answer: Some(Timestamp(seconds * 1_000)), ..silent_for(seconds) };
+        assert_eq!(decide_as(ATTENTIVE, answering(31)), Liveness::Lost);
+        assert_eq!(decide_as(Observer { servers: 5_000, ..ATTENTIVE }, answering(129)), Liveness::AgentAway);
+        assert_eq!(decide_as(Observer { servers: 5_000, ..ATTENTIVE }, answering(131)), Liveness::Lost);
+    }
 }

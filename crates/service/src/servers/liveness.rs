@@ -1,9 +1,9 @@
-//! Derives the liveness of servers from their heartbeats. The rule itself is [`plan::planner::liveness::decide`].
+//! Derives the liveness of servers from their heartbeats. The rule itself is [`plan::planner::liveness::decide_as`].
 
 use crate::agents::Agents;
 use admit::Actor;
 use api::{
-    Name, Timestamp,
+    ClusterState, Name, Timestamp,
     cluster::{
         event::EventReason,
         server::{Liveness, ServerSpec},
@@ -17,13 +17,15 @@ use base::{
     sync::IgnorePoison as _,
 };
 use cluster::Cluster;
+use plan::planner::liveness::{self, Observer, PROBE_AFTER, PROBE_INTERVAL, Signals};
 use std::{
     collections::HashMap,
     net::SocketAddr,
     sync::{Arc, Mutex},
     time::Duration,
 };
-use wire::heartbeat::{Key, Listener};
+use tokio::sync::Semaphore;
+use wire::heartbeat::{Key, Listener, SessionKeys};
 
 /// How often the liveness of a silent or new server is evaluated: a small fraction of the silence after which a server is lost.
 const PERIOD: Duration = Duration::from_millis(50);
@@ -32,14 +34,22 @@ const PERIOD: Duration = Duration::from_millis(50);
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// How long a probe waits for any response from the machine.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
+/// A probe that takes longer than this was delayed by the manager itself, which may have missed the response.
+const PROBE_OVERDUE: Duration = Duration::from_secs(1);
+/// The maximum number of probes that are open, or that start within one [`PROBE_INTERVAL`]. Each needs a file descriptor.
+const PROBES_MAX: usize = 512;
+/// A longer gap between two batches of heartbeats means that the manager was not running. Even empty batches come twice as often.
+const LISTENING_GAP_MAX: Span = Span::millis(700);
+/// The rest after an evaluation, in whole milliseconds, is the number of servers divided by this. It bounds the share of a core that
+/// evaluations take in a large cluster.
+const SERVERS_PER_REST_MILLI: usize = 50;
 
 /// The latest heartbeats, reports and probe results of each server. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Heartbeats {
     contacts: Arc<Mutex<HashMap<Name, LastContact>>>,
-    keys: Arc<Mutex<HashMap<Name, Key>>>,
-    /// Signalled when an agent's session has a new heartbeat key.
-    key_changed: Signal,
+    keys: SessionKeys,
+    listening: Arc<Mutex<Listening>>,
     /// Signalled when a server is heard from after a silence.
     server_returned: Signal,
 }
@@ -51,6 +61,24 @@ struct LastContact {
     probe: Option<Timestamp>,
     answer: Option<Timestamp>,
     probing: bool,
+    /// The unanswered probes since the last heartbeat or answer.
+    misses: Misses,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Misses {
+    #[default]
+    None,
+    /// One probe was unanswered, but overdue. A second one counts even if it is overdue too.
+    Doubtful,
+    Certain,
+}
+
+/// The latest period in which the manager has received heartbeats without a pause.
+#[derive(Clone, Copy, Default)]
+struct Listening {
+    since: Timestamp,
+    until: Timestamp,
 }
 
 impl Heartbeats {
@@ -68,9 +96,10 @@ impl Heartbeats {
         let now = now();
         let before = self.with_contact(server, |signs| {
             note(signs);
+            signs.misses = Misses::None;
             signs.beat.replace(now)
         });
-        if before.is_none_or(|before| now.since(before) >= plan::planner::liveness::PROBE_AFTER) {
+        if before.is_none_or(|before| now.since(before) >= PROBE_AFTER) {
             self.server_returned.wake();
         }
     }
@@ -86,14 +115,35 @@ impl Heartbeats {
         (signs.beat.map(|beat| now.since(beat)), signs.report.map(|report| now.since(report)))
     }
 
-    /// Queues the heartbeat key of an agent's new session, for the task that receives heartbeats.
+    /// Registers the heartbeat key of an agent's new session.
     pub fn set_key(&self, server: &Name, key: Key) {
-        self.keys.lock().ignore_poison().insert(server.clone(), key);
-        self.key_changed.wake();
+        self.keys.set(server, key);
     }
 
-    fn take_keys(&self) -> HashMap<Name, Key> {
-        std::mem::take(&mut *self.keys.lock().ignore_poison())
+    fn record_batch(&self, servers: &[Name]) {
+        servers.iter().for_each(|server| self.record_contact(server));
+        let (mut listening, now) = (self.listening.lock().ignore_poison(), now());
+        if now.since(listening.until) > LISTENING_GAP_MAX {
+            listening.since = now;
+        }
+        listening.until = now;
+    }
+
+    fn listening_for(&self, now: Timestamp) -> Span {
+        let listening = *self.listening.lock().ignore_poison();
+        if now.since(listening.until) > LISTENING_GAP_MAX { Span::millis(0) } else { now.since(listening.since) }
+    }
+
+    fn record_probe(&self, server: &Name, answered: bool, took: Duration) {
+        self.with_contact(server, |signs| {
+            signs.probing = false;
+            if answered {
+                (signs.answer, signs.misses) = (Some(now()), Misses::None);
+            } else if signs.beat < signs.probe {
+                signs.misses =
+                    if took > PROBE_OVERDUE && signs.misses == Misses::None { Misses::Doubtful } else { Misses::Certain };
+            }
+        });
     }
 }
 
@@ -114,70 +164,51 @@ pub struct Monitor {
 impl Monitor {
     /// Starts the tasks that receive heartbeats and update the liveness of servers.
     pub fn start(&self, listener: Listener) {
-        let listening = self.clone();
+        let (heartbeats, listener) = (self.heartbeats.clone(), listener.with_keys(self.heartbeats.keys.clone()));
         self.scope.component("heartbeats", async move {
-            let mut keyed = listening.heartbeats.key_changed.listen();
-            loop {
-                keyed.mark_unchanged();
-                for (server, key) in listening.heartbeats.take_keys() {
-                    listener.set_key(&server, key);
-                }
-                tokio::select! {
-                    _ = keyed.changed() => {}
-                    heard = listener.next() => listening.heartbeats.record_contact(&heard.map_err(|error| error.to_string())?),
-                }
-            }
+            listener.serve(move |servers| heartbeats.record_batch(servers)).await.map_err(|error| error.to_string())
         });
-        let deciding = self.clone();
-        self.scope.component("liveness", async move {
-            let started = now();
-            let mut back = deciding.heartbeats.server_returned.listen();
-            loop {
-                back.mark_unchanged();
-                deciding.update_liveness(started);
-                let _ = tokio::time::timeout(deciding.next_check_delay(), back.changed()).await;
-            }
-        });
+        self.scope.component("liveness", self.clone().run());
     }
 
-    /// Returns the time until a server may have been silent long enough to need a probe. A lost server that makes contact again wakes
-    /// the liveness task earlier.
-    fn next_check_delay(&self) -> Duration {
-        let (state, now) = (self.cluster.state(), now());
-        let due = state.servers.keys().map(|name| match state.liveness(name) {
-            Liveness::Alive => {
-                let beat = self.heartbeats.with_contact(name, |signs| signs.beat).unwrap_or(now);
-                beat.after(plan::planner::liveness::PROBE_AFTER).since(now).duration()
+    async fn run(self) -> Result<(), String> {
+        let (started, probes) = (now(), Arc::new(Semaphore::new(PROBES_MAX)));
+        let mut back = self.heartbeats.server_returned.listen();
+        loop {
+            back.mark_unchanged();
+            let state = self.cluster.state();
+            let due = state.servers.values().map(|server| self.evaluate(&state, server, started, &probes)).min();
+            let next = base::env::timer() + due.unwrap_or(IDLE_PERIOD).clamp(PERIOD, IDLE_PERIOD);
+            let rest = Duration::from_millis((state.servers.len() / SERVERS_PER_REST_MILLI) as u64);
+            drop(state);
+            if !rest.is_zero() {
+                tokio::time::sleep(rest).await;
             }
+            let _ = tokio::time::timeout_at(next, back.changed()).await;
+        }
+    }
+
+    /// Updates a server's liveness, and returns the time until it has to be evaluated again. A lost server that makes contact again
+    /// wakes the liveness task earlier.
+    fn evaluate(&self, state: &ClusterState, server: &ServerSpec, started: Timestamp, probes: &Arc<Semaphore>) -> Duration {
+        let (name, now) = (&server.name, now());
+        let (signs, current) = (self.heartbeats.with_contact(name, |signs| *signs), state.liveness(name));
+        // The manager's own machine is up, even when it is too busy to answer a probe in time.
+        let last_answer = if name == self.cluster.server() { Some(now) } else { signs.answer };
+        let input = Signals { now, started, last_beat: signs.beat, last_probe: signs.probe, last_answer, current };
+        if !signs.probing && liveness::is_probe_due(input) {
+            self.probe(server, Arc::clone(probes));
+        }
+        let (listening_for, probe_missed) = (self.heartbeats.listening_for(now), signs.misses == Misses::Certain);
+        let decided = liveness::decide_as(Observer { listening_for, probe_missed, servers: state.servers.len() }, input);
+        if decided != current && self.cluster.cache().set_liveness(name, decided) {
+            self.record_event(name, decided, signs.beat.map(|beat| now.since(beat)));
+            self.cluster.changed().wake();
+        }
+        match decided {
+            Liveness::Alive => signs.beat.unwrap_or(now).after(PROBE_AFTER).since(now).duration(),
             Liveness::Lost => IDLE_PERIOD,
             Liveness::AgentAway | Liveness::Unknown => PERIOD,
-        });
-        due.min().unwrap_or(IDLE_PERIOD).clamp(PERIOD, IDLE_PERIOD)
-    }
-
-    fn update_liveness(&self, started: Timestamp) {
-        let cached = self.cluster.cached();
-        for (name, server) in &cached.state.servers {
-            let now = now();
-            let signs = self.heartbeats.with_contact(name, |signs| *signs);
-            let current = cached.state.liveness(name);
-            let input = plan::planner::liveness::Signals {
-                now,
-                started,
-                last_beat: signs.beat,
-                last_probe: signs.probe,
-                // The manager's own machine is up, even when it is too busy to answer a probe in time.
-                last_answer: if name == self.cluster.server() { Some(now) } else { signs.answer },
-                current,
-            };
-            if !signs.probing && plan::planner::liveness::is_probe_due(input) {
-                self.probe(server);
-            }
-            let decided = plan::planner::liveness::decide(input);
-            if decided != current && self.cluster.cache().set_liveness(name, decided) {
-                self.record_event(name, decided, signs.beat.map(|beat| now.since(beat)));
-                self.cluster.changed().wake();
-            }
         }
     }
 
@@ -191,12 +222,15 @@ impl Monitor {
             Liveness::Lost => (EventReason::Lost, format!("lost: no sign {silence}")),
             Liveness::Unknown => return,
         };
+        if liveness == Liveness::Lost {
+            tracing::warn!(%server, silence, "a server is lost");
+        }
         self.cluster.record(&Actor::system("liveness"), ObjectRef::new(ObjectKind::Server, server), reason, message);
     }
 
     /// Probes a machine by connecting to the agent's port. A refused connection counts as a response: the kernel is up, but the agent
     /// is not.
-    fn probe(&self, server: &ServerSpec) {
+    fn probe(&self, server: &ServerSpec, probes: Arc<Semaphore>) {
         let (own, name) = (self.clone(), server.name.clone());
         let address = server.probe_address().map(|ip| SocketAddr::new(ip, path::AGENT_PORT));
         self.heartbeats.with_contact(&name, |signs| {
@@ -204,17 +238,15 @@ impl Monitor {
             signs.probe = Some(now());
         });
         self.scope.job(async move {
+            let _permit = probes.acquire().await;
+            let began = base::env::timer();
             let asked = async {
                 let Some(address) = address else { return own.agents.calls.is_machine_up(&name).await };
                 wire::transport::probe(address).await
             };
             let answered = tokio::time::timeout(PROBE_TIMEOUT, asked).await.unwrap_or(false);
-            own.heartbeats.with_contact(&name, |signs| {
-                signs.probing = false;
-                if answered {
-                    signs.answer = Some(now());
-                }
-            });
+            own.heartbeats.record_probe(&name, answered, began.elapsed());
+            tokio::time::sleep_until(began + PROBE_INTERVAL.duration()).await;
         });
     }
 }

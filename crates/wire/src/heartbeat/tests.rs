@@ -2,7 +2,7 @@
 
 use super::*;
 use proptest::prelude::*;
-use std::time::Instant;
+use std::{net::UdpSocket, time::Instant};
 
 fn name(text: &str) -> Name {
     text.parse().unwrap()
@@ -115,6 +115,20 @@ async fn a_listener_acknowledges_beats_only_while_it_reads_them() {
     assert!(tokio::time::timeout(3 * INTERVAL, acks.recv()).await.is_err());
     assert_eq!(next(&listener).await, Some(name("s1")));
     assert_eq!(tokio::time::timeout(Duration::from_secs(5), acks.recv()).await, Ok(Some(())));
+}
+
+#[tokio::test]
+async fn a_served_listener_hears_and_acknowledges_while_its_runtime_is_blocked() {
+    let (listener, key) = (listener().await, Key::random());
+    listener.set_key(&name("s1"), key.clone());
+    let ((acknowledged, acks), (heard, batches)) = (std::sync::mpsc::channel(), std::sync::mpsc::channel());
+    let _sender = Sender::with_acks(name("s1"), listener.address().unwrap(), key, move || acknowledged.send(()).unwrap_or(()));
+    let mut serving = Box::pin(listener.serve(move |batch| heard.send(batch.to_vec()).unwrap_or(())));
+    assert!(futures_util::FutureExt::now_or_never(&mut serving).is_none());
+    assert_eq!(acks.recv_timeout(Duration::from_secs(5)), Ok(()));
+    drop(serving);
+    // The channel closes when the thread has ended.
+    assert_eq!(batches.iter().flatten().last(), Some(name("s1")));
 }
 
 #[test]

@@ -19,7 +19,8 @@ use tokio::{
     net::{TcpListener, TcpSocket, TcpStream, UdpSocket, UnixStream},
 };
 
-/// The number of connections that the kernel keeps for a listener of [`Listener::bind_with`] until they are accepted.
+/// The number of connections that the kernel keeps for a listener until they are accepted. It is the default of
+/// `net.core.somaxconn`, the highest that takes effect.
 const BACKLOG: u32 = 4_096;
 
 /// Any bidirectional byte stream.
@@ -101,15 +102,17 @@ impl Listener {
         if let Some(acceptor) = simulation::with(|network| network.listen(Address::Tcp(address))) {
             return Ok(Self { acceptor: acceptor?, address });
         }
-        let listener = TcpListener::bind(address).await?;
-        Ok(Self { address: listener.local_addr()?, acceptor: Box::new(listener) })
+        Self::listen(if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? }, address)
     }
 
     /// Listens at an address. It uses `socket` if there is one, which must be non-blocking and may belong to another network
     /// namespace.
     pub async fn bind_with(socket: Option<OwnedFd>, address: SocketAddr) -> io::Result<Self> {
         let Some(socket) = socket else { return Self::bind(address).await };
-        let socket = TcpSocket::from_std_stream(socket.into());
+        Self::listen(TcpSocket::from_std_stream(socket.into()), address)
+    }
+
+    fn listen(socket: TcpSocket, address: SocketAddr) -> io::Result<Self> {
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
         let listener = socket.listen(BACKLOG)?;
@@ -138,14 +141,6 @@ impl Acceptor for TcpListener {
         let (stream, client) = ready!(Self::poll_accept(self, cx))?;
         Poll::Ready(Ok((Box::new(Tcp::new(stream)?), client)))
     }
-}
-
-/// Binds a UDP socket.
-pub(crate) async fn bind_datagrams(address: SocketAddr) -> io::Result<Box<dyn Datagrams>> {
-    if let Some(simulated) = simulation::with(|network| network.bind_datagrams(address)) {
-        return simulated;
-    }
-    Ok(Box::new(UdpSocket::bind(address).await?))
 }
 
 impl Datagrams for UdpSocket {
