@@ -10,6 +10,7 @@ pub mod container;
 pub mod https;
 pub mod image;
 pub mod job;
+pub mod limits;
 mod mounts;
 pub mod network_attach;
 pub mod published_ports;

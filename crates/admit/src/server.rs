@@ -15,6 +15,7 @@ pub fn join(state: &ClusterState, request: &JoinRequest, address: IpAddr) -> Res
         return Err(Error::conflict(format!("there is a server {name} already"))
             .hint(format!("join under another name: --name, or roost server delete {name}")));
     }
+    crate::limits::check_new_server(state)?;
     if state.containers.contains_key(&request.name) || state.jobs.contains_key(&request.name) {
         return Err(Error::conflict(format!("there is a container or job {} already", request.name))
             .hint("join under another name: --name"));

@@ -523,3 +523,25 @@ fn changed_limits_need_capacity_on_the_current_server() {
     let (kind, said) = expect_error(container::set_limits(&state, spec, &ask(1), NOW));
     assert!(kind == Kind::Usage && said.contains("too small"), "{said}");
 }
+
+#[test]
+fn the_last_server_joins_and_the_next_is_refused() {
+    let mut state = cluster();
+    let request = api::view::JoinRequest {
+        secret: String::new(),
+        name: name("new"),
+        address: None,
+        subnet: None,
+        csr: String::new(),
+        facts: ServerFacts::default(),
+        labels: Default::default(),
+    };
+    let join = |state: &ClusterState| crate::server::join(state, &request, [192, 0, 2, 9].into());
+    let copy = Arc::clone(&state.servers[&name("s2")]);
+    for number in 4..5_000 {
+        state.servers.insert(name(&format!("s{number}")), Arc::clone(&copy));
+    }
+    join(&state).unwrap();
+    state.servers.insert(name("s5000"), copy);
+    assert_eq!(join(&state).unwrap_err().message, "a cluster has at most 5000 servers, and this one has 5000");
+}

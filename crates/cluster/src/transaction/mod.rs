@@ -221,6 +221,10 @@ impl Transaction {
             let mut containers = self.writes.keys().filter_map(|key| key.strip_prefix(store_key::CONTAINERS));
             containers.try_for_each(|name| admit::transfer::check_not_transferring(&self.base.state, name))?;
         }
+        let is_workload = |key: &str| key.starts_with(store_key::JOBS) || key.starts_with(store_key::CONTAINERS);
+        if !self.trial.is_empty() || self.writes.iter().any(|(key, value)| value.is_some() && is_workload(key)) {
+            admit::limits::check_instances(&self.base.state, &self.view().state)?;
+        }
         if !self.trial.is_empty() {
             self.trial.run(&self.view().state, self.now)?;
         }

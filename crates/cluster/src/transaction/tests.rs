@@ -177,3 +177,15 @@ async fn the_planner_removes_a_container_with_its_metadata() {
     let (commits, _) = cluster.feed().after(cached.state.revision).unwrap();
     assert_eq!((commits[0].actor.as_deref(), commits[0].changes[0].metadata.name.as_str()), (Some("system:planner"), "c2"));
 }
+
+#[tokio::test]
+async fn no_transaction_raises_the_instances_beyond_the_limit() {
+    let (cluster, _) = open().await;
+    let large = |number: u32| JobSpec { count: JobSpec::COUNT_MAX, ..job(&format!("large{number}"), 1) };
+    cluster.transact(&ROOT, false, |txn| (0..9).try_for_each(|number| txn.put(&large(number)))).await.unwrap();
+    let refused = cluster.transact(&ROOT, false, |txn| (9..11).try_for_each(|number| txn.put(&large(number)))).await.unwrap_err();
+    assert!(refused.message.starts_with("a cluster has at most 1000000 containers and instances"), "{refused}");
+    assert_eq!(metadata(&cluster, "large9"), None);
+    let stopped = |number| JobSpec { stopped: true, ..large(number) };
+    cluster.transact(&ROOT, false, |txn| (9..11).try_for_each(|number| txn.put(&stopped(number)))).await.unwrap();
+}

@@ -90,6 +90,7 @@ const PROSE: &[&str] = &[
     "docs/reference/compose-keys.md",
     "docs/reference/files.md",
     "docs/reference/flat-commands.md",
+    "docs/reference/limits.md",
     "docs/reference/stack-files.md",
     "docs/reference/firewall.md",
     "docs/shared-storage.md",

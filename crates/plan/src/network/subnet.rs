@@ -22,6 +22,7 @@ pub fn next_subnet(state: &ClusterState) -> Result<Ipv4Net> {
             "no /{prefix} is left in the cluster's range {range}: each belongs to one of its {} servers",
             taken.len()
         ))
+        .hint("delete a server, or create the cluster again with a larger range: roost up --range 10.0.0.0/11")
     })
 }
 

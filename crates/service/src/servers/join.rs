@@ -23,7 +23,8 @@ impl Servers {
         let certificate = self.authority.sign(&request.csr, &subject, CERTIFICATE_LIFETIME, &[address])?;
         let key_fingerprint = wire::identity::fingerprint(&certificate)?;
         let actor = Actor::admin(Caller::Server(request.name.clone()));
-        let joined = self.cluster.transact_with(&actor, false, |txn| {
+        // A join needs no liveness. Waiting for it would make each join wait for the server that joined before.
+        let joined = self.cluster.transact_now(&actor, false, |txn| {
             tokens::join::stage_use(txn, &request.secret)?;
             // The machine's fleet may have given it up meanwhile.
             membership::complete_request(&txn.state(), request)?;

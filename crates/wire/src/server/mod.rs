@@ -25,6 +25,7 @@ use base::supervise::Scope;
 use http::{Request, Response};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use nix::sys::resource::{Resource, getrlimit};
 use std::{convert::Infallible, future::Future, io, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -33,8 +34,9 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
 
-/// Connections open at once on one socket; further ones wait in the kernel's queue.
-pub const CONNECTIONS_MAX: u32 = 4096;
+/// Connections open at once on one socket; further ones wait in the kernel's queue. Each of 5,000 servers keeps several
+/// connections to the manager.
+pub const CONNECTIONS_MAX: u32 = 65_536;
 /// The timeout for a request's headers, counted from the start of the connection or from the previous response.
 pub const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long requests in progress may continue after the server's task scope is told to stop.
@@ -122,13 +124,20 @@ pub(crate) fn cannot_listen(address: &str, error: &io::Error) -> Error {
     }
 }
 
+/// Returns how many connections one socket may have open. An eighth of the process's file descriptors stays free for its other work.
+fn connection_limit() -> u32 {
+    let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
+    u32::try_from(files - files / 8).unwrap_or(u32::MAX).min(CONNECTIONS_MAX)
+}
+
 /// Accepts connections until the scope stops, then waits up to [`SHUTDOWN_GRACE`] for the open ones.
 async fn accept<C, A, H>(next: impl Fn() -> A, scope: &Scope, handle: impl Fn(C, ConnectionPermit) -> H) -> Result<()>
 where
     A: Future<Output = io::Result<C>>,
     H: Future<Output = ()> + Send + 'static,
 {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
+    let limit = connection_limit();
+    let places = Arc::new(Semaphore::new(limit as usize));
     loop {
         let accepted = async {
             let place = Arc::clone(&places).acquire_owned().await.map_err(io::Error::other)?;
@@ -146,7 +155,7 @@ where
             }
         }
     }
-    timeout(SHUTDOWN_GRACE, places.acquire_many(CONNECTIONS_MAX)).await.ok();
+    timeout(SHUTDOWN_GRACE, places.acquire_many(limit)).await.ok();
     Ok(())
 }
 
