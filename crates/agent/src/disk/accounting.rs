@@ -4,7 +4,10 @@
 //! container has left under its limit, the container cannot have exceeded the limit. Only the disk's free space is therefore
 //! polled constantly.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// The bounds of the low-space threshold in bytes. Within them, the disk counts as nearly full when less than 2% is free.
 const LOW_BYTES_RANGE: (u64, u64) = (16 << 20, 1 << 30);
@@ -139,7 +142,11 @@ impl<K: Ord + Clone> DiskAccounting<K> {
     pub fn update(&mut self, space: &DiskSpace, holders: &[Consumer<K>]) {
         let before = self.free.replace(space.free).unwrap_or(space.free);
         self.consumed = self.consumed.saturating_add(before.saturating_sub(space.free));
-        self.measurements.retain(|key, _| holders.iter().any(|holder| holder.key == *key));
+        let listed = holders.iter().map(|holder| &holder.key);
+        if self.measurements.keys().ne(listed.clone()) {
+            let listed: BTreeSet<&K> = listed.collect();
+            self.measurements.retain(|key, _| listed.contains(key));
+        }
     }
 
     /// Returns whether to search for a container that is filling the disk: the disk is nearly full, and more has been consumed
@@ -188,8 +195,8 @@ impl<K: Ord + Clone> DiskAccounting<K> {
     /// returns.
     pub fn find_violations(&mut self, space: &DiskSpace, holders: &[Consumer<K>]) -> Vec<(K, Violation)> {
         let over = holders.iter().filter_map(|holder| {
-            let has = self.measurements.get(&holder.key)?.usage.own.bytes;
-            (has > holder.limit?).then(|| (holder.key.clone(), Violation::OverLimit(has)))
+            let (limit, has) = (holder.limit?, self.measurements.get(&holder.key)?.usage.own.bytes);
+            (has > limit).then(|| (holder.key.clone(), Violation::OverLimit(has)))
         });
         let mut out: Vec<_> = over.collect();
         if out.is_empty() && self.is_being_filled(space) {

@@ -46,7 +46,7 @@ pub struct State {
     /// The images that are completely present on this server.
     pub images: LocalImages,
     /// The kernel network state that was last applied, and when.
-    pub applied: Option<(Dataplane, Instant)>,
+    pub applied: Option<(Arc<Dataplane>, Instant)>,
     /// The errors that do not belong to a pod, keyed by the component that reported them.
     pub problems: BTreeMap<&'static str, String>,
     /// Whether the assignment still has to be written to disk.

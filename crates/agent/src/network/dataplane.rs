@@ -9,6 +9,7 @@ use api::{
             VXLAN_PORT, tunnel_mac,
         },
         ipv6::Prefix,
+        mesh::Mesh,
     },
     primitives::name::InstanceId,
     spec::NetworkMode,
@@ -31,7 +32,8 @@ pub fn dataplane(assignment: &Assignment) -> Dataplane {
         ipv6: network.ipv6,
         routes: assignment.routes.to_vec(),
         segments,
-        mesh: network.mesh.clone(),
+        // The kernel does not need the TLS keys of the servers.
+        mesh: Mesh { members: Default::default(), ..network.mesh.clone() },
         speaker: network.speaker.clone(),
         fences: fences(assignment),
     }

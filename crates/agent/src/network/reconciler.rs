@@ -43,12 +43,15 @@ pub struct NetworkStatus {
     scanned: Option<Instant>,
     /// The number of times that the assigned networks have changed. It shows whether a pass was overtaken by a change.
     changes: u64,
+    /// The dataplane of the assignment, once a pass has computed it. It has an entry for every server, so passes share it.
+    assigned: Option<Arc<Dataplane>>,
 }
 
 impl NetworkStatus {
     /// Records that the assignment after the generation `previous` has changed the networks.
     pub fn record_change(&mut self, previous: u64) {
         self.changes += 1;
+        self.assigned = None;
         self.held_at.get_or_insert(previous);
     }
 }
@@ -60,7 +63,7 @@ struct Pass {
     /// The value of `NetworkStatus::changes` for that assignment.
     changes: u64,
     /// The kernel network state to apply, or `None` if an identical one was applied recently.
-    wanted: Option<Dataplane>,
+    wanted: Option<Arc<Dataplane>>,
 }
 
 impl Reconciler {
@@ -98,9 +101,11 @@ impl Reconciler {
     fn next_pass(&self, ctx: &AgentContext) -> Option<Pass> {
         let state = ctx.lock();
         let assignment = state.assignment.as_ref()?;
-        let mut wanted = dataplane::dataplane(assignment);
-        state.withheld.filter_routes(&mut wanted.routes);
-        let fresh = |(made, at): &(Dataplane, Instant)| {
+        let mut wanted = Arc::clone(self.lock().assigned.get_or_insert_with(|| Arc::new(dataplane::dataplane(assignment))));
+        if !state.withheld.is_empty() {
+            state.withheld.filter_routes(&mut Arc::make_mut(&mut wanted).routes);
+        }
+        let fresh = |(made, at): &(Arc<Dataplane>, Instant)| {
             *made == wanted && base::env::timer().saturating_duration_since(*at) < REAPPLY_INTERVAL
         };
         let wanted = (!state.applied.as_ref().is_some_and(fresh)).then_some(wanted);
@@ -108,7 +113,7 @@ impl Reconciler {
     }
 }
 
-async fn ensure(ctx: &Arc<AgentContext>, reconciler: &Reconciler, wanted: Dataplane) -> Result<(), String> {
+async fn ensure(ctx: &Arc<AgentContext>, reconciler: &Reconciler, wanted: Arc<Dataplane>) -> Result<(), String> {
     let now = base::env::timer();
     let (network, ports) = (Arc::clone(&ctx.drivers.network), Arc::clone(&ctx.drivers.ports));
     let verify = reconciler.lock().scanned.is_none_or(|at| now.saturating_duration_since(at) >= HOST_SCAN_INTERVAL);
@@ -116,9 +121,9 @@ async fn ensure(ctx: &Arc<AgentContext>, reconciler: &Reconciler, wanted: Datapl
     let (made, taken, result) = Scope::blocking(move || {
         let (ranges, singles): (Vec<_>, Vec<_>) = wanted.routes.iter().partition(|route| route.count > 1);
         let mut taken = ports.reserve(&singles.iter().map(|route| (route.port, route.protocol)).collect());
-        let mut open = without_taken_ports(&wanted, &taken);
+        let mut open = if taken.is_empty() { Arc::clone(&wanted) } else { Arc::new(without_taken_ports(&wanted, &taken)) };
         if !ranges.is_empty() {
-            taken.extend(exclude_server_ports(&mut open, &ports.bound_ports()));
+            taken.extend(exclude_server_ports(Arc::make_mut(&mut open), &ports.bound_ports()));
         }
         let result = network.ensure(&open);
         let seen = if verify { Some((network.problems(), ports.bound_ports())) } else { None };
