@@ -105,6 +105,8 @@ bench: packages build ## Benchmark the planner, Compose files, user-space WireGu
 	@ROOST=$(RELEASE) bench/peers.sh
 	@ROOST=$(RELEASE) bench/compose.sh
 	@ROOST=$(RELEASE) bench/manager.sh
+	cargo build --release $(LOCKED) --package roost-hollow
+	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow bench/scale.sh
 	@ROOST=$(RELEASE) bench/discovery.sh
 	@ROOST=$(RELEASE) bench/network.sh
 	@ROOST=$(RELEASE) bench/managed.sh

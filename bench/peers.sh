@@ -8,11 +8,12 @@
 #
 # ROOST=<path> uses that binary (a release build, or the figures mean nothing). ROUNDS, UPGRADES, STARTS: how often each is measured.
 # BEFORE=<path> measures another build of Roost as well, in the same turns, and prints it beside this one.
+# If nomad is on the PATH, nomad.sh then starts the largest number of instances too. MOST replaces that number, 100.
 # Needs root, the packages of packages.txt and of bench/packages.txt.
 set -euo pipefail
 
 ROOST=$(realpath "${ROOST:-$(dirname "$0")/../target/x86_64-unknown-linux-gnu/release/roost}")
-ROUNDS=${ROUNDS:-5} UPGRADES=${UPGRADES:-3} STARTS=${STARTS:-20}
+ROUNDS=${ROUNDS:-5} UPGRADES=${UPGRADES:-3} STARTS=${STARTS:-20} MOST=${MOST:-100}
 SANDBOX=peers$$
 NETWORK=peers-docker$$
 GROUP=peers-docker$$
@@ -280,7 +281,7 @@ measure_idle() {
 
 our_place() {
     roost_place "$1" >>"$work/$BUILD.$1"
-    if (($1 == 100)) && [[ ! -e $work/$BUILD.busy ]]; then
+    if (($1 == MOST)) && [[ ! -e $work/$BUILD.busy ]]; then
         roost_memory shims ' shim '
         roost_memory busy "$OURS"
     fi
@@ -294,12 +295,12 @@ our_start() { roost_start >>"$work/$BUILD.start"; }
 
 measure_places() {
     local count round
-    for count in 1 10 100; do
+    for count in 1 10 "$MOST"; do
         for ((round = 1; round <= ROUNDS; round++)); do
             say "placing $count, round $round of $ROUNDS"
             both "$round" our_place "$count"
             docker_place "$count" >>"$work/docker.$count"
-            if ((count == 100 && round == 1)); then docker_shims=$(processes "$docker_first" 'containerd-shim' | memory); fi
+            if ((count == MOST && round == 1)); then docker_shims=$(processes "$docker_first" 'containerd-shim' | memory); fi
             docker_remove
         done
     done
@@ -330,10 +331,10 @@ report() {
     printf '\n%s, %s cores, kernel %s, load %s before\n%s; Docker %s\n\n' "$(uname -m)" "$(nproc)" "$(uname -r)" "$load_before" \
         "$(roost --version)" "$(docker version --format '{{.Server.Version}}')"
     row "median of $ROUNDS" Roost Docker ratio wanted
-    for count in 1 10 100; do
+    for count in 1 10 "$MOST"; do
         ours=$(median <"$work/roost.$count") theirs=$(median <"$work/docker.$count")
         row "$count instances, from request to running, s" "$(seconds "$ours")" "$(seconds "$theirs")" "$(ratio "$ours" "$theirs")" \
-            "$( ((count == 100)) && echo 'ratio 10 or more' || echo '')"
+            "$( ((count == MOST)) && echo 'ratio 20 or more' || echo '')"
     done
     ours=$(median <"$work/roost.upgrade") theirs=$(median <"$work/docker.upgrade")
     row "rolling upgrade of 20 (median of $UPGRADES), s" "$(seconds "$ours")" "$(seconds "$theirs")" "$(ratio "$ours" "$theirs")" "ratio 5 or more"
@@ -343,8 +344,16 @@ report() {
     row "request to first instruction (of $STARTS), ms" "$(awk "BEGIN { printf \"%.1f\", $ours / 1e3 }")" \
         "$(awk "BEGIN { printf \"%.1f\", $theirs / 1e3 }")" "$(ratio "$ours" "$theirs")" "under 40 ms"
     row "manager and agent idle, MB" "$(mb "$roost_idle")" "$(mb "$docker_idle")" "$(ratio "$roost_idle" "$docker_idle")" "under 40 MB"
-    row "manager and agent with 100 containers, MB" "$(mb "$roost_busy")" - - ""
-    row "ours for each of 100 containers, MB" "$(mb "$roost_shims" 100)" "$(mb "$docker_shims" 100)" "$(ratio "$roost_shims" "$docker_shims")" "under 2 MB"
+    row "manager and agent with $MOST containers, MB" "$(mb "$roost_busy")" - - ""
+    row "ours for each of $MOST containers, MB" "$(mb "$roost_shims" "$MOST")" "$(mb "$docker_shims" "$MOST")" "$(ratio "$roost_shims" "$docker_shims")" "under 2 MB"
+}
+report_nomad() {
+    [[ -s $work/nomad ]] || return 0
+    local ours theirs
+    ours=$(median <"$work/roost.$MOST") theirs=$(median <"$work/nomad")
+    echo
+    row "median of $ROUNDS" Roost Nomad ratio wanted
+    row "$MOST instances, from request to running, s" "$(seconds "$ours")" "$(seconds "$theirs")" "$(ratio "$ours" "$theirs")" "ratio 20 or more"
 }
 mb() { awk -v kb="$1" -v by="${2:-1}" 'BEGIN { printf "%.1f", kb / 1024 / by }'; }
 
@@ -357,11 +366,11 @@ report_before() {
     local count
     echo
     row "the same, beside BEFORE" Roost before ratio ""
-    for count in 1 10 100; do compared "$count instances, ms" "$count" 1000; done
+    for count in 1 10 "$MOST"; do compared "$count instances, ms" "$count" 1000; done
     compared "rolling upgrade of 20, ms" upgrade 1000
     compared "request to first instruction, ms" start 1000
     compared "manager and agent idle, MB" idle 1024
-    compared "ours for 100 containers, MB" shims 1024
+    compared "ours for $MOST containers, MB" shims 1024
 }
 
 load_before=$(cut -d' ' -f1 /proc/loadavg)
@@ -373,4 +382,6 @@ measure_starts
 measure_places
 measure_upgrades
 report
+"$(dirname "$0")/nomad.sh" "$MOST" "$ROUNDS" >"$work/nomad"
+report_nomad
 before report_before

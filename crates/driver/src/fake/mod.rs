@@ -34,6 +34,7 @@ pub struct Faults {
 #[derive(Default)]
 struct FaultState {
     calls: Vec<String>,
+    unrecorded: bool,
     fail: BTreeMap<String, (u32, DriverError)>,
     delay: BTreeMap<String, Duration>,
     /// How many times [`Faults::heal`] has been called.
@@ -60,6 +61,11 @@ impl Faults {
         self.healed.notify_all();
     }
 
+    /// Stops recording calls, so that the fake's memory does not grow.
+    pub fn stop_recording(&self) {
+        lock(&self.state).unrecorded = true;
+    }
+
     /// Returns all recorded calls as `verb` or `verb argument`, oldest first.
     pub fn calls(&self) -> Vec<String> {
         lock(&self.state).calls.clone()
@@ -73,8 +79,8 @@ impl Faults {
     /// Records a call of the operation named `verb`, then applies any delay and failure that were injected for that operation.
     pub fn enter(&self, verb: &str, argument: impl std::fmt::Display) -> Result<()> {
         let mut state = lock(&self.state);
-        let argument = argument.to_string();
-        if state.calls.len() < MAX_RECORDED_CALLS {
+        if !state.unrecorded && state.calls.len() < MAX_RECORDED_CALLS {
+            let argument = argument.to_string();
             state.calls.push(if argument.is_empty() { verb.to_owned() } else { format!("{verb} {argument}") });
         }
         let pause = state.delay.get(verb).copied();

@@ -1,0 +1,219 @@
+#!/usr/bin/env bash
+# hollow.sh <part> <argument…>: runs one part of scale.sh on a new cluster of hollow servers.
+set -euo pipefail
+# shellcheck source=bench/common.sh
+source "$(dirname "$0")/../common.sh"
+# shellcheck source=bench/scale/manager.sh
+source "$(dirname "$0")/manager.sh"
+isolate "$@"
+
+PER_SERVER=${PER_SERVER:-200} PER_PROCESS=${PER_PROCESS:-1000} JOBS=${JOBS:-10} LOSE=${LOSE:-100} PAUSE=${PAUSE:-0} IDLE=${IDLE:-10}
+export ROOST_SOCKET=/run/roost/api.sock
+# The servers that will be lost run with this group id, by which the firewall recognises their packets.
+DOOMED_GROUP=7444
+hollows=()
+
+# --- the cluster -----------------------------------------------------------------------------------------------------------
+
+prepare_machine() {
+    ulimit -n "$(ulimit -Hn)"
+    ip address add 172.16.0.1/16 dev lo
+    echo 10000 65000 >/proc/sys/net/ipv4/ip_local_port_range
+    mkdir "$work/lib" "$work/servers" /run/census
+    mount --bind "$work/lib" /var/lib
+    # The agents have their own sparse file system that never flushes, so that their ledgers do not delay the manager's commits.
+    truncate --size 128G "$work/disk"
+    mkfs.ext4 -q -E lazy_itable_init,lazy_journal_init,nodiscard "$work/disk"
+    mount -o loop,noatime,nobarrier,noauto_da_alloc,noinit_itable "$work/disk" "$work/servers"
+    make_image
+}
+
+# start_agents <first> <last> <group id>. The manager would have a machine of its own, so the agents yield to it.
+start_agents() {
+    : >"/run/census/$1.txt"
+    start "hollow$1" setpriv --regid "$3" --clear-groups nice -n 5 \
+        "$HOLLOW" "$work/servers" run "$1" "$2" --image "$work/tiny.tar" --census "/run/census/$1.txt"
+    hollows+=($!)
+}
+
+# start_cluster <servers> [<how many of them will be lost>]
+start_cluster() {
+    local first began joined
+    servers=$1 kept=$(($1 - ${2:-0}))
+    ((servers > 1 && kept > 0)) || die "$servers servers are too few: lower PER_SERVER or LOSE"
+    prepare_machine
+    "$HOLLOW" "$work/servers" found /var/lib/roost
+    start manager "$ROOST" manager
+    manager=$!
+    await "manager" api /v1/version >/dev/null
+    # The manager issues no token until it has heard of its own server. That agent then stops, so that no join causes an assignment.
+    start_agents 1 1 0
+    await "first agent" counts servers 1
+    kill "${hollows[0]}" && wait "${hollows[0]}" || hollows=()
+    say "joining $servers servers; logs are in $work"
+    began=$(now)
+    timeout "$TIMEOUT" "$HOLLOW" "$work/servers" join "$ROOST_SOCKET" 2 "$servers"
+    joined=$(seconds_since "$began") began=$(now)
+    for ((first = 1; first <= kept; first += PER_PROCESS)); do
+        start_agents "$first" $((first + PER_PROCESS > kept ? kept : first + PER_PROCESS - 1)) 0
+    done
+    if ((kept < servers)); then start_agents $((kept + 1)) "$servers" "$DOOMED_GROUP"; fi
+    await "agents" counts servers "$servers"
+    await "live servers" confirms roost_server_up "$servers"
+    say "joined in $joined s, connected in $(seconds_since "$began") s; $(memories)"
+    # Until here, servers were rightly lost while their agents had not started.
+    log_start=$(($(wc -c <"$work/manager.log") + 1))
+    roost image import "$work/tiny.tar" tiny
+}
+
+servers_for() { echo $((($1 + PER_SERVER - 1) / PER_SERVER)); }
+address() { echo "172.16.$(($1 / 256)).$(($1 % 256))"; }
+memories() { echo "manager $(($(memory VmRSS "$manager") / 1024)) MiB, hollow servers $(($(memory VmRSS "${hollows[@]}") / 1024)) MiB"; }
+
+# --- observing -------------------------------------------------------------------------------------------------------------
+
+# counts <key> <number>: whether the hollow servers count so many servers, or pods of a program. The manager is not asked.
+counts() {
+    local file key count sum=0
+    for file in /run/census/*.txt; do
+        while read -r key count; do [[ $key != "$1" ]] || sum=$((sum + count)); done <"$file"
+    done
+    progress="($sum, not $2)"
+    ((sum == $2))
+}
+
+# reports <metric> <number>: whether the series of a metric add up to the number.
+reports() {
+    local sum
+    sum=$(api /metrics | awk -F '[{ ]' -v name="$1" '$1 == name { sum += $NF } END { printf "%d", sum }') || return 1
+    progress="($sum, not $2)"
+    ((sum == $2))
+}
+
+# Like `reports`, for what the hollow servers have already counted. A scrape visits every instance, so a failed one is followed by a
+# pause of four times its length.
+confirms() {
+    local began=${EPOCHREALTIME/[.,]/}
+    reports "$@" || { sleep "$((4 * ($(now) - began)))e-6" && false; }
+}
+
+# declared_lost <first> <last>: how many of these servers the manager has declared lost, however briefly.
+declared_lost() {
+    tail -c "+$log_start" "$work/manager.log" | sed -n 's/.*a server is lost.* server=h\([0-9]*\).*/\1/p' | sort -u |
+        awk -v first="$1" -v last="$2" '$1 >= first && $1 <= last { count++ } END { print count + 0 }'
+}
+
+# --- steps -----------------------------------------------------------------------------------------------------------------
+
+# place <name of the figures> <instances> <jobs>: adds the jobs one after the other.
+place() {
+    local job began took used resident
+    (($2 % $3 == 0)) || die "$2 instances cannot be divided among $3 jobs"
+    used=$(cpu "$manager") began=$(now)
+    for ((job = 1; job <= $3; job++)); do
+        roost addjob tiny $(($2 / $3)) --name "job$job" --detach -- old
+        await "running instances" counts old $((job * $2 / $3))
+        say "$((job * $2 / $3)) instances run after $(seconds_since "$began") s; $(memories)"
+    done
+    await "healthy instances" confirms roost_job_instances_healthy "$2"
+    took=$(($(now) - began)) used=$(($(cpu "$manager") - used)) resident=$(memory VmRSS "$manager")
+    echo "$1 $(calc 3 "$took / $2") $(calc 3 "$resident / $2")" >>"$FIGURES"
+    echo "$2 instances on $servers servers: healthy after $(calc 2 "$took / 1e6") s; each took $((took / $2)) µs, and of the manager" \
+        "$((used / $2)) µs of CPU and $((resident * 1024 / $2)) bytes (peak in all: $(($(memory VmHWM "$manager") / 1024)) MiB)"
+}
+
+# delete <job> <its program>
+delete() {
+    roost deljob "$1" --detach
+    await "removal" counts "$2" 0
+    await "empty servers" confirms roost_server_instances 0
+}
+
+idle() {
+    local own theirs
+    own=$(cpu "$manager") theirs=$(cpu "${hollows[@]}")
+    sleep "$IDLE"
+    echo "idle: the manager uses $(calc 2 "($(cpu "$manager") - $own) / $IDLE / 1e6") cores," \
+        "the hollow servers $(calc 2 "($(cpu "${hollows[@]}") - $theirs) / $IDLE / 1e6"); $(memories)"
+}
+
+pause_manager() {
+    kill -STOP "$manager"
+    sleep "$PAUSE"
+    kill -CONT "$manager"
+    sleep 1
+    await "live servers" confirms roost_server_up "$servers"
+    echo "the manager paused for $PAUSE s: $(declared_lost 1 "$servers") servers declared lost"
+}
+
+# lose_servers <instances in the cluster>. Killing the agents is not enough, because a refused connection shows a live machine.
+lose_servers() {
+    local began census=/run/census/$((kept + 1)).txt had
+    had=$(awk '$1 == "old" { print $2 }' "$census") began=$(now)
+    kill -STOP "${hollows[-1]}"
+    nft -f - <<NFT
+table ip lost {
+    chain in { type filter hook input priority 0; ip daddr $(address $((kept + 1)))-172.16.255.255 drop; }
+    chain out { type filter hook output priority 0; meta skgid $DOOMED_GROUP drop; }
+}
+NFT
+    rm "$census"
+    await "replacements" counts old "$1"
+    began=$(seconds_since "$began")
+    await "healthy instances" confirms roost_job_instances_healthy "$1"
+    echo "$(declared_lost $((kept + 1)) "$servers") servers lost at once: their $had instances run elsewhere after $began s;" \
+        "$(declared_lost 1 "$kept") other servers declared lost"
+}
+
+# --- parts -----------------------------------------------------------------------------------------------------------------
+
+# The counter of placements is stored with the plans, so it shows that they are on the disk.
+rate() {
+    local round began took
+    start_cluster "$2"
+    for ((round = 1; round <= ROUNDS; round++)); do
+        began=$(now)
+        roost addjob tiny "$1" --name "job$round" --detach -- old
+        await "placements" reports roost_placements_total $((round * $1))
+        echo $(($(now) - began)) >>"$work/placed"
+        await "running instances" counts old "$1"
+        echo $(($(now) - began)) >>"$work/running"
+        delete "job$round" old
+    done
+    took=$(median <"$work/placed")
+    echo "rate $(calc 1 "$1 * 1e6 / $took")" >>"$FIGURES"
+    echo "$1 instances on $2 servers: placed and stored in $((took / 1000)) ms, $(($1 * 1000000 / took)) per second;" \
+        "running after $(($(median <"$work/running") / 1000)) ms"
+}
+
+change() {
+    start_cluster "$(servers_for "$1")"
+    place beside "$1" 1 >&2
+    measure_change "$2" "$1 hollow instances on $servers servers"
+}
+
+job() {
+    local began
+    start_cluster "$(servers_for "$1")"
+    place job "$1" 1
+    began=$(now)
+    roost upgradejob job1 --monitor 0 --detach -- new
+    await "new instances" counts new "$1"
+    await "removal of old instances" counts old 0
+    await "end of the upgrade" confirms roost_server_instances "$1"
+    echo "upgraded in $(seconds_since "$began") s"
+    began=$(now)
+    delete job1 new
+    echo "deleted in $(seconds_since "$began") s"
+}
+
+large() {
+    start_cluster "$(servers_for "$1")" "$LOSE"
+    place large "$1" "$JOBS"
+    if ((IDLE > 0)); then idle; fi
+    if ((PAUSE > 0)); then pause_manager; fi
+    if ((LOSE > 0)); then lose_servers "$1"; fi
+}
+
+"$@"
+(($(declared_lost 1 "$kept") == 0)) || die "$(declared_lost 1 "$kept") healthy servers were declared lost"

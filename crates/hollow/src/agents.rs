@@ -1,0 +1,94 @@
+//! Assembles and runs the agents of hollow servers.
+
+use crate::{
+    Result,
+    census::Census,
+    network::HollowNetwork,
+    runtime::HollowRuntime,
+    server::{self, MANAGER, Server},
+};
+use api::{Error, path::AGENT_PORT};
+use base::supervise::Scope;
+use driver::{
+    Archives as _,
+    fake::{FakeBuilder, FakeImages, FakeInspect, FakeNetwork, FakePorts},
+};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use std::{fs, path::PathBuf, sync::Arc};
+use wire::identity::Identity;
+
+/// The maximum number of agents that wait for their first assignment at once. Each assignment lists all servers, and one thread
+/// decodes them, so with more the agents' own requests would time out.
+const STARTS_MAX: usize = 100;
+
+/// Runs the agents until one of them fails. `image` is the archive of the image that all servers have.
+pub async fn run(servers: Vec<Server>, image: Vec<u8>, census_file: PathBuf) -> Result<()> {
+    let (process, census) = (Scope::new(), Census::default());
+    process.component("census", census.clone().publish(census_file));
+    let starts =
+        stream::iter(&servers).map(Ok).try_for_each_concurrent(STARTS_MAX, |server| start(server, &image, &census, &process));
+    tokio::select! {
+        started = starts => started?,
+        () = process.stopping() => {}
+    }
+    Ok(process.join().await?)
+}
+
+/// Starts a server's agent, and waits until it has applied its first assignment.
+async fn start(server: &Server, image: &[u8], census: &Census, process: &Scope) -> Result<()> {
+    let (options, network, scope) = (options(server)?, Arc::new(HollowNetwork::default()), Scope::new());
+    // The agent takes an existing directory for its disk reserve, and does not allocate the 32 MiB.
+    fs::create_dir_all(options.state_dir.join("kept"))?;
+    let (callback, changed) = agent::change_channel();
+    let running =
+        agent::run(options, drivers(server, image, HollowRuntime::new(census, callback), &network)?, changed, scope.clone());
+    scope.component("agent", async move { running.await.map_err(|error| error.to_string()) });
+    let name = server.name.clone();
+    process.component("server", async move { scope.join().await.map_err(|why| format!("{name}: {why}")) });
+    network.applied.notified().await;
+    census.add("servers", 1);
+    Ok(())
+}
+
+fn options(server: &Server) -> Result<agent::Options> {
+    Ok(agent::Options {
+        server: server.name.clone(),
+        manager: MANAGER,
+        address: Some(server.address),
+        // The manager never moves, and no run lasts as long as a certificate.
+        follow: Arc::new(|_| Ok(())),
+        renewed: Arc::new(|_| Ok(())),
+        identity: Identity::load(&server.identity_dir())?,
+        state_dir: server.directory.join("lib"),
+        run_dir: server.directory.join("run"),
+        listen: (server.address, AGENT_PORT).into(),
+        parallel: 4,
+        facts: server::facts(),
+        tunnel_socket: None,
+        discovery_socket: None,
+        forget_on_refusal: true,
+    })
+}
+
+fn drivers(server: &Server, mut image: &[u8], runtime: HollowRuntime, network: &Arc<HollowNetwork>) -> Result<agent::Drivers> {
+    let (images, inspect) = (Arc::new(FakeImages::new()), Arc::new(FakeInspect::new(&server.directory.join("pods"))));
+    images.faults.stop_recording();
+    inspect.faults.stop_recording();
+    // A fetch from another server of this process could wait for a blocking thread while it occupies the last one.
+    images.import(&mut image, "image", &|_| {})?;
+    Ok(agent::Drivers {
+        runtimes: vec![Arc::new(runtime)],
+        shared: None,
+        inspect,
+        network: network.clone(),
+        reach: Arc::new(FakeNetwork::new()),
+        keys: Arc::new(FakeNetwork::new()),
+        ports: Arc::new(FakePorts::default()),
+        images: images.clone(),
+        content: images,
+        volumes: Vec::new(),
+        builder: Arc::new(FakeBuilder::default()),
+        backup_worker: |_| Err(Error::failed("a hollow server makes no backups")),
+        names: Arc::new(|_| {}),
+    })
+}
