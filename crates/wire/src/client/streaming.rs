@@ -18,6 +18,8 @@ use tokio_util::io::StreamReader;
 
 /// Longest line of an NDJSON stream.
 pub const LINE_MAX: usize = 64 * 1024 * 1024;
+/// The buffer is replaced after a line of more bytes than this, so that an idle stream does not keep the memory of its longest line.
+const LONG_LINE: usize = 16 * 1024;
 
 /// A stream of values of type `T`, one for each line of a response. It ends after the first error. Dropping it closes the
 /// connection.
@@ -113,6 +115,9 @@ impl LineBuffer {
             };
             let line = self.bytes.split_to(self.scanned + at).freeze();
             self.bytes.advance(1);
+            if line.len() > LONG_LINE {
+                self.bytes = BytesMut::from(&self.bytes[..]);
+            }
             self.scanned = 0;
             if !line.trim_ascii().is_empty() {
                 return Some(line);

@@ -9,7 +9,7 @@ use axum::{
     extract::{FromRequest, Request},
     response::{IntoResponse, Response},
 };
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _};
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
@@ -149,9 +149,7 @@ fn batched_response(lines: impl Stream<Item = Result<Bytes, serde_json::Error>> 
 }
 
 fn line<T: Serialize>(value: &T) -> Result<Bytes, serde_json::Error> {
-    let mut line = BytesMut::new().writer();
-    serde_json::to_writer(&mut line, value)?;
-    let mut line = line.into_inner();
-    line.put_u8(b'\n');
-    Ok(line.freeze())
+    let mut line = serde_json::to_vec(value)?;
+    line.push(b'\n');
+    Ok(line.into())
 }
