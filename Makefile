@@ -24,6 +24,7 @@ COVERAGE := -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 -Cllv
 TESTS ?= $(shell expr $$(nproc) + 1)
 # Tests that this machine cannot run. They are reported as skipped.
 SKIP = $(if $(shell command -v dockerd),,--skip docker_pushes_and_pulls) $(if $(wildcard /sys/fs/cgroup/freezer),,--skip frozen::)
+SKIP += $(if $(ROOST_PREVIOUS_BIN),,--skip previous_release::)
 # Runs one step of `test` under a heading, and prints how long it took.
 STEP := .ci/step
 

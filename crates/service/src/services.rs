@@ -29,7 +29,7 @@ use crate::{
     registry::Registry,
     resources::Resources,
     secret_keys::SecretKeys,
-    servers::{Heartbeats, Monitor, Servers, Sessions},
+    servers::{Heartbeats, Monitor, ReportBases, Servers, Sessions},
     service_catalogue::ServiceCatalogue,
     stacks::Stacks,
     tokens::Tokens,
@@ -74,6 +74,7 @@ pub struct Services {
     pub meters: Arc<Meters>,
     pub agents: Agents,
     pub heartbeats: Heartbeats,
+    pub report_bases: ReportBases,
     pub operations: Operations,
     pub runner: Runner,
     pub servers: Servers,
@@ -124,6 +125,7 @@ impl Services {
                 local: Default::default(),
             },
             heartbeats: Heartbeats::default(),
+            report_bases: ReportBases::default(),
             runner: Runner::new(&operations),
             servers: Servers::new(&cluster, &authority, port),
             fleets: Fleets::new(&cluster, tokens.clone(), providers, &scope),
@@ -184,7 +186,13 @@ impl Services {
     }
 
     pub fn sessions(&self) -> Sessions {
-        Sessions::new(&self.cluster, &self.agents, &self.heartbeats, &self.authority)
+        Sessions {
+            cluster: self.cluster.clone(),
+            agents: self.agents.clone(),
+            heartbeats: self.heartbeats.clone(),
+            report_bases: self.report_bases.clone(),
+            authority: Arc::clone(&self.authority),
+        }
     }
 
     pub fn instances(&self) -> Instances {

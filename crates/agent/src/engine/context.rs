@@ -284,11 +284,17 @@ impl AgentContext {
 
     /// Wakes the worker of every pod that has something to do.
     pub fn wake_all_workers(self: &Arc<Self>) {
+        self.wake_workers(|_| true);
+    }
+
+    /// Wakes the worker of each selected pod that has something to do.
+    pub fn wake_workers(self: &Arc<Self>, is_selected: impl Fn(InstanceId) -> bool) {
         let now = base::env::timer();
         let state = self.lock();
         let needs =
             |id: &InstanceId, pod: &Pod| pod.has_worker || !matches!(state.next_step(*id, now), Step::Idle | Step::AwaitNetwork);
-        let ids: Vec<InstanceId> = state.pods.iter().filter(|(id, pod)| needs(id, pod)).map(|(id, _)| *id).collect();
+        let ids: Vec<InstanceId> =
+            state.pods.iter().filter(|(id, pod)| is_selected(**id) && needs(id, pod)).map(|(id, _)| *id).collect();
         drop(state);
         for id in ids {
             self.wake_worker(id);

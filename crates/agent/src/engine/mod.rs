@@ -1,6 +1,7 @@
 //! The agent's engine. It starts the tasks that reconcile the server with its assignment, accepts new assignments and produces
 //! reports. It manages the pods itself, and leaves every other part of an assignment to the sections that it is given.
 
+mod affected_pods;
 pub mod context;
 pub mod ledger;
 pub mod observe;
@@ -64,8 +65,8 @@ impl Engine {
 
     /// Validates an assignment, stores it in the ledger and starts applying it. If the disk is full, the assignment is still
     /// applied and is stored later.
-    pub async fn assign(&self, assignment: Assignment) -> Result<(), AssignmentRejected> {
-        let assignment = Arc::new(assignment);
+    pub async fn assign(&self, assignment: impl Into<Arc<Assignment>>) -> Result<(), AssignmentRejected> {
+        let assignment = assignment.into();
         let held = self.0.lock().assignment.clone();
         let verdict = ledger::admit(&self.0.server, held.as_ref(), &assignment);
         self.0.set_problem("assignment", verdict.as_ref().err().map(ToString::to_string));
@@ -160,8 +161,13 @@ impl Engine {
         let previous = state.assignment.replace(Arc::clone(&assignment));
         state.track_assigned_pods();
         section::notify(&self.1, &self.0, &mut state, Change { previous: previous.as_deref(), current: &assignment });
+        let mut affected = previous.as_deref().and_then(|previous| affected_pods::between(previous, &assignment));
+        // A pod in the boot order waits for other pods, so their changes affect it too.
+        if let Some(affected) = affected.as_mut().filter(|affected| !affected.is_empty()) {
+            affected.extend(state.boot.iter().map(|entry| entry.id));
+        }
         drop(state);
-        self.0.wake_all_workers();
+        self.0.wake_workers(|id| affected.as_ref().is_none_or(|affected| affected.contains(&id)));
         self.0.dirty.wake();
     }
 }

@@ -4,7 +4,7 @@
 
 use crate::{Options, engine::context::BlobSourceFactory};
 use api::{
-    assignment::Assignment,
+    assignment::NetworkAssignment,
     path::{AGENT_HOLDERS, AGENT_PORT, BLOBS, segment},
     primitives::name::Name,
 };
@@ -43,7 +43,8 @@ pub fn sources(options: &Options, handle: Handle) -> BlobSourceFactory {
     Arc::new(move |assignment| {
         Arc::new(Peers {
             manager: manager.clone().ok(),
-            peers: peers(assignment, address),
+            network: assignment.network.clone(),
+            manager_address: address,
             port,
             holders: Mutex::default(),
             identity: identity.clone(),
@@ -64,15 +65,15 @@ struct Peer {
 /// Lists all other servers in the order in which they are tried when it is unknown which have an image. The manager's server
 /// comes first, because most images arrive there. The rest follow by server number, starting after this server's, which spreads
 /// the load.
-fn peers(assignment: &Assignment, manager: IpAddr) -> Vec<Peer> {
-    let mut others: Vec<_> = assignment.network.peers.iter().collect();
-    others.sort_by_key(|peer| (peer.underlay != manager, peer.number < assignment.network.number, peer.number));
-    let closed = &assignment.network.mesh.outbound_only;
+fn peers(network: &NetworkAssignment, manager: IpAddr) -> Vec<Peer> {
+    let mut others: Vec<_> = network.peers.iter().collect();
+    others.sort_by_key(|peer| (peer.underlay != manager, peer.number < network.number, peer.number));
+    let closed = &network.mesh.outbound_only;
     let mut list: Vec<_> = others
         .into_iter()
         .map(|peer| Peer { name: Some(peer.name.clone()), ip: peer.underlay, relayed: closed.contains(&peer.name) })
         .collect();
-    if manager != assignment.network.underlay && !list.iter().any(|peer| peer.ip == manager) {
+    if manager != network.underlay && !list.iter().any(|peer| peer.ip == manager) {
         list.insert(0, Peer { name: None, ip: manager, relayed: false });
     }
     list
@@ -88,7 +89,9 @@ fn candidates<'a>(peers: &'a [Peer], holders: &[Name]) -> Vec<&'a Peer> {
 
 struct Peers {
     manager: Option<Client>,
-    peers: Vec<Peer>,
+    /// The servers are listed from this only when a blob is fetched, because most sources are never used.
+    network: NetworkAssignment,
+    manager_address: IpAddr,
     port: u16,
     /// A cache of the servers that have each image, as reported by the manager.
     holders: Mutex<BTreeMap<String, Arc<[Name]>>>,
@@ -99,7 +102,7 @@ struct Peers {
 impl BlobSource for Peers {
     fn open(&self, image: &str, digest: &str) -> driver::Result<Box<dyn Read + Send>> {
         let mut answers = Vec::new();
-        for peer in candidates(&self.peers, &self.holders(image)) {
+        for peer in candidates(&peers(&self.network, self.manager_address), &self.holders(image)) {
             match block_on(&self.handle, self.download(peer, digest)) {
                 Ok(stream) => return Ok(Box::new(BlockingReader { stream, handle: self.handle.clone() })),
                 Err(why) => answers.push(format!("{}: {why}", peer.name.as_ref().map_or("the manager", Name::as_str))),
@@ -167,7 +170,7 @@ mod tests {
         assignment.network.number = own;
         assignment.network.underlay = format!("192.0.2.{own}").parse().unwrap();
         assignment.network.peers = (1..=4).filter(|n| *n != own).map(testing::peer).collect();
-        peers(&assignment, manager.parse().unwrap()).iter().map(label).collect()
+        peers(&assignment.network, manager.parse().unwrap()).iter().map(label).collect()
     }
 
     fn label(peer: &Peer) -> String {
@@ -186,7 +189,7 @@ mod tests {
     fn only_holders_are_tried_wherever_they_are_in_the_list() {
         let mut assignment = testing::assignment(1);
         assignment.network.peers = (2..=100).map(testing::peer).collect();
-        let all = peers(&assignment, "192.0.2.2".parse().unwrap());
+        let all = peers(&assignment.network, "192.0.2.2".parse().unwrap());
         let ask = |holders: &[&str]| {
             let holders: Vec<_> = holders.iter().map(|name| testing::name(name)).collect();
             candidates(&all, &holders).into_iter().map(label).collect::<Vec<_>>()

@@ -9,6 +9,7 @@ mod heal;
 mod interference;
 mod job_upgrades;
 mod manager_outage;
+mod previous_release;
 mod process_restart;
 mod released_state;
 mod single_server;

@@ -2,7 +2,13 @@
 //! that changes.
 
 use crate::agents::{Agents, SentRevision};
-use api::{Name, assignment::Assignment};
+use api::{
+    Name,
+    assignment::{
+        Assignment,
+        delta::{AssignmentDelta, AssignmentUpdate},
+    },
+};
 use cluster::{CachedState, Cluster};
 use futures_util::{Stream, stream};
 use std::{sync::Arc, time::Duration};
@@ -29,12 +35,14 @@ struct Session {
 }
 
 /// Streams a server's assignments (its desired state) until the server is removed from the cluster.
-pub fn stream(cluster: Cluster, agents: Agents, server: Name) -> impl Stream<Item = Arc<Assignment>> + Send {
+pub fn stream(cluster: Cluster, agents: Agents, server: Name, deltas: bool) -> impl Stream<Item = AssignmentUpdate> + Send {
     let updates = cluster.subscribe();
     let session = Session { cluster, agents, server, updates, last: None, due: base::env::timer() };
-    stream::unfold(session, |mut session| async move {
+    stream::unfold(session, move |mut session| async move {
+        let base = session.last.clone().filter(|_| deltas);
         let next = session.next().await?;
-        Some((Arc::new(next), session))
+        let delta = base.map(|base| Box::new(AssignmentDelta::between(&base, &next)));
+        Some((delta.map_or_else(|| AssignmentUpdate::Full(Arc::new(next)), AssignmentUpdate::Delta), session))
     })
 }
 
@@ -109,7 +117,7 @@ mod tests {
         for name in before.servers.keys() {
             cluster.cache().set_liveness(name, api::cluster::server::Liveness::AgentAway);
         }
-        let mut assignment = Box::pin(stream(cluster.clone(), agents, server));
+        let mut assignment = Box::pin(stream(cluster.clone(), agents, server, true));
         assert!(tokio::time::timeout(Duration::from_secs(1), assignment.next()).await.is_err());
         cluster.cache().update(|cached| cached.state.reports = before.reports.clone());
         assert!(tokio::time::timeout(Duration::from_secs(1), assignment.next()).await.is_ok());
@@ -119,7 +127,7 @@ mod tests {
     async fn an_unacknowledged_assignment_is_resent_despite_unrelated_changes() {
         let Services { cluster, agents, scope, .. } = Services::sample().await;
         let server = Name::parse("server", "s1").unwrap();
-        let mut assignment = Box::pin(stream(cluster.clone(), agents, server.clone()));
+        let mut assignment = Box::pin(stream(cluster.clone(), agents, server.clone(), true));
         let first = assignment.next().await.unwrap();
         let busy = cluster.clone();
         scope.job(async move {
@@ -130,13 +138,13 @@ mod tests {
             }
         });
         let second = assignment.next().await.unwrap();
-        assert!(second.generation > first.generation);
+        assert!(second.generation() > first.generation());
         cluster.cache().update(|cached| {
             let mut report = cached.state.reports.get(&server).unwrap().as_ref().clone();
-            report.generation = second.generation;
+            report.generation = second.generation();
             cached.state.reports.insert(server.clone(), Arc::new(report));
         });
-        assert_eq!(assignment.next().await.unwrap().generation, second.generation, "taken, and repeated as it is");
+        assert_eq!(assignment.next().await.unwrap().generation(), second.generation(), "taken, and repeated as it is");
         scope.stop();
     }
 }

@@ -4,11 +4,13 @@ mod assignments;
 mod installer;
 mod join;
 mod liveness;
+mod report_bases;
 mod report_events;
 mod sessions;
 mod wireguard_keys;
 
 pub use liveness::{Heartbeats, Monitor};
+pub use report_bases::ReportBases;
 pub use sessions::{AgentAddresses, Sessions};
 
 use crate::{agents, fleets::membership, view};

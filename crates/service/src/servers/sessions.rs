@@ -1,6 +1,11 @@
 //! What the manager does for an agent: it stores the server's facts, streams assignments and takes reports.
 
-use super::{CERTIFICATE_LIFETIME, assignments, liveness::Heartbeats, report_events};
+use super::{
+    CERTIFICATE_LIFETIME, assignments,
+    liveness::Heartbeats,
+    report_bases::{ReportBases, Resolved},
+    report_events,
+};
 use crate::agents::Agents;
 use admit::{
     Actor,
@@ -8,16 +13,20 @@ use admit::{
 };
 use api::{
     ClusterState, Error, Kind, Name, Result,
-    assignment::Assignment,
+    assignment::delta::AssignmentUpdate,
     cluster::{
         event::EventReason,
         server::{ServerFacts, ServerSpec},
     },
     network::mesh::Member,
     object::{ObjectKind, ObjectRef},
-    report::Report,
+    report::{
+        Report,
+        delta::{ReportReceipt, ReportUpdate},
+    },
     view::ChangeSummary,
 };
+use base::sync::IgnorePoison as _;
 use cluster::Cluster;
 use futures_util::Stream;
 use std::{net::IpAddr, sync::Arc};
@@ -39,22 +48,14 @@ pub struct AgentAddresses {
 /// The manager's side of the agents' sessions. Each method takes the authenticated peer, which must be a server of the cluster.
 #[derive(Clone)]
 pub struct Sessions {
-    cluster: Cluster,
-    agents: Agents,
-    heartbeats: Heartbeats,
-    authority: Arc<Authority>,
+    pub(crate) cluster: Cluster,
+    pub(crate) agents: Agents,
+    pub(crate) heartbeats: Heartbeats,
+    pub(crate) report_bases: ReportBases,
+    pub(crate) authority: Arc<Authority>,
 }
 
 impl Sessions {
-    pub fn new(cluster: &Cluster, agents: &Agents, heartbeats: &Heartbeats, authority: &Arc<Authority>) -> Self {
-        Self {
-            cluster: cluster.clone(),
-            agents: agents.clone(),
-            heartbeats: heartbeats.clone(),
-            authority: Arc::clone(authority),
-        }
-    }
-
     /// Returns the spec of the calling server.
     pub fn caller(&self, peer: &Principal) -> Result<Arc<ServerSpec>> {
         calling_server(&self.cluster.state(), peer).cloned()
@@ -120,18 +121,20 @@ impl Sessions {
         }
     }
 
-    /// Starts the stream of a server's assignments. `key` authenticates the heartbeats of this session.
+    /// Starts the stream of a server's assignments. `key` authenticates the heartbeats of this session. Without `deltas`, every
+    /// item is a full copy.
     pub fn assignments(
         &self,
         peer: &Principal,
         key: Option<heartbeat::Key>,
-    ) -> Result<impl Stream<Item = Arc<Assignment>> + Send + use<>> {
+        deltas: bool,
+    ) -> Result<impl Stream<Item = AssignmentUpdate> + Send + use<>> {
         let spec = self.caller(peer)?;
         if let Some(key) = key {
             self.heartbeats.set_key(&spec.name, key);
         }
         self.heartbeats.record_contact(&spec.name);
-        Ok(assignments::stream(self.cluster.clone(), self.agents.clone(), spec.name.clone()))
+        Ok(assignments::stream(self.cluster.clone(), self.agents.clone(), spec.name.clone(), deltas))
     }
 
     /// Takes a server's report.
@@ -146,6 +149,19 @@ impl Sessions {
             self.cluster.changed().wake();
         }
         Ok(())
+    }
+
+    /// Takes one of the numbered reports of an agent that sends deltas.
+    pub fn report_update(&self, peer: &Principal, update: ReportUpdate) -> Result<ReportReceipt> {
+        let base = self.report_bases.of(&self.caller(peer)?.name, &self.cluster.state());
+        // The lock is held until the report is cached, so that a server's updates reach the cache in order.
+        let mut base = base.lock().ignore_poison();
+        let resolved = base.advance(update);
+        let needs_full = resolved == Resolved::Gap;
+        if let Resolved::Report(report) = resolved {
+            self.report(peer, *report)?;
+        }
+        Ok(ReportReceipt { needs_full })
     }
 
     /// Opens a connection to another server on behalf of the calling one, which cannot reach it directly.

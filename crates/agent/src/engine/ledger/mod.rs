@@ -1,12 +1,16 @@
 //! The ledger: this server's last assignment and its per-pod records, stored on disk.
 //!
-//! `assignment.json` holds the assignment, and each `pods/<id>.json` holds a [`PodRecord`]. Files are replaced by rename, which
-//! protects against a crash of the agent. After a power cut the manager resends whatever was lost. On a full disk a file is
-//! overwritten in place. If that fails too the file is deleted, because no data is better than stale data.
+//! The [`journal`] holds the assignment, and each `pods/<id>.json` holds a [`PodRecord`]. After a power cut the manager resends
+//! whatever was lost.
 //!
 //! `pods/<id>.started` is a copy of a task's record. It is flushed before the task starts, so that a power cut does not repeat it.
 //!
 //! *Invariant:* an assignment is rejected if it has an older generation, or the same generation with different content.
+
+mod file;
+mod journal;
+
+pub use file::LedgerError;
 
 use crate::files::projected::FileVersions;
 use api::{
@@ -19,39 +23,19 @@ use api::{
     spec::{ContainerKind, Limits, default_grace},
 };
 use base::disk;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use file::{TEMP_EXTENSION, load, remove, store};
+use journal::Journal;
+use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File},
-    io,
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
-    path::{Path, PathBuf},
+    fs,
+    os::unix::fs::DirBuilderExt as _,
+    path::PathBuf,
     sync::Arc,
 };
 
-/// The format version of the ledger's files. Files with a newer version are rejected.
-pub const VERSION: u32 = 1;
-
-/// Extension of a file that is being written.
-const TEMP_EXTENSION: &str = "new";
-
 /// Extension of the copy of a task's record that is flushed before the task starts, and never rewritten.
 const STARTED_EXTENSION: &str = "started";
-
-/// Why the ledger cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum LedgerError {
-    /// A file system operation failed.
-    #[error("ledger {path}: {source}")]
-    Io { path: PathBuf, source: io::Error },
-    /// A file was written by a newer agent.
-    #[error("ledger {path} has version {found}, this agent knows up to {VERSION}: use the newer agent")]
-    Newer {
-        path: PathBuf,
-        /// The file's format version.
-        found: u32,
-    },
-}
 
 /// The reason why an assignment is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -176,26 +160,23 @@ pub struct Failure {
     pub exit_code: Option<i32>,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Versioned<T> {
-    version: u32,
-    content: T,
-}
-
 /// A handle to the ledger's directory. Its methods block.
 #[derive(Clone, Debug)]
 pub struct Ledger {
     directory: PathBuf,
+    journal: Arc<Journal>,
 }
 
 impl Ledger {
-    /// Opens the ledger, creating its directories if needed.
+    /// Opens the ledger, creating its directories or migrating an older format if needed.
     pub fn open(directory: impl Into<PathBuf>) -> Result<Self, LedgerError> {
-        let ledger = Self { directory: directory.into() };
+        let directory = directory.into();
+        let ledger = Self { journal: Arc::new(Journal::new(&directory)), directory };
         let pods = ledger.pods_dir();
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&pods);
         made.map_err(|source| LedgerError::Io { path: pods, source })?;
         ledger.remove_temp_files();
+        ledger.journal.migrate()?;
         Ok(ledger)
     }
 
@@ -209,9 +190,9 @@ impl Ledger {
         }
     }
 
-    /// Reads the last assignment. A file that is corrupt, for example after a power cut, counts as no assignment.
+    /// Reads the last assignment. After a power cut, the result may be an earlier one or none.
     pub fn assignment(&self) -> Result<Option<Assignment>, LedgerError> {
-        load(&self.assignment_path())
+        self.journal.read()
     }
 
     /// Flushes the assignment to disk if it names new WireGuard keys. Losing them in a power cut would cut this server off from
@@ -226,7 +207,7 @@ impl Ledger {
     /// Flushes the assignment to the disk.
     pub fn flush(&self) -> Result<(), LedgerError> {
         let flush = |path: PathBuf| disk::sync(&path).map_err(|source| LedgerError::Io { path, source });
-        flush(self.assignment_path()).and_then(|()| flush(self.directory.clone()))
+        flush(self.journal.path().to_owned()).and_then(|()| flush(self.directory.clone()))
     }
 
     /// Reads the records of all pods.
@@ -254,12 +235,12 @@ impl Ledger {
         Ok(records)
     }
 
-    pub fn write_assignment(&self, assignment: &Assignment) -> Result<(), LedgerError> {
-        store(&self.assignment_path(), assignment)
+    pub fn write_assignment(&self, assignment: &Arc<Assignment>) -> Result<(), LedgerError> {
+        self.journal.write(assignment)
     }
 
     pub fn write_record(&self, id: InstanceId, record: &PodRecord) -> Result<(), LedgerError> {
-        store(&self.record_path(id), record)
+        store(&self.record_path(id), record).map(drop)
     }
 
     /// Records durably that a pod which may run only once is about to start, so that it is not started again after a power cut.
@@ -278,11 +259,7 @@ impl Ledger {
 
     /// Deletes the stored assignment, if it exists.
     pub fn remove_assignment(&self) -> Result<(), LedgerError> {
-        remove(self.assignment_path())
-    }
-
-    fn assignment_path(&self) -> PathBuf {
-        self.directory.join("assignment.json")
+        self.journal.remove()
     }
 
     fn pods_dir(&self) -> PathBuf {
@@ -313,55 +290,6 @@ pub fn admit(own: &Name, held: Option<&Arc<Assignment>>, offered: &Assignment) -
     }
 }
 
-#[derive(Deserialize)]
-struct VersionOnly {
-    version: u32,
-}
-
-fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, LedgerError> {
-    let bytes = match fs::read(path) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(LedgerError::Io { path: path.to_owned(), source }),
-    };
-    if let Ok(VersionOnly { version: found }) = serde_json::from_slice(&bytes)
-        && found > VERSION
-    {
-        return Err(LedgerError::Newer { path: path.to_owned(), found });
-    }
-    let parsed = serde_json::from_slice::<Versioned<T>>(&bytes);
-    Ok(parsed
-        .inspect_err(|error| tracing::warn!(path = %path.display(), %error, "unreadable ledger file is ignored"))
-        .ok()
-        .map(|v| v.content))
-}
-
-fn store<T: Serialize>(path: &Path, content: T) -> Result<(), LedgerError> {
-    let failed = |source: io::Error| LedgerError::Io { path: path.to_owned(), source };
-    let bytes = serde_json::to_vec(&Versioned { version: VERSION, content }).map_err(|error| failed(error.into()))?;
-    let fresh = path.with_extension(TEMP_EXTENSION);
-    let open = || File::options().write(true).create(true).truncate(true).mode(0o600).open(&fresh);
-    let written = open().and_then(|mut file| disk::write(&mut file, &fresh, &bytes)).and_then(|()| fs::rename(&fresh, path));
-    written.or_else(|error| {
-        let _ = fs::remove_file(&fresh);
-        write_in_place(path, &bytes).map_err(|_| failed(error))
-    })
-}
-
-/// Overwrites a file using the blocks that it already has, and deletes it if that fails.
-fn write_in_place(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::options().write(true).open(path)?;
-    let written = disk::write(&mut file, path, bytes).and_then(|()| file.set_len(bytes.len() as u64));
-    written.inspect_err(|_| drop(fs::remove_file(path)))
-}
-
-fn remove(path: PathBuf) -> Result<(), LedgerError> {
-    match fs::remove_file(&path) {
-        Err(source) if source.kind() != io::ErrorKind::NotFound => Err(LedgerError::Io { path, source }),
-        _ => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod released_format;
 
@@ -369,6 +297,7 @@ mod released_format;
 mod tests {
     use super::*;
     use crate::testing;
+    use std::path::Path;
 
     #[test]
     fn what_was_written_is_there_for_the_next_agent() {
@@ -377,7 +306,7 @@ mod tests {
         assert_eq!(ledger.assignment().unwrap(), None);
         let mut assignment = testing::assignment(4);
         assignment.pods.insert(InstanceId(0x2a), testing::pod("c1", 5));
-        ledger.write_assignment(&assignment).unwrap();
+        ledger.write_assignment(&Arc::new(assignment.clone())).unwrap();
         let record = PodRecord { starts: 2, ..PodRecord::new("c1".to_owned(), ContainerKind::App) };
         ledger.write_record(InstanceId(0x2a), &record).unwrap();
         let next = Ledger::open(directory.path()).unwrap();
@@ -393,22 +322,24 @@ mod tests {
     fn a_torn_file_counts_as_none_and_a_newer_one_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let ledger = Ledger::open(directory.path()).unwrap();
-        fs::write(ledger.assignment_path(), b"{\"version\":1,\"assi").unwrap();
+        fs::write(ledger.journal.path(), b"{\"version\":1,\"assi").unwrap();
         assert_eq!(ledger.assignment().unwrap(), None);
-        fs::write(ledger.assignment_path(), b"{\"version\":2,\"else\":1}").unwrap();
+        fs::write(ledger.journal.path(), b"{\"version\":3,\"else\":1}").unwrap();
         let error = ledger.assignment().unwrap_err().to_string();
-        assert!(error.ends_with("has version 2, this agent knows up to 1: use the newer agent"), "{error}");
+        assert!(error.ends_with("has version 3, this agent knows up to 2: use the newer agent"), "{error}");
     }
 
     #[test]
     fn writes_fall_back_to_in_place_and_temp_files_are_removed() {
         let directory = tempfile::tempdir().unwrap();
         let ledger = Ledger::open(directory.path()).unwrap();
-        ledger.write_assignment(&testing::assignment(4)).unwrap();
+        ledger.write_assignment(&Arc::new(testing::assignment(4))).unwrap();
+        // The first write of the next agent replaces the file.
+        let ledger = Ledger::open(directory.path()).unwrap();
         // A directory at the temporary file's path simulates a disk with no space for another file.
-        let beside = ledger.assignment_path().with_extension(TEMP_EXTENSION);
+        let beside = ledger.journal.path().with_extension(TEMP_EXTENSION);
         fs::create_dir(&beside).unwrap();
-        ledger.write_assignment(&testing::assignment(5)).unwrap();
+        ledger.write_assignment(&Arc::new(testing::assignment(5))).unwrap();
         assert_eq!(ledger.assignment().unwrap(), Some(testing::assignment(5)));
         assert!(ledger.write_record(InstanceId(1), &PodRecord::new("c1".to_owned(), ContainerKind::App)).is_ok());
         fs::remove_dir(&beside).unwrap();
@@ -416,7 +347,7 @@ mod tests {
         fs::write(ledger.pods_dir().join("01.new"), "half").unwrap();
         Ledger::open(directory.path()).unwrap();
         let left = |directory: &Path| fs::read_dir(directory).unwrap().count();
-        assert_eq!((left(directory.path()), left(&ledger.pods_dir())), (2, 1));
+        assert_eq!((left(directory.path()), left(&ledger.pods_dir())), (3, 1));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Tests that the released ledger format in `compat/format-1.tar.zst` can still be read.
+//! Tests that the released ledger formats in `compat/` can still be read.
 
 use super::Ledger;
 use serde_json::Value;
@@ -12,6 +12,9 @@ fn the_ledger_of_format_1_is_read_whole() {
     assert!(Command::new("tar").arg("-xf").arg(archive).args(members).current_dir(&folder).status().unwrap().success());
     let ledger = Ledger::open(folder.path().join("state/agent/ledger")).unwrap();
     assert!(ledger.assignment().unwrap().is_some());
+    assert_eq!(Ledger::open(&ledger.directory).unwrap().assignment().unwrap(), ledger.assignment().unwrap());
+    let marker: Value = serde_json::from_slice(&fs::read(ledger.directory.join("assignment.json")).unwrap()).unwrap();
+    assert_eq!(marker["version"], 2, "an agent of version 1 must refuse the migrated ledger");
 
     let (records, files) = (ledger.records().unwrap(), fs::read_dir(ledger.pods_dir()).unwrap().count());
     assert!(files >= 3 && records.len() == files, "{} of {files} records were read", records.len());
@@ -21,5 +24,18 @@ fn the_ledger_of_format_1_is_read_whole() {
         for (field, value) in stored["content"].as_object().unwrap() {
             assert_eq!(written.get(field), Some(value), "the field {field} of pod {id}");
         }
+    }
+}
+
+#[test]
+fn the_journal_of_version_2_is_read_whole() {
+    let text = include_str!("../../../../../compat/ledger-2.journal").trim_end();
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("assignment.journal"), text).unwrap();
+    let assignment = Ledger::open(folder.path()).unwrap().assignment().unwrap().unwrap();
+    assert_eq!((assignment.generation, assignment.pods.len(), assignment.names.names["web"].len()), (3, 1, 2));
+    for line in text.lines().skip(1) {
+        let delta: api::assignment::delta::AssignmentDelta = serde_json::from_str(line).unwrap();
+        assert_eq!(serde_json::to_value(delta).unwrap(), serde_json::from_str::<Value>(line).unwrap());
     }
 }

@@ -1,6 +1,9 @@
 //! The agent's session with the manager. It registers the server, receives assignments, sends reports and heartbeats, and
 //! reconnects after an error.
 
+mod assignments;
+mod reports;
+
 use crate::{
     Options,
     engine::Engine,
@@ -11,26 +14,21 @@ use api::{
     assignment::Assignment,
     cluster::server::ServerFacts,
     error::{Error, Kind, Result},
-    path::{AGENT_ASSIGNMENT, AGENT_HELLO, AGENT_REPORT},
-    report::Report,
+    path::AGENT_HELLO,
+    view::HelloResponse,
 };
 use base::backoff::Backoff;
 use http::Method;
-use serde::de::IgnoredAny;
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use wire::{
-    client::{Client, Lines},
-    heartbeat::{HEADER, Key, Sender},
+    client::Client,
+    heartbeat::{Key, Sender},
 };
 
 /// The initial and maximum delay before reconnecting to the manager.
 const RECONNECT_BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 /// A session that lasts at least this long resets the reconnect backoff.
 const STABLE_SESSION_TIME: Duration = Duration::from_secs(2);
-/// How long changes are batched before a report is sent.
-const REPORT_DEBOUNCE: Duration = Duration::from_millis(3);
-/// The maximum time between two reports, even if nothing has changed.
-const REPORT_PERIOD: Duration = Duration::from_secs(10);
 /// The timeout for a request to the manager. When it expires, the session ends.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -65,7 +63,16 @@ impl Session {
         let (mut refused, mut last_error) = (None, String::new());
         loop {
             let begun = base::env::timer();
-            let Err(error) = self.run_once(&client, &mut heartbeat).await;
+            let address = self.address();
+            let Err(error) = match self.send_hello(&client, address).await {
+                Ok(hello) => {
+                    // The server is a member. If another request is refused, such as one for a route that the manager does not
+                    // know, the pods must stay.
+                    refused = None;
+                    self.run_once(&client, &mut heartbeat, address, hello.is_some_and(|hello| hello.deltas)).await
+                }
+                Err(error) => Err(error),
+            };
             self.manager.set_connected(false);
             self.contact.session_ended();
             let now = base::env::timer();
@@ -87,14 +94,17 @@ impl Session {
         }
     }
 
-    async fn run_once(&self, client: &Client, heartbeat: &mut Option<Sender>) -> Result<std::convert::Infallible> {
-        let address = self.address();
-        self.send_hello(client, address).await?;
+    /// Runs one session after its hello, which advertised `address`. `deltas` says whether the manager supports them.
+    async fn run_once(
+        &self,
+        client: &Client,
+        heartbeat: &mut Option<Sender>,
+        address: Option<IpAddr>,
+        deltas: bool,
+    ) -> Result<std::convert::Infallible> {
         let key = Key::random();
-        let path = format!("{AGENT_ASSIGNMENT}?generation={}", self.engine.generation());
-        let headers = [(HEADER, key.to_hex())];
-        let asked = client.lines::<Assignment>(Method::GET, &path, None, &headers);
-        let lines = tokio::time::timeout(REQUEST_TIMEOUT, asked).await;
+        let lines =
+            tokio::time::timeout(REQUEST_TIMEOUT, assignments::open(client, self.engine.generation(), &key, deltas)).await;
         let lines = lines.map_err(|_| Error::unreachable("the manager did not open the stream of assignments in time"))??;
         self.contact.renew();
         let contact = Arc::clone(&self.contact);
@@ -109,16 +119,16 @@ impl Session {
             outbound_only.send_if_modified(|known| std::mem::replace(known, is_closed) != is_closed);
         };
         tokio::select! {
-            ended = receive_assignments(&self.engine, client, lines, on_assignment) => ended,
+            ended = assignments::receive(&self.engine, client, lines, on_assignment) => ended,
             ended = self.callback.run(client, needed) => ended,
-            failed = send_reports(&self.engine, client) => failed,
+            failed = reports::send(&self.engine, client, deltas) => failed,
             moved = self.wait_for_address_change(address) => Err(moved),
         }
     }
 
     /// Sends this server's addresses, resources and capabilities to the manager. The WireGuard key is read each time, because it
     /// is rotated while the agent runs.
-    async fn send_hello(&self, client: &Client, address: Option<IpAddr>) -> Result<IgnoredAny> {
+    async fn send_hello(&self, client: &Client, address: Option<IpAddr>) -> Result<Option<HelloResponse>> {
         let places = [("address", address), ("source", address_change::source_address(self.options.manager))];
         let query: Vec<String> = places.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?))).collect();
         let facts = ServerFacts { wireguard: self.engine.link_key().await, ..self.options.facts.clone() };
@@ -137,49 +147,6 @@ impl Session {
             if let Some(now) = self.address().filter(|now| Some(*now) != advertised) {
                 return Error::unreachable(format!("this server has the address {now} now"));
             }
-        }
-    }
-}
-
-/// Applies each assignment from the manager's stream, until the stream ends.
-async fn receive_assignments(
-    engine: &Engine,
-    client: &Client,
-    mut lines: Lines<Assignment>,
-    on_assignment: impl Fn(&Assignment),
-) -> Result<std::convert::Infallible> {
-    while let Some(assignment) = lines.next().await {
-        let assignment = assignment.inspect(&on_assignment)?;
-        crate::files::keyring::fetch(&engine.0, client, &assignment).await?;
-        // The rejection reaches the user through the report. Keep the session, because the next assignment may be valid.
-        if let Err(refused) = engine.assign(assignment).await {
-            tracing::warn!(%refused, "assignment");
-        }
-    }
-    Err(Error::unreachable("the manager ended the stream of assignments"))
-}
-
-/// Sends a full report immediately, then whenever it changes and at least every [`REPORT_PERIOD`]. Only one request is in flight
-/// at a time.
-async fn send_reports(engine: &Engine, client: &Client) -> Result<std::convert::Infallible> {
-    let mut wakes = engine.reports();
-    let mut last: Option<Report> = None;
-    let mut due = base::env::timer();
-    loop {
-        wakes.mark_unchanged();
-        let report = engine.report();
-        let now = base::env::timer();
-        if last.as_ref() != Some(&report) || now >= due {
-            let _: IgnoredAny = client.send(Method::POST, AGENT_REPORT, &report).await?;
-            last = Some(report);
-            due = base::env::next_tick(REPORT_PERIOD);
-        }
-        tokio::select! {
-            changed = wakes.changed() => {
-                changed.map_err(|_| Error::failed("the engine is gone"))?;
-                tokio::time::sleep(REPORT_DEBOUNCE).await;
-            }
-            () = tokio::time::sleep_until(due) => {}
         }
     }
 }

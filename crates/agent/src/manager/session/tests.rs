@@ -5,7 +5,15 @@ use crate::testing::{
     self,
     test_bed::{POD_ID, TestBed, assignment_with},
 };
-use api::{cluster::server::ServerFacts, report::Phase};
+use api::{
+    assignment::delta::{AssignmentDelta, AssignmentUpdate},
+    cluster::server::ServerFacts,
+    path::{AGENT_ASSIGNMENT, AGENT_ASSIGNMENT_UPDATES, AGENT_REPORT, AGENT_REPORT_UPDATES},
+    report::{
+        Phase, Report,
+        delta::{ReportContent, ReportReceipt, ReportUpdate},
+    },
+};
 use axum::{
     Json, Router,
     extract::{Query, State},
@@ -13,6 +21,7 @@ use axum::{
     routing::{get, post},
 };
 use base::supervise::Scope;
+use futures_util::{StreamExt as _, stream};
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -20,7 +29,7 @@ use std::{
 };
 use tokio::sync::watch;
 use wire::{
-    heartbeat::Listener,
+    heartbeat::{HEADER, Listener},
     identity::{Authority, Principal, Subject},
 };
 
@@ -33,6 +42,9 @@ struct FakeManager {
     wake: base::supervise::Signal,
     beats: Listener,
     refuse: std::sync::atomic::AtomicBool,
+    /// The items of each coming stream of updates, last stream first. Further streams are refused. If this is `None`, the manager
+    /// speaks only the released protocol.
+    streams: Mutex<Option<Vec<Vec<AssignmentUpdate>>>>,
 }
 
 #[derive(Default)]
@@ -40,6 +52,8 @@ struct Received {
     facts: Vec<ServerFacts>,
     generations: Vec<u64>,
     reports: Vec<Report>,
+    /// How many of the report updates were full copies.
+    full_updates: usize,
 }
 
 type ManagerState = State<Arc<FakeManager>>;
@@ -53,6 +67,7 @@ impl FakeManager {
             wake: base::supervise::Signal::new(),
             beats: Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap(),
             refuse: false.into(),
+            streams: Mutex::default(),
         })
     }
 
@@ -62,6 +77,8 @@ impl FakeManager {
             .route(AGENT_HELLO, post(hello))
             .route(AGENT_ASSIGNMENT, get(assignment))
             .route(AGENT_REPORT, post(report))
+            .route(AGENT_ASSIGNMENT_UPDATES, get(assignment_updates))
+            .route(AGENT_REPORT_UPDATES, post(report_update))
             .with_state(Arc::clone(self));
         let listener = wire::server::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -102,14 +119,36 @@ async fn hello(
     State(manager): ManagerState,
     who: Principal,
     Json(facts): Json<ServerFacts>,
-) -> axum::response::Result<(), wire::server::ApiError> {
+) -> axum::response::Result<Json<serde_json::Value>, wire::server::ApiError> {
     assert!(matches!(who, Principal::Server { name, .. } if name == testing::name("s1")));
     if manager.refuse.load(std::sync::atomic::Ordering::Relaxed) {
         return Err(Error::not_allowed("server s1 is not in this cluster").into());
     }
     manager.received.lock().unwrap().facts.push(facts);
     manager.wake.wake();
-    Ok(())
+    let mut answer = serde_json::json!({"revision": 0, "unchanged": true, "summary": []});
+    if manager.streams.lock().unwrap().is_some() {
+        answer["deltas"] = true.into();
+    }
+    Ok(Json(answer))
+}
+
+async fn assignment_updates(State(manager): ManagerState) -> Result<axum::response::Response, wire::server::ApiError> {
+    let items = manager.streams.lock().unwrap().as_mut().and_then(Vec::pop).ok_or_else(|| Error::not_allowed("unknown route"))?;
+    Ok(wire::server::ndjson(stream::iter(items).chain(stream::pending())))
+}
+
+async fn report_update(State(manager): ManagerState, Json(update): Json<ReportUpdate>) -> Json<ReportReceipt> {
+    let mut received = manager.received.lock().unwrap();
+    received.full_updates += usize::from(matches!(update.content, ReportContent::Full(_)));
+    let report = match update.content {
+        ReportContent::Full(report) => Some(*report),
+        ReportContent::Delta(delta) => received.reports.last().and_then(|last| delta.apply(last).ok()),
+    };
+    let needs_full = report.is_none();
+    received.reports.extend(report);
+    manager.wake.wake();
+    Json(ReportReceipt { needs_full })
 }
 
 async fn assignment(
@@ -286,4 +325,43 @@ async fn a_server_that_is_rejected_permanently_removes_its_pods() {
 #[tokio::test]
 async fn a_rejected_server_keeps_its_pods_without_forget_on_refusal() {
     assert!(runs_after_refusal(false).await);
+}
+
+fn delta(old: &Assignment, new: &Assignment) -> AssignmentUpdate {
+    AssignmentUpdate::Delta(Box::new(AssignmentDelta::between(old, new)))
+}
+
+#[tokio::test]
+async fn deltas_follow_a_rejected_assignment_and_a_full_report_is_sent_only_on_request() {
+    let (bed, office) = (TestBed::new(), FakeManager::new().await);
+    let (invalid, valid) = (assignment_with(1, |assignment| assignment.templates.clear()), assignment_with(2, |_| ()));
+    let items = vec![AssignmentUpdate::Full(invalid.clone().into()), delta(&invalid, &valid), delta(&valid, &valid)];
+    *office.streams.lock().unwrap() = Some(vec![items]);
+    let (address, manager) = office.serve(ANY_PORT.parse().unwrap()).await;
+    let agent = start_agent(&bed, &office, address, false);
+    assert_eq!(office.wait_for_phase(Phase::Running).await.generation, 2);
+    office.received.lock().unwrap().reports.clear();
+    bed.runtime.simulate_exit(POD_ID, Some(1));
+    let counts =
+        office.wait_until("a report", |heard| heard.reports.last().map(|_| (heard.facts.len(), heard.full_updates))).await;
+    assert_eq!(counts, (1, 2), "sessions and full reports");
+    agent.stop();
+    manager.stop();
+}
+
+#[tokio::test]
+async fn a_gap_starts_a_new_session_and_a_refused_route_removes_no_pod() {
+    let (bed, office) = (TestBed::new(), FakeManager::new().await);
+    let full = |generation| AssignmentUpdate::Full(assignment_with(generation, |_| ()).into());
+    let gap = delta(&assignment_with(2, |_| ()), &testing::assignment(3));
+    *office.streams.lock().unwrap() = Some(vec![vec![full(1), gap]]);
+    let (address, manager) = office.serve(ANY_PORT.parse().unwrap()).await;
+    let agent = start_agent(&bed, &office, address, true);
+    office.wait_until("a second session", |heard| heard.facts.get(1).map(drop)).await;
+    tokio::time::sleep(REJECTION_GRACE + RECONNECT_BACKOFF.1 * 3 / 2).await;
+    assert_eq!(bed.runtime.pods().len(), 1);
+    *office.streams.lock().unwrap() = Some(vec![vec![full(4)]]);
+    office.wait_until("the full copy", |heard| heard.reports.last().filter(|report| report.generation == 4).map(drop)).await;
+    agent.stop();
+    manager.stop();
 }

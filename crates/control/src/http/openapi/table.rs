@@ -20,7 +20,7 @@ use crate::http::{
 };
 use api::{
     Name, Target,
-    assignment::Assignment,
+    assignment::{Assignment, delta::AssignmentUpdate},
     cluster::{
         app::{AppImageRequest, AppRecord, GetProgress, GetRequest},
         event::Event,
@@ -39,7 +39,10 @@ use api::{
         request_chain::{Chain, ChainQuery},
     },
     object::WithMetadata,
-    report::Report,
+    report::{
+        Report,
+        delta::{ReportReceipt, ReportUpdate},
+    },
     resource::{
         frontend::https::CertificateView,
         webhook::{WebhookStatus, WebhookTest},
@@ -48,9 +51,9 @@ use api::{
     stream::{ArchiveQuery, AttachRequest, ContainerQuery, ExecRequest, FileChange, LogLine, LogQuery},
     view::{
         BootstrapRequest, ChangeSummary, CloneRequest, CommitRequest, ContainerDetail, ContainerRequest, ContainerView,
-        Explanation, JobCreated, JobRequest, JobView, JoinRequest, JoinResponse, LimitsRequest, LoginRequest, PropagationStatus,
-        Pruned, PublishRequest, PullRequest, PushRequest, RunRequest, RunView, ScaleRequest, ServerView, ServiceView, SizeView,
-        SnapshotRequest, StatsView, Token, UpgradeRequest, Version,
+        Explanation, HelloResponse, JobCreated, JobRequest, JobView, JoinRequest, JoinResponse, LimitsRequest, LoginRequest,
+        PropagationStatus, Pruned, PublishRequest, PullRequest, PushRequest, RunRequest, RunView, ScaleRequest, ServerView,
+        ServiceView, SizeView, SnapshotRequest, StatsView, Token, UpgradeRequest, Version,
     },
     volume::request::ContainerSchedule,
 };
@@ -352,9 +355,11 @@ pub const OPERATIONS: &[Operation] = &[
     post("/v1/agent/hello", "agent_hello", "Report the calling server's facts and address")
         .query::<AddressQuery>()
         .request_body::<ServerFacts>()
-        .json_response::<ChangeSummary>(),
+        .json_response::<HelloResponse>(),
     get("/v1/agent/assignment", "agent_assignment", "Stream the calling server's full assignment on every change")
         .lines::<Assignment>(),
+    get("/v1/agent/assignment/updates", "agent_assignment_updates", "Stream the calling server's assignment, then its deltas")
+        .lines::<AssignmentUpdate>(),
     get("/v1/agent/calls", "agent_calls", "Stream callback requests for a server that accepts no inbound connection")
         .lines::<u64>(),
     post("/v1/agent/calls/{call}", "agent_answer", "Answer a callback request; the connection then carries the agent's API")
@@ -367,6 +372,9 @@ pub const OPERATIONS: &[Operation] = &[
         .request_body::<String>()
         .json_response::<String>(),
     post("/v1/agent/report", "agent_report", "Report the calling server's state").request_body::<Report>().json_response::<()>(),
+    post("/v1/agent/report/updates", "agent_report_update", "Report the calling server's state, or a delta of it")
+        .request_body::<ReportUpdate>()
+        .json_response::<ReportReceipt>(),
 ];
 
 /// The path parameters, each identified by the path prefix that ends with it.

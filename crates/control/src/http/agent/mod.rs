@@ -1,7 +1,16 @@
 //! The routes for agents, which fetch their assignments and send their reports here.
 
 use super::{ApiState, JsonResult};
-use api::{Name, cluster::server::ServerFacts, path, report::Report, view::ChangeSummary};
+use api::{
+    Name,
+    cluster::server::ServerFacts,
+    path,
+    report::{
+        Report,
+        delta::{ReportReceipt, ReportUpdate},
+    },
+    view::HelloResponse,
+};
 use axum::{
     Json, Router,
     extract::{ConnectInfo, FromRequestParts, Path, Query, State, rejection::QueryRejection},
@@ -9,6 +18,7 @@ use axum::{
     response::Response,
     routing::{get, post},
 };
+use futures_util::StreamExt as _;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::servers::{AgentAddresses, Sessions};
@@ -23,7 +33,9 @@ pub fn routes() -> Router<ApiState> {
     Router::new()
         .route(path::AGENT_HELLO, post(hello))
         .route(path::AGENT_ASSIGNMENT, get(assignment))
+        .route(path::AGENT_ASSIGNMENT_UPDATES, get(assignment_updates))
         .route(path::AGENT_REPORT, post(report))
+        .route(path::AGENT_REPORT_UPDATES, post(report_update))
         .route(&format!("{}/{{digest}}", path::AGENT_HOLDERS), get(holders))
         .route(path::AGENT_KEY, get(secrets_key))
         .route(path::AGENT_RENEW, post(renew))
@@ -70,15 +82,35 @@ async fn hello(
     who: Principal,
     Addresses(addresses): Addresses,
     Body(facts): Body<ServerFacts>,
-) -> JsonResult<ChangeSummary> {
-    Ok(Json(sessions.hello(&who, &addresses, &facts).await?))
+) -> JsonResult<HelloResponse> {
+    Ok(Json(HelloResponse { change: sessions.hello(&who, &addresses, &facts).await?, deltas: true }))
 }
 
+fn heartbeat_key(headers: &HeaderMap) -> api::Result<Option<heartbeat::Key>> {
+    headers.get(heartbeat::HEADER).and_then(|value| value.to_str().ok()).map(heartbeat::Key::from_hex).transpose()
+}
+
+/// Streams bare assignments, for agents that do not support deltas.
 async fn assignment(State(sessions): State<Sessions>, who: Principal, headers: HeaderMap) -> Result<Response, ApiError> {
-    let key = headers.get(heartbeat::HEADER).and_then(|value| value.to_str().ok()).map(heartbeat::Key::from_hex).transpose()?;
-    Ok(ndjson(sessions.assignments(&who, key)?))
+    let full_copies = sessions.assignments(&who, heartbeat_key(&headers)?, false)?;
+    Ok(ndjson(full_copies.filter_map(|update| std::future::ready(update.resolve(None).ok()))))
+}
+
+async fn assignment_updates(State(sessions): State<Sessions>, who: Principal, headers: HeaderMap) -> Result<Response, ApiError> {
+    Ok(ndjson(sessions.assignments(&who, heartbeat_key(&headers)?, true)?))
 }
 
 async fn report(State(sessions): State<Sessions>, who: Principal, Body(report): Body<Report>) -> JsonResult<()> {
     Ok(Json(sessions.report(&who, report)?))
 }
+
+async fn report_update(
+    State(sessions): State<Sessions>,
+    who: Principal,
+    Body(update): Body<ReportUpdate>,
+) -> JsonResult<ReportReceipt> {
+    Ok(Json(sessions.report_update(&who, update)?))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,67 @@
+//! Decides which pods a new assignment can affect, so that the workers of the others are not woken.
+
+use api::{
+    InstanceId,
+    assignment::{Assignment, NetworkAssignment, PodAssignment},
+};
+use std::collections::BTreeSet;
+
+/// Returns the pods whose next step may differ between two assignments, or `None` if that of any pod may.
+pub fn between(old: &Assignment, new: &Assignment) -> Option<BTreeSet<InstanceId>> {
+    let Assignment {
+        generation: _,
+        server: _,
+        network,
+        networks,
+        pods,
+        replaced,
+        templates,
+        volumes,
+        given,
+        keyring,
+        shared,
+        names: _,
+        routes: _,
+        sections: _,
+    } = new;
+    let addressing = |network: &NetworkAssignment| (network.subnet, network.range, network.ipv6);
+    if addressing(network) != addressing(&old.network)
+        || (replaced, volumes, given, keyring, shared) != (&old.replaced, &old.volumes, &old.given, &old.keyring, &old.shared)
+    {
+        return None;
+    }
+    let networks_differ = *networks != old.networks;
+    let differs = |id: &InstanceId, pod: &PodAssignment| {
+        old.pods.get(id) != Some(pod)
+            || old.templates.get(&pod.template) != templates.get(&pod.template)
+            || (networks_differ && !pod.leases.is_empty())
+    };
+    let changed = pods.iter().filter(|(id, pod)| differs(id, pod)).map(|(id, _)| id);
+    Some(changed.chain(old.pods.keys().filter(|id| !pods.contains_key(id))).copied().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing;
+    use std::sync::Arc;
+
+    fn affected(change: impl FnOnce(&mut Assignment)) -> Option<Vec<u64>> {
+        let pods = [1, 2].map(|id| (InstanceId(id), testing::pod("c", 5))).into();
+        let old = Assignment { pods, ..testing::assignment(1) };
+        let mut new = Assignment { generation: 2, ..old.clone() };
+        change(&mut new);
+        between(&old, &new).map(|ids| ids.iter().map(|id| id.0).collect())
+    }
+
+    #[test]
+    fn only_changes_that_a_pod_depends_on_affect_it() {
+        assert_eq!(affected(|new| new.network.peers = vec![testing::peer(2)].into()), Some(vec![]));
+        assert_eq!(affected(|new| drop(Arc::make_mut(&mut new.names).names.insert("web".into(), vec![]))), Some(vec![]));
+        assert_eq!(affected(|new| drop(new.pods.remove(&InstanceId(1)))), Some(vec![1]));
+        assert_eq!(affected(|new| new.pods.extend([2, 3].map(|id| (InstanceId(id), testing::pod("c", 6))))), Some(vec![2, 3]));
+        assert_eq!(affected(|new| Arc::make_mut(new.templates.get_mut("t1").unwrap()).containers.clear()), Some(vec![1, 2]));
+        assert_eq!(affected(|new| new.replaced = true), None);
+        assert_eq!(affected(|new| new.network.subnet = new.network.range), None);
+    }
+}
