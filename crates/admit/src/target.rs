@@ -20,7 +20,7 @@ pub fn resolve<'a>(state: &'a ClusterState, target: &Target) -> Result<(Owner<'a
         Owner::Container(name) => target.slot.is_none() && **name == target.name,
         Owner::Job(name) => !lone && **name == target.name && target.slot.is_none_or(|slot| placement.slot == slot),
     };
-    let of_name = state.placements().filter(|(owner, placement)| is_meant(owner, placement));
+    let of_name = state.placements_named(&target.name).filter(|(owner, placement)| is_meant(owner, placement));
     let mut found: Vec<_> =
         of_name.filter(|(_, placement)| target.server.as_ref().is_none_or(|server| placement.server == *server)).collect();
     // During a replacement, two instances have the same number. Prefer the one that is ready, else the newest.

@@ -13,6 +13,7 @@ pub mod keyring;
 pub mod leader;
 mod migrate;
 pub mod operation_record;
+pub mod pacing;
 mod plans;
 pub mod recover;
 pub mod sample;
@@ -81,7 +82,6 @@ struct Shared {
     cache: StateCache,
     events: Arc<Events>,
     feed: Feed,
-    changed: Signal,
     /// Queues this manager's transactions, so that they do not waste attempts on each other. Correctness rests on the guards.
     queue: Mutex<()>,
     /// Held by the planner while it commits, and by a transaction that has lost to the planner several times.
@@ -102,7 +102,6 @@ impl Cluster {
             cache: StateCache::default(),
             events: Arc::new(Events::open(&config.events)),
             feed: Feed::default(),
-            changed: Signal::new(),
             queue: Mutex::default(),
             planner_gate: Mutex::default(),
             scope: scope.clone(),
@@ -134,7 +133,7 @@ impl Cluster {
 
     /// Returns the signal that wakes the planner and the other reconcilers. Every commit fires it.
     pub fn changed(&self) -> &Signal {
-        &self.0.changed
+        &self.0.cache.changed
     }
 
     /// Returns the name of the server that this manager runs on.

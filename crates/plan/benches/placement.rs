@@ -247,8 +247,10 @@ fn bench_steady_state(criterion: &mut Criterion<ProcessorTime>) {
     group.sample_size(10);
     let empty = cluster(10_000);
     let full = plan::apply(&empty, &plan::propose(&empty, NOW, 0));
-    let steady = with_all_ready(full);
+    let mut steady = with_all_ready(full);
     let later = NOW.after(Span::seconds(60));
+    steady.refresh_index();
+    steady.baseline = Some(Arc::new(plan::propose_with_baseline(&steady, later, 0).1));
     group.bench_function("10000-servers-unchanged", |bencher| bencher.iter(|| black_box(plan::propose(&steady, later, 0))));
     let mut lost = steady.clone();
     lost.liveness.insert(name("s5".to_owned()), Liveness::Lost);

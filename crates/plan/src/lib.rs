@@ -39,16 +39,18 @@ pub use network::published_ports::{choose_ports, port_conflicts, ports_in_use, p
 pub use network::routes::routes;
 pub use network::services::{Offering, RunningOffer, check_state, offerings, services};
 pub use network::subnet::next_subnet;
-pub use planner::assignment::{assignment, assignments, has_all_reports};
+pub use planner::assignment::{ClusterTables, Impact, Refreshed, ServerFeed, assignment, assignments, has_all_reports};
+pub use planner::changes::Changes;
 pub use planner::checker::check;
 pub use planner::proposal::{Note, Proposal, apply};
-pub use planner::propose::propose;
+pub use planner::propose::{propose, propose_with_baseline};
 pub use resource::proxy::backends::missing::{MissingBackend, missing_backend};
 pub use resource::proxy::certificates::{acme_hosts, order_due};
 pub use resource::{
-    Expansion, ExpansionInputs, admit_record, builtin,
+    Expansion, admit_record, builtin,
     db::{advance_upgrade, clients::database_allowing, database_validation_files, upgrade_helper},
-    expand, expand_record, expansion_inputs,
+    expand, expand_record,
+    expander::Expander,
     network::default_bgp::set_default_network,
     proxy::{
         backends::{backend_services, proxy_for_container},

@@ -3,7 +3,7 @@
 //! The result is soft state. A restarted manager waits again, and an agent that is never notified stops the instance at its drain
 //! timeout.
 
-use api::{ClusterState, InstanceId, cluster::server::Liveness, plan::Wanted};
+use api::{ClusterState, InstanceId, cluster::server::Liveness};
 use base::supervise::Scope;
 use cluster::{CachedState, Cluster};
 use discovery::{Origin, State};
@@ -33,12 +33,14 @@ impl Reconciler {
         let (mut worlds, mut known) = (self.cluster.subscribe(), BTreeSet::new());
         loop {
             let state = worlds.borrow_and_update().state.clone();
+            let index = state.index();
             for withdrawal in plan::withdrawals(&state, &known) {
                 let own = self.clone();
                 self.scope.job(async move { own.withdraw(withdrawal).await });
             }
             known = draining(&state);
-            worlds.changed().await.map_err(|error| error.to_string())?;
+            let differs = |cached: &CachedState| cached.state.index().draining() != index.draining();
+            worlds.wait_for(differs).await.map_err(|error| error.to_string())?;
         }
     }
 
@@ -79,7 +81,7 @@ impl Reconciler {
 }
 
 fn draining(state: &ClusterState) -> BTreeSet<InstanceId> {
-    state.placements().filter(|(_, one)| one.wanted == Wanted::Drain).map(|(_, one)| one.id).collect()
+    state.index().draining().keys().copied().collect()
 }
 
 fn is_listed(state: &State, withdrawal: &Withdrawal) -> bool {

@@ -3,7 +3,7 @@
 use admit::Actor;
 use api::object::ObjectRef;
 use base::{reconcile::Outcome, supervise::Scope};
-use cluster::{CachedState, Cluster, clock};
+use cluster::{CachedState, Cluster, clock, pacing};
 use service::metrics::Meters;
 use std::{
     sync::{
@@ -43,9 +43,10 @@ impl Planner {
     }
 
     async fn replan(&self, cached: &CachedState) -> Outcome {
-        let begun = base::env::instant();
-        let proposal = plan::propose(&cached.state, clock::now(), plan::planner::seed::tie_seed(&cached.state));
-        self.meters.record_plan(base::env::instant().saturating_duration_since(begun));
+        let plan = || plan::propose_with_baseline(&cached.state, clock::now(), plan::planner::seed::tie_seed(&cached.state));
+        let ((proposal, baseline), took) = pacing::compute(&cached.state, plan);
+        self.cluster.cache().set_baseline(baseline);
+        self.meters.record_plan(took);
         let committed = match self.cluster.commit_plans(cached, &proposal).await {
             Ok(committed) => committed,
             Err(error) => {
@@ -56,6 +57,7 @@ impl Planner {
         for note in proposal.notes.into_iter().filter(|note| committed.written.contains(&note.name)) {
             self.cluster.record(&Actor::system("planner"), ObjectRef::new(note.kind, note.name), note.reason, note.message);
         }
+        pacing::pause_after(took).await;
         let again = if committed.is_partial { Some(Duration::ZERO) } else { proposal.requeue_after.map(|span| span.duration()) };
         for (name, error) in &committed.failed {
             tracing::error!(name, %error, details = ?error.details, "plan not committed");

@@ -29,7 +29,7 @@ use crate::{
     registry::Registry,
     resources::Resources,
     secret_keys::SecretKeys,
-    servers::{Heartbeats, Monitor, ReportBases, Servers, Sessions},
+    servers::{Assignments, Heartbeats, Monitor, ReportBases, Servers, Sessions},
     service_catalogue::ServiceCatalogue,
     stacks::Stacks,
     tokens::Tokens,
@@ -73,6 +73,7 @@ pub struct Services {
     pub authority: Arc<Authority>,
     pub meters: Arc<Meters>,
     pub agents: Agents,
+    pub assignments: Assignments,
     pub heartbeats: Heartbeats,
     pub report_bases: ReportBases,
     pub operations: Operations,
@@ -124,6 +125,7 @@ impl Services {
                 scope: scope.clone(),
                 local: Default::default(),
             },
+            assignments: Assignments::new(&cluster, &agents),
             heartbeats: Heartbeats::default(),
             report_bases: ReportBases::default(),
             runner: Runner::new(&operations),
@@ -170,6 +172,7 @@ impl Services {
 
     /// Starts the subjects' own tasks and the operations. Work that a manager of format 1 left unfinished gets an operation first.
     pub async fn start(&self) -> Result<()> {
+        self.assignments.start(&self.scope);
         cluster::keyring::ensure_initialised(&self.cluster).await?;
         self.discovery.start(&self.cluster, &self.scope).await?;
         self.transfers.adopt().await?;
@@ -190,6 +193,7 @@ impl Services {
             cluster: self.cluster.clone(),
             agents: self.agents.clone(),
             heartbeats: self.heartbeats.clone(),
+            assignments: self.assignments.clone(),
             report_bases: self.report_bases.clone(),
             authority: Arc::clone(&self.authority),
         }

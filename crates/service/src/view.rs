@@ -338,12 +338,9 @@ pub fn server(state: &ClusterState, spec: &ServerSpec) -> ServerView {
         view.usage = report.usage.clone();
         view.problems = report.problems.clone();
     }
-    for (owner, placement) in state.placements().filter(|(_, p)| p.server == spec.name) {
-        view.instances += 1;
-        if let Some(template) = template(state, owner, placement) {
-            view.reserved_memory.0 += template.memory().0;
-            view.reserved_cpu += template.cpu().0;
-        }
+    if let Some(placements) = state.index().server(&spec.name) {
+        let (memory, cpu) = placements.reserved();
+        (view.instances, view.reserved_memory, view.reserved_cpu) = (placements.count(), memory, cpu.0);
     }
     view
 }

@@ -3,9 +3,11 @@
 pub mod access;
 pub mod app;
 pub mod event;
+pub mod index;
 pub mod install;
 pub mod keyring;
 pub mod server;
 pub mod state;
 pub mod store_key;
 pub mod transfer;
+pub mod visits;

@@ -5,14 +5,19 @@ use crate::{
     assignment::{ProjectedContent, Route},
     cluster::{
         app::AppRecord,
+        index::{PlacementIndex, Sources},
         keyring::Keyring,
         server::{Liveness, ServerSpec},
         transfer::Transfer,
+        visits,
     },
     image::ImageRecord,
     object::ObjectMeta,
-    plan::{ContainerPlan, DeletedJob, JobPlan, Owner, Placement},
-    primitives::name::{InstanceId, Name},
+    plan::{ContainerPlan, DeletedJob, JobPlan, Owner, Placement, WorkloadId},
+    primitives::{
+        diff::changed_keys,
+        name::{InstanceId, Name},
+    },
     report::{InstanceReport, Report},
     resource::{Kind, Records, frontend::https::Issued},
     spec::{ClusterSpec, ContainerSpec, JobSpec},
@@ -84,6 +89,19 @@ pub struct ClusterState {
     pub departed: OrdSet<InstanceId>,
     /// Soft state: draining instances that load balancers, DNS, routes and service discovery no longer send requests to.
     pub withdrawn: OrdSet<InstanceId>,
+    /// The placement index of this state or of an earlier one. Read it through [`Self::index`].
+    pub last_index: PlacementIndex,
+    /// An earlier planning pass. It makes planning cheaper, and never changes the result.
+    pub baseline: Option<Arc<Baseline>>,
+}
+
+/// What a planning pass has found out, so that a later one examines only the workloads that may need a change.
+#[derive(Debug)]
+pub struct Baseline {
+    /// The state that was planned, without its own baseline.
+    pub state: ClusterState,
+    /// The workloads that were changing or waiting in that state.
+    pub unsettled: BTreeSet<WorkloadId>,
 }
 
 /// A port that the kernel forwards to backends, on some or all servers.
@@ -103,6 +121,23 @@ impl Forward {
 }
 
 impl ClusterState {
+    /// Returns the index of this state's placements. Its cost depends on what has changed since [`Self::refresh_index`].
+    pub fn index(&self) -> PlacementIndex {
+        let mut index = self.last_index.clone();
+        index.update(Sources {
+            jobs: self.jobs.clone(),
+            containers: self.containers.clone(),
+            job_plans: self.job_plans.clone(),
+            container_plans: self.container_plans.clone(),
+        });
+        index
+    }
+
+    /// Keeps the current index, so that [`Self::index`] need not catch up again.
+    pub fn refresh_index(&mut self) {
+        self.last_index = self.index();
+    }
+
     /// Returns a server's liveness, which is `Unknown` if none is recorded.
     pub fn liveness(&self, server: &Name) -> Liveness {
         self.liveness.get(server).copied().unwrap_or(Liveness::Unknown)
@@ -115,6 +150,7 @@ impl ClusterState {
 
     /// Returns a server's report on one instance.
     pub fn instance_report(&self, server: &Name, id: InstanceId) -> Option<&InstanceReport> {
+        visits::add(1);
         self.reports.get(server)?.instances.get(&id)
     }
 
@@ -126,8 +162,8 @@ impl ClusterState {
     /// Whether the server's latest report lists an instance that the plan does not place there. Also true if there is no report.
     pub fn has_stray_instances(&self, server: &Name) -> bool {
         let Some(report) = self.reports.get(server) else { return true };
-        let planned: BTreeSet<_> = self.placements().filter(|(_, p)| p.server == *server).map(|(_, p)| p.id).collect();
-        report.instances.keys().any(|id| !planned.contains(id))
+        let index = self.index();
+        report.instances.keys().any(|id| index.get(server, *id).is_none())
     }
 
     /// Stores a server's report, updates `departed` and `strays`, and returns the previous report.
@@ -135,7 +171,9 @@ impl ClusterState {
         let server = report.server.clone();
         let previous = self.reports.insert(server.clone(), Arc::clone(&report));
         if let Some(former) = &previous {
-            self.departed.extend(former.instances.keys().filter(|id| !report.instances.contains_key(*id)).copied());
+            self.departed.extend(
+                changed_keys(&former.instances, &report.instances).filter(|id| !report.instances.contains_key(*id)).copied(),
+            );
         }
         while self.departed.len() > MAX_DEPARTED {
             self.departed.remove_min();
@@ -151,6 +189,22 @@ impl ClusterState {
         let jobs = self.job_plans.iter().flat_map(|(name, plan)| plan.placements.iter().map(move |p| (Owner::Job(name), p)));
         let lone = self.container_plans.iter();
         let lone = lone.filter_map(|(name, plan)| plan.placement.as_ref().map(|p| (Owner::Container(name), p)));
-        jobs.chain(lone)
+        jobs.chain(lone).inspect(|_| visits::add(1))
+    }
+
+    /// Returns the placements of one job or container.
+    pub fn placements_of(&self, owner: Owner<'_>) -> &[Placement] {
+        let own = match owner {
+            Owner::Job(name) => self.job_plans.get(name).map(|plan| plan.placements.as_slice()),
+            Owner::Container(name) => self.container_plans.get(name).map(|plan| plan.placement.as_slice()),
+        };
+        own.inspect(|own| visits::add(own.len())).unwrap_or_default()
+    }
+
+    /// Returns the placements of the job with this name, and then that of the container.
+    pub fn placements_named<'a>(&'a self, name: &Name) -> impl Iterator<Item = (Owner<'a>, &'a Placement)> + use<'a> {
+        let job = self.job_plans.get_key_value(name).map(|(name, _)| Owner::Job(name));
+        let container = self.container_plans.get_key_value(name).map(|(name, _)| Owner::Container(name));
+        job.into_iter().chain(container).flat_map(|owner| self.placements_of(owner).iter().map(move |one| (owner, one)))
     }
 }

@@ -80,7 +80,45 @@ pub enum Owner<'a> {
     Job(&'a Name),
 }
 
+/// An [`Owner`] that does not borrow its name. Jobs sort before containers.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum WorkloadId {
+    Job(Name),
+    /// A standalone container.
+    Container(Name),
+}
+
+impl WorkloadId {
+    pub const fn owner(&self) -> Owner<'_> {
+        match self {
+            Self::Job(name) => Owner::Job(name),
+            Self::Container(name) => Owner::Container(name),
+        }
+    }
+
+    pub fn name(&self) -> &Name {
+        self.owner().name()
+    }
+
+    /// Returns the name if this is a job.
+    pub const fn job(&self) -> Option<&Name> {
+        if let Self::Job(name) = self { Some(name) } else { None }
+    }
+
+    /// Returns the name if this is a standalone container.
+    pub const fn container(&self) -> Option<&Name> {
+        if let Self::Container(name) = self { Some(name) } else { None }
+    }
+}
+
 impl<'a> Owner<'a> {
+    pub fn id(self) -> WorkloadId {
+        match self {
+            Self::Job(name) => WorkloadId::Job(name.clone()),
+            Self::Container(name) => WorkloadId::Container(name.clone()),
+        }
+    }
+
     pub fn name(self) -> &'a Name {
         match self {
             Self::Container(name) | Self::Job(name) => name,

@@ -7,52 +7,67 @@ pub use state::CachedState;
 
 use api::{
     Name,
-    cluster::server::Liveness,
+    cluster::{server::Liveness, state::Baseline},
     report::{HeldPort, Report},
 };
-use std::sync::Arc;
+use base::supervise::Signal;
+use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 
-/// Whether a new report differs from the known one at most in the server's resource usage. Such a report is cached without waking
-/// any subscriber.
-fn differs_only_in_usage(known: &Report, fresh: &Report) -> bool {
-    let Report { server: _, generation, applied, instances, images, usage, problems, ports, keys, shared, sections } = fresh;
-    (known.generation, known.applied) == (*generation, *applied)
-        && known.usage.volumes == usage.volumes
+/// The number of servers up to which every report wakes the reconcilers at once.
+const MAX_UNBATCHED_SERVERS: usize = 50;
+/// The time between two announcements of reports in a larger cluster, for each server. Several reconcilers examine every server.
+const BATCH_DELAY_PER_SERVER: Duration = Duration::from_micros(40);
+
+/// Whether a new report differs from the known one at most in the server's resource usage and in the generations that it
+/// acknowledges. No decision depends on these, so such a report is cached without waking any subscriber.
+fn has_no_news(known: &Report, fresh: &Report) -> bool {
+    let Report { server: _, generation: _, applied: _, instances, images, usage, problems, ports, keys, shared, sections } =
+        fresh;
+    known.usage.volumes == usage.volumes
         && known.instances == *instances
         && known.images == *images
         && known.problems == *problems
         && known.ports == *ports
         && known.keys == *keys
         && known.shared == *shared
-        && known.sections == *sections
+        && known.sections.keys().eq(sections.keys())
+        && known.sections.values().zip(sections.values()).all(|(known, fresh)| known.observed == fresh.observed)
 }
 
 /// The shared, watchable holder of the current [`CachedState`]. All changes to the cached state go through it.
-pub struct StateCache(watch::Sender<CachedState>);
+pub struct StateCache {
+    current: watch::Sender<CachedState>,
+    /// Wakes the planner and the other reconcilers.
+    pub(crate) changed: Signal,
+    acknowledged: Signal,
+    /// Fires when a report has been cached whose announcement is left to [`Self::announce_reports`].
+    unannounced: Signal,
+}
 
 impl Default for StateCache {
     fn default() -> Self {
-        Self(watch::Sender::new(CachedState::default()))
+        let current = watch::Sender::new(CachedState::default());
+        Self { current, changed: Signal::new(), acknowledged: Signal::new(), unannounced: Signal::new() }
     }
 }
 
 impl StateCache {
     /// Returns a copy of the current state, which later changes do not affect.
     pub fn current(&self) -> CachedState {
-        self.0.borrow().clone()
+        self.current.borrow().clone()
     }
 
     /// Returns a receiver that is notified whenever the state changes.
     pub fn subscribe(&self) -> watch::Receiver<CachedState> {
-        self.0.subscribe()
+        self.current.subscribe()
     }
 
     /// Modifies the cached state, refreshes the data derived from it, and returns the closure's result. This always wakes every
-    /// subscriber, including the stream of every agent.
+    /// subscriber.
     pub fn update<T>(&self, change: impl FnOnce(&mut CachedState) -> T) -> T {
         let mut out = None;
-        self.0.send_modify(|cached| {
+        self.current.send_modify(|cached| {
             out = Some(change(cached));
             cached.mark_changed();
         });
@@ -62,29 +77,59 @@ impl StateCache {
         }
     }
 
-    /// Caches a server's report. Returns `None`, and wakes no subscriber, if nothing but resource usage has changed. Otherwise
-    /// returns `Some` of the server's previous report, if it had one.
+    /// Returns a receiver that is notified when a server has applied another assignment.
+    pub fn acknowledgments(&self) -> watch::Receiver<u64> {
+        self.acknowledged.listen()
+    }
+
+    /// Keeps the result of a planning pass, so that later ones, including trial placements, examine only what has changed.
+    pub fn set_baseline(&self, baseline: Baseline) {
+        // The former baseline may be large, so it is dropped outside the lock.
+        let mut other = Some(Arc::new(baseline));
+        self.current.send_if_modified(|cached| {
+            std::mem::swap(&mut cached.state.baseline, &mut other);
+            false
+        });
+    }
+
+    /// Caches a server's report. Returns `None`, and wakes no subscriber, if only resource usage and generations have changed.
+    /// Otherwise returns `Some` of the server's previous report, if it had one.
     pub fn set_report(&self, report: Report) -> Option<Option<Arc<Report>>> {
         let mut previous = None;
-        self.0.send_if_modified(|cached| {
-            if let Some(known) =
-                cached.state.reports.get_mut(&report.server).filter(|known| differs_only_in_usage(known, &report))
-            {
-                if known.usage != report.usage {
-                    Arc::make_mut(known).usage = report.usage;
+        self.current.send_if_modified(|cached| {
+            if let Some(known) = cached.state.reports.get_mut(&report.server).filter(|known| has_no_news(known, &report)) {
+                if known.applied != report.applied {
+                    self.acknowledged.wake();
                 }
+                *known = Arc::new(report);
                 return false;
             }
             previous = Some(cached.state.record_report(Arc::new(report)));
             cached.mark_changed();
-            true
+            let is_small = cached.state.servers.len() <= MAX_UNBATCHED_SERVERS;
+            let signal = if is_small { &self.changed } else { &self.unannounced };
+            signal.wake();
+            is_small
         });
         previous
     }
 
+    /// Wakes the subscribers and reconcilers of a large cluster for new reports, until shutdown. The first report after a quiet
+    /// time is announced at once, and those of a burst together.
+    pub(crate) async fn announce_reports(&self) -> Result<(), String> {
+        let mut reports = self.unannounced.listen();
+        loop {
+            reports.changed().await.map_err(|error| error.to_string())?;
+            self.current.send_modify(|_| {});
+            self.changed.wake();
+            let servers = u32::try_from(self.current.borrow().state.servers.len()).unwrap_or(u32::MAX);
+            tokio::time::sleep(BATCH_DELAY_PER_SERVER * servers).await;
+        }
+    }
+
     /// Updates a server's cached report with the host ports in use, which were fetched from its agent after that report.
     pub fn set_ports(&self, server: &Name, ports: Vec<HeldPort>) {
-        self.0.send_if_modified(|cached| {
+        self.current.send_if_modified(|cached| {
             let Some(report) = cached.state.reports.get_mut(server).filter(|report| report.ports != ports) else {
                 return false;
             };
@@ -96,7 +141,7 @@ impl StateCache {
 
     /// Sets a server's liveness, and returns whether it changed.
     pub fn set_liveness(&self, server: &Name, liveness: Liveness) -> bool {
-        self.0.send_if_modified(|cached| {
+        self.current.send_if_modified(|cached| {
             let changed = cached.state.liveness.get(server) != Some(&liveness);
             if changed {
                 cached.state.liveness.insert(server.clone(), liveness);

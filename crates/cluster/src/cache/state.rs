@@ -8,14 +8,13 @@ use crate::{
 };
 use api::{
     ClusterState, Name,
-    assignment::NameTable,
-    cluster::{server::ServerSpec, store_key},
+    cluster::store_key,
     image::registry::{ManifestRecord, RegistrySettings},
-    resource::{Kind, Records, frontend::https::Issued},
+    resource::{Kind, Records},
 };
 use imbl::OrdMap;
 use serde::de::DeserializeOwned;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 /// The cached contents of the store: the cluster state, the records that only the manager needs, and the key revisions that guard
 /// commits. Cheap to clone.
@@ -49,51 +48,15 @@ pub struct CachedState {
     pub operations: OrdMap<String, Arc<StoredOperation>>,
     /// The stacks, by name. The content of their revisions is not cached.
     pub stacks: OrdMap<Name, Arc<api::stack::Stack>>,
-    names: Arc<OnceLock<Arc<NameTable>>>,
-    expanded: ExpansionInputs,
-}
-
-/// The inputs from which resources were last expanded into containers and jobs. Expansion runs again only when they change.
-#[derive(Clone, Default)]
-struct ExpansionInputs {
-    records: Records,
-    servers: OrdMap<Name, Arc<ServerSpec>>,
-    issued: OrdMap<String, Arc<Issued>>,
-    followed: Arc<plan::ExpansionInputs>,
-}
-
-impl ExpansionInputs {
-    fn from_state(state: &ClusterState) -> Self {
-        let ClusterState { records, servers, issued, .. } = state;
-        Self {
-            records: records.clone(),
-            servers: servers.clone(),
-            issued: issued.clone(),
-            followed: plan::expansion_inputs(state).into(),
-        }
-    }
-
-    fn is_same(&self, other: &Self) -> bool {
-        let is_stored_same =
-            self.records.is_same(&other.records) && self.servers.ptr_eq(&other.servers) && self.issued.ptr_eq(&other.issued);
-        is_stored_same && self.followed == other.followed
-    }
+    expander: plan::Expander,
 }
 
 impl CachedState {
-    /// Returns the DNS name table for this state. It is computed on first use and then cached.
-    pub fn names(&self) -> Arc<NameTable> {
-        Arc::clone(self.names.get_or_init(|| Arc::new(plan::name_table(&self.state))))
-    }
-
     /// Refreshes everything that is derived from the stored objects and the reports.
     pub(crate) fn mark_changed(&mut self) {
-        let now = ExpansionInputs::from_state(&self.state);
-        if !now.is_same(&self.expanded) {
-            plan::expand(&mut self.state);
-            self.expanded = now;
-        }
-        self.names = Arc::default();
+        self.state.refresh_index();
+        self.expander.update(&mut self.state);
+        self.state.refresh_index();
         self.sequence += 1;
     }
 

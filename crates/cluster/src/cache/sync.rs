@@ -10,6 +10,8 @@ pub async fn start(cluster: &Cluster) -> Result<(), OpenError> {
     apply_next_event(cluster, &mut watch).await?;
     clock::advance_past_stored(&cluster.state());
     let own = cluster.clone();
+    cluster.0.scope.component("announcer of reports", async move { own.cache().announce_reports().await });
+    let own = cluster.clone();
     cluster.0.scope.component("mirror of the store", async move {
         loop {
             apply_next_event(&own, &mut watch).await.map_err(|error| error.to_string())?;

@@ -12,7 +12,7 @@ use api::{
     drill::{LossCause, LostInstance, ReturningInstance},
     plan::{Owner, Placement, Wanted},
     report::Phase,
-    spec::{PodTemplate, Power},
+    spec::PodTemplate,
 };
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ pub(super) fn fates<'a>(rehearsal: &Rehearsal<'a>) -> Vec<Fate<'a>> {
 fn running<'s>(state: &ClusterState, workload: Workload<'s>) -> BTreeMap<u32, &'s Placement> {
     let runs = |one: &&Placement| {
         let has_ended = state.report_of(one).is_some_and(|report| matches!(report.phase, Phase::Exited | Phase::Failed));
-        let is_wanted = one.wanted == Wanted::Run && workload.lifecycle().power != Power::Off;
+        let is_wanted = one.wanted == Wanted::Run && !workload.is_powered_off();
         is_wanted && !has_ended && state.liveness(&one.server) != Liveness::Lost
     };
     let mut all: Vec<&Placement> = workload.placements().iter().filter(runs).collect();

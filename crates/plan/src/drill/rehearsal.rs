@@ -15,7 +15,7 @@ use api::{
     plan::{Placement, Wanted},
     report::{Health, InstanceReport, Phase},
     resource::Record,
-    spec::{PodTemplate, Power},
+    spec::PodTemplate,
     volume::{Departure, Volume, shared_health::StorageState},
 };
 use std::{
@@ -133,7 +133,7 @@ impl<'a> Rehearsal<'a> {
 
     /// Returns the report of a new instance. It becomes healthy, unless its image or its shared storage was lost.
     fn start(&mut self, workload: Workload<'_>, placement: &Placement) -> InstanceReport {
-        if workload.lifecycle().power == Power::Off {
+        if workload.is_powered_off() {
             return instance_report(Phase::Exited, Health::Starting);
         }
         let Some(obstacle) = workload.template_of(placement).and_then(|template| self.start_obstacle(template)) else {

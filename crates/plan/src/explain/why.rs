@@ -3,8 +3,8 @@
 use crate::{
     network::dns_names::address,
     planner::{
+        capacity::{Pending, build_fleet},
         cluster_view::{ClusterView, ObservedState},
-        propose::{Drafts, build_fleet},
     },
     schedule::{ADD_SERVER, PlacementFailure, summary},
     workload::{
@@ -51,7 +51,7 @@ pub fn remedy(state: &ClusterState, target: &Target, now: Timestamp) -> Option<S
     let view = ClusterView::new(state, now);
     match (state.jobs.get(&target.name), state.containers.get(&target.name), target.slot) {
         (Some(spec), _, Some(slot)) => placement_failure(&view, Job { spec, plan: &plan_of(state, &spec.name) }, slot).fix,
-        (_, Some(spec), None) => container::explain_unplaced(&view, &build_fleet(&view, &Drafts::default(), 0), spec).fix,
+        (_, Some(spec), None) => container::explain_unplaced(&view, &build_fleet(&view, &Pending::default(), 0), spec).fix,
         _ => None,
     }
 }
@@ -255,7 +255,7 @@ fn describe_other_instance(view: &ClusterView<'_>, other: &Placement) -> String 
 
 /// Explains why no server can run another instance of a slot.
 fn placement_failure(view: &ClusterView<'_>, job: Job<'_>, slot: u32) -> PlacementFailure {
-    let ground = PlacementInputs { view, fleet: &build_fleet(view, &Drafts::default(), 0), groups: &Groups::from_view(view) };
+    let ground = PlacementInputs { view, fleet: &build_fleet(view, &Pending::default(), 0), groups: &Groups::from_view(view) };
     job::explain_unplaced(ground, job, slot)
 }
 
@@ -347,7 +347,7 @@ fn explain_container(view: &ClusterView<'_>, spec: &ContainerSpec, one: Option<&
                 let reason = format!("its predecessor of the same name is still being removed on {}", old.server);
                 PlacementFailure { reasons: vec![reason], fix: None }
             }
-            None => container::explain_unplaced(view, &build_fleet(view, &Drafts::default(), 0), spec),
+            None => container::explain_unplaced(view, &build_fleet(view, &Pending::default(), 0), spec),
         };
         if reasons.is_empty() {
             return Explanation { answer: format!("{name} is about to be placed"), facts: Vec::new(), fix: None };
@@ -381,7 +381,7 @@ fn explain_container(view: &ClusterView<'_>, spec: &ContainerSpec, one: Option<&
 fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
     let seen = &view.servers[index];
     let name = &seen.spec.name;
-    let fleet = build_fleet(view, &Drafts::default(), 0);
+    let fleet = build_fleet(view, &Pending::default(), 0);
     let host = &fleet.hosts[index];
     let lone = crate::network::routes::placed_containers(view.state).filter(|(_, one)| one.server == *name).count();
     let state = match (seen.liveness, seen.spec.draining) {

@@ -1,6 +1,12 @@
 //! Tracks which IPv4 addresses of a subnet are in use, and allocates one for a new instance.
 
-use api::{InstanceId, cluster::server::ServerSpec};
+use api::{
+    ClusterState, InstanceId,
+    cluster::{
+        index::{Placed, PlacementIndex},
+        server::ServerSpec,
+    },
+};
 use ipnet::Ipv4Net;
 use std::net::Ipv4Addr;
 
@@ -17,13 +23,19 @@ pub(crate) fn is_usable(server: &ServerSpec, address: Ipv4Addr) -> bool {
     subnet.contains(&address) && address != subnet.network() && address != subnet.broadcast() && address != server.gateway()
 }
 
+/// Returns the instance that has this address in the default network.
+pub(crate) fn instance_at<'a>(state: &ClusterState, index: &'a PlacementIndex, address: Ipv4Addr) -> Option<&'a Placed> {
+    let server = state.servers.values().find(|server| server.subnet.contains(&address))?;
+    index.on(&server.name).find(|placed| placed.placement.address == address).map(AsRef::as_ref)
+}
+
 /// A bitmap of the addresses in one subnet that can be allocated to instances.
 pub(crate) struct AddressPool {
     first: u32,
     size: u32,
     free: u32,
-    /// One bit per address, set if it is allocated. The vector only grows up to the highest allocated address, because most
-    /// servers use few.
+    /// One bit per address, set if it is allocated, from the multiple of 64 at or below `first`. The vector only grows up to the
+    /// highest allocated address, because most servers use few.
     taken: Vec<u64>,
 }
 
@@ -57,18 +69,36 @@ impl AddressPool {
     }
 
     fn bit(&self, address: Ipv4Addr) -> Option<(usize, u64)> {
-        let offset = u32::from(address).checked_sub(self.first).filter(|offset| *offset < self.size)?;
+        let offset = u32::from(address).checked_sub(self.first).filter(|offset| *offset < self.size)? + self.first % 64;
         Some(((offset / 64) as usize, 1 << (offset % 64)))
     }
 
     /// Marks an address as allocated. Does nothing if it is outside the pool or already allocated.
     pub fn reserve(&mut self, address: Ipv4Addr) {
-        let Some((word, bit)) = self.bit(address) else { return };
+        self.reserve_block(u32::from(address) / 64, 1 << (u32::from(address) % 64));
+    }
+
+    /// Like [`Self::reserve`], for each address `64 * block + b` whose bit `b` is set.
+    pub fn reserve_block(&mut self, block: u32, bits: u64) {
+        let below = |address: u32| 1u64.checked_shl(address.saturating_sub(block * 64)).map_or(u64::MAX, |bit| bit - 1);
+        let bits = bits & below(self.first.saturating_add(self.size)) & !below(self.first);
+        if bits == 0 {
+            return;
+        }
+        let word = (block - self.first / 64) as usize;
         if self.taken.len() <= word {
             self.taken.resize(word + 1, 0);
         }
-        self.free -= u32::from(self.taken[word] & bit == 0);
-        self.taken[word] |= bit;
+        self.free -= (bits & !self.taken[word]).count_ones();
+        self.taken[word] |= bits;
+    }
+
+    /// Marks an address as free, if it is allocated.
+    pub fn release(&mut self, address: Ipv4Addr) {
+        if let Some((word, bit)) = self.bit(address).filter(|_| self.is_taken(address)) {
+            self.taken[word] &= !bit;
+            self.free += 1;
+        }
     }
 
     pub fn is_taken(&self, address: Ipv4Addr) -> bool {

@@ -34,7 +34,9 @@ fn grant(state: &ClusterState, proposal: &mut Proposal) -> bool {
 /// Returns the containers that request a different address in their server's subnet. Containers of a managed resource, such as a
 /// database, are skipped, because nothing would restart them.
 fn address_requests(state: &ClusterState) -> impl Iterator<Item = (&Name, &ContainerPlan, Ipv4Addr)> {
-    state.containers.iter().filter_map(|(name, spec)| {
+    let claimants: Vec<_> =
+        state.index().claimants().filter_map(|one| state.containers.get_key_value(one.container()?)).collect();
+    claimants.into_iter().filter_map(|(name, spec)| {
         let (address, plan) = (spec.address?, state.container_plans.get(name)?);
         let placement = plan.placement.as_ref().filter(|placement| placement.address != address)?;
         let is_current =

@@ -13,49 +13,43 @@ use crate::{
 };
 use api::{
     ClusterState, Error, Name, Result,
-    plan::{ContainerPlan, JobPlan, Lease, Owner, Placement, Wanted},
+    cluster::index::PlacementIndex,
+    plan::{ContainerPlan, JobPlan, Lease, Owner, Placement, Wanted, WorkloadId},
     resource::{Kind, Network},
     spec::{Attachment, NetworkMode, PodTemplate},
 };
 use ipnet::Ipv4Net;
-use std::{collections::HashMap, net::Ipv4Addr};
+use std::{
+    cell::OnceCell,
+    collections::{BTreeSet, HashMap, HashSet},
+    net::Ipv4Addr,
+};
 
-/// Adds to the proposal the leases (addresses in additional networks) that instances gain and release. Returns immediately if the
-/// cluster has only the default network.
-pub(crate) fn update_leases(state: &ClusterState, proposal: &mut Proposal) {
-    if state.records.of_kind(Kind::Network).next().is_none() {
-        return;
-    }
-    // Repeat, because another instance may be waiting for an address that was just released.
-    while update_once(state, proposal) {}
-}
-
-/// Updates every instance's addresses in additional networks once. Returns `true` if an address was released.
-fn update_once(state: &ClusterState, proposal: &mut Proposal) -> bool {
-    let next = apply(state, proposal);
-    let mut allocator = Allocator::new(&next);
-    for (name, plan) in &next.container_plans {
-        let Some((spec, placement)) = next.containers.get(name).zip(plan.placement.as_ref()) else { continue };
-        let current = placement.belongs_to(spec.created);
-        if let Some(leases) = current.then(|| allocator.updated_leases(&spec.template, placement)).flatten() {
-            let placement = Some(Placement { leases, ..placement.clone() });
-            set_plan(&mut proposal.containers, name, ContainerPlan { placement, ..plan.as_ref().clone() });
+/// Adds to the proposal the leases (addresses in additional networks) that the instances of these workloads gain and release.
+/// Returns the workloads whose leases change or are incomplete.
+pub(crate) fn update_leases(state: &ClusterState, scope: &BTreeSet<WorkloadId>, proposal: &mut Proposal) -> BTreeSet<WorkloadId> {
+    let mut unsettled = BTreeSet::new();
+    let mut may_change = state.records.of_kind(Kind::Network).next().is_some();
+    while may_change {
+        let next = apply(state, proposal);
+        let mut allocator = Allocator::new(&next);
+        // Standalone containers get their addresses first.
+        let (containers, jobs): (Vec<_>, Vec<_>) = scope.iter().partition(|one| one.container().is_some());
+        for workload in containers.into_iter().chain(jobs) {
+            let changed = match workload {
+                WorkloadId::Container(name) => {
+                    allocator.container_plan(name).map(|plan| set_plan(&mut proposal.containers, name, plan))
+                }
+                WorkloadId::Job(name) => allocator.job_plan(name).map(|plan| set_plan(&mut proposal.jobs, name, plan)),
+            };
+            if std::mem::take(&mut allocator.has_refused) || changed.is_some() {
+                unsettled.insert(workload.clone());
+            }
         }
+        // Another instance may be waiting for an address that was just released.
+        may_change = allocator.has_released;
     }
-    for (name, plan) in &next.job_plans {
-        let Some(spec) = next.jobs.get(name) else { continue };
-        let renewed = plan.placements.iter().enumerate().filter_map(|(at, placement)| {
-            let template = template_of(spec, placement.revision).filter(|_| placement.belongs_to(spec.created))?;
-            Some((at, allocator.updated_leases(template, placement)?))
-        });
-        let renewed: Vec<(usize, Vec<Lease>)> = renewed.collect();
-        if !renewed.is_empty() {
-            let mut fresh: JobPlan = plan.as_ref().clone();
-            renewed.into_iter().for_each(|(at, leases)| fresh.placements[at].leases = leases);
-            set_plan(&mut proposal.jobs, name, fresh);
-        }
-    }
-    allocator.has_released
+    unsettled
 }
 
 /// Inserts or replaces the plan for `name` in a proposal's list of plans.
@@ -70,27 +64,58 @@ pub(crate) fn set_plan<P>(plans: &mut Vec<(Name, Option<P>)>, name: &Name, plan:
 struct Allocator<'a> {
     state: &'a ClusterState,
     pools: HashMap<Ipv4Net, AddressPool>,
-    taken: HashMap<&'a Name, Vec<Ipv4Addr>>,
+    stored: OnceCell<PlacementIndex>,
+    /// The addresses that this allocator has given out, with their networks.
+    given: HashSet<(&'a Name, Ipv4Addr)>,
     /// Whether any address was released. This allocator still treats released addresses as in use.
     has_released: bool,
+    /// Whether an instance did not get an address that it needs.
+    has_refused: bool,
 }
 
 impl<'a> Allocator<'a> {
     fn new(state: &'a ClusterState) -> Self {
-        let mut taken: HashMap<&Name, Vec<Ipv4Addr>> = HashMap::new();
-        for lease in state.placements().flat_map(|(_, placement)| &placement.leases) {
-            taken.entry(&lease.network).or_default().push(lease.address);
+        Self {
+            state,
+            pools: HashMap::new(),
+            stored: OnceCell::new(),
+            given: HashSet::new(),
+            has_released: false,
+            has_refused: false,
         }
-        Self { state, pools: HashMap::new(), taken, has_released: false }
+    }
+
+    /// Returns a container's plan with the leases that it should have, or `None` if they are unchanged.
+    fn container_plan(&mut self, name: &Name) -> Option<ContainerPlan> {
+        let (spec, plan) = (self.state.containers.get(name)?, self.state.container_plans.get(name)?);
+        let placement = plan.placement.as_ref().filter(|placement| placement.belongs_to(spec.created))?;
+        let leases = self.updated_leases(&spec.template, placement)?;
+        Some(ContainerPlan { placement: Some(Placement { leases, ..placement.clone() }), ..plan.as_ref().clone() })
+    }
+
+    /// Returns a job's plan with the leases that its instances should have, or `None` if they are unchanged.
+    fn job_plan(&mut self, name: &Name) -> Option<JobPlan> {
+        let (spec, plan) = (self.state.jobs.get(name)?, self.state.job_plans.get(name)?);
+        let mut fresh = None;
+        for (at, placement) in plan.placements.iter().enumerate().filter(|(_, placement)| placement.belongs_to(spec.created)) {
+            if let Some(leases) = template_of(spec, placement.revision).and_then(|own| self.updated_leases(own, placement)) {
+                fresh.get_or_insert_with(|| JobPlan::clone(plan)).placements[at].leases = leases;
+            }
+        }
+        fresh
+    }
+
+    fn is_taken(&self, name: &'a Name, address: Ipv4Addr) -> bool {
+        let stored = self.stored.get_or_init(|| self.state.index());
+        self.given.contains(&(name, address)) || stored.leases(name, address.into()).next().is_some()
     }
 
     /// Returns the address pool for `part`, the subnet that a network has on one server.
     fn pool(&mut self, name: &Name, part: Ipv4Net) -> &mut AddressPool {
-        let taken = self.taken.get(name).map(Vec::as_slice).unwrap_or_default();
         self.pools.entry(part).or_insert_with(|| {
             let lan = network::by_name(self.state, name).and_then(|network| network.lan.as_ref());
             let mut pool = lan.map_or_else(|| AddressPool::for_subnet(part), |lan| lan::pool(self.state, lan, part));
-            taken.iter().for_each(|address| pool.reserve(*address));
+            self.stored.get_or_init(|| self.state.index()).leases(name, part).for_each(|(address, _)| pool.reserve(address));
             pool
         })
     }
@@ -100,12 +125,12 @@ impl<'a> Allocator<'a> {
     fn allocate(&mut self, attachment: &'a Attachment, part: Ipv4Net, placement: &Placement) -> Option<Ipv4Addr> {
         let name = &attachment.network;
         let address = match attachment.address {
-            Some(asked) if self.taken.get(name).is_some_and(|taken| taken.contains(&asked)) => return None,
+            Some(asked) if self.is_taken(name, asked) => return None,
             Some(asked) => asked,
             None => self.pool(name, part).choose(placement.id)?,
         };
         self.pool(name, part).reserve(address);
-        self.taken.entry(name).or_default().push(address);
+        self.given.insert((name, address));
         Some(address)
     }
 
@@ -136,6 +161,7 @@ impl<'a> Allocator<'a> {
             let number = former.unwrap_or_else(|| free_interface_number(template.network, &leases));
             leases.push(Lease { network: attachment.network.clone(), number, address });
         }
+        self.has_refused |= leases.len() < template.attachments.len();
         leases.sort_by_key(|lease| lease.number);
         (leases != placement.leases).then_some(leases)
     }

@@ -9,7 +9,7 @@ use api::{
     },
     resource::NetworkType,
 };
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 /// The source of an agent's connection to the manager.
 #[derive(Clone, Copy, Debug)]
@@ -32,19 +32,39 @@ pub fn detect_nat(state: &ClusterState, server: &ServerSpec, origin: Origin) -> 
     })
 }
 
-/// Builds the WireGuard mesh settings for one server's assignment.
-pub(crate) fn mesh_settings(state: &ClusterState, own: &ServerSpec) -> Mesh {
-    let others = || state.servers.values().filter(|server| server.name != own.name);
-    let rotations = others().filter_map(|server| server.mesh.rotation);
-    let relay = (!own.accepts_inbound()).then(|| relay(state)).flatten();
-    let closed = state.servers.values().filter(|server| !server.accepts_inbound());
-    Mesh {
-        rotation: own.mesh.rotation,
-        successors: rotations.filter_map(|rotation| Some((rotation.old, rotation.new?))).collect(),
-        behind_nat: others().filter_map(|server| server.facts.wireguard.filter(|_| !server.accepts_inbound())).collect(),
-        outbound_only: closed.map(|server| server.name.clone()).collect(),
-        members: std::sync::Arc::new(state.servers.values().map(|server| server.key_fingerprint.clone()).collect()),
-        relay: relay.and_then(|server| Some(Relay { address: server.address, key: server.facts.wireguard? })),
+/// The facts about all servers from which the mesh settings of each are built.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct MeshMembers {
+    fingerprints: Arc<BTreeSet<String>>,
+    /// The servers that are behind NAT or are rotating their key.
+    unusual: Vec<Arc<ServerSpec>>,
+    relay: Option<Relay>,
+}
+
+impl MeshMembers {
+    pub fn new(state: &ClusterState) -> Self {
+        let is_unusual =
+            |server: &&Arc<ServerSpec>| server.mesh.nat.is_some() || !server.accepts_inbound() || server.mesh.rotation.is_some();
+        Self {
+            fingerprints: Arc::new(state.servers.values().map(|server| server.key_fingerprint.clone()).collect()),
+            unusual: state.servers.values().filter(is_unusual).cloned().collect(),
+            relay: relay(state).and_then(|server| Some(Relay { address: server.address, key: server.facts.wireguard? })),
+        }
+    }
+
+    /// Builds the WireGuard mesh settings for one server's assignment.
+    pub fn settings(&self, own: &ServerSpec) -> Mesh {
+        let others = || self.unusual.iter().filter(|server| server.name != own.name);
+        let rotations = others().filter_map(|server| server.mesh.rotation);
+        let closed = self.unusual.iter().filter(|server| !server.accepts_inbound());
+        Mesh {
+            rotation: own.mesh.rotation,
+            successors: rotations.filter_map(|rotation| Some((rotation.old, rotation.new?))).collect(),
+            behind_nat: others().filter_map(|server| server.facts.wireguard.filter(|_| !server.accepts_inbound())).collect(),
+            outbound_only: closed.map(|server| server.name.clone()).collect(),
+            members: Arc::clone(&self.fingerprints),
+            relay: self.relay.filter(|_| !own.accepts_inbound()),
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Detects conflicts between published ports and the ports of jobs, containers, host programs and Roost itself, and chooses free
 //! ports.
 
-use crate::workload::{PortScope, workloads};
+use crate::workload::{PortScope, claimants};
 use api::{
     ClusterState, Name,
     cluster::server::Liveness,
@@ -55,7 +55,7 @@ fn workload_conflicts(state: &ClusterState, wanted: PortRange, requester: &Name,
             out.push(Conflict { wanted, other: own.route.ports(), cause: format!("taken by load balancer {name}:") });
         }
     }
-    for owner in workloads(state).filter(|owner| owner.name != requester) {
+    for owner in claimants(state, &state.index()).filter(|owner| owner.name != requester) {
         let Some(other) = overlapping(owner.template(), wanted) else { continue };
         let cause = match owner.port_scope() {
             PortScope::Everywhere => format!("taken on every server by job {}:", owner.name),

@@ -3,29 +3,30 @@
 use crate::{
     network::dns_names::{is_routable, routable_by_slot},
     planner::cluster_view::{ClusterView, ObservedState},
-    workload::template::{effective_revision, template_of},
+    workload::template::{effective_revision, template_of, templates},
 };
 use api::{
     ClusterState, Name, Timestamp,
     assignment::{Backend, Route},
-    plan::{Placement, Wanted},
-    spec::{PodTemplate, PortRange, Power, Spread, Vip},
+    plan::{Owner, Placement, Wanted, WorkloadId},
+    spec::{JobSpec, PodTemplate, PortRange, Power, Spread, Vip},
 };
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     net::{Ipv4Addr, SocketAddrV4},
+    sync::Arc,
 };
 
 /// The routes of one server, by port. The first workload to claim a port keeps it.
-type RouteTable<'a> = BTreeMap<Port, Claim<'a>>;
+type RouteTable = BTreeMap<Port, Claim>;
 
 /// A port range with its virtual address, or with `None` if the ports are the server's own.
 type Port = (Option<Ipv4Addr>, PortRange);
 
 /// The owner of a published port, the address that it is bound to, and the targets that it forwards to.
-#[derive(Clone)]
-pub(crate) struct Claim<'a> {
-    owner: &'a Name,
+#[derive(Clone, PartialEq, Eq)]
+struct Claim {
+    owner: Name,
     address: Option<Ipv4Addr>,
     spread: Spread,
     targets: Vec<Backend>,
@@ -36,20 +37,65 @@ pub(crate) struct Claim<'a> {
 ///
 /// A port without ready pods is listed without targets, so that connections to it are refused.
 pub fn routes(state: &ClusterState, server: &Name) -> Vec<Route> {
-    let view = ClusterView::new(state, Timestamp::default());
-    let mut table = job_routes(&view);
-    for (name, placement) in placed_containers(state).filter(|(_, placement)| placement.server == *server) {
-        add_container(&view, &mut table, name, placement);
+    let mut jobs = JobRoutes::default();
+    jobs.update(&ClusterView::new(state, Timestamp::default()), &state.jobs.keys().cloned().map(WorkloadId::Job).collect());
+    Arc::unwrap_or_clone(jobs.on(state, server, &state.containers.keys().cloned().collect()))
+}
+
+/// The routes of all jobs, which are the same on every server.
+#[derive(Clone, Default)]
+pub(crate) struct JobRoutes {
+    by_job: BTreeMap<Name, RouteTable>,
+    /// The routes of a server that has none of its own.
+    shared: Arc<Vec<Route>>,
+}
+
+impl JobRoutes {
+    /// Computes the routes of the changed jobs again, and returns whether any differ.
+    pub fn update(&mut self, view: &ClusterView<'_>, changed: &BTreeSet<WorkloadId>) -> bool {
+        let mut differs = false;
+        for job in changed.iter().filter_map(WorkloadId::job) {
+            let fresh = view.state.jobs.get(job).map(|spec| job_routes(view, spec)).filter(|table| !table.is_empty());
+            differs |= self.by_job.remove(job) != fresh;
+            self.by_job.extend(fresh.map(|table| (job.clone(), table)));
+        }
+        if differs {
+            self.shared = Arc::new(finish(self.merged()));
+        }
+        differs
     }
-    add_forwards(state, &mut table, server);
-    finish(table)
+
+    /// Returns all routes of a server. `containers` must include its standalone containers that publish ports.
+    pub fn on(&self, state: &ClusterState, server: &Name, containers: &BTreeSet<Name>) -> Arc<Vec<Route>> {
+        if containers.is_empty() && !state.forwards.values().any(|forward| forward.is_on(server)) {
+            return Arc::clone(&self.shared);
+        }
+        let (view, mut table) = (ClusterView::of_server(state, server), self.merged());
+        for name in containers {
+            let here = state
+                .placements_of(Owner::Container(name))
+                .iter()
+                .filter(|one| one.server == *server && one.wanted == Wanted::Run);
+            here.for_each(|placement| add_container(&view, &mut table, name, placement));
+        }
+        add_forwards(state, &mut table, server);
+        Arc::new(finish(table))
+    }
+
+    fn merged(&self) -> RouteTable {
+        let mut table = RouteTable::new();
+        for (port, claim) in self.by_job.values().flatten() {
+            table.entry(*port).or_insert_with(|| claim.clone());
+        }
+        table
+    }
 }
 
 /// Adds the ports of the layer 4 load balancers on this server, which the kernel forwards.
-pub(crate) fn add_forwards<'a>(state: &'a ClusterState, table: &mut RouteTable<'a>, server: &Name) {
+fn add_forwards(state: &ClusterState, table: &mut RouteTable, server: &Name) {
     for (owner, forward) in state.forwards.iter().filter(|(_, forward)| forward.is_on(server)) {
         let Route { address, vip, spread, targets, .. } = forward.route.clone();
-        table.entry((vip, forward.route.ports())).or_insert(Claim { owner, address, spread, targets });
+        table.entry((vip, forward.route.ports())).or_insert(Claim { owner: owner.clone(), address, spread, targets });
     }
 }
 
@@ -59,42 +105,43 @@ pub(crate) fn placed_containers(state: &ClusterState) -> impl Iterator<Item = (&
     plans.filter_map(|(name, plan)| Some((name, plan.placement.as_ref()?))).filter(|(_, p)| p.wanted == Wanted::Run)
 }
 
-/// Returns the routes for the ports and virtual addresses of jobs, which are the same on every server.
-pub(crate) fn job_routes<'a>(view: &ClusterView<'a>) -> RouteTable<'a> {
-    let mut table = RouteTable::new();
-    for (job, spec) in &view.state.jobs {
-        let plan = view.state.job_plans.get(job);
-        if let Some(template) = template_of(spec, effective_revision(spec, plan.map(AsRef::as_ref))) {
-            claim(&mut table, job, template);
-        }
-        let mut behind = Vec::new();
-        for placement in plan.iter().flat_map(|plan| routable_by_slot(view, &plan.placements).into_values()) {
-            if let Some(template) = template_of(spec, placement.revision) {
-                claim(&mut table, job, template);
-                add_targets(&mut table, job, template, placement);
-                behind.extend(placement.primary_address(template.network).map(|address| (address, &placement.server)));
-            }
-        }
-        table.extend(spec.vip.iter().flat_map(|vip| vip_routes(job, vip, &behind)));
+/// Returns the published ports of one job, and those of its virtual address.
+fn job_routes(view: &ClusterView<'_>, spec: &JobSpec) -> RouteTable {
+    let (job, mut table) = (&spec.name, RouteTable::new());
+    if spec.vip.is_none() && templates(spec).all(|template| template.publish.is_empty()) {
+        return table;
     }
+    let plan = view.state.job_plans.get(job);
+    if let Some(template) = template_of(spec, effective_revision(spec, plan.map(AsRef::as_ref))) {
+        claim(&mut table, job, template);
+    }
+    let mut behind = Vec::new();
+    for placement in plan.iter().flat_map(|plan| routable_by_slot(view, &plan.placements).into_values()) {
+        if let Some(template) = template_of(spec, placement.revision) {
+            claim(&mut table, job, template);
+            add_targets(&mut table, job, template, placement);
+            behind.extend(placement.primary_address(template.network).map(|address| (address, &placement.server)));
+        }
+    }
+    table.extend(spec.vip.iter().flat_map(|vip| vip_routes(job, vip, &behind)));
     table
 }
 
 /// Returns the ports of a job's virtual address, each with all the job's ready instances as targets.
-fn vip_routes<'a>(owner: &'a Name, vip: &Vip, behind: &[(Ipv4Addr, &Name)]) -> impl Iterator<Item = (Port, Claim<'a>)> {
+fn vip_routes(owner: &Name, vip: &Vip, behind: &[(Ipv4Addr, &Name)]) -> impl Iterator<Item = (Port, Claim)> {
     vip.ports.iter().map(|port| {
         let backend =
             |&(address, server)| Backend { address: SocketAddrV4::new(address, port.target), weight: vip.weight(server) };
         let targets = behind.iter().map(backend).collect();
         (
             (vip.address, PortRange::new(port.port, port.count, port.protocol)),
-            Claim { owner, address: None, spread: vip.spread, targets },
+            Claim { owner: owner.clone(), address: None, spread: vip.spread, targets },
         )
     })
 }
 
 /// Adds the published ports of a standalone container.
-pub(crate) fn add_container<'a>(view: &ClusterView<'a>, table: &mut RouteTable<'a>, name: &'a Name, placement: &Placement) {
+fn add_container(view: &ClusterView<'_>, table: &mut RouteTable, name: &Name, placement: &Placement) {
     let Some(spec) = view.state.containers.get(name) else { return };
     claim(table, name, &spec.template);
     // Route to a standalone container as soon as it is started, so that its ports work by the time it is reported as running. A
@@ -108,27 +155,27 @@ pub(crate) fn add_container<'a>(view: &ClusterView<'a>, table: &mut RouteTable<'
     }
 }
 
-fn claim<'a>(table: &mut RouteTable<'a>, owner: &'a Name, template: &PodTemplate) {
+fn claim(table: &mut RouteTable, owner: &Name, template: &PodTemplate) {
     for port in &template.publish {
         if let Entry::Vacant(free) = table.entry((None, port.host_ports())) {
-            free.insert(Claim { owner, address: port.address, spread: Spread::Turns, targets: Vec::new() });
+            free.insert(Claim { owner: owner.clone(), address: port.address, spread: Spread::Turns, targets: Vec::new() });
         }
     }
 }
 
-fn add_targets(table: &mut RouteTable<'_>, owner: &Name, template: &PodTemplate, placement: &Placement) {
+fn add_targets(table: &mut RouteTable, owner: &Name, template: &PodTemplate, placement: &Placement) {
     let Some(address) = placement.primary_address(template.network) else { return };
     for port in &template.publish {
         match table.get_mut(&(None, port.host_ports())) {
-            Some(claim) if claim.owner == owner => claim.targets.push(SocketAddrV4::new(address, port.container).into()),
+            Some(claim) if claim.owner == *owner => claim.targets.push(SocketAddrV4::new(address, port.container).into()),
             _ => {}
         }
     }
 }
 
 /// Converts the table into the list of routes for an assignment.
-pub(crate) fn finish(table: RouteTable<'_>) -> Vec<Route> {
-    let route = |((vip, ports), Claim { address, spread, targets, .. }): (Port, Claim<'_>)| Route {
+fn finish(table: RouteTable) -> Vec<Route> {
+    let route = |((vip, ports), Claim { address, spread, targets, .. }): (Port, Claim)| Route {
         port: ports.first,
         count: ports.count(),
         except: Vec::new(),

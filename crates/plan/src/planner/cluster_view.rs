@@ -3,13 +3,17 @@
 
 use crate::workload::template::template_of;
 use api::{
-    ClusterState, InstanceId, Name, Span, Timestamp,
-    cluster::server::{Liveness, ServerSpec},
+    ClusterState, Name, Span, Timestamp,
+    cluster::{
+        index::{PlacementIndex, WorkloadSpec},
+        server::{Liveness, ServerSpec},
+        visits,
+    },
     plan::{Placement, Wanted},
     report::{Health, InstanceReport, Phase, Report},
     spec::{JobSpec, PodTemplate, Restart},
 };
-use std::collections::{HashMap, HashSet};
+use std::{cell::OnceCell, collections::HashMap};
 
 /// How long after placement an instance may be missing from its server's report, because the assignment may still be in transit.
 /// After that, the instance is assumed never to have started there.
@@ -22,8 +26,7 @@ pub(crate) struct ClusterView<'a> {
     /// All servers, ordered by server number.
     pub servers: Vec<ServerView<'a>>,
     by_name: HashMap<&'a str, usize>,
-    /// The instances that run to completion: they are done when their process exits with code 0.
-    run_to_completion: HashSet<InstanceId>,
+    placements: OnceCell<PlacementIndex>,
 }
 
 /// A server with its liveness and its latest report.
@@ -69,25 +72,41 @@ fn server_views(state: &ClusterState) -> Vec<ServerView<'_>> {
     servers
 }
 
-/// Returns the instances of jobs that run to completion, which are tasks and those with the restart policy `on-failure`. The
-/// policy `no` alone does not count: a job created from a container usually inherits it, and must still keep running.
-fn run_to_completion_instances(state: &ClusterState) -> HashSet<InstanceId> {
+/// Whether a revision of a job runs to completion, as tasks and those with the restart policy `on-failure` do. The policy `no`
+/// alone does not count: a job created from a container usually inherits it, and must still keep running.
+fn runs_to_completion(spec: &JobSpec, revision: u32) -> bool {
     let ends = |template: &PodTemplate| template.containers.first().is_some_and(|main| main.restart == Restart::OnFailure);
-    let ends_at =
-        |spec: &JobSpec, revision: u32| spec.is_task_at(revision) || template_of(spec, revision).is_some_and(|own| ends(own));
-    let may_end = |spec: &JobSpec| ends_at(spec, spec.revision) || spec.history.iter().any(|past| ends_at(spec, past.revision));
-    let plans = state.job_plans.iter().filter_map(|(job, plan)| Some((state.jobs.get(job)?, plan)));
-    let ones =
-        plans.filter(|(spec, _)| may_end(spec)).flat_map(|(spec, plan)| plan.placements.iter().map(move |one| (spec, one)));
-    ones.filter(|(spec, one)| ends_at(spec, one.revision)).map(|(_, one)| one.id).collect()
+    spec.is_task_at(revision) || template_of(spec, revision).is_some_and(|own| ends(own))
 }
 
 impl<'a> ClusterView<'a> {
     pub fn new(state: &'a ClusterState, now: Timestamp) -> Self {
         let mut servers = server_views(state);
         servers.sort_by_key(|seen| seen.spec.number);
+        Self::with_servers(state, now, servers)
+    }
+
+    fn with_servers(state: &'a ClusterState, now: Timestamp, servers: Vec<ServerView<'a>>) -> Self {
         let by_name = servers.iter().enumerate().map(|(index, seen)| (seen.spec.name.as_str(), index)).collect();
-        Self { state, now, servers, by_name, run_to_completion: run_to_completion_instances(state) }
+        Self { state, now, servers, by_name, placements: OnceCell::new() }
+    }
+
+    /// Returns a view that is cheap to build, and answers only questions about the instances of one server.
+    pub fn of_server(state: &'a ClusterState, name: &Name) -> Self {
+        let (liveness, report) = (state.liveness(name), state.reports.get(name).map(AsRef::as_ref));
+        let servers = Vec::from_iter(state.servers.get(name).map(|spec| ServerView { spec, liveness, report }));
+        Self::with_servers(state, Timestamp::default(), servers)
+    }
+
+    /// Returns the index of the stored placements.
+    pub fn placements(&self) -> &PlacementIndex {
+        self.placements.get_or_init(|| self.state.index())
+    }
+
+    /// Whether the instance is done when its process exits with code 0.
+    fn runs_to_completion(&self, placement: &Placement) -> bool {
+        let spec = self.placements().get(&placement.server, placement.id).and_then(|placed| placed.spec.as_ref());
+        matches!(spec, Some(WorkloadSpec::Job(spec)) if runs_to_completion(spec, placement.revision))
     }
 
     /// Returns a server's position in `servers`.
@@ -116,13 +135,14 @@ impl<'a> ClusterView<'a> {
 
     /// Derives an instance's state from its server's liveness and latest report.
     pub fn observe(&self, placement: &Placement) -> ObservedState {
+        visits::add(1);
         let Some(server) = self.server(&placement.server) else { return ObservedState::NoServer };
         let report = server.report.and_then(|report| report.instances.get(&placement.id));
         match (server.liveness, report) {
             (Liveness::Lost, _) => ObservedState::Lost,
             (_, Some(report)) if report.is_ready() => ObservedState::Serving,
             (Liveness::Unknown | Liveness::AgentAway, _) => ObservedState::Pending,
-            (Liveness::Alive, Some(report)) if report.has_completed() && self.run_to_completion.contains(&placement.id) => {
+            (Liveness::Alive, Some(report)) if report.has_completed() && self.runs_to_completion(placement) => {
                 ObservedState::Completed
             }
             (Liveness::Alive, Some(report)) => Self::observe_on_live_server(report),

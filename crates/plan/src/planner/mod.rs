@@ -2,9 +2,12 @@
 //! state (assignment) that results for each server.
 
 pub(crate) mod assignment;
+pub(crate) mod capacity;
+pub(crate) mod changes;
 pub(crate) mod checker;
 pub(crate) mod cluster_view;
 pub mod liveness;
 pub(crate) mod proposal;
 pub(crate) mod propose;
+mod scope;
 pub mod seed;

@@ -4,35 +4,45 @@
 use crate::{
     network::lease,
     planner::{
+        capacity::{Pending, build_fleet},
         cluster_view::ClusterView,
         proposal::{Note, Proposal},
+        scope::workloads_to_plan,
     },
-    schedule::fleet::{Fleet, Resources},
+    schedule::fleet::Fleet,
     workload::{
         container,
         job::{self, Draft, Groups},
-        template::{is_completed, template_of},
     },
 };
 use api::{
     ClusterState, Name, Timestamp,
-    cluster::event::{EventReason, ObjectKind},
-    plan::{JobPlan, Placement, Wanted},
-    spec::PodTemplate,
+    cluster::{
+        event::{EventReason, ObjectKind},
+        state::Baseline,
+    },
+    plan::{JobPlan, Owner, Placement, Wanted, WorkloadId},
 };
-use std::{cmp::Reverse, collections::HashMap};
+use std::{cmp::Reverse, collections::BTreeSet};
 
-/// Runs one planning pass over the whole cluster, and returns the changes to the plans.
+/// Runs one planning pass, and returns the changes to the plans.
 ///
 /// `seed` breaks ties between equally good servers. A seed of 0 prefers the lowest server number, so that the same cluster always
 /// gets the same plan.
 pub fn propose(state: &ClusterState, now: Timestamp, seed: u64) -> Proposal {
-    let view = ClusterView::new(state, now);
-    let mut groups = Groups::from_view(&view);
-    let mut drafts = Drafts::prepare(&view, &groups);
+    propose_with_baseline(state, now, seed).0
+}
+
+/// Like [`propose`], and also returns a value for [`ClusterState::baseline`]. That is valid whether or not the proposal is stored.
+pub fn propose_with_baseline(state: &ClusterState, now: Timestamp, seed: u64) -> (Proposal, Baseline) {
+    let state = &ClusterState { last_index: state.index(), ..state.clone() };
+    let (view, scope) = (ClusterView::new(state, now), workloads_to_plan(state));
+    let mut groups = Groups::of_jobs(&view, scope.iter().filter_map(WorkloadId::job));
+    let mut drafts = Drafts::prepare(&view, &groups, &scope);
+    let mut unsettled: BTreeSet<WorkloadId> = drafts.pending(&scope).plans.keys().map(|owner| owner.id()).collect();
     let mut next_instance = state.next_instance;
     if drafts.needs_placement() {
-        let mut fleet = build_fleet(&view, &drafts, seed);
+        let mut fleet = build_fleet(&view, &drafts.pending(&scope), seed);
         drafts.place(&view, &mut fleet, &mut groups);
         drafts.explain(&view, &fleet, &groups);
         if fleet.next_instance() != next_instance.max(1) {
@@ -41,13 +51,12 @@ pub fn propose(state: &ClusterState, now: Timestamp, seed: u64) -> Proposal {
     }
     let mut proposal = drafts.finish(&view, next_instance);
     crate::network::address_change::apply_address_changes(state, &mut proposal);
-    lease::update_leases(state, &mut proposal);
-    proposal
+    unsettled.extend(lease::update_leases(state, &scope, &mut proposal));
+    (proposal, Baseline { state: ClusterState { baseline: None, ..state.clone() }, unsettled })
 }
 
 /// The working copies of the plans that may change in this planning pass.
-#[derive(Default)]
-pub(crate) struct Drafts<'a> {
+struct Drafts<'a> {
     jobs: Vec<Draft<'a>>,
     containers: Vec<container::Draft<'a>>,
     /// The plans of deleted jobs, which are kept until their last instance is gone.
@@ -55,24 +64,33 @@ pub(crate) struct Drafts<'a> {
 }
 
 impl<'a> Drafts<'a> {
-    fn prepare(view: &ClusterView<'a>, groups: &Groups) -> Self {
+    fn prepare(view: &ClusterView<'a>, groups: &Groups, scope: &'a BTreeSet<WorkloadId>) -> Self {
         let state = view.state;
-        let jobs = state.jobs.iter().filter_map(|(name, spec)| {
+        let jobs = scope.iter().filter_map(WorkloadId::job).filter_map(|name| {
             let plan = state.job_plans.get(name).map(AsRef::as_ref);
-            Draft::prepare(view, groups, spec, plan)
+            Draft::prepare(view, groups, state.jobs.get(name)?, plan)
         });
         let mut jobs: Vec<Draft<'a>> = jobs.collect();
         // Place the largest jobs first, because small ones can still fit into the remaining capacity.
         jobs.sort_by_key(|draft| (Reverse(draft.spec.template.memory()), Reverse(draft.spec.template.cpu())));
-        let wanted = state.containers.iter().map(|(name, spec)| (name, Some(spec.as_ref())));
-        let removed = state.container_plans.keys().filter(|name| !state.containers.contains_key(*name));
-        let containers = wanted.chain(removed.map(|name| (name, None))).filter_map(|(name, spec)| {
-            let plan = state.container_plans.get(name).map(AsRef::as_ref);
-            container::Draft::prepare(view, name, spec, plan)
+        let containers = scope.iter().filter_map(WorkloadId::container).filter_map(|name| {
+            match (state.containers.get(name).map(AsRef::as_ref), state.container_plans.get(name).map(AsRef::as_ref)) {
+                (None, None) => None,
+                (spec, plan) => container::Draft::prepare(view, name, spec, plan),
+            }
         });
-        let gone = state.job_plans.iter().filter(|(name, _)| !state.jobs.contains_key(*name));
-        let orphans = gone.map(|(name, plan)| (name, deleted_job_plan(view, plan)));
+        let gone = scope.iter().filter_map(WorkloadId::job).filter(|name| !state.jobs.contains_key(*name));
+        let orphans = gone.filter_map(|name| Some((name, deleted_job_plan(view, state.job_plans.get(name)?))));
         Self { containers: containers.collect(), orphans: orphans.collect(), jobs }
+    }
+
+    fn pending<'p>(&'p self, scope: &'p BTreeSet<WorkloadId>) -> Pending<'p> {
+        let jobs =
+            self.jobs.iter().map(|draft| (draft.name, &draft.plan)).chain(self.orphans.iter().map(|(name, plan)| (*name, plan)));
+        let jobs = jobs.map(|(name, plan)| (Owner::Job(name), (&plan.placements[..], &plan.completed[..])));
+        let containers =
+            self.containers.iter().map(|draft| (Owner::Container(draft.name), (draft.plan.placement.as_slice(), &[][..])));
+        Pending { plans: jobs.chain(containers).collect(), scope: Some(scope) }
     }
 
     fn needs_placement(&self) -> bool {
@@ -195,87 +213,9 @@ impl ProposalBuilder<'_, '_> {
 pub(crate) fn placement_cost(state: &ClusterState, now: Timestamp) -> (u64, u64) {
     let view = ClusterView::new(state, now);
     let mut groups = Groups::from_view(&view);
-    let mut drafts = Drafts::prepare(&view, &groups);
-    let mut fleet = build_fleet(&view, &drafts, 0);
+    let scope = workloads_to_plan(state);
+    let mut drafts = Drafts::prepare(&view, &groups, &scope);
+    let mut fleet = build_fleet(&view, &drafts.pending(&scope), 0);
     drafts.place(&view, &mut fleet, &mut groups);
     (fleet.visits(), fleet.next_instance() - state.next_instance.max(1))
-}
-
-/// Builds the scheduler's model of each server's free capacity. Every placement reserves its resources, unless this planning pass
-/// has already removed it in `drafts`.
-pub(crate) fn build_fleet<'a>(view: &ClusterView<'a>, drafts: &Drafts<'_>, seed: u64) -> Fleet<'a> {
-    let state = view.state;
-    let mut fleet = Fleet::new(view, seed);
-    let jobs: HashMap<&Name, &JobPlan> = drafts.jobs.iter().map(|draft| (draft.name, &draft.plan)).collect();
-    let orphans: HashMap<&Name, &JobPlan> = drafts.orphans.iter().map(|(name, plan)| (*name, plan)).collect();
-    for (name, spec) in &state.jobs {
-        fleet.reserve_job_ports(name.as_str(), &spec.template);
-        let plan = jobs.get(name).copied().or_else(|| state.job_plans.get(name).map(AsRef::as_ref));
-        let mut rooms: HashMap<u32, Resources> = HashMap::new();
-        for placement in plan.into_iter().flat_map(|plan| &plan.placements) {
-            let room = rooms.entry(placement.revision).or_insert_with(|| {
-                template_of(spec, placement.revision).map_or(Resources::default(), |template| Resources::reserved_by(template))
-            });
-            // Two kinds of instance reserve nothing: those of a deleted job with the same name, whose template is gone, and those
-            // that have completed.
-            let done = plan.is_some_and(|plan| is_completed(plan, placement.slot, placement.revision));
-            let needs = placement.belongs_to(spec.created) && !done;
-            let resources = if needs { *room } else { Resources::default() };
-            reserve(view, &mut fleet, Reservation { name, placement, resources });
-        }
-    }
-    for (name, plan) in &orphans {
-        for placement in &plan.placements {
-            reserve(view, &mut fleet, Reservation { name, placement, resources: Resources::default() });
-        }
-    }
-    reserve_containers(view, &mut fleet, drafts);
-    reserve_parked(view, &mut fleet);
-    fleet
-}
-
-/// The resources that an existing instance reserves on its server.
-struct Reservation<'a> {
-    /// The job or container that the instance belongs to.
-    name: &'a Name,
-    placement: &'a Placement,
-    resources: Resources,
-}
-
-fn reserve(view: &ClusterView<'_>, fleet: &mut Fleet<'_>, Reservation { name, placement, resources }: Reservation<'_>) {
-    if let Some(server) = view.index(&placement.server) {
-        fleet.add_existing(server, placement, resources);
-        fleet.anti_affinity.add(name, server);
-    }
-}
-
-/// Reserves the address, resources and ports of each instance that a container's move has taken out of the plan, so that the move
-/// can be undone.
-fn reserve_parked(view: &ClusterView<'_>, fleet: &mut Fleet<'_>) {
-    for transfer in view.state.transfers.values() {
-        let Some(placement) = &transfer.parked else { continue };
-        let spec = if placement.id == transfer.view.id { &transfer.target } else { &transfer.source };
-        reserve(view, fleet, Reservation { name: &spec.name, placement, resources: Resources::reserved_by(&spec.template) });
-        if let Some(server) = view.index(&placement.server) {
-            fleet.reserve_ports(server, spec.name.as_str(), &spec.template);
-        }
-    }
-}
-
-fn reserve_containers(view: &ClusterView<'_>, fleet: &mut Fleet<'_>, drafts: &Drafts<'_>) {
-    let changed: HashMap<&Name, _> = drafts.containers.iter().map(|draft| (draft.name, &draft.plan)).collect();
-    for (name, plan) in &view.state.container_plans {
-        let plan = changed.get(name).copied().unwrap_or(plan);
-        let Some(placement) = &plan.placement else { continue };
-        let spec = view.state.containers.get(name).filter(|spec| placement.belongs_to(spec.created));
-        let template: Option<&PodTemplate> = spec.map(|spec| spec.template.as_ref());
-        reserve(
-            view,
-            fleet,
-            Reservation { name, placement, resources: template.map_or(Resources::default(), Resources::reserved_by) },
-        );
-        if let (Some(server), Some(template)) = (view.index(&placement.server), template) {
-            fleet.reserve_ports(server, name.as_str(), template);
-        }
-    }
 }

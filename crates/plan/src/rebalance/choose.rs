@@ -7,8 +7,8 @@
 use super::obstacle::active_template;
 use crate::{
     planner::{
+        capacity::{Pending, build_fleet},
         cluster_view::ClusterView,
-        propose::{Drafts, build_fleet},
     },
     schedule::{
         Request, SchedulingContext, Slot, SlotCounts, explain, fit,
@@ -81,7 +81,7 @@ pub(super) struct Chooser<'v, 'a> {
 
 impl<'v, 'a> Chooser<'v, 'a> {
     pub fn new(view: &'v ClusterView<'a>, groups: &'v Groups, allowed: Option<&BTreeSet<Name>>) -> Self {
-        let fleet = build_fleet(view, &Drafts::default(), 0);
+        let fleet = build_fleet(view, &Pending::default(), 0);
         let is_open = |at: &usize| {
             let server = &view.servers[*at];
             let is_allowed = allowed.is_none_or(|allowed| allowed.contains(&server.spec.name));

@@ -4,6 +4,7 @@
 pub(crate) mod config_dir;
 pub(crate) mod db;
 mod endpoint;
+pub(crate) mod expander;
 mod listen_ports;
 pub(crate) mod network;
 pub mod proxy;
@@ -16,8 +17,8 @@ use api::{
     spec::{ContainerSpec, JobSpec, Offers, PodTemplate, Power},
 };
 use imbl::OrdMap;
-use proxy::backends::{Member, Resolver};
-use std::{net::Ipv4Addr, sync::Arc};
+use proxy::backends::Resolver;
+use std::sync::Arc;
 
 /// The containers, jobs and files that implement one resource, such as a database or a load balancer.
 #[derive(Default)]
@@ -62,27 +63,6 @@ fn expand_with_resolver(resolver: &Resolver<'_>, record: &Record) -> Expansion {
     }
 }
 
-/// The values from plans and reports, such as backend addresses, on which the containers and files of resources depend. Resources
-/// need not be expanded again while these values, the resource specs, the servers and the certificates stay the same.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct ExpansionInputs {
-    members: Vec<Vec<Member>>,
-    replicas: Vec<Option<Ipv4Addr>>,
-    db_clients: Vec<db::clients::Access>,
-    checked_by_keepalived: Vec<Option<Ipv4Addr>>,
-}
-
-/// Collects the current values from plans and reports on which the containers and files of resources depend.
-pub fn expansion_inputs(state: &ClusterState) -> ExpansionInputs {
-    let resolver = Resolver::new(state);
-    ExpansionInputs {
-        members: proxy::backends::all(state).map(|backend| resolver.proxy_members(&backend)).collect(),
-        replicas: state.records.of_kind(Kind::Db).map(|record| db::replica_address(state, &record.name)).collect(),
-        db_clients: db::clients::all_access(state),
-        checked_by_keepalived: proxy::instances::checked_addresses(state),
-    }
-}
-
 /// Validates a new or changed resource against the cluster state, and fills in the values that the user did not specify. `before`
 /// is the stored version that `record` replaces.
 pub fn admit_record(state: &ClusterState, record: Record, before: Option<&Record>) -> Result<Record> {
@@ -115,9 +95,27 @@ pub fn builtin(state: &ClusterState, kind: Kind) -> Option<Record> {
 /// before.
 pub fn expand(state: &mut ClusterState) {
     let seen = state.clone();
-    let resolver = Resolver::new(&seen);
     (state.owners, state.rendered, state.forwards) = Default::default();
-    for record in seen.records.all() {
+    insert_expansions(state, &seen, seen.records.all().map(AsRef::as_ref));
+}
+
+/// Like [`expand`], for some resources whose specs have not changed.
+fn expand_records<'r>(state: &mut ClusterState, records: impl Iterator<Item = &'r Record>) {
+    let records: Vec<&Record> = records.collect();
+    if records.is_empty() {
+        return;
+    }
+    let seen = state.clone();
+    let is_replaced =
+        |(kind, name): &(Kind, Name)| records.iter().any(|record| (record.spec.kind(), &record.name) == (*kind, name));
+    state.owners = seen.owners.clone().into_iter().filter(|(_, owner)| !is_replaced(owner)).collect();
+    insert_expansions(state, &seen, records.into_iter());
+}
+
+/// Adds the expansions of these records in the state `seen`, and removes the workloads that no longer have an owner.
+fn insert_expansions<'r>(state: &mut ClusterState, seen: &ClusterState, records: impl Iterator<Item = &'r Record>) {
+    let resolver = Resolver::new(seen);
+    for record in records {
         let Expansion { containers, jobs, forward, texts, .. } = expand_with_resolver(&resolver, record);
         let names = containers.iter().map(|spec| &spec.name).chain(jobs.iter().map(|spec| &spec.name));
         state.owners.extend(names.map(|name| (name.clone(), (record.spec.kind(), record.name.clone()))));

@@ -141,31 +141,30 @@ fn names_take_the_newest_of_a_slot_while_it_is_replaced() {
 fn assignments_are_the_same_one_by_one_and_all_at_once() {
     let world =
         three_servers("job web 3 port=8080\ncontainer c1 server=s2 port=80\nsettle\nupgrade web image=2\nlook\nlook\nlook");
-    let table = Arc::new(name_table(&world.state));
-    let all = assignments(&world.state, &table);
+    let all = assignments(&world.state);
     for server in world.state.servers.keys() {
-        assert_eq!(Some(&all[server]), assignment(&world.state, server, &table).as_ref());
+        assert_eq!(Some(&all[server]), assignment(&world.state, server).as_ref());
     }
     let told = &all["s2"];
     let listed: BTreeSet<&str> = told.pods.values().map(|pod| pod.display.as_str()).collect();
     assert_eq!(listed, BTreeSet::from(["web/3", "c1"]));
     assert!(told.pods.values().all(|pod| told.templates.contains_key(&pod.template)));
     assert_eq!(told.network.peers.iter().map(|peer| peer.name.as_str()).collect::<Vec<_>>(), ["s1", "s3"]);
-    assert_eq!(assignment(&world.state, &name("s9"), &table), None);
+    assert_eq!(assignment(&world.state, &name("s9")), None);
 }
 
 #[test]
 fn assignments_omit_stopped_instances_and_mark_draining_ones() {
     let mut world = three_servers("job web 3\ncontainer c1 server=s1\nsettle\nscale web 0\nrm c1\nlook");
     let table = Arc::new(name_table(&world.state));
-    let all = assignments(&world.state, &table);
+    let all = assignments(&world.state);
     let mut wanted: Vec<_> =
         all.values().flat_map(|one| one.pods.values().map(|pod| (pod.hostname.as_str(), pod.wanted))).collect();
     wanted.sort_unstable();
     assert_eq!(wanted, [("web-1", Wanted::Drain), ("web-2", Wanted::Drain), ("web-3", Wanted::Drain)]);
     assert!(table.names.is_empty());
     world.converge();
-    assert!(assignments(&world.state, &table).values().all(|one| one.pods.is_empty()));
+    assert!(assignments(&world.state).values().all(|one| one.pods.is_empty()));
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod derived_state;
 mod explanations;
 mod fleets;
 mod image_copies;
+mod incremental;
 mod network;
 mod platforms;
 mod proxy_instances;

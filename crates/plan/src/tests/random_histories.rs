@@ -12,7 +12,7 @@ use proptest::prelude::*;
 
 const SERVERS: usize = 4;
 
-fn events() -> impl Strategy<Value = Vec<String>> {
+pub fn events() -> impl Strategy<Value = Vec<String>> {
     let server = 1..=SERVERS;
     let job = prop::sample::select(vec!["a", "b", "c"]);
     let slot = 1u32..5;
@@ -41,7 +41,7 @@ fn events() -> impl Strategy<Value = Vec<String>> {
     prop::collection::vec(event, 1..40)
 }
 
-fn initial_cluster() -> impl Strategy<Value = String> {
+pub fn initial_cluster() -> impl Strategy<Value = String> {
     let rules = vec![
         "",
         "per=2",
@@ -73,7 +73,7 @@ fn initial_cluster() -> impl Strategy<Value = String> {
 
 /// Whether an event can be applied to the cluster. Events about jobs or instances that do not exist are skipped, because a user
 /// could not trigger them.
-fn is_applicable(world: &World, event: &str) -> bool {
+pub fn is_applicable(world: &World, event: &str) -> bool {
     let words: Vec<&str> = event.split_whitespace().collect();
     match words[0] {
         "scale" | "upgrade" | "stop" | "start" => world.state.jobs.contains_key(words[1]),
@@ -84,7 +84,8 @@ fn is_applicable(world: &World, event: &str) -> bool {
             };
             world.state.jobs.contains_key(job) && world.state.job_plans.get(job).is_some_and(|plan| runs(plan))
         }
-        "container" => !world.state.containers.contains_key("c1"),
+        "container" => !world.state.containers.contains_key(words[1]),
+        "job" => !world.state.jobs.contains_key(words[1]),
         _ => true,
     }
 }
@@ -171,6 +172,8 @@ proptest! {
     #[test]
     fn random_histories_converge_and_keep_every_invariant(start in initial_cluster(), events in events()) {
         let mut world = world(&start);
+        // `incremental` makes its comparisons on these histories.
+        world.follower = None;
         world.run("settle");
         for event in &events {
             if is_applicable(&world, event) {

@@ -8,7 +8,8 @@
 //! fail web/2   sick web/2   busy web/2   well web/2            bad web 3 fails|sick      tick 5s         settle
 //! ```
 
-use crate::{Proposal, apply, assignment, check, name_table, propose};
+use super::incremental::Follower;
+use crate::{Proposal, apply, assignments, check, name_table, propose};
 use api::{
     Bytes, ClusterState, Cpu, InstanceId, Name, Span, Timestamp,
     cluster::server::{Liveness, ServerFacts, ServerSpec},
@@ -29,6 +30,8 @@ const MAX_PASSES: usize = 3_000;
 
 #[derive(Clone)]
 pub struct World {
+    /// If set, every planning pass also compares the incremental results with those from scratch.
+    pub follower: Option<Follower>,
     pub state: ClusterState,
     pub now: Timestamp,
     pub notes: Vec<String>,
@@ -50,6 +53,7 @@ pub fn name(text: &str) -> Name {
 
 pub fn world(commands: &str) -> World {
     let mut world = World {
+        follower: Some(Follower::default()),
         state: ClusterState { next_instance: 1, ..ClusterState::default() },
         now: Timestamp(1_000_000),
         notes: Vec::new(),
@@ -134,7 +138,9 @@ impl<'a> Options<'a> {
             StartDependency { name: name(other), is: serde_json::from_value(is.into()).unwrap() }
         };
         let after = self.list("after").into_iter().map(dependency).collect();
-        let stack = self.get("stack").map(|stack| StackScope { name: name(stack), names: Vec::new() });
+        let stack = self
+            .get("stack")
+            .map(|stack| StackScope { name: name(stack), names: self.list("as").into_iter().map(str::to_owned).collect() });
         PodTemplate { publish, network, attachments, naming, after, stack, ..PodTemplate::new(container) }
     }
 
@@ -374,6 +380,7 @@ impl World {
     /// Runs one planning pass, checks all invariants on the result, and applies it. Then the agents take one step, and the clock
     /// advances by 100 ms.
     pub fn step(&mut self) -> Proposal {
+        self.follower.iter_mut().for_each(|follower| follower.check(&self.state, self.now));
         let proposal = propose(&self.state, self.now, 0);
         let next = apply(&self.state, &proposal);
         let again = propose(&next, self.now, 0);
@@ -421,9 +428,9 @@ impl World {
 
     /// Lets every running agent take one step towards its server's desired state, and send a report.
     fn run_agents(&mut self) {
-        let table = Arc::new(name_table(&self.state));
+        let all = assignments(&self.state);
         for server in self.up.clone() {
-            let assigned = assignment(&self.state, &server, &table).unwrap();
+            let assigned = &all[&server];
             let jobs: HashMap<InstanceId, (Name, u32)> =
                 self.state.placements().map(|(owner, one)| (one.id, (owner.name().clone(), one.revision))).collect();
             let machine = self.machines.get_mut(&server).unwrap();

@@ -56,7 +56,7 @@ fn proxies_do_not_change_for_a_rule_that_needs_nothing_from_them() {
     set_rule(world, "web", Autoscaler { cpu: Some(50), ..Autoscaler::new(1, 5) });
     set_rule(world, "api", SLEEPS);
     assert!(world.state.rendered == before);
-    assert!(crate::assignments(&world.state, &Arc::default()).values().all(|assignment| assignment.sections.is_empty()));
+    assert!(crate::assignments(&world.state).values().all(|assignment| assignment.sections.is_empty()));
     assert!(counting_proxies(&world.state, &[name("web")]).is_empty());
 }
 

@@ -16,7 +16,8 @@ pub(crate) mod withdrawal;
 
 use crate::workload::{slots::Slots, template::template_of};
 use api::{
-    ClusterState, Name, Span,
+    ClusterState, Name,
+    cluster::{index::PlacementIndex, visits},
     plan::{ContainerPlan, JobPlan, Owner, Placement},
     spec::{ContainerSpec, JobSpec, Offers, PodTemplate, Power},
 };
@@ -37,14 +38,6 @@ enum WorkloadKind<'a> {
     Container(&'a ContainerSpec, Option<&'a ContainerPlan>),
     /// A job. Its instances are replaced, on another server if necessary. A replacement inherits only the replica number (slot).
     Job(&'a JobSpec, Option<&'a JobPlan>),
-}
-
-/// The lifecycle settings that an agent applies to an instance: its power state, restart counter and stop grace period.
-#[derive(Clone, Copy)]
-pub(crate) struct Lifecycle {
-    pub power: Power,
-    pub restarts: u32,
-    pub grace: Option<Span>,
 }
 
 /// The servers on which a workload needs its published ports.
@@ -78,7 +71,26 @@ pub(crate) fn workloads(state: &ClusterState) -> impl Iterator<Item = Workload<'
     jobs.chain(containers)
 }
 
+/// Returns the workloads that [`PlacementIndex::claimants`] lists.
+pub(crate) fn claimants<'a>(state: &'a ClusterState, index: &PlacementIndex) -> impl Iterator<Item = Workload<'a>> {
+    index.claimants().filter_map(|one| Workload::find(state, one.owner()))
+}
+
 impl<'a> Workload<'a> {
+    /// Returns the workload, or `None` if it has no spec.
+    pub fn find(state: &'a ClusterState, owner: Owner<'_>) -> Option<Self> {
+        Some(match owner {
+            Owner::Job(name) => {
+                let (name, spec) = state.jobs.get_key_value(name)?;
+                Self { name, kind: WorkloadKind::Job(spec, state.job_plans.get(name).map(AsRef::as_ref)) }
+            }
+            Owner::Container(name) => {
+                let (name, spec) = state.containers.get_key_value(name)?;
+                Self { name, kind: WorkloadKind::Container(spec, state.container_plans.get(name).map(AsRef::as_ref)) }
+            }
+        })
+    }
+
     /// Returns the `Owner` value that identifies this job or container.
     pub fn owner(self) -> Owner<'a> {
         match self.kind {
@@ -89,10 +101,12 @@ impl<'a> Workload<'a> {
 
     /// Returns the placements of all the workload's instances, including those that are draining or stopping.
     pub fn placements(self) -> &'a [Placement] {
-        match self.kind {
+        let own: &[Placement] = match self.kind {
             WorkloadKind::Container(_, plan) => plan.map_or(&[], |plan| plan.placement.as_slice()),
             WorkloadKind::Job(_, plan) => plan.map_or(&[], |plan| &plan.placements),
-        }
+        };
+        visits::add(own.len());
+        own
     }
 
     /// Returns the desired number of instances.
@@ -127,31 +141,19 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Whether the placement belongs to an earlier container of the same name, which the planner will stop. Until then, that
-    /// instance must not get the new container's lifecycle settings, because they would restart a database's stopped primary.
+    /// Whether the placement belongs to an earlier container of the same name, which the planner will stop.
     pub fn is_predecessor(self, placement: &Placement) -> bool {
         matches!(self.kind, WorkloadKind::Container(spec, _) if !placement.belongs_to(spec.created))
     }
 
-    /// Returns the lifecycle settings that the agent applies to each of the workload's instances.
-    pub fn lifecycle(self) -> Lifecycle {
-        match self.kind {
-            WorkloadKind::Container(spec, _) => Lifecycle { power: spec.power, restarts: spec.restarts, grace: spec.grace },
-            WorkloadKind::Job(..) => Lifecycle { power: Power::On, restarts: 0, grace: None },
-        }
+    /// Whether the workload is a standalone container that the user has stopped.
+    pub fn is_powered_off(self) -> bool {
+        matches!(self.kind, WorkloadKind::Container(spec, _) if spec.power == Power::Off)
     }
 
     /// Whether the instance belongs to a task, so that its program must not be started a second time.
     pub fn runs_once(self, placement: &Placement) -> bool {
         matches!(self.kind, WorkloadKind::Job(spec, _) if spec.is_task_at(placement.revision))
-    }
-
-    /// Returns the job that this workload is a run of.
-    pub fn run_of(self) -> Option<&'a Name> {
-        match self.kind {
-            WorkloadKind::Container(..) => None,
-            WorkloadKind::Job(spec, _) => spec.run.as_ref().map(|run| &run.job),
-        }
     }
 
     /// Returns the job's virtual address, which balances over all its instances.
@@ -168,12 +170,6 @@ impl<'a> Workload<'a> {
             WorkloadKind::Container(spec, _) => &spec.offers,
             WorkloadKind::Job(spec, _) => &spec.offers,
         }
-    }
-
-    /// Returns the DNS name of one instance of a job, such as `web-1.web`. Returns `None` for a standalone container.
-    pub fn instance_dns_name(self, placement: &Placement) -> Option<String> {
-        let job = self.name;
-        matches!(self.kind, WorkloadKind::Job(..)).then(|| format!("{job}-{}.{job}", placement.slot))
     }
 
     /// Returns the servers on which the workload's ports are published.

@@ -18,13 +18,16 @@ pub fn awaits_restart(state: &ClusterState, spec: &JobSpec) -> bool {
 ///
 /// Every slot that is not ready reduces the next batch by one, so a change that breaks the first batch reaches no other instance.
 pub(crate) fn deferred_restarts(state: &ClusterState, workload: Workload<'_>) -> BTreeSet<InstanceId> {
+    let now = projected_files::contents(state, [workload.template()].into_iter());
+    if now.is_empty() {
+        return BTreeSet::new();
+    }
     let wanted = workload.placements().iter().filter(|one| one.wanted == Wanted::Run);
     let alive = wanted.filter(|one| state.liveness(&one.server) == Liveness::Alive);
     let reports = || alive.clone().filter_map(|one| Some((one.id, state.report_of(one)?)));
     if reports().all(|(_, report)| report.started_with.is_empty()) {
         return BTreeSet::new();
     }
-    let now = projected_files::contents(state, [workload.template()].into_iter());
     let is_stale = |report: &InstanceReport| {
         report.started_with.iter().any(|(key, had)| now.get(key).is_some_and(|now| now.version != *had))
     };

@@ -38,6 +38,11 @@ pub fn template_of(spec: &JobSpec, revision: u32) -> Option<&Arc<PodTemplate>> {
     spec.history.iter().rev().find(|past| past.revision == revision).map(|past| &past.template)
 }
 
+/// Returns the templates of all revisions that a job keeps.
+pub(crate) fn templates(spec: &JobSpec) -> impl Iterator<Item = &Arc<PodTemplate>> {
+    std::iter::once(&spec.template).chain(spec.history.iter().map(|past| &past.template))
+}
+
 /// Whether the slot has run to completion with this revision.
 pub(crate) fn is_completed(plan: &JobPlan, slot: u32, revision: u32) -> bool {
     plan.completed.iter().any(|done| (done.slot, done.revision) == (slot, revision))

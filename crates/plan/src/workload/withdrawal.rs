@@ -73,7 +73,10 @@ pub fn withdrawals(state: &ClusterState, known: &BTreeSet<InstanceId>) -> Vec<Wi
             delay,
         })
     };
-    state.job_plans.iter().filter_map(of_job).collect()
+    let index = state.index();
+    let jobs: BTreeSet<&Name> =
+        index.draining().iter().filter(|(id, _)| !known.contains(id)).map(|(_, placed)| placed.workload.name()).collect();
+    jobs.into_iter().filter_map(|job| state.job_plans.get_key_value(job)).filter_map(of_job).collect()
 }
 
 fn address_of(state: &ClusterState, spec: &JobSpec, placement: &Placement) -> Option<Ipv4Addr> {

@@ -10,25 +10,52 @@ use tokio::sync::watch;
 
 /// The longest wait for propagation. A server that takes longer is slow or about to be lost.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(3);
+/// While more than this many servers are awaited, they are examined only every [`BATCH_DELAY`] and not at each acknowledgment.
+const MANY_SERVERS: usize = 100;
+const BATCH_DELAY: Duration = Duration::from_millis(20);
 
 /// Identifies the assignment (desired state) that was last sent to a server's agent, or last found to be still current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SentRevision {
-    /// The sequence number of the cached state that the assignment was computed from.
+    /// The sequence number of the last cached state for which the assignment holds.
     pub sequence: u64,
     /// The assignment's generation.
     pub generation: u64,
 }
 
-/// The latest [`SentRevision`] of each server.
+impl SentRevision {
+    /// Returns the record of an assignment that stays current until [`Agents::record_dispatch`] names its server.
+    pub const fn current(generation: u64) -> Self {
+        Self { sequence: u64::MAX, generation }
+    }
+}
+
+/// What has been sent to the servers.
 #[derive(Default)]
-pub struct SentRevisions(watch::Sender<OrdMap<Name, SentRevision>>);
+pub struct SentRevisions(watch::Sender<Sent>);
+
+#[derive(Default)]
+struct Sent {
+    /// The sequence number of the latest cached state whose effect on the assignments is known.
+    dispatched: u64,
+    servers: OrdMap<Name, SentRevision>,
+}
 
 impl Agents {
-    /// Records which assignment a server's session has computed from which cached state.
+    /// Records which assignment a server's stream has computed.
     pub fn record_sent(&self, server: &Name, sent: SentRevision) {
+        self.sent.0.send_if_modified(|all| all.servers.insert(server.clone(), sent) != Some(sent));
+    }
+
+    /// Records that the current assignments also hold for the cached state `sequence`, except those of the `outdated` servers.
+    pub fn record_dispatch(&self, sequence: u64, outdated: &[Name]) {
         self.sent.0.send_modify(|all| {
-            all.insert(server.clone(), sent);
+            for server in outdated {
+                if let Some(sent) = all.servers.get_mut(server) {
+                    sent.sequence = sent.sequence.min(all.dispatched);
+                }
+            }
+            all.dispatched = sequence;
         });
     }
 
@@ -53,16 +80,24 @@ impl Agents {
 
     async fn wait_for_servers(&self, waiting: &mut PendingServers) -> ClusterState {
         let (mut updates, mut sent) = (self.cluster.subscribe(), self.sent.0.subscribe());
+        let mut acknowledgments = self.cluster.cache().acknowledgments();
         loop {
+            acknowledgments.mark_unchanged();
             let state = updates.borrow_and_update().state.clone();
-            waiting.update(&sent.borrow_and_update(), &state);
+            let known =
+                Some(sent.borrow_and_update()).filter(|sent| sent.dispatched >= waiting.since).map(|sent| sent.servers.clone());
+            waiting.update(&known.unwrap_or_default(), &state);
             if waiting.servers.is_empty() {
                 return state;
             }
-            // Neither channel can close, because their senders live as long as `self`.
+            if waiting.servers.len() > MANY_SERVERS {
+                tokio::time::sleep(BATCH_DELAY).await;
+            }
+            // No channel can close, because their senders live as long as `self`.
             tokio::select! {
                 _ = updates.changed() => {}
                 _ = sent.changed() => {}
+                _ = acknowledgments.changed() => {}
             }
         }
     }

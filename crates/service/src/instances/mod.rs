@@ -143,7 +143,7 @@ impl Instances {
 
 /// Returns the server of the target's instance with this id.
 fn server_of<'a>(state: &'a ClusterState, target: &Target, id: InstanceId) -> Result<&'a Name> {
-    let found = state.placements().find(|(owner, placement)| placement.id == id && *owner.name() == target.name);
+    let found = state.placements_named(&target.name).find(|(_, placement)| placement.id == id);
     let (_, placement) = found.ok_or_else(|| Error::not_found(format!("{target} has no instance with the id {id}")))?;
     check_reachable(state, target, &placement.server)
 }

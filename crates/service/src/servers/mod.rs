@@ -9,6 +9,7 @@ mod report_events;
 mod sessions;
 mod wireguard_keys;
 
+pub use assignments::Assignments;
 pub use liveness::{Heartbeats, Monitor};
 pub use report_bases::ReportBases;
 pub use sessions::{AgentAddresses, Sessions};

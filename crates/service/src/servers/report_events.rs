@@ -5,6 +5,7 @@ use api::{
     Name,
     cluster::event::EventReason,
     object::{ObjectKind, ObjectRef},
+    primitives::diff::changed_keys,
     report::{Health, InstanceReport, Phase, Report, describe_exit_code},
 };
 use cluster::Cluster;
@@ -13,9 +14,11 @@ use cluster::Cluster;
 pub fn record(cluster: &Cluster, server: &Name, previous: Option<&Report>) {
     let (state, actor) = (cluster.state(), Actor::admin(Caller::Server(server.clone())));
     let Some(report) = state.reports.get(server) else { return };
-    for (owner, placement) in state.placements().filter(|(_, placement)| placement.server == *server) {
+    let (index, known) = (state.index(), previous.map(|former| former.instances.clone()).unwrap_or_default());
+    for placed in changed_keys(&known, &report.instances).filter_map(|id| index.get(server, *id)) {
+        let (owner, placement) = (placed.workload.owner(), &placed.placement);
         let Some(now) = report.instances.get(&placement.id) else { continue };
-        let before = previous.and_then(|former| former.instances.get(&placement.id));
+        let before = known.get(&placement.id);
         for (reason, message) in missed_crash(before, now).into_iter().chain(transition(before, now)) {
             let uid = state.instance_metadata(owner, placement).map(|metadata| metadata.uid);
             let object = ObjectRef { uid, ..ObjectRef::new(ObjectKind::Container, owner.instance_name(placement)) };

@@ -1,7 +1,8 @@
 //! What the manager does for an agent: it stores the server's facts, streams assignments and takes reports.
 
 use super::{
-    CERTIFICATE_LIFETIME, assignments,
+    CERTIFICATE_LIFETIME,
+    assignments::Assignments,
     liveness::Heartbeats,
     report_bases::{ReportBases, Resolved},
     report_events,
@@ -50,6 +51,7 @@ pub struct AgentAddresses {
 pub struct Sessions {
     pub(crate) cluster: Cluster,
     pub(crate) agents: Agents,
+    pub(crate) assignments: Assignments,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) report_bases: ReportBases,
     pub(crate) authority: Arc<Authority>,
@@ -134,7 +136,7 @@ impl Sessions {
             self.heartbeats.set_key(&spec.name, key);
         }
         self.heartbeats.record_contact(&spec.name);
-        Ok(assignments::stream(self.cluster.clone(), self.agents.clone(), spec.name.clone(), deltas))
+        Ok(self.assignments.stream(spec.name.clone(), deltas))
     }
 
     /// Takes a server's report.
@@ -146,7 +148,6 @@ impl Sessions {
         self.heartbeats.record_report(&spec.name);
         if let Some(former) = self.cluster.cache().set_report(report) {
             report_events::record(&self.cluster, &spec.name, former.as_deref());
-            self.cluster.changed().wake();
         }
         Ok(())
     }

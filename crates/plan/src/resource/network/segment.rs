@@ -7,14 +7,9 @@ use api::{
     ClusterState, Name,
     cluster::server::ServerSpec,
     network::dataplane::{BgpSpeaker, EncryptedPeer, Segment, Uplink},
-    plan::Placement,
     resource::{Network, NetworkType},
 };
-use std::{
-    cell::LazyCell,
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr},
-};
+use std::{cell::LazyCell, collections::BTreeMap, net::IpAddr};
 
 /// Returns the segments (the local parts of networks) that a server needs: one for each network that its pods are in, whose
 /// routes it announces, or whose packets it relays.
@@ -24,8 +19,8 @@ pub(crate) fn segments<'a>(
     here: impl Iterator<Item = &'a Name>,
 ) -> BTreeMap<Name, Segment> {
     let mut segments = BTreeMap::new();
-    let is_relay = mesh::is_relay(state, own);
-    let relays = |network: &Network| is_relay && network.kind == NetworkType::Wireguard;
+    let is_relay = LazyCell::new(|| mesh::is_relay(state, own));
+    let relays = |network: &Network| network.kind == NetworkType::Wireguard && *is_relay;
     // BGP routes are announced before the first container needs them.
     let always_present = network::all(state).filter(|(_, network)| network.kind == NetworkType::Bgp || relays(network));
     let mut here: Vec<&Name> = here.chain(always_present.map(|(name, _)| name)).collect();
@@ -74,31 +69,16 @@ pub(crate) fn speaker(state: &ClusterState, network: &Network, own: &ServerSpec)
     Some(BgpSpeaker { address: v4(own)?, number: bgp.number, servers, routers: bgp.routers.into_iter().collect() })
 }
 
-/// The instance that has each address, by network name.
-type AddressOwners<'a> = BTreeMap<&'a Name, BTreeMap<Ipv4Addr, &'a Placement>>;
-
-/// Finds the instance that has each address, for all networks in one pass over the plan. Two instances share an address while one
-/// replaces the other, and then the newer one wins.
-fn address_owners(state: &ClusterState) -> AddressOwners<'_> {
-    let mut found = AddressOwners::new();
-    for (_, placement) in state.placements() {
-        for lease in &placement.leases {
-            let known = found.entry(&lease.network).or_default().entry(lease.address).or_insert(placement);
-            if known.id < placement.id {
-                *known = placement;
-            }
-        }
-    }
-    found
-}
-
 /// Tells each VXLAN network on the server `own` which of its addresses are in use on other servers, and the address of each such
 /// server.
 fn add_remotes(state: &ClusterState, own: &ServerSpec, segments: &mut BTreeMap<Name, Segment>) {
-    let holders = LazyCell::new(|| address_owners(state));
+    let index = LazyCell::new(|| state.index());
     for (name, segment) in segments {
         let Uplink::Tunnel { remotes, .. } = &mut segment.beyond else { continue };
-        let far = holders.get(name).into_iter().flatten().filter(|(_, placement)| placement.server != own.name);
+        // Two instances share an address while one replaces the other. The newer one comes last, and wins.
+        let mut owners = BTreeMap::new();
+        owners.extend(index.leases(name, ipnet::Ipv4Net::default()).map(|(address, placed)| (address, &placed.placement)));
+        let far = owners.iter().filter(|(_, placement)| placement.server != own.name);
         remotes.extend(far.filter_map(|(address, placement)| Some((*address, state.servers.get(&placement.server)?.address))));
     }
 }

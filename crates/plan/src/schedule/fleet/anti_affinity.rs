@@ -1,8 +1,8 @@
 //! Tracks where workloads run, in order to enforce `avoid` (anti-affinity) rules.
 
 use super::ServerSet;
-use crate::workload::workloads;
-use api::{ClusterState, Name, resource::Kind};
+use crate::{planner::cluster_view::ClusterView, workload::claimants};
+use api::{Name, resource::Kind};
 use std::collections::HashMap;
 
 /// The `avoid` rules between workloads, and the servers of each workload. Only workloads that appear in a rule are tracked.
@@ -15,14 +15,14 @@ pub(crate) struct AntiAffinity<'a> {
 }
 
 impl<'a> AntiAffinity<'a> {
-    pub fn new(state: &'a ClusterState) -> Self {
+    pub fn new(view: &ClusterView<'a>) -> Self {
         let mut made = Self::default();
-        for workload in workloads(state) {
+        for workload in claimants(view.state, view.placements()) {
             for other in workload.avoids().iter().filter(|other| *other != workload.name) {
                 made.add_pair(workload.name, other);
                 made.servers.entry(other.as_str()).or_default();
                 // A database must run where its data is, even if its replica is promoted on the server of an app that avoids it.
-                if !matches!(state.owners.get(other), Some((Kind::Db, _))) {
+                if !matches!(view.state.owners.get(other), Some((Kind::Db, _))) {
                     made.add_pair(other, workload.name);
                 }
             }
@@ -48,6 +48,11 @@ impl<'a> AntiAffinity<'a> {
     /// Returns the workloads that must not share a server with `name`.
     pub fn avoided_by(&self, name: &Name) -> &[&'a Name] {
         self.avoided.get(name.as_str()).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the workloads that any other must not share a server with, in any order and with repetitions.
+    pub fn all_avoided(&self) -> impl Iterator<Item = &'a Name> {
+        self.avoided.values().flatten().copied()
     }
 
     /// Whether an instance of the workload `name` is on `server`.

@@ -11,8 +11,11 @@ pub(crate) use server_map::{ByServer, ServerSet};
 
 use crate::{network::address::AddressPool, planner::cluster_view::ClusterView};
 use api::{
-    InstanceId,
-    cluster::server::{Liveness, ServerSpec},
+    Bytes, Cpu, InstanceId,
+    cluster::{
+        index::{Placed, ServerPlacements},
+        server::{Liveness, ServerSpec},
+    },
     image::Platform,
     plan::Placement,
     report::HeldPort,
@@ -39,6 +42,12 @@ pub(crate) enum Unschedulable {
 pub(crate) struct Resources {
     pub memory: u64,
     pub cpu: u32,
+}
+
+impl From<(Bytes, Cpu)> for Resources {
+    fn from((memory, cpu): (Bytes, Cpu)) -> Self {
+        Self { memory: memory.0, cpu: cpu.0 }
+    }
 }
 
 impl Resources {
@@ -77,6 +86,20 @@ pub(crate) struct Host<'a> {
 }
 
 impl Host<'_> {
+    /// Reserves the resources and addresses of the server's stored placements.
+    pub fn add_all(&mut self, placements: &ServerPlacements) {
+        self.reserved = self.reserved.plus(placements.reserved().into());
+        self.instances += placements.count();
+        placements.address_blocks().for_each(|(block, bits)| self.addresses.reserve_block(block, bits));
+    }
+
+    /// Releases one of the placements that [`Self::add_all`] has reserved.
+    pub fn release(&mut self, placed: &Placed) {
+        self.reserved = self.reserved.minus((placed.memory, placed.cpu).into());
+        self.instances = self.instances.saturating_sub(1);
+        self.addresses.release(placed.placement.address);
+    }
+
     pub fn memory_free(&self) -> u64 {
         self.capacity.memory.saturating_sub(self.reserved.memory)
     }
@@ -125,7 +148,7 @@ impl<'a> Fleet<'a> {
     pub fn new(view: &ClusterView<'a>, seed: u64) -> Self {
         let mut by_rank: Vec<usize> = (0..view.servers.len()).collect();
         if seed != 0 {
-            by_rank.sort_by_key(|index| splitmix64(seed, *index));
+            by_rank.sort_by_cached_key(|index| splitmix64(seed, *index));
         }
         let mut ranks = vec![0; by_rank.len()];
         for (rank, index) in (0u32..).zip(&by_rank) {
@@ -147,7 +170,7 @@ impl<'a> Fleet<'a> {
             by_rank,
             ports: HashMap::new(),
             job_ports: PortOwners::default(),
-            anti_affinity: AntiAffinity::new(view.state),
+            anti_affinity: AntiAffinity::new(view),
             indexes: Vec::new(),
             next_instance: view.state.next_instance.max(1),
             visits: Cell::new(0),

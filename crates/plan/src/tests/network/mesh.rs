@@ -71,7 +71,7 @@ fn old_keys_are_rotated_one_at_a_time_where_something_is_encrypted() {
 #[test]
 fn the_relay_gets_encrypted_networks_when_two_servers_are_behind_nat() {
     let state = &mut three_servers("network blue type=wireguard subnet=10.9.0.0/20 on=s2,s3");
-    let assigned = |state: &ClusterState, server| assignment(state, &name(server), &Arc::default()).unwrap();
+    let assigned = |state: &ClusterState, server| assignment(state, &name(server)).unwrap();
     let sent = [172, 16, 0, 2].into();
     for (server, networks) in [("s2", 0), ("s3", 1)] {
         let mut spec = state.servers[server].as_ref().clone();

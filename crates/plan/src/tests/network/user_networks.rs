@@ -87,7 +87,7 @@ fn an_assignment_has_the_networks_of_its_pods_and_their_remote_peers() {
         "network blue subnet=10.9.0.0/24\nnetwork red type=routed subnet=10.8.0.0/20 on=s1,s2\n\
          container a server=s1 in=blue,red\ncontainer b server=s2 in=blue\nsettle",
     );
-    let assigned = |server: &str| assignment(&world.state, &name(server), &Arc::new(name_table(&world.state))).unwrap().networks;
+    let assigned = |server: &str| assignment(&world.state, &name(server)).unwrap().networks;
     let (one, two) = (assigned("s1"), assigned("s2"));
     assert_eq!((one.len(), two.len(), assigned("s3").len()), (2, 1, 0));
     let Uplink::Tunnel { remotes, .. } = &one["blue"].beyond else { panic!("{one:?}") };
@@ -105,7 +105,7 @@ fn an_encrypted_network_routes_only_to_servers_with_known_keys() {
     let mut old = world.state.servers["s3"].as_ref().clone();
     old.facts.wireguard = None;
     world.state.servers.insert(old.name.clone(), Arc::new(old));
-    let told = assignment(&world.state, &name("s1"), &Arc::new(name_table(&world.state))).unwrap().networks;
+    let told = assignment(&world.state, &name("s1")).unwrap().networks;
     let Uplink::Encrypted(others) = &told["blue"].beyond else { panic!("{told:?}") };
     let others: Vec<String> = others.iter().map(|(slice, other)| format!("{slice} {} {}", other.address, other.key)).collect();
     assert_eq!(others, ["10.9.0.128/26 192.168.1.2 AgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgI="]);

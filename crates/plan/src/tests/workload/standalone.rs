@@ -124,8 +124,7 @@ fn a_container_recreated_on_the_same_server_gets_its_address_back() {
 #[test]
 fn a_predecessor_is_never_assigned_the_spec_of_the_recreated_container() {
     let mut world = three_servers("container a server=s2\nsettle");
-    let assigned_pods =
-        |state: &api::ClusterState| crate::assignment(state, &name("s2"), &Default::default()).unwrap().pods.len();
+    let assigned_pods = |state: &api::ClusterState| crate::assignment(state, &name("s2")).unwrap().pods.len();
     assert_eq!(assigned_pods(&world.state), 1);
     let mut spec = world.state.containers["a"].as_ref().clone();
     spec.created = api::Timestamp(world.state.container_plans["a"].placement.as_ref().unwrap().placed.0 + 1);

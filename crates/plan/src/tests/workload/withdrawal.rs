@@ -54,7 +54,7 @@ fn first_withdrawal(world: &mut World) -> Option<(u64, u64)> {
 fn an_assignment_marks_an_instance_withdrawn_only_after_the_manager_records_it() {
     let mut world = three_servers("job web 3 volume=data\nsettle\nupgrade web volume=data image=web:2\nlook");
     let old = retired(&world)[0].clone();
-    let withdrawn = |world: &World| assignment(&world.state, &old.server, &Arc::default()).unwrap().pods[&old.id].withdrawn;
+    let withdrawn = |world: &World| assignment(&world.state, &old.server).unwrap().pods[&old.id].withdrawn;
     assert_eq!((old.wanted, withdrawn(&world)), (Wanted::Drain, Some(false)));
     assert!(!name_table(&world.state).names["web"].contains(&old.address));
     assert_eq!(withdrawals(&world.state, &BTreeSet::new())[0].instances, [old.id]);

@@ -30,8 +30,13 @@ impl Groups {
     /// Finds each group's server, which is the one that has most of the group's slots. A slot is counted on the server of its
     /// newest instance. Lost and draining servers are ignored.
     pub fn from_view(view: &ClusterView<'_>) -> Self {
+        Self::of_jobs(view, view.state.jobs.keys())
+    }
+
+    /// Like [`Self::from_view`], for the groups of these jobs. They must include all members of each group.
+    pub fn of_jobs<'j>(view: &ClusterView<'_>, jobs: impl Iterator<Item = &'j Name>) -> Self {
         let mut counts: HashMap<&Name, BTreeMap<usize, usize>> = HashMap::new();
-        for (job, spec) in &view.state.jobs {
+        for (job, spec) in jobs.filter_map(|job| view.state.jobs.get_key_value(job)) {
             let Some(group) = &spec.placement.group else { continue };
             let Some(plan) = view.state.job_plans.get(job) else { continue };
             for (_, server) in anchoring_instances(view, spec, plan).into_values() {

@@ -165,7 +165,7 @@ fn assert_round_trip<T: Serialize + DeserializeOwned>(described: &mut Validator,
 async fn messages_of_agents_and_clients_match_their_schemas() {
     let mut described = Validator::closed();
     let cached = sample::cluster().await.cached();
-    let assignment: Assignment = plan::assignment(&cached.state, &Name::parse("test", "s1").unwrap(), &cached.names()).unwrap();
+    let assignment: Assignment = plan::assignment(&cached.state, &Name::parse("test", "s1").unwrap()).unwrap();
     assert!(!assignment.pods.is_empty() && !assignment.network.peers.is_empty());
     described.assert_matches_component("Assignment", &assignment);
     assert_round_trip::<AppRecord>(&mut described, "AppRecord", sample::app());

@@ -8,6 +8,7 @@
 pub(crate) mod explain;
 
 use crate::{
+    planner::changes::Changes,
     resource::{Expansion, db, network},
     workload::template::template_of,
 };
@@ -40,9 +41,10 @@ fn databases(state: &ClusterState) -> impl Iterator<Item = (&Name, &Db)> {
         .filter_map(|record| if let Spec::Db(db) = &record.spec { Some((&record.name, db)) } else { None })
 }
 
-/// Resolves the clients of every database that has named clients.
-pub(crate) fn all_access(state: &ClusterState) -> Vec<Access> {
-    databases(state).filter(|(_, db)| !db.clients.is_empty()).map(|(_, db)| access(state, db)).collect()
+/// Whether one of a database's named clients may be among the changed workloads. The containers of a resource start with its name.
+pub(crate) fn are_affected(spec: &Db, changes: &Changes) -> bool {
+    let mut names = spec.clients.iter().filter_map(DbClient::name);
+    names.any(|name| changes.workloads.iter().any(|one| one.name().as_str().starts_with(name.as_str())))
 }
 
 /// Returns a database that lists this container by name as an allowed client.
@@ -155,11 +157,16 @@ fn engine_ranges(state: &ClusterState, spec: &Db) -> Vec<Ipv4Net> {
     if all.is_empty() { vec![NO_CLIENT.into()] } else { all.into_iter().collect() }
 }
 
-fn access(state: &ClusterState, spec: &Db) -> Access {
+/// Resolves a database's clients.
+pub(crate) fn access(state: &ClusterState, spec: &Db) -> Access {
     let ranges = allowed_ranges(state, spec);
     let is_covered = |address: &Ipv4Addr| ranges.iter().any(|range| range.contains(address));
     let mut firewall: BTreeSet<Ipv4Net> = ranges.iter().copied().chain([NO_CLIENT.into()]).collect();
-    for (owner, placement) in state.placements() {
+    let index = state.index();
+    let named =
+        spec.clients.iter().filter_map(DbClient::name).chain(state.owners.keys()).flat_map(|name| state.placements_named(name));
+    let leased = index.networks().filter(|_| !ranges.is_empty()).flat_map(|network| index.leases(network, Ipv4Net::default()));
+    for (owner, placement) in named.chain(leased.map(|(_, placed)| (placed.workload.owner(), &placed.placement))) {
         let is_named = spec.clients.iter().any(|client| matches_instance(state, client, owner, placement));
         if is_named || !placement.leases.is_empty() {
             // A container in several networks may connect from any of its addresses.

@@ -6,21 +6,22 @@ pub(crate) mod missing;
 
 use crate::{
     network::{
+        address::instance_at,
         dns_names::{address, is_routable, routable_by_slot},
         services::{Offering, offerings},
     },
-    planner::cluster_view::ClusterView,
-    workload::{self, Workload},
+    planner::{changes::Changes, cluster_view::ClusterView},
+    workload::Workload,
 };
 use api::{
     ClusterState, Name, Timestamp,
-    plan::Placement,
+    plan::{Owner, Placement},
     report::CheckState,
     resource::{Backend, Kind, Record, Spec, frontend::backend::BackendTarget, webserver::Destination},
 };
 use std::{
     cell::OnceCell,
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     net::{Ipv4Addr, SocketAddrV4},
 };
 
@@ -80,21 +81,12 @@ pub struct Resolver<'a> {
     state: &'a ClusterState,
     view: OnceCell<ClusterView<'a>>,
     offerings: OnceCell<Vec<Offering<'a>>>,
-    workloads: OnceCell<BTreeMap<&'a str, Workload<'a>>>,
-    healthy: OnceCell<BTreeSet<Ipv4Addr>>,
     holders: OnceCell<autoscaled::HolderAddresses<'a>>,
 }
 
 impl<'a> Resolver<'a> {
     pub const fn new(state: &'a ClusterState) -> Self {
-        Self {
-            state,
-            view: OnceCell::new(),
-            offerings: OnceCell::new(),
-            workloads: OnceCell::new(),
-            healthy: OnceCell::new(),
-            holders: OnceCell::new(),
-        }
+        Self { state, view: OnceCell::new(), offerings: OnceCell::new(), holders: OnceCell::new() }
     }
 
     pub const fn cluster_state(&self) -> &'a ClusterState {
@@ -147,12 +139,10 @@ impl<'a> Resolver<'a> {
     }
 
     fn resolve_workload(&self, name: &str, port: Option<u16>) -> Option<Vec<SocketAddrV4>> {
-        let all = self.workloads.get_or_init(|| {
-            // If a job has the same name as the container that it was created from, the job wins.
-            let all: Vec<_> = workload::workloads(self.state).collect();
-            all.into_iter().rev().map(|workload| (workload.name.as_str(), workload)).collect()
-        });
-        let workload = *all.get(name)?;
+        let name: Name = name.parse().ok()?;
+        // If a job has the same name as the container that it was created from, the job wins.
+        let workload =
+            Workload::find(self.state, Owner::Job(&name)).or_else(|| Workload::find(self.state, Owner::Container(&name)))?;
         let offered = workload.offers().services.values().next().map(|offer| offer.port);
         let port = port.or(offered).or(workload.template().publish.first().map(|port| port.container)).unwrap_or(80);
         let at = |placement: &Placement| {
@@ -162,10 +152,25 @@ impl<'a> Resolver<'a> {
     }
 
     fn is_vacant(&self, address: Ipv4Addr) -> bool {
-        let healthy = self.healthy.get_or_init(|| {
-            self.state.placements().filter(|(_, one)| is_routable(self.view(), one)).map(|(_, one)| one.address).collect()
-        });
-        !healthy.contains(&address) && is_container_address(self.state, address)
+        let placed = instance_at(self.state, self.view().placements(), address);
+        !placed.is_some_and(|placed| is_routable(self.view(), &placed.placement)) && is_container_address(self.state, address)
+    }
+}
+
+/// Whether a backend may have other members in the state `new` than in `old`, which has the same records and servers.
+pub(crate) fn may_differ(backend: &Backend, old: &ClusterState, new: &ClusterState, changes: &Changes) -> bool {
+    if let Some(service) = backend_service(backend) {
+        let mut changed =
+            changes.workloads.iter().flat_map(|one| [old, new].map(|state| Workload::find(state, one.owner()))).flatten();
+        return old.registered.get(&service) != new.registered.get(&service)
+            || changed.any(|one| one.offers().services.contains_key(&service));
+    }
+    match &backend.place {
+        BackendTarget::Job(name, _) => changes.affects_name(name),
+        BackendTarget::Host(host, _) => {
+            workload_name(new, host).and_then(|name| name.parse().ok()).is_some_and(|name| changes.affects_name(&name))
+        }
+        BackendTarget::Address(_) | BackendTarget::Service(..) => !changes.workloads.is_empty(),
     }
 }
 
@@ -199,7 +204,8 @@ pub(crate) fn proxy_records(state: &ClusterState) -> impl Iterator<Item = &Recor
     state.records.of_kind(Kind::Lb).chain(state.records.of_kind(Kind::Webserver)).map(AsRef::as_ref)
 }
 
-fn record_backends(record: &Record) -> Vec<Backend> {
+/// Returns the backends of a load balancer, or of all sites of a web server.
+pub(crate) fn record_backends(record: &Record) -> Vec<Backend> {
     let proxied = |(_, to)| if let Destination::Backend(backend) = to { Some(backend) } else { None };
     match &record.spec {
         Spec::Lb(lb) => lb.backends.clone(),

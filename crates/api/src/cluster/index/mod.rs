@@ -1,0 +1,165 @@
+//! An index of the placements by server and by network.
+//!
+//! The index remembers the specs and plans that it was built from, and catches up by comparing them with the current ones. Code
+//! that changes a [`crate::ClusterState`] therefore never has to maintain it.
+
+mod placed;
+mod server;
+mod sources;
+
+pub use placed::{Placed, WorkloadSpec};
+pub use server::ServerPlacements;
+pub(crate) use sources::Sources;
+
+use crate::{
+    InstanceId, Name,
+    cluster::visits,
+    plan::{Placement, Wanted, WorkloadId},
+    primitives::diff::{changed_items, changed_keys},
+};
+use imbl::{OrdMap, OrdSet};
+use ipnet::Ipv4Net;
+use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
+
+/// The instances in one additional network, by their address there.
+type Leases = OrdMap<(Ipv4Addr, InstanceId), Arc<Placed>>;
+
+/// All placements, indexed. Cheap to clone.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PlacementIndex {
+    sources: Sources,
+    servers: OrdMap<Name, Arc<ServerPlacements>>,
+    networks: OrdMap<Name, Leases>,
+    draining: OrdMap<InstanceId, Arc<Placed>>,
+    claimants: OrdSet<WorkloadId>,
+    count: usize,
+}
+
+impl PlacementIndex {
+    /// Returns the number of placements.
+    pub const fn count(&self) -> usize {
+        self.count
+    }
+
+    /// Returns the placements on a server, or `None` if it has none.
+    pub fn server(&self, name: &Name) -> Option<&ServerPlacements> {
+        self.servers.get(name).map(AsRef::as_ref)
+    }
+
+    /// Returns the instances on a server, in the order of their ids.
+    pub fn on<'a>(&'a self, server: &Name) -> impl Iterator<Item = &'a Arc<Placed>> + use<'a> {
+        self.server(server).into_iter().flat_map(ServerPlacements::instances)
+    }
+
+    pub fn get(&self, server: &Name, id: InstanceId) -> Option<&Arc<Placed>> {
+        self.server(server)?.get(id)
+    }
+
+    pub fn spec(&self, workload: &WorkloadId) -> Option<WorkloadSpec> {
+        self.sources.spec(workload)
+    }
+
+    /// Returns the additional networks that have instances.
+    pub fn networks(&self) -> impl Iterator<Item = &Name> {
+        self.networks.keys()
+    }
+
+    /// Returns the instances that have an address within `range` in an additional network, by address and then by id.
+    pub fn leases<'a>(&'a self, network: &Name, range: Ipv4Net) -> impl Iterator<Item = (Ipv4Addr, &'a Placed)> + use<'a> {
+        let keys = (range.network(), InstanceId(0))..=(range.broadcast(), InstanceId(u64::MAX));
+        let found = self.networks.get(network).map(|leases| leases.range(keys)).into_iter().flatten();
+        found.map(|((address, _), placed)| (*address, placed.as_ref())).inspect(|_| visits::add(1))
+    }
+
+    /// Returns the instances that drain.
+    pub const fn draining(&self) -> &OrdMap<InstanceId, Arc<Placed>> {
+        &self.draining
+    }
+
+    /// Returns the workloads that publish a port, ask for an address or a host name, avoid another workload, belong to a
+    /// placement group or are global. Jobs come first.
+    pub fn claimants(&self) -> impl Iterator<Item = &WorkloadId> {
+        self.claimants.iter()
+    }
+
+    /// Returns the workloads whose spec or plan differs in `new`.
+    pub fn changed_workloads(&self, new: &Self) -> BTreeSet<WorkloadId> {
+        self.sources.changed(&new.sources)
+    }
+
+    /// Returns the servers on which a placement, or the spec of its workload, differs in `new`.
+    pub fn changed_servers<'a>(&'a self, new: &'a Self) -> impl Iterator<Item = &'a Name> {
+        changed_keys(&self.servers, &new.servers)
+    }
+
+    /// Returns the additional networks in which a placement, or the spec of its workload, differs in `new`.
+    pub fn changed_networks<'a>(&'a self, new: &'a Self) -> impl Iterator<Item = &'a Name> {
+        changed_keys(&self.networks, &new.networks)
+    }
+
+    /// Makes the index describe `new`. Only the workloads that have changed are examined.
+    pub(crate) fn update(&mut self, new: Sources) {
+        let old = std::mem::take(&mut self.sources);
+        let mut added = Vec::new();
+        for workload in old.changed(&new) {
+            let (spec, (before, was_completed), (after, completed)) =
+                (new.spec(&workload), old.plan(&workload), new.plan(&workload));
+            visits::add(before.len().max(after.len()));
+            let (gone, fresh) = match old.spec(&workload) == spec && was_completed == completed {
+                true => changed_items(before, after, |placement| placement.id),
+                false => (before.iter().collect(), after.iter().collect()),
+            };
+            gone.into_iter().for_each(|placement| self.remove_own(&workload, placement));
+            let reservation = WorkloadSpec::reservations(spec.as_ref(), completed);
+            added.extend(fresh.into_iter().map(|placement| {
+                let (memory, cpu) = reservation(placement);
+                Arc::new(Placed { workload: workload.clone(), placement: placement.clone(), spec: spec.clone(), memory, cpu })
+            }));
+            match spec.as_ref().is_some_and(WorkloadSpec::has_claims) {
+                true => self.claimants.insert(workload),
+                false => self.claimants.remove(&workload),
+            };
+        }
+        added.into_iter().for_each(|placed| self.insert(placed));
+        self.sources = new;
+    }
+
+    fn insert(&mut self, placed: Arc<Placed>) {
+        let placement = &placed.placement;
+        if self.get(&placement.server, placement.id).is_some() {
+            self.remove(&placement.server, placement.id);
+        }
+        for lease in &placement.leases {
+            self.networks.entry(lease.network.clone()).or_default().insert((lease.address, placement.id), Arc::clone(&placed));
+        }
+        if placement.wanted == Wanted::Drain {
+            self.draining.insert(placement.id, Arc::clone(&placed));
+        }
+        self.count += 1;
+        Arc::make_mut(self.servers.entry(placement.server.clone()).or_default()).insert(placed);
+    }
+
+    /// Removes a workload's placement, unless a renamed container has taken it over.
+    fn remove_own(&mut self, workload: &WorkloadId, placement: &Placement) {
+        if self.get(&placement.server, placement.id).is_some_and(|placed| placed.workload == *workload) {
+            self.remove(&placement.server, placement.id);
+        }
+    }
+
+    fn remove(&mut self, server: &Name, id: InstanceId) {
+        let Some(own) = self.servers.get_mut(server).map(Arc::make_mut) else { return };
+        let Some(placed) = own.remove(id) else { return };
+        if own.count() == 0 {
+            self.servers.remove(server);
+        }
+        for lease in &placed.placement.leases {
+            let Some(leases) = self.networks.get_mut(&lease.network) else { continue };
+            leases.remove(&(lease.address, id));
+            if leases.is_empty() {
+                self.networks.remove(&lease.network);
+            }
+        }
+        self.draining.remove(&id);
+        self.count -= 1;
+    }
+}

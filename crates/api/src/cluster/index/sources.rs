@@ -1,0 +1,46 @@
+//! The specs and plans that a placement index was built from.
+
+use super::WorkloadSpec;
+use crate::{
+    Name,
+    plan::{Completed, ContainerPlan, JobPlan, Placement, WorkloadId},
+    primitives::diff::changed_keys,
+    spec::{ContainerSpec, JobSpec},
+};
+use imbl::OrdMap;
+use std::{collections::BTreeSet, sync::Arc};
+
+/// The specs and plans of all workloads. Cheap to clone.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Sources {
+    pub jobs: OrdMap<Name, Arc<JobSpec>>,
+    pub containers: OrdMap<Name, Arc<ContainerSpec>>,
+    pub job_plans: OrdMap<Name, Arc<JobPlan>>,
+    pub container_plans: OrdMap<Name, Arc<ContainerPlan>>,
+}
+
+impl Sources {
+    /// Returns the workloads whose spec or plan differs in `new`.
+    pub fn changed(&self, new: &Self) -> BTreeSet<WorkloadId> {
+        let jobs = changed_keys(&self.jobs, &new.jobs).chain(changed_keys(&self.job_plans, &new.job_plans));
+        let plans = changed_keys(&self.container_plans, &new.container_plans);
+        let containers = changed_keys(&self.containers, &new.containers).chain(plans);
+        jobs.cloned().map(WorkloadId::Job).chain(containers.cloned().map(WorkloadId::Container)).collect()
+    }
+
+    pub fn spec(&self, workload: &WorkloadId) -> Option<WorkloadSpec> {
+        match workload {
+            WorkloadId::Job(name) => self.jobs.get(name).cloned().map(WorkloadSpec::Job),
+            WorkloadId::Container(name) => self.containers.get(name).cloned().map(WorkloadSpec::Container),
+        }
+    }
+
+    /// Returns a workload's placements, and its completed slots.
+    pub fn plan(&self, workload: &WorkloadId) -> (&[Placement], &[Completed]) {
+        match workload {
+            WorkloadId::Job(name) => self.job_plans.get(name).map(|plan| (&plan.placements[..], &plan.completed[..])),
+            WorkloadId::Container(name) => self.container_plans.get(name).map(|plan| (plan.placement.as_slice(), &[][..])),
+        }
+        .unwrap_or_default()
+    }
+}

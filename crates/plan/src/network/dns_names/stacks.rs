@@ -1,0 +1,90 @@
+//! The names that the pods of a stack have for each other.
+
+use super::{address, routable_by_slot};
+use crate::{
+    planner::cluster_view::{ClusterView, ObservedState},
+    workload::Workload,
+};
+use api::{
+    Name,
+    plan::{Placement, Wanted},
+    spec::StackScope,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+};
+
+/// The addresses that one name of a stack may resolve to.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Candidates {
+    ready: BTreeSet<Ipv4Addr>,
+    /// The addresses of instances that are meant to run but are not ready. Programs resolve their own name, or that of a peer,
+    /// before it is healthy, so these are used while no instance is ready.
+    unready: BTreeSet<Ipv4Addr>,
+}
+
+/// One workload's part of the names of its stack.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct StackNames {
+    pub stacks: BTreeMap<Name, BTreeMap<String, Candidates>>,
+    /// The server of each address in an additional network that a name may resolve to.
+    pub lease_servers: BTreeMap<Ipv4Addr, Name>,
+}
+
+impl StackNames {
+    /// Adds the names of a workload in a stack. They are listed even if the workload has no instance.
+    pub fn add_workload(&mut self, view: &ClusterView<'_>, workload: Workload<'_>, current: &StackScope) {
+        self.add(current, "", false, &[]);
+        let ready = routable_by_slot(view, workload.placements());
+        for placement in workload.placements() {
+            let Some(template) = workload.template_of(placement) else { continue };
+            let Some(address) = address(view.state, template, placement) else { continue };
+            let is_ready = ready.get(&placement.slot).is_some_and(|one| one.id == placement.id);
+            if !is_ready && !is_expected(view, workload, placement) {
+                continue;
+            }
+            // An instance that was started before its job joined the stack has no names of its own.
+            let scope = template.stack.as_ref().unwrap_or(current);
+            let own: Vec<Ipv4Addr> = placement.leases.iter().map(|lease| lease.address).chain([address]).collect();
+            self.lease_servers.extend(placement.leases.iter().map(|lease| (lease.address, placement.server.clone())));
+            match workload.vip() {
+                Some(vip) => {
+                    self.add(scope, "", is_ready, if is_ready { std::slice::from_ref(&vip) } else { &own });
+                    self.add(scope, "tasks.", is_ready, &own);
+                }
+                None => self.add(scope, "", is_ready, &own),
+            }
+        }
+    }
+
+    fn add(&mut self, scope: &StackScope, prefix: &str, is_ready: bool, addresses: &[Ipv4Addr]) {
+        let names = self.stacks.entry(scope.name.clone()).or_default();
+        for name in &scope.names {
+            let Candidates { ready, unready } = names.entry(format!("{prefix}{}", name.to_ascii_lowercase())).or_default();
+            let candidates = if is_ready { ready } else { unready };
+            candidates.extend(addresses);
+        }
+    }
+}
+
+/// Merges the parts that workloads have in the names of a stack. Returns `None` if none has a part.
+pub(super) fn resolve<'a>(stack: &Name, parts: impl Iterator<Item = &'a StackNames>) -> Option<BTreeMap<String, Vec<Ipv4Addr>>> {
+    let mut parts = parts.filter_map(|part| part.stacks.get(stack));
+    let mut all = parts.next()?.clone();
+    for (name, candidates) in parts.flatten() {
+        let merged = all.entry(name.clone()).or_default();
+        merged.ready.extend(&candidates.ready);
+        merged.unready.extend(&candidates.unready);
+    }
+    let choose = |Candidates { ready, unready }| Vec::from_iter(if ready.is_empty() { unready } else { ready });
+    Some(all.into_iter().map(|(name, candidates)| (name, choose(candidates))).collect())
+}
+
+/// Whether an instance is meant to run on a server that can run it, and has not completed.
+fn is_expected(view: &ClusterView<'_>, workload: Workload<'_>, placement: &Placement) -> bool {
+    placement.wanted == Wanted::Run
+        && !workload.is_powered_off()
+        && !workload.is_predecessor(placement)
+        && !matches!(view.observe(placement), ObservedState::NoServer | ObservedState::Lost | ObservedState::Completed)
+}

@@ -1,0 +1,163 @@
+//! Follows the assignment of one server from state to state, and recomputes only the parts that a change affects.
+
+use super::{
+    pods::ServerPods,
+    tables::{ClusterTables, Impact},
+};
+use crate::{network::dns_names::partial, resource::network::segment::segments, storage, traffic, workload::projected_files};
+use api::{
+    ClusterState, Name,
+    assignment::{AssignedSection, Assignment, NameTable, delta::AssignmentDelta, holders},
+};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// The assignment that one agent was last given.
+#[derive(Clone)]
+pub struct ServerFeed {
+    server: Name,
+    /// Whether the agent can work with a partial name table.
+    asks_for_names: bool,
+    pods: ServerPods,
+    /// The assignment without its pods.
+    frame: Option<Assignment>,
+    stale: Stale,
+}
+
+/// The parts of an assignment that have to be computed again.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Stale {
+    pods: bool,
+    networks: bool,
+    rest: bool,
+}
+
+/// The result of bringing a [`ServerFeed`] up to date.
+pub enum Refreshed {
+    /// The feed has its first assignment.
+    First,
+    Changed(Box<AssignmentDelta>),
+    Unchanged,
+    /// The server is not in the cluster.
+    Removed,
+}
+
+impl ServerFeed {
+    pub fn new(server: Name, asks_for_names: bool) -> Self {
+        Self {
+            server,
+            asks_for_names,
+            pods: ServerPods::default(),
+            frame: None,
+            stale: Stale { pods: true, networks: true, rest: true },
+        }
+    }
+
+    /// Takes note of an update of the tables. It must be called for every update.
+    pub fn invalidate(&mut self, impact: &Impact) {
+        let Some(frame) = &self.frame else { return };
+        self.stale.pods |= impact.pods.contains(&self.server);
+        self.stale.networks |= impact.topology || frame.networks.keys().any(|name| impact.networks.contains(name));
+        self.stale.rest |= impact.everywhere || impact.servers.contains(&self.server);
+        self.stale.rest |= impact.has_new_names
+            && (frame.names.covered.is_none() || partial::is_outdated(&frame.names, &self.pods.stacks, &impact.names));
+    }
+
+    /// Whether [`Self::refresh`] may find a change.
+    pub fn is_stale(&self) -> bool {
+        self.stale != Stale::default()
+    }
+
+    /// Returns the generation of the current assignment, or 0 before the first.
+    pub fn generation(&self) -> u64 {
+        self.frame.as_ref().map_or(0, |frame| frame.generation)
+    }
+
+    /// Returns the whole current assignment.
+    pub fn assignment(&self) -> Option<Assignment> {
+        Some(Assignment { pods: self.pods.all(), ..self.frame.clone()? })
+    }
+
+    /// Brings the assignment up to date. If it changes, it gets its number from `generation`.
+    pub fn refresh(&mut self, tables: &ClusterTables, generation: impl FnOnce() -> u64) -> Refreshed {
+        if !self.is_stale() {
+            return Refreshed::Unchanged;
+        }
+        let former = self.refresh_pods(tables);
+        let Some(mut new) = self.next_frame(tables) else { return Refreshed::Removed };
+        let refreshed = if let Some(mut old) = self.frame.take() {
+            // Pods that are the same on both sides affect neither the comparison nor the delta.
+            (old.pods, new.pods) = former.map(|former| former.differences(&self.pods)).unwrap_or_default();
+            new.copy_generations(&old);
+            if new == old {
+                Refreshed::Unchanged
+            } else {
+                new.number(generation(), Some(&old));
+                Refreshed::Changed(Box::new(AssignmentDelta::between(&old, &new)))
+            }
+        } else {
+            new.number(generation(), None);
+            Refreshed::First
+        };
+        (self.frame, self.stale) = (Some(Assignment { pods: BTreeMap::new(), ..new }), Stale::default());
+        refreshed
+    }
+
+    /// Gives the unchanged assignment this generation, and returns the delta for that.
+    pub fn renumber(&mut self, generation: u64) -> Option<AssignmentDelta> {
+        let frame = self.frame.as_mut()?;
+        let old = frame.clone();
+        frame.generation = generation;
+        Some(AssignmentDelta::between(&old, frame))
+    }
+
+    /// Returns the whole assignment of a new feed, without generations.
+    pub(super) fn unnumbered(mut self, tables: &ClusterTables) -> Option<Assignment> {
+        self.refresh_pods(tables);
+        Some(Assignment { pods: self.pods.all(), ..self.next_frame(tables)? })
+    }
+
+    /// Collects the pods again if they are stale, and returns the former ones.
+    fn refresh_pods(&mut self, tables: &ClusterTables) -> Option<ServerPods> {
+        let fresh = self.stale.pods.then(|| ServerPods::new(tables, &self.server, &self.pods))?;
+        self.stale.networks |= fresh.networks != self.pods.networks;
+        Some(std::mem::replace(&mut self.pods, fresh))
+    }
+
+    fn next_frame(&self, tables: &ClusterTables) -> Option<Assignment> {
+        let (state, server, templates) = (tables.state(), &self.server, self.pods.templates());
+        let spec = state.servers.get(server)?;
+        let kept = self.frame.as_ref().filter(|_| !self.stale.networks);
+        Some(Assignment {
+            generation: 0,
+            server: server.clone(),
+            network: tables.membership.network_of(state, spec)?,
+            networks: kept.map_or_else(|| segments(state, spec, self.pods.networks.iter()), |kept| kept.networks.clone()),
+            pods: BTreeMap::new(),
+            volumes: storage::volume::assigned_volumes(state, server, templates.values()),
+            replaced: state.strays.contains(server),
+            given: projected_files::contents(state, templates.values()),
+            shared: storage::shared::assigned_sources(state),
+            keyring: state.keyring.keys.clone(),
+            templates,
+            names: self.names(tables),
+            routes: tables.routes.on(state, server, &self.pods.publishers),
+            sections: sections(state, server),
+        })
+    }
+
+    fn names(&self, tables: &ClusterTables) -> Arc<NameTable> {
+        match tables.names_on_demand && self.asks_for_names {
+            true => Arc::new(partial::select(tables.state(), tables.names.table(), &self.server, &self.pods.stacks)),
+            false => Arc::clone(tables.names.table()),
+        }
+    }
+}
+
+/// Returns the sections that have no field of their own in an assignment.
+fn sections(state: &ClusterState, server: &Name) -> BTreeMap<String, AssignedSection> {
+    let assigned = traffic::assigned_holders(state, server);
+    if assigned.is_empty() {
+        return BTreeMap::new();
+    }
+    [(holders::SECTION.to_owned(), AssignedSection { generation: 0, desired: serde_json::json!(assigned) })].into()
+}

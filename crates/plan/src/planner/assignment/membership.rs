@@ -1,0 +1,47 @@
+//! The list of the cluster's servers, which all assignments share.
+
+use crate::{network::mesh::MeshMembers, planner::cluster_view::ClusterView, resource::network::default_bgp};
+use api::{
+    ClusterState,
+    assignment::{NetworkAssignment, Peer, Peers},
+    cluster::server::ServerSpec,
+};
+use std::sync::Arc;
+
+/// What each server needs to know about the others.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Membership {
+    peers: Arc<Vec<Peer>>,
+    mesh: MeshMembers,
+}
+
+impl Membership {
+    pub fn new(view: &ClusterView<'_>) -> Self {
+        let peers = view.servers.iter().map(|server| server.spec).map(|server| Peer {
+            name: server.name.clone(),
+            number: server.number,
+            underlay: server.address,
+            subnet: server.subnet,
+            key: server.facts.wireguard,
+        });
+        Self { peers: Arc::new(peers.collect()), mesh: MeshMembers::new(view.state) }
+    }
+
+    /// Returns a server's configuration in the cluster network, or `None` before the cluster's start.
+    pub fn network_of(&self, state: &ClusterState, own: &ServerSpec) -> Option<NetworkAssignment> {
+        let cluster = state.cluster.as_ref()?;
+        Some(NetworkAssignment {
+            number: own.number,
+            underlay: own.local_address(),
+            subnet: own.subnet,
+            range: cluster.range,
+            ipv6: cluster.ipv6,
+            vni: cluster.vni,
+            kind: cluster.network,
+            domain: cluster.domain.clone(),
+            peers: Peers::except(Arc::clone(&self.peers), own.name.clone()),
+            mesh: self.mesh.settings(own),
+            speaker: default_bgp::speaker(state, own),
+        })
+    }
+}

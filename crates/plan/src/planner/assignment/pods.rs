@@ -1,0 +1,130 @@
+//! The pods of one server's assignment.
+
+use super::tables::ClusterTables;
+use crate::workload::template::template_digest;
+use api::{
+    Bytes, ClusterState, Cpu, InstanceId, Name,
+    assignment::PodAssignment,
+    cluster::{
+        index::{Placed, WorkloadSpec},
+        transfer::TransferState,
+    },
+    plan::{Wanted, WorkloadId},
+    primitives::diff::changed_items,
+    spec::{ContainerSpec, PodTemplate, Power},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    net::Ipv4Addr,
+    sync::Arc,
+};
+
+/// The pods that should exist on a server, and what they need from the rest of its assignment.
+#[derive(Clone, Default)]
+pub(super) struct ServerPods {
+    pods: Vec<Pod>,
+    /// The pods' templates with their digests, by memory address. Thousands of instances can share one template.
+    templates: HashMap<usize, (Arc<str>, Arc<PodTemplate>)>,
+    /// The additional networks that the pods are in.
+    pub networks: BTreeSet<Name>,
+    pub stacks: BTreeSet<Name>,
+    /// The standalone containers that publish ports.
+    pub publishers: BTreeSet<Name>,
+}
+
+/// Everything that determines a [`PodAssignment`], in a form that is cheap to keep and to compare.
+#[derive(Clone, PartialEq, Eq)]
+struct Pod {
+    placed: Arc<Placed>,
+    digest: Arc<str>,
+    keeps_files: bool,
+    withdrawn: Option<bool>,
+}
+
+type Pods = BTreeMap<InstanceId, PodAssignment>;
+
+impl ServerPods {
+    /// Collects a server's pods. The digests of templates are taken from `known` where possible.
+    pub fn new(tables: &ClusterTables, server: &Name, known: &Self) -> Self {
+        let (state, mut own) = (tables.state(), Self::default());
+        for placed in state.last_index.on(server).cloned().chain(parked(state, server)) {
+            let placement = &placed.placement;
+            if let Some(WorkloadSpec::Container(spec)) = &placed.spec {
+                own.publishers.extend((!spec.template.publish.is_empty()).then(|| spec.name.clone()));
+            }
+            let Some(template) = assigned_template(&placed) else { continue };
+            let (digest, _) = own.templates.entry(Arc::as_ptr(template).addr()).or_insert_with_key(|key| {
+                known.templates.get(key).cloned().unwrap_or_else(|| (template_digest(template).into(), Arc::clone(template)))
+            });
+            own.networks.extend(placement.leases.iter().map(|lease| lease.network.clone()));
+            own.stacks.extend(template.stack.as_ref().map(|stack| stack.name.clone()));
+            let withdrawn = (placement.wanted == Wanted::Drain).then(|| state.withdrawn.contains(&placement.id));
+            own.pods.push(Pod { digest: Arc::clone(digest), keeps_files: tables.keeps_files(&placed), withdrawn, placed });
+        }
+        own
+    }
+
+    pub fn templates(&self) -> BTreeMap<String, Arc<PodTemplate>> {
+        self.templates.values().map(|(digest, template)| (digest.to_string(), Arc::clone(template))).collect()
+    }
+
+    pub fn all(&self) -> Pods {
+        self.pods.iter().filter_map(Pod::assignment).collect()
+    }
+
+    /// Returns the pods that may differ in `new`: as they are here, and as they are there.
+    pub fn differences(&self, new: &Self) -> (Pods, Pods) {
+        let (gone, fresh) = changed_items(&self.pods, &new.pods, |pod| pod.placed.placement.id);
+        (gone.into_iter().filter_map(Pod::assignment).collect(), fresh.into_iter().filter_map(Pod::assignment).collect())
+    }
+}
+
+/// Returns the template of a pod that should exist. An agent stops and removes any pod that is missing from its assignment.
+///
+/// The instance of an earlier container of the same name is left out at once. The new container's lifecycle settings would restart
+/// a database's stopped primary.
+fn assigned_template(placed: &Placed) -> Option<&Arc<PodTemplate>> {
+    match placed.spec.as_ref().filter(|_| placed.placement.wanted != Wanted::Stop)? {
+        WorkloadSpec::Container(spec) if !placed.placement.belongs_to(spec.created) => None,
+        spec => spec.template_of(&placed.placement),
+    }
+}
+
+/// Returns the original pod of each container that is being moved away from a server. That pod stays there, stopped, until the new
+/// one is running.
+fn parked(state: &ClusterState, server: &Name) -> impl Iterator<Item = Arc<Placed>> {
+    state.transfers.values().filter(|transfer| transfer.view.state == TransferState::Starting).filter_map(move |transfer| {
+        let placement = transfer.parked.clone().filter(|placement| placement.server == *server)?;
+        let spec = ContainerSpec { power: Power::Off, ..ContainerSpec::clone(&transfer.source) };
+        let (workload, spec) = (WorkloadId::Container(spec.name.clone()), Some(WorkloadSpec::Container(Arc::new(spec))));
+        Some(Arc::new(Placed { workload, placement, spec, memory: Bytes(0), cpu: Cpu(0) }))
+    })
+}
+
+impl Pod {
+    fn assignment(&self) -> Option<(InstanceId, PodAssignment)> {
+        let (placement, spec) = (&self.placed.placement, self.placed.spec.as_ref()?);
+        let (job, container, offers) = match spec {
+            WorkloadSpec::Job(job) => (Some(job), None, &job.offers),
+            WorkloadSpec::Container(container) => (None, Some(container), &container.offers),
+        };
+        let display = self.placed.workload.owner().instance_name(placement);
+        let assigned = PodAssignment {
+            hostname: display.replace('/', "-"),
+            display,
+            template: self.digest.to_string(),
+            address: placement.primary_address(spec.template_of(placement)?.network).unwrap_or(Ipv4Addr::LOCALHOST),
+            leases: placement.leases.clone(),
+            wanted: placement.wanted,
+            power: container.map_or(Power::On, |container| container.power),
+            restarts: container.map_or(0, |container| container.restarts),
+            grace: container.and_then(|container| container.grace),
+            checks: offers.checks.clone(),
+            keeps_files: self.keeps_files,
+            once: job.is_some_and(|job| job.is_task_at(placement.revision)),
+            run_of: job.and_then(|job| Some(job.run.as_ref()?.job.clone())),
+            withdrawn: self.withdrawn,
+        };
+        Some((placement.id, assigned))
+    }
+}

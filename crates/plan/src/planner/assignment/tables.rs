@@ -1,0 +1,163 @@
+//! The values that are computed once for all servers' assignments, and the servers that a change affects.
+
+use super::membership::Membership;
+use crate::{
+    network::{
+        dns_names::{
+            index::{ChangedNames, NameIndex},
+            partial,
+        },
+        routes::JobRoutes,
+    },
+    planner::{changes::Changes, cluster_view::ClusterView},
+    workload::{Workload, rolling_restart::deferred_restarts, workloads},
+};
+use api::{
+    ClusterState, InstanceId, Name, Timestamp, assignment::sections::NAMES, cluster::index::Placed, plan::WorkloadId,
+    primitives::diff::changed_keys, resource::Kind,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The names, routes and peers of one cluster state.
+#[derive(Clone, Default)]
+pub struct ClusterTables {
+    state: ClusterState,
+    pub(super) names: NameIndex,
+    /// Whether servers get only the names that they ask for.
+    pub(super) names_on_demand: bool,
+    pub(super) routes: JobRoutes,
+    pub(super) membership: Membership,
+    /// The instances that must not restart for changed files yet.
+    deferred: BTreeMap<WorkloadId, BTreeSet<InstanceId>>,
+}
+
+/// The parts of assignments that an update of the [`ClusterTables`] may have changed.
+#[derive(Default)]
+pub struct Impact {
+    /// The servers whose pods may differ.
+    pub(super) pods: BTreeSet<Name>,
+    /// The servers on which something else may differ.
+    pub(super) servers: BTreeSet<Name>,
+    /// Whether something other than pods may differ on every server.
+    pub(super) everywhere: bool,
+    /// Whether the servers, the cluster's settings or a resource have changed, on which all networks depend.
+    pub(super) topology: bool,
+    /// The additional networks whose instances have changed.
+    pub(super) networks: BTreeSet<Name>,
+    pub(super) names: ChangedNames,
+    /// Whether the complete name table differs.
+    pub(super) has_new_names: bool,
+}
+
+impl ClusterTables {
+    /// Computes the tables of a state from scratch.
+    pub fn new(state: &ClusterState) -> Self {
+        let mut tables = Self::default();
+        tables.update(state);
+        tables
+    }
+
+    /// Returns the state that the tables describe. Its `last_index` is current.
+    pub const fn state(&self) -> &ClusterState {
+        &self.state
+    }
+
+    /// Makes the tables describe another state.
+    pub fn update(&mut self, state: &ClusterState) -> Impact {
+        self.update_with(state, partial::is_too_large)
+    }
+
+    /// Like [`Self::update`], with the rule for when names are sent on demand.
+    pub(crate) fn update_with(&mut self, state: &ClusterState, is_large: impl Fn(&ClusterState) -> bool) -> Impact {
+        let new = ClusterState { last_index: state.index(), baseline: None, ..state.clone() };
+        let old = std::mem::replace(&mut self.state, new.clone());
+        let (view, changes) = (ClusterView::new(&new, Timestamp::default()), Changes::between(&old, &new));
+        let mut impact = Impact::between(&old, &new);
+        if let Some(fresh) =
+            (!old.servers.ptr_eq(&new.servers)).then(|| Membership::new(&view)).filter(|fresh| *fresh != self.membership)
+        {
+            (self.membership, impact.topology) = (fresh, true);
+        }
+        let names = Arc::clone(self.names.table());
+        impact.names = self.names.update(&view, &changes.workloads);
+        impact.has_new_names = !Arc::ptr_eq(&names, self.names.table());
+        impact.everywhere |= self.routes.update(&view, &changes.workloads);
+        impact.everywhere |= std::mem::replace(&mut self.names_on_demand, is_large(&new)) != self.names_on_demand;
+        impact.pods.extend(self.update_deferred(&old, &changes));
+        // The holders in a proxy list the ready instances of a job that may sleep.
+        if changes.workloads.iter().any(|one| new.records.get(Kind::Autoscaler, one.name()).is_some()) {
+            impact
+                .servers
+                .extend(new.owners.keys().flat_map(|name| new.placements_named(name)).map(|(_, one)| one.server.clone()));
+        }
+        impact.servers.extend(changes.servers);
+        impact
+    }
+
+    pub(super) fn keeps_files(&self, placed: &Placed) -> bool {
+        self.deferred.get(&placed.workload).is_some_and(|ids| ids.contains(&placed.placement.id))
+    }
+
+    /// Decides again which instances wait with a restart, and returns the servers of those for which that has changed.
+    fn update_deferred(&mut self, old: &ClusterState, changes: &Changes) -> Vec<Name> {
+        let state = &self.state;
+        let mut scope: BTreeSet<WorkloadId> = changes.workloads.iter().chain(self.deferred.keys()).cloned().collect();
+        if !old.records.is_same(&state.records) || old.rendered != state.rendered || !changes.servers.is_empty() {
+            scope.extend(workloads(state).map(|workload| workload.owner().id()));
+        }
+        let mut servers = Vec::new();
+        for id in scope {
+            let before = self.deferred.remove(&id).unwrap_or_default();
+            let Some(workload) = Workload::find(state, id.owner()) else { continue };
+            let now = deferred_restarts(state, workload);
+            if now != before {
+                let differing = workload.placements().iter().filter(|one| now.contains(&one.id) != before.contains(&one.id));
+                servers.extend(differing.map(|one| one.server.clone()));
+            }
+            self.deferred.extend((!now.is_empty()).then_some((id, now)));
+        }
+        servers
+    }
+}
+
+impl Impact {
+    /// Returns the impact of the parts of the state that assignments take directly, and not through the tables.
+    fn between(old: &ClusterState, new: &ClusterState) -> Self {
+        let mut pods: BTreeSet<Name> = old.last_index.changed_servers(&new.last_index).cloned().collect();
+        if !old.transfers.ptr_eq(&new.transfers) {
+            let transfers = old.transfers.values().chain(new.transfers.values());
+            pods.extend(transfers.filter_map(|transfer| Some(transfer.parked.as_ref()?.server.clone())));
+        }
+        if !old.withdrawn.ptr_eq(&new.withdrawn) {
+            let draining =
+                new.last_index.draining().iter().filter(|(id, _)| old.withdrawn.contains(*id) != new.withdrawn.contains(*id));
+            pods.extend(draining.map(|(_, placed)| placed.placement.server.clone()));
+        }
+        let strays = old.strays.iter().chain(&new.strays).filter(|one| old.strays.contains(*one) != new.strays.contains(*one));
+        Self {
+            pods,
+            servers: changed_keys(&old.reports, &new.reports)
+                .filter(|server| observed(old, server) != observed(new, server))
+                .chain(strays)
+                .cloned()
+                .collect(),
+            everywhere: old.volumes != new.volumes
+                || old.rendered != new.rendered
+                || old.forwards != new.forwards
+                || old.keyring != new.keyring,
+            topology: old.cluster != new.cluster || !old.records.is_same(&new.records),
+            networks: old.last_index.changed_networks(&new.last_index).cloned().collect(),
+            ..Self::default()
+        }
+    }
+}
+
+/// Returns the parts of a server's report that its own assignment depends on: the instances, for the routes of standalone
+/// containers, and the names that it asks for.
+fn observed<'a>(state: &'a ClusterState, server: &Name) -> Option<impl PartialEq + use<'a>> {
+    let report = state.reports.get(server)?;
+    Some((&report.instances, report.sections.get(NAMES).map(|section| &section.observed)))
+}

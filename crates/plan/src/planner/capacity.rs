@@ -1,0 +1,99 @@
+//! Builds the scheduler's model of each server's free capacity from the totals of the placement index.
+
+use crate::{
+    planner::cluster_view::ClusterView,
+    schedule::fleet::{Fleet, Resources},
+    workload::claimants,
+};
+use api::{
+    Name,
+    cluster::index::WorkloadSpec,
+    plan::{Completed, Owner, Placement, WorkloadId},
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The plans that a planning pass has changed so far. They take the place of the stored ones.
+#[derive(Default)]
+pub(crate) struct Pending<'p> {
+    /// The placements and the completed slots of each workload.
+    pub plans: BTreeMap<Owner<'p>, (&'p [Placement], &'p [Completed])>,
+    /// The only workloads that the model will be asked about, or `None` for all.
+    pub scope: Option<&'p BTreeSet<WorkloadId>>,
+}
+
+impl<'p> Pending<'p> {
+    fn placements(&self, view: &ClusterView<'p>, owner: Owner<'p>) -> &'p [Placement] {
+        self.plans.get(&owner).map_or_else(|| view.state.placements_of(owner), |(placements, _)| *placements)
+    }
+}
+
+/// Returns all servers with what their placements reserve.
+pub(crate) fn build_fleet<'a>(view: &ClusterView<'a>, pending: &Pending<'_>, seed: u64) -> Fleet<'a> {
+    let mut fleet = Fleet::new(view, seed);
+    for (at, server) in view.servers.iter().enumerate() {
+        if let Some(placements) = view.placements().server(&server.spec.name) {
+            fleet.hosts[at].add_all(placements);
+        }
+    }
+    replace_pending(view, &mut fleet, pending);
+    reserve_ports(view, &mut fleet, pending);
+    locate_avoided(view, &mut fleet, pending);
+    reserve_parked(view, &mut fleet);
+    fleet
+}
+
+fn replace_pending(view: &ClusterView<'_>, fleet: &mut Fleet<'_>, pending: &Pending<'_>) {
+    for placement in pending.plans.keys().flat_map(|owner| view.state.placements_of(*owner)) {
+        if let Some((at, placed)) = view.index(&placement.server).zip(view.placements().get(&placement.server, placement.id)) {
+            fleet.hosts[at].release(placed);
+        }
+    }
+    for (owner, (placements, completed)) in &pending.plans {
+        let spec = view.placements().spec(&owner.id());
+        let reservation = WorkloadSpec::reservations(spec.as_ref(), completed);
+        for placement in *placements {
+            if let Some(at) = view.index(&placement.server) {
+                fleet.add_existing(at, placement, reservation(placement).into());
+            }
+        }
+    }
+}
+
+fn reserve_ports(view: &ClusterView<'_>, fleet: &mut Fleet<'_>, pending: &Pending<'_>) {
+    for workload in claimants(view.state, view.placements()).filter(|workload| !workload.template().publish.is_empty()) {
+        if let Owner::Job(name) = workload.owner() {
+            fleet.reserve_job_ports(name.as_str(), workload.template());
+            continue;
+        }
+        let own = pending.placements(view, workload.owner()).iter().filter(|one| !workload.is_predecessor(one));
+        for at in own.filter_map(|one| view.index(&one.server)) {
+            fleet.reserve_ports(at, workload.name.as_str(), workload.template());
+        }
+    }
+}
+
+/// Records the servers of the workloads that others must not share a server with.
+fn locate_avoided(view: &ClusterView<'_>, fleet: &mut Fleet<'_>, pending: &Pending<'_>) {
+    let avoided: BTreeSet<&Name> = match pending.scope {
+        Some(scope) => scope.iter().flat_map(|one| fleet.anti_affinity.avoided_by(one.name())).copied().collect(),
+        None => fleet.anti_affinity.all_avoided().collect(),
+    };
+    for owner in avoided.into_iter().flat_map(|name| [Owner::Job(name), Owner::Container(name)]) {
+        for at in pending.placements(view, owner).iter().filter_map(|one| view.index(&one.server)) {
+            fleet.anti_affinity.add(owner.name(), at);
+        }
+    }
+}
+
+/// Reserves the address, resources and ports of each instance that a container's move has taken out of the plan, so that the move
+/// can be undone.
+fn reserve_parked(view: &ClusterView<'_>, fleet: &mut Fleet<'_>) {
+    for transfer in view.state.transfers.values() {
+        let Some(placement) = &transfer.parked else { continue };
+        let Some(at) = view.index(&placement.server) else { continue };
+        let spec = if placement.id == transfer.view.id { &transfer.target } else { &transfer.source };
+        fleet.add_existing(at, placement, Resources::reserved_by(&spec.template));
+        fleet.anti_affinity.add(&spec.name, at);
+        fleet.reserve_ports(at, spec.name.as_str(), &spec.template);
+    }
+}

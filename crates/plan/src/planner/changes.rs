@@ -1,0 +1,48 @@
+//! Finds the workloads and servers that differ between two cluster states, at a cost that depends only on the differences.
+
+use api::{
+    ClusterState, Name,
+    plan::{Owner, WorkloadId},
+    primitives::diff::changed_keys,
+};
+use std::collections::BTreeSet;
+
+/// What differs between two cluster states.
+#[derive(Clone, Debug, Default)]
+pub struct Changes {
+    /// The workloads with a new spec or plan, and those with an instance whose report, server or server's liveness has changed.
+    pub workloads: BTreeSet<WorkloadId>,
+    /// The servers that have joined or left, or whose spec or liveness has changed.
+    pub servers: BTreeSet<Name>,
+}
+
+impl Changes {
+    pub fn between(old: &ClusterState, new: &ClusterState) -> Self {
+        let index = new.index();
+        let mut workloads = old.index().changed_workloads(&index);
+        let servers = changed_keys(&old.servers, &new.servers).chain(changed_keys(&old.liveness, &new.liveness));
+        let servers: BTreeSet<Name> = servers.cloned().collect();
+        let mut whole: BTreeSet<&Name> = servers.iter().collect();
+        for server in changed_keys(&old.reports, &new.reports) {
+            match old.reports.get(server).zip(new.reports.get(server)) {
+                Some((before, after)) => {
+                    let changed = changed_keys(&before.instances, &after.instances).filter_map(|id| index.get(server, *id));
+                    workloads.extend(changed.map(|placed| placed.workload.clone()));
+                }
+                None => whole.extend([server]),
+            }
+        }
+        workloads.extend(whole.into_iter().flat_map(|server| index.on(server)).map(|placed| placed.workload.clone()));
+        Self { workloads, servers }
+    }
+
+    /// Whether this job or container is among the changed workloads.
+    pub fn affects(&self, owner: Owner<'_>) -> bool {
+        self.workloads.contains(&owner.id())
+    }
+
+    /// Whether a job or a container with this name is among the changed workloads.
+    pub fn affects_name(&self, name: &Name) -> bool {
+        self.affects(Owner::Job(name)) || self.affects(Owner::Container(name))
+    }
+}

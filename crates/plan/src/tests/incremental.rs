@@ -1,0 +1,151 @@
+//! Checks that everything which follows the cluster state change by change gives the same result as a computation from scratch.
+
+use super::{
+    random_histories::{events, initial_cluster, is_applicable},
+    simulation::{World, name, world},
+};
+use crate::{ClusterTables, Expander, Refreshed, ServerFeed, expand, propose, propose_with_baseline};
+use api::{ClusterState, Name, Timestamp, assignment::Assignment, report::SectionReport, resource::Record};
+use proptest::prelude::*;
+use serde_json::json;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// The incremental parts of a manager, and the assignments of its agents.
+#[derive(Clone, Default)]
+pub struct Follower {
+    /// The last state, with its index and baseline.
+    last: ClusterState,
+    tables: ClusterTables,
+    agents: BTreeMap<Name, (ServerFeed, Option<Assignment>)>,
+    generation: u64,
+}
+
+/// The test clusters cross this size in both directions.
+fn is_large(state: &ClusterState) -> bool {
+    state.index().count() > 8
+}
+
+impl Follower {
+    /// Takes the next state, which has neither an index nor a baseline, and compares all results.
+    pub fn check(&mut self, scratch: &ClusterState, now: Timestamp) {
+        let mut state = ClusterState { last_index: self.last.index(), baseline: self.last.baseline.clone(), ..scratch.clone() };
+        state.refresh_index();
+        assert_eq!(state.last_index, scratch.index());
+        let (proposal, baseline) = propose_with_baseline(&state, now, 7);
+        assert_eq!(proposal, propose(scratch, now, 7));
+        self.check_assignments(&state);
+        self.last = ClusterState { baseline: Some(Arc::new(baseline)), ..state };
+    }
+
+    fn check_assignments(&mut self, state: &ClusterState) {
+        let (impact, mut fresh) = (self.tables.update_with(state, is_large), ClusterTables::default());
+        fresh.update_with(state, is_large);
+        self.generation += 1;
+        self.agents.retain(|server, _| state.servers.contains_key(server));
+        for (server, spec) in &state.servers {
+            // The first agent is an old one, and the last ones are too slow to take every change.
+            let mut expected = ServerFeed::new(server.clone(), spec.number > 1);
+            let (feed, held) = self.agents.entry(server.clone()).or_insert_with(|| (expected.clone(), None));
+            feed.invalidate(&impact);
+            if spec.number > 3 && !self.generation.is_multiple_of(3) {
+                continue;
+            }
+            let before = held.clone();
+            match feed.refresh(&self.tables, || self.generation) {
+                Refreshed::First => *held = feed.assignment(),
+                Refreshed::Changed(delta) => *held = Some(delta.apply(before.as_ref().unwrap()).unwrap()),
+                Refreshed::Unchanged | Refreshed::Removed => {}
+            }
+            expected.refresh(&fresh, || 1);
+            let mut expected = expected.assignment().unwrap();
+            expected.number(feed.generation(), before.as_ref());
+            assert_eq!(held.as_ref(), Some(&expected));
+        }
+    }
+}
+
+fn ask_for_names(state: &mut ClusterState, server: &str, keys: &[&str]) {
+    if let Some(report) = state.reports.get_mut(server) {
+        Arc::make_mut(report).sections.insert("names".to_owned(), SectionReport { applied: 0, observed: json!(keys) });
+    }
+}
+
+/// Events that change names, routes, networks and the set of servers.
+fn other_event() -> impl Strategy<Value = String> {
+    let all = vec![
+        "container c2 port=81 alias=www host=blog.example",
+        "container a server=s2 alias=www",
+        "container www in=blue avoid=b",
+        "rm c2",
+        "rm a",
+        "rm www",
+        "job d 3 port=80 alias=www in=blue",
+        "job d 2 stack=shop as=api",
+        "job e 2 stack=shop as=api in=blue after=a",
+        "upgrade d port=82",
+        "sick d/1",
+        "fail e/2",
+        "deljob d",
+        "deljob e",
+        "label s2 disk=ssd",
+    ];
+    prop::sample::select(all).prop_map(str::to_owned)
+}
+
+fn load_balancer(which: &str, backends: &[&str]) -> Arc<Record> {
+    let record = json!({
+        "kind": "lb", "name": which, "generation": 1, "created": 1, "changed": 1,
+        "spec": {"servers": ["s1"], "port": 80, "image": {"name": "haproxy"}, "backends": backends},
+    });
+    Arc::new(serde_json::from_value(record).unwrap())
+}
+
+/// Checks the expansion of two load balancers in front of the world's workloads. `state` keeps the former expansion.
+fn check_expansion(world: &World, expander: &mut Expander, state: &mut ClusterState) {
+    let own = state.containers.clone().into_iter().filter(|(name, _)| state.owners.contains_key(name));
+    let containers = own.chain(world.state.containers.clone()).collect();
+    let ClusterState { records, owners, rendered, forwards, .. } = state.clone();
+    *state = ClusterState { records, owners, rendered, forwards, containers, ..world.state.clone() };
+    let mut expected = state.clone();
+    expand(&mut expected);
+    expander.update(state);
+    assert!(!state.rendered.is_empty());
+    assert_eq!((&state.rendered, &state.containers, &state.owners), (&expected.rendered, &expected.containers, &expected.owners));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, cases: ProptestConfig::default().cases / 4, ..ProptestConfig::default() })]
+
+    #[test]
+    fn incremental_results_equal_those_from_scratch(start in initial_cluster(), events in events(), others in prop::collection::vec(other_event(), 40)) {
+        let mut world = world(&start);
+        world.follower = None;
+        world.run("network blue\nsettle");
+        let (mut follower, mut expander, mut expanded) = (Follower::default(), Expander::default(), world.state.clone());
+        expanded.records.insert(load_balancer("one", &["job:a", "c2:80"]));
+        expanded.records.insert(load_balancer("two", &["job:d", "10.0.2.3:80"]));
+        for event in events.iter().zip(&others).flat_map(|(event, other)| [event.as_str(), "look", other, "look"]) {
+            if is_applicable(&world, event) {
+                world.run(event);
+            }
+            let mut state = world.state.clone();
+            ask_for_names(&mut state, "s2", &["a", "b-1.b", "www", "d", "10.0.2.3", "10.0.1.2"]);
+            follower.check(&state, world.now);
+            check_expansion(&world, &mut expander, &mut expanded);
+        }
+    }
+}
+
+#[test]
+fn a_partial_table_has_only_the_names_that_its_server_asked_for() {
+    let mut world = world("server s1 8G 4\nserver s2 8G 4\njob web 9\njob db 1\njob other 1");
+    world.run("settle");
+    let address = world.plan("db").placements[0].address.to_string();
+    ask_for_names(&mut world.state, "s2", &[&address, "missing", "web"]);
+    let mut follower = Follower::default();
+    follower.check(&world.state, world.now);
+    let table = |server: &str| Arc::clone(&follower.agents[&name(server)].1.as_ref().unwrap().names);
+    assert_eq!(Vec::from_iter(table("s2").names.keys()), ["db-1.db", "web"]);
+    assert_eq!(table("s2").covered, Some([address, "missing".to_owned(), "web".to_owned()].into()));
+    assert_eq!(*table("s1"), crate::name_table(&world.state), "an older agent cannot ask, and gets all names");
+}
