@@ -420,7 +420,7 @@ impl Pod {
         let since = |at: Instant| now.saturating_duration_since(at);
         self.drain.map(|watch| DrainProgress {
             elapsed: since(watch.began),
-            quiet: watch.idle_since.map_or(Duration::ZERO, since),
+            quiet: watch.idle_since.map_or(Duration::ZERO, |idle| watch.last_count.saturating_duration_since(idle)),
             since_count: since(watch.last_count),
         })
     }

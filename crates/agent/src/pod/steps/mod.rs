@@ -82,7 +82,7 @@ pub enum LinkState {
 pub struct DrainProgress {
     /// The time since the drain started.
     pub elapsed: Duration,
-    /// How long the pod has had no connections. It is zero while there are any.
+    /// How long the pod had been without connections at the last count. It is zero while there are any.
     pub quiet: Duration,
     /// The time since the connections were last counted.
     pub since_count: Duration,
@@ -173,8 +173,9 @@ fn drain_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
     match observed.drain {
         None => Step::CountConnections,
         Some(drain) if drain.elapsed >= most => Step::Stop(told.grace()),
-        Some(drain) if is_withdrawn(drain) && drain.quiet >= DRAIN_QUIET => Step::Stop(told.grace()),
+        // On a busy server the last count can be seconds old, and a request may have arrived since.
         Some(drain) if drain.since_count >= DRAIN_POLL_INTERVAL => Step::CountConnections,
+        Some(drain) if is_withdrawn(drain) && drain.quiet >= DRAIN_QUIET => Step::Stop(told.grace()),
         Some(drain) => Step::Wait((DRAIN_POLL_INTERVAL - drain.since_count).min(most - drain.elapsed)),
     }
 }

@@ -322,6 +322,26 @@ fn a_drain_waits_until_the_instance_is_withdrawn_but_not_beyond_its_timeout() {
 }
 
 #[test]
+fn a_drain_does_not_take_time_without_a_count_for_time_without_connections() {
+    let began = base::env::timer();
+    let step = |counts: &[(u64, u32)], now: u64| {
+        let at = |millis| began + Duration::from_millis(millis);
+        let (step, _) = case(|c| {
+            let mut pod = crate::pod::Pod::new(c.record.clone());
+            counts.iter().for_each(|(time, count)| pod.record_connections(Some(*count), at(*time)));
+            (c.pod.wanted, c.pod.withdrawn, c.run) = (Wanted::Drain, Some(true), Some(PodState::Running));
+            (c.template.drain_timeout, c.drain) = (Span::seconds(10), pod.drain_progress(at(now)));
+        });
+        step
+    };
+    assert_eq!(step(&[(0, 0)], 2_000), Step::CountConnections);
+    assert_eq!(step(&[(0, 0), (300, 0)], 2_000), Step::CountConnections);
+    assert!(matches!(step(&[(0, 0), (250, 0)], 300), Step::Wait(_)));
+    assert!(matches!(step(&[(0, 0), (2_000, 1)], 2_000), Step::Wait(_)));
+    assert!(matches!(step(&[(0, 0), (2_000, 0)], 2_000), Step::Stop(_)));
+}
+
+#[test]
 fn a_drained_instance_that_exited_stays_until_it_is_unassigned() {
     let drained = |run| {
         case(|c| {
