@@ -4,7 +4,7 @@
 //! kind lowers the sum of the squares of a job's counts. The second keeps that sum, and lowers the sorted list of the servers'
 //! loads. A rebalance therefore ends, and a second one finds nothing to do.
 
-use super::obstacle::active_template;
+use super::obstacle::{active_template, has_completed};
 use crate::{
     planner::{
         capacity::{Pending, build_fleet},
@@ -63,7 +63,10 @@ struct Load {
 struct Candidate<'a> {
     job: Job<'a>,
     request: Request<'a>,
+    /// The running instances on each server, which are evened out.
     counts: SlotCounts,
+    /// The slots on each server as the scheduler counts them, which includes the completed ones.
+    slots: SlotCounts,
 }
 
 /// The servers as they will be after the moves that have been chosen so far.
@@ -125,15 +128,18 @@ impl<'v, 'a> Chooser<'v, 'a> {
 
     fn candidate(&self, job: Job<'a>) -> Candidate<'a> {
         let revision = effective_revision(job.spec, Some(job.plan));
+        let mut counts = SlotCounts::default();
+        running(job).filter_map(|one| self.view.index(&one.server)).for_each(|server| counts.add(server));
         Candidate {
             job,
             request: scheduling_request(self.view, self.groups, job.spec, revision),
-            counts: count_slots(self.view, job),
+            counts,
+            slots: count_slots(self.view, job),
         }
     }
 
     fn context<'c>(&'c self, one: &'c Candidate<'a>) -> SchedulingContext<'c, 'a> {
-        SchedulingContext { fleet: &self.fleet, request: &one.request, slot_counts: &one.counts }
+        SchedulingContext { fleet: &self.fleet, request: &one.request, slot_counts: &one.slots }
     }
 
     /// Adds moves of one job, but no more than an upgrade of the job replaces at a time.
@@ -189,14 +195,16 @@ impl<'v, 'a> Chooser<'v, 'a> {
     fn add(&mut self, one: &mut Candidate<'a>, from: usize, to: usize) -> Option<()> {
         let (source, target) = (&self.view.servers[from].spec.name, &self.view.servers[to].spec.name);
         let is_open = |old: &&Placement| old.server == *source && self.chosen.iter().all(|other| other.asked.instance != old.id);
-        let old = one.job.plan.placements.iter().filter(is_open).max_by_key(|old| old.slot)?;
+        let old = running(one.job).filter(is_open).max_by_key(|old| old.slot)?;
         let (_, address) = self.fleet.allocate(to, None)?;
         self.fleet.add_placement(to, &Placement { address, ..old.clone() }, one.request.resources);
         self.fleet.anti_affinity.add(&one.job.spec.name, to);
         let host = &mut self.fleet.hosts[from];
         (host.reserved, host.instances) = (host.reserved.minus(one.request.resources), host.instances.saturating_sub(1));
-        one.counts.remove(from);
-        one.counts.add(to);
+        for counts in [&mut one.counts, &mut one.slots] {
+            counts.remove(from);
+            counts.add(to);
+        }
         self.targets.retain(|server| *server != from);
         self.receiving.insert(to);
         let job = one.job.spec.name.clone();
@@ -204,6 +212,10 @@ impl<'v, 'a> Chooser<'v, 'a> {
         self.chosen.push(ChosenMove { asked, address });
         Some(())
     }
+}
+
+fn running(job: Job<'_>) -> impl Iterator<Item = &Placement> {
+    job.plan.placements.iter().filter(move |one| !has_completed(job, one.slot))
 }
 
 fn uses_host_network(job: Job<'_>) -> bool {

@@ -4,20 +4,25 @@ use crate::{
     planner::cluster_view::ClusterView,
     storage::locality,
     workload::{
-        job::{Groups, Job, eviction_reason, is_steady},
+        job::{Groups, Job, are_instances_steady, eviction_reason},
         slots::Slots,
-        template::{effective_revision, is_rollout_finished, template_of},
+        template::{effective_revision, is_completed, is_rollout_finished, template_of},
     },
 };
 use api::{
     ClusterState,
     plan::JobPlan,
-    spec::{JobSpec, PodTemplate, Restart, Strategy},
+    spec::{JobSpec, PodTemplate, Strategy},
 };
 
 /// Returns the template that a job's instances run.
 pub(super) fn active_template(job: Job<'_>) -> &PodTemplate {
     template_of(job.spec, effective_revision(job.spec, Some(job.plan))).unwrap_or(&job.spec.template)
+}
+
+/// Whether a slot has run to completion. Such a slot does not move, and does not count towards the job's balance.
+pub(super) fn has_completed(job: Job<'_>, slot: u32) -> bool {
+    is_completed(job.plan, slot, effective_revision(job.spec, Some(job.plan)))
 }
 
 /// Returns a job with its plan if its instances may move, and otherwise the reason.
@@ -52,10 +57,8 @@ fn template_obstacle(state: &ClusterState, job: Job<'_>) -> Option<String> {
     if !data.is_empty() {
         return Some(format!("its instances stay with their data: {}", data.join(", ")));
     }
-    let completes = template.containers.first().is_some_and(|main| main.restart == Restart::OnFailure);
     let reasons = [
         (!job.plan.homes.is_empty(), "its instances stay with the data of an earlier revision"),
-        (completes, "it runs to completion, and a move would repeat its work"),
         (template.attachments.iter().any(|one| one.address.is_some()), "a replacement could not have its fixed address"),
         (job.spec.count == 1 && template.volumes().next().is_some(), "a replacement would be a second user of its volume"),
     ];
@@ -68,8 +71,12 @@ fn current_obstacle(view: &ClusterView<'_>, groups: &Groups, job: Job<'_>) -> Op
     if !is_rollout_finished(spec, plan) {
         return Some("an upgrade is in progress".to_owned());
     }
-    if is_steady(view, groups, job, &Slots::of(view.state, spec)) {
-        return None;
+    // A completed slot needs no instance, so it does not matter whether its instance is lost or gone.
+    let (wanted, mut running) = (Slots::of(view.state, spec), plan.clone());
+    running.placements.retain(|one| !has_completed(job, one.slot));
+    let open = wanted.iter().filter(|slot| !has_completed(job, *slot)).count();
+    if running.placements.len() == open && are_instances_steady(view, groups, Job { spec, plan: &running }, &wanted) {
+        return (open == 0).then(|| "all its instances have completed".to_owned());
     }
     let leaving = plan.placements.iter().find_map(|one| eviction_reason(view, groups, spec, one));
     Some(match leaving {

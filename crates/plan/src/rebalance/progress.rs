@@ -75,6 +75,7 @@ fn judge_replacement(view: &ClusterView<'_>, job: Job<'_>, asked: &InstanceMove,
     let deadline = healthy_deadline(active_template(job));
     let what = match view.observe(new) {
         ObservedState::Serving => return MoveState::Starting,
+        ObservedState::Completed => "its replacement exited".to_owned(),
         ObservedState::Ended => "its replacement failed".to_owned(),
         _ if view.now < new.placed.after(deadline) => return MoveState::Starting,
         _ => format!("its replacement was not healthy after {deadline}"),

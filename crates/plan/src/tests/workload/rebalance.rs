@@ -69,7 +69,7 @@ fn reason(world: &World, job: &str) -> String {
 
 #[test]
 fn a_job_is_evened_out_with_the_fewest_moves() {
-    for options in ["", "memory=64M", "memory=1G", "memory=1G strategy=spread"] {
+    for options in ["", "memory=64M", "memory=1G", "memory=1G strategy=spread", "restart=on-failure"] {
         let world = &mut joined(&format!("job web 12 {options}"));
         assert_eq!(rebalance(world).len(), 4, "{options}");
         assert_eq!(counts(world, "web"), [4, 4, 4], "{options}");
@@ -116,7 +116,7 @@ fn jobs_that_must_stay_are_left_alone_with_the_reason() {
         ("job web 6 group=g", "group g"),
         ("job web 6 volume=data", "their data: data"),
         ("job web 6 retries=1", "task"),
-        ("job web 6 restart=on-failure", "runs to completion"),
+        ("job web 2 restart=on-failure\nsettle\ndone web/1\ndone web/2", "have completed"),
         ("job web 6 global=yes", "each server"),
         ("job web 6\nsettle\nupgrade web image=new\npause web", "upgrade is in progress"),
         ("job web 6\nsettle\nbusy web/1", "unhealthy"),
@@ -144,6 +144,40 @@ fn a_failed_replacement_is_judged_and_not_tried_again() {
         assert_eq!((counts(world, "web"), world.state.next_instance), (vec![2, 2, 0], next));
         assert!(world.plan("web").placements.iter().any(|one| one.id == batch[0].instance && one.wanted == Wanted::Run));
     }
+}
+
+#[test]
+fn completed_slots_neither_move_nor_count() {
+    let script = "server s1 16G 8\njob web 6 restart=on-failure\nsettle\ndone web/5\ndone web/6\nsettle\nserver s2 16G 8";
+    for (change, expected) in
+        [("", vec![4, 2]), ("drain s1\nsettle\nundrain s1", vec![2, 2]), ("lose s1\nsettle\nserver s3 16G 8", vec![2, 2, 2])]
+    {
+        let world = &mut world(&format!("{script}\n{change}\nsettle"));
+        let moves = rebalance(world);
+        assert!(moves.len() == 2 && moves[0].contains("web/4") && moves[1].contains("web/3"), "{change}: {moves:?}");
+        assert_eq!((counts(world, "web"), world.plan("web").completed.len()), (expected, 2), "{change}");
+        assert_eq!((rebalance(world).len(), reason(world, "web").as_str()), (0, ""), "{change}");
+    }
+}
+
+#[test]
+fn a_replacement_that_exits_with_zero_does_not_complete_its_slot() {
+    let world = &mut joined("job web 4 restart=on-failure");
+    let batch = request_batch(world);
+    world.run(&format!("look\ndone web/{}\nlook\nlook", batch[0].slot));
+    assert!(format!("{:?}", states(world, &batch)).contains("its replacement exited"), "{}", world.show());
+    request(world, &[]);
+    world.converge();
+    assert_eq!((counts(world, "web"), ready(world), world.plan("web").completed.len()), (vec![2, 2, 0], vec![4], 0));
+}
+
+#[test]
+fn a_slot_that_completes_ends_its_move() {
+    let world = &mut joined("job web 4 restart=on-failure");
+    let batch = request_batch(world);
+    world.run(&format!("done web/{}\nsettle", batch[0].slot));
+    assert!(format!("{:?}", states(world, &batch)).contains("has completed meanwhile"), "{}", world.show());
+    assert_eq!(counts(world, "web"), [2, 2, 0]);
 }
 
 #[test]

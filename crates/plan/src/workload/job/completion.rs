@@ -3,7 +3,7 @@
 //! This applies to tasks, and to other jobs with the restart policy `on-failure`. The plan records completion, so that the work is not repeated when
 //! a server is later lost or drained. The instance is kept for its logs and files as long as its server is in the cluster.
 
-use super::Draft;
+use super::{Draft, Groups};
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
     workload::template::{is_completed, template_of},
@@ -13,12 +13,12 @@ use api::plan::{Completed, JobPlan, Wanted};
 impl Draft<'_> {
     /// Records the slots that have just run to completion. Discards the entries that belong to an earlier job of this name, or to
     /// a revision that is no longer in the job's history.
-    pub(super) fn record_completions(&mut self, view: &ClusterView<'_>) {
+    pub(super) fn record_completions(&mut self, view: &ClusterView<'_>, groups: &Groups) {
         let (spec, now) = (self.spec, view.now.max(self.spec.created));
         for one in
             self.plan.placements.iter().filter(|one| one.wanted == Wanted::Run && view.observe(one) == ObservedState::Completed)
         {
-            if !is_completed(&self.plan, one.slot, one.revision) {
+            if !is_completed(&self.plan, one.slot, one.revision) && !self.is_on_trial(view, groups, one) {
                 self.plan.completed.push(Completed { slot: one.slot, revision: one.revision, at: now });
             }
         }

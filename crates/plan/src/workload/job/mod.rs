@@ -179,7 +179,7 @@ impl<'a> Draft<'a> {
         self.target = self.update_held_revision().unwrap_or_else(|| effective_revision(self.spec, Some(&self.plan)));
         self.update_moves(view, groups);
         self.stop_exited(view);
-        self.record_completions(view);
+        self.record_completions(view, groups);
         self.reset_failures(view);
         self.remove_gone(view);
         self.slots = self.evaluate_slots(view, groups);
@@ -377,11 +377,16 @@ pub(crate) fn backoff_status(failures: &SlotFailures) -> Waiting {
 
 /// Whether the job needs no change, so that planning can skip it. It is safe to return `false` when in doubt, because
 /// [`Draft::reconcile`] then runs and changes nothing.
-pub(crate) fn is_steady(view: &ClusterView<'_>, groups: &Groups, Job { spec, plan }: Job<'_>, wanted: &Slots) -> bool {
+fn is_steady(view: &ClusterView<'_>, groups: &Groups, Job { spec, plan }: Job<'_>, wanted: &Slots) -> bool {
     if spec.is_task() || plan.task.is_some() || plan.hold.is_some() {
         return spec.run.is_some() && plan.placements.is_empty() && plan.task.as_ref().is_some_and(|task| task.ended.is_some());
     }
-    let quiet = plan.waiting.is_empty() && plan.failures.is_empty() && plan.placements.len() == wanted.count() as usize;
+    plan.placements.len() == wanted.count() as usize && are_instances_steady(view, groups, Job { spec, plan }, wanted)
+}
+
+/// Whether nothing waits, and each instance is alone in a wanted slot and can stay as it is. Slots may lack an instance.
+pub(crate) fn are_instances_steady(view: &ClusterView<'_>, groups: &Groups, Job { spec, plan }: Job<'_>, wanted: &Slots) -> bool {
+    let quiet = plan.waiting.is_empty() && plan.failures.is_empty() && plan.task.is_none() && plan.hold.is_none();
     let target = effective_revision(spec, Some(plan));
     if !quiet || !is_rollout_finished(spec, plan) || !data_homes::are_recorded(view, spec, plan) {
         return false;

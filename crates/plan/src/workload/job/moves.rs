@@ -6,7 +6,7 @@
 use super::{Draft, Groups, Job, eviction_reason};
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
-    workload::template::{effective_revision, is_rollout_finished},
+    workload::template::{effective_revision, is_completed, is_rollout_finished},
 };
 use api::{
     ClusterState, InstanceId, Name,
@@ -46,6 +46,9 @@ pub(crate) fn move_obstacle(view: &ClusterView<'_>, groups: &Groups, job: Job<'_
     if !is_rollout_finished(spec, plan) {
         return Some("an upgrade began meanwhile".to_owned());
     }
+    if is_completed(plan, asked.slot, effective_revision(spec, Some(plan))) {
+        return Some(format!("{}/{} has completed meanwhile", asked.job, asked.slot));
+    }
     let is_sound = |one: &&Placement| {
         one.wanted == Wanted::Run
             && one.belongs_to(spec.created)
@@ -72,6 +75,18 @@ impl Draft<'_> {
             Some(ActiveMove { slot: asked.slot, instance: asked.instance, target: view.index(&asked.to)? })
         };
         self.moves = open.filter_map(active).collect();
+    }
+
+    /// Whether an instance was started beside one that still holds its slot, as for a move that is open or has been withdrawn.
+    /// Its exit does not complete the slot, because that would stop the instance that serves.
+    pub(super) fn is_on_trial(&self, view: &ClusterView<'_>, groups: &Groups, new: &Placement) -> bool {
+        let holds_slot = |old: &Placement| {
+            (old.slot, old.revision, old.wanted) == (new.slot, new.revision, Wanted::Run)
+                && old.id < new.id
+                && view.observe(old) == ObservedState::Serving
+                && eviction_reason(view, groups, self.spec, old).is_none()
+        };
+        self.move_of(new.slot).is_some_and(|moving| moving.is_replacement(new)) || self.plan.placements.iter().any(holds_slot)
     }
 
     /// Returns the move of a slot's instance, if it has one.

@@ -188,7 +188,9 @@ impl Draft<'_> {
         LiveInstance {
             at,
             observed: match view.observe(placement) {
-                ObservedState::Unhealthy | ObservedState::Ended if is_on_trial => ObservedState::Pending,
+                ObservedState::Unhealthy | ObservedState::Ended | ObservedState::Completed if is_on_trial => {
+                    ObservedState::Pending
+                }
                 observed => observed,
             },
             current: placement.revision == self.target,

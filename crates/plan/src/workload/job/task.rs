@@ -24,7 +24,7 @@ impl Draft<'_> {
     /// Applies every change to a task that needs no new placement. While its rollout is held, the old instances are left alone.
     pub(super) fn reconcile_task(&mut self, view: &ClusterView<'_>, groups: &Groups) {
         self.target = self.spec.revision;
-        self.record_completions(view);
+        self.record_completions(view, groups);
         if self.plan.hold.is_some() {
             return self.remove_gone(view);
         }
