@@ -31,7 +31,7 @@ pub use cluster::state::ClusterState;
 pub use error::{Error, Kind, Reason, Result};
 pub use imbl::OrdMap;
 pub use primitives::name::{InstanceId, Name, Target};
-pub use primitives::quantity::{Bytes, Cpu, Span, Timestamp};
+pub use primitives::quantity::{Bytes, Cpu, Percent, Span, Timestamp};
 
 /// The version of every stored and transmitted format in this crate. A store written by a newer version is rejected.
 pub const FORMAT_VERSION: u32 = 3;

@@ -1,4 +1,4 @@
-//! Quantities with units: memory, CPU, spans of time, points in time.
+//! Quantities with units: memory, CPU, percentages, spans of time, points in time.
 
 use crate::error::{Error, Result};
 use schemars::JsonSchema;
@@ -197,6 +197,18 @@ impl fmt::Display for Timestamp {
     }
 }
 
+/// A whole percentage, which may exceed 100. Typed as `50%` or `50`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Percent(pub u32);
+
+impl FromStr for Percent {
+    type Err = Error;
+    fn from_str(text: &str) -> Result<Self> {
+        let number = text.strip_suffix('%').unwrap_or(text).parse();
+        number.map(Self).map_err(|_| Error::usage(format!("{text:?} is not a percentage: write a whole one, as in 50%")))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -204,6 +216,13 @@ mod tests {
 
     fn bytes(text: &str) -> Option<u64> {
         text.parse::<Bytes>().ok().map(|bytes| bytes.0)
+    }
+
+    #[test]
+    fn percentages_are_whole_and_their_sign_is_optional() {
+        let percent = |text: &str| text.parse::<Percent>().ok().map(|percent| percent.0);
+        assert_eq!(["50%", "50", "250%"].map(percent), [Some(50), Some(50), Some(250)]);
+        assert_eq!(["", "%", "50%%", "0.5", "-1%"].map(percent), [None; 5]);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::{
     resource::{self, DeleteArgs, ResourceRef, ShowArgs},
 };
 use api::{
-    Error, Name, Result, Span,
+    Error, Name, Percent, Result, Span,
     resource::{
         Autoscaler, Kind, Spec,
         autoscaler::{AutoscalerView, MetricLoad, STATUS_PATH},
@@ -108,19 +108,6 @@ impl<T: FromStr> FromStr for OrNone<T> {
 
     fn from_str(text: &str) -> Result<Self, T::Err> {
         if text == "none" { Ok(Self(None)) } else { text.parse().map(|value| Self(Some(value))) }
-    }
-}
-
-/// A whole percentage. The percent sign may be left out.
-#[derive(Clone, Copy)]
-struct Percent(u32);
-
-impl FromStr for Percent {
-    type Err = Error;
-
-    fn from_str(text: &str) -> Result<Self> {
-        let number = text.strip_suffix('%').unwrap_or(text).parse();
-        number.map(Self).map_err(|_| Error::usage(format!("{text:?} is not a percentage: write a whole one, as in 50%")))
     }
 }
 

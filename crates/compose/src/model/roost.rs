@@ -5,6 +5,7 @@ use super::{
     field::{self, choices, records},
 };
 use crate::{Format, output::Output, yaml::Node};
+use api::Percent;
 use std::collections::BTreeMap;
 
 records! {
@@ -100,14 +101,9 @@ records! {
     }
 }
 
-/// A percentage, written as `50%` or `50`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Percent(pub u32);
-
 impl field::Field for Percent {
     fn decode(node: &Node, subject: &str) -> api::Result<Self> {
-        let parse = |text: &str| text.strip_suffix('%').unwrap_or(text).parse().ok().map(Self);
-        field::parse(node, subject, "a percentage such as 50%", parse)
+        field::parse(node, subject, "a percentage such as 50%", |text| text.parse().ok())
     }
 
     fn encode(&self, _: Format) -> Output {

@@ -1,5 +1,6 @@
 //! Runs a program for a provider, with limits on its output. The program ends with the call, and with the manager.
 
+use api::primitives::credentials::is_sensitive_name;
 use control::provider::Failure;
 use nix::{
     sys::signal::{Signal, killpg},
@@ -17,8 +18,8 @@ pub const OUTPUT_MAX: u64 = 4 << 20;
 const TAIL_BYTES: usize = 8 << 10;
 /// The number of last lines of standard error that a failure quotes.
 const QUOTED_LINES: usize = 3;
-/// The parts of the names of environment variables whose values are treated as credentials.
-const CREDENTIAL_WORDS: [&str; 4] = ["TOKEN", "SECRET", "PASSWORD", "KEY"];
+/// The shell's variables whose names look like those of credentials, but which hold directories.
+const DIRECTORY_VARIABLES: [&str; 2] = ["PWD", "OLDPWD"];
 /// The length below which a variable's value is not taken for a credential, because it would match ordinary words.
 const CREDENTIAL_MIN: usize = 8;
 
@@ -52,7 +53,7 @@ pub fn hide_credentials(message: &str) -> String {
 
 fn hide_values(message: &str, variables: impl Iterator<Item = (String, String)>) -> String {
     let is_credential = |(name, value): &(String, String)| {
-        value.len() >= CREDENTIAL_MIN && CREDENTIAL_WORDS.iter().any(|word| name.to_ascii_uppercase().contains(word))
+        value.len() >= CREDENTIAL_MIN && is_sensitive_name(name) && !DIRECTORY_VARIABLES.contains(&name.as_str())
     };
     variables.filter(is_credential).fold(message.to_owned(), |message, (_, value)| message.replace(&value, "***"))
 }
@@ -159,5 +160,7 @@ mod tests {
         let variables = [("HCLOUD_TOKEN", "0123456789"), ("KEYBOARD", "us"), ("HOME", "/home/roost")];
         let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
         assert_eq!(hide_values("us: 0123456789 in /home/roost", variables), "us: *** in /home/roost");
+        let variables = [("CLOUD_PWD", "0123456789"), ("PWD", "/home/roost")].map(|(name, value)| (name.into(), value.into()));
+        assert_eq!(hide_values("0123456789 in /home/roost", variables.into_iter()), "*** in /home/roost");
     }
 }

@@ -3,7 +3,7 @@
 use super::Form;
 use crate::host::is_relative;
 use api::{
-    Bytes, Cpu, Name, Span,
+    Bytes, Cpu, Name, Percent, Span,
     backup::Subject,
     resource::{Backend, DbClient, db::TlsMode},
     spec::{Condition, HostEntry, Mount, Protocol, PublishedPort, validate::is_volume_name},
@@ -41,11 +41,8 @@ pub const CPU: Form = Form {
     parse: parsed::<Cpu>,
     print: |value| Some(Cpu::deserialize(value).ok()?.to_string()),
 };
-pub const PERCENT: Form = Form {
-    expected: "a percentage such as 50%",
-    parse: |text| parsed::<u32>(text.strip_suffix('%').unwrap_or(text)),
-    print: |value| Some(format!("{}%", value.as_u64()?)),
-};
+pub const PERCENT: Form =
+    Form { expected: "a percentage such as 50%", parse: parsed::<Percent>, print: |value| Some(format!("{}%", value.as_u64()?)) };
 pub const MODE: Form = Form {
     expected: "permissions in octal, such as 0440",
     parse: |text| Some(json!(u32::from_str_radix(text.strip_prefix("0o").unwrap_or(text), 8).ok()?)),

@@ -3,6 +3,7 @@
 use api::{
     Span,
     object::{ObjectKind, ObjectRef},
+    primitives::credentials::{has_url_login, is_sensitive_name},
     resource::Kind,
     stack::{Action, FieldChange, ObjectChange, StackObject},
 };
@@ -15,8 +16,6 @@ const SHOWN_MAX: usize = 120;
 const HIDDEN: &str = "(hidden)";
 /// The fields that identify an item of a list, such as a container or a mount.
 const ITEM_KEYS: [&str; 4] = ["name", "path", "target", "network"];
-/// The words in the names of environment variables that usually hold credentials. Plans end up in the logs of CI systems.
-const CREDENTIAL_WORDS: [&str; 8] = ["PASS", "PWD", "SECRET", "TOKEN", "KEY", "CREDENTIAL", "SALT", "DSN"];
 /// The fields that hold a number of milliseconds. A plan shows their unit, because a bare number in a stack file means seconds.
 const DURATION_FIELDS: [&str; 25] = [
     "autostart_delay",
@@ -159,14 +158,13 @@ fn show(kind: ObjectKind, path: &str, value: &Value) -> String {
     api::error::printable(text.chars().take(SHOWN_MAX).chain(cut.chars()).collect::<String>())
 }
 
+/// Whether a plan hides a field's value. Plans end up in the logs of CI systems.
 fn is_secret(kind: ObjectKind, path: &str, text: &str) -> bool {
     let last = path.rsplit('.').next().unwrap_or(path);
-    let variable = path.split_once(".env.").map(|(_, name)| name.to_uppercase()).unwrap_or_default();
-    let has_login = text.split("://").skip(1).any(|rest| rest.split('/').next().is_some_and(|host| host.contains('@')));
     matches!(kind, ObjectKind::Other(_) | ObjectKind::Site) && last == "value"
         || kind == ObjectKind::Other(Kind::Webhook) && last == "url"
-        || CREDENTIAL_WORDS.iter().any(|word| variable.contains(word))
-        || has_login
+        || path.split_once(".env.").is_some_and(|(_, variable)| is_sensitive_name(variable))
+        || has_url_login(text)
 }
 
 #[cfg(test)]

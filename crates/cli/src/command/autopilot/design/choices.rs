@@ -69,7 +69,7 @@ pub struct Choices {
 }
 
 fn parse_percent(text: &str) -> std::result::Result<u32, &'static str> {
-    text.strip_suffix('%').unwrap_or(text).parse().ok().filter(|percent| *percent > 0).ok_or("write a percentage, as in 50%")
+    text.parse().ok().map(|api::Percent(percent)| percent).filter(|percent| *percent > 0).ok_or("write a percentage, as in 50%")
 }
 
 /// The address of an application's site.

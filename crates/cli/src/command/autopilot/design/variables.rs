@@ -10,6 +10,7 @@ use super::{
 use crate::managed_service;
 use api::{
     Name, Result,
+    primitives::credentials::has_url_login,
     resource::{Kind, Secret},
     spec::{ContainerTemplate, OnChange, ProjectedFile, Source},
     stack::{
@@ -20,7 +21,9 @@ use api::{
 use serde_json::json;
 
 const MARKER: &str = "ROOSTSECRET";
-/// The endings of the words in the names of variables that hold credentials.
+/// The endings of the words in the names of variables that hold credentials. This is stricter than
+/// [`api::primitives::credentials::is_sensitive_name`], because a wrong guess here takes a setting such as `KEYCLOAK_URL` out of
+/// the job and its export.
 const CREDENTIAL_WORDS: [&str; 12] =
     ["PASS", "PASSWD", "PASSWORD", "PASSPHRASE", "PWD", "SECRET", "TOKEN", "KEY", "KEYS", "CREDENTIALS", "SALT", "DSN"];
 
@@ -32,8 +35,7 @@ fn marker(secret: &str) -> String {
 pub fn looks_secret(name: &str, value: &str) -> bool {
     let name = name.to_uppercase();
     let is_named = name.split(['_', '.', '-']).any(|word| CREDENTIAL_WORDS.iter().any(|end| word.ends_with(end)));
-    let has_login = value.split("://").skip(1).any(|rest| rest.split('/').next().is_some_and(|host| host.contains('@')));
-    has_login || is_named && !name.ends_with("_FILE")
+    has_url_login(value) || is_named && !name.ends_with("_FILE")
 }
 
 /// Returns the name of the secret for one of a job's variables.
