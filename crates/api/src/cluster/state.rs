@@ -71,6 +71,8 @@ pub struct ClusterState {
     pub issued: OrdMap<String, Arc<Issued>>,
     /// The machines of each fleet. An entry outlives its fleet's record until the last machine has been deleted.
     pub fleets: OrdMap<Name, Arc<crate::resource::fleet::FleetState>>,
+    /// The machines that deleted fleets have left to the user, and that no fleet may delete.
+    pub released_machines: OrdMap<Name, Arc<crate::resource::fleet::ReleasedMachine>>,
     /// The ids of the keys that encrypt secrets.
     pub keyring: Arc<Keyring>,
     /// The stored metadata of objects, by `kind/name`. Read it through [`Self::metadata_of`], which also covers derived objects.

@@ -72,6 +72,8 @@ pub const METADATA: &str = "meta/";
 pub const OPERATIONS: &str = "operation/";
 /// [`crate::resource::fleet::FleetState`] by name.
 pub const FLEETS: &str = "fleet/";
+/// [`crate::resource::fleet::ReleasedMachine`] by name.
+pub const RELEASED_MACHINES: &str = "released-machine/";
 /// [`crate::stack::Stack`] by name.
 pub const STACKS: &str = "stack/";
 /// The encrypted objects of a stack's revision, by stack and number: `stack-revision/shop/3`.

@@ -152,6 +152,8 @@ impl CachedState {
             set_by_string(&mut self.backups, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(store_key::FLEETS) {
             set_by_name(&mut s.fleets, key, name, value)?;
+        } else if let Some(name) = key.strip_prefix(store_key::RELEASED_MACHINES) {
+            set_by_name(&mut s.released_machines, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(store_key::STACKS) {
             set_by_name(&mut self.stacks, key, name, value)?;
         } else if key == store_key::REGISTRY_SETTINGS {

@@ -75,7 +75,7 @@ pub(super) fn supervise(inputs: &Inputs<'_>, decision: &mut Decision) {
     }
     let Some(listing) = &inputs.memory.listing else { return };
     let mut is_clean = true;
-    for machine in &listing.machines {
+    for machine in listing.machines.iter().filter(|machine| !is_released(inputs, machine)) {
         is_clean &= !is_named_by(inputs.name, &machine.name) || state.servers.contains_key(machine.name.as_str());
         if let Some(why) = stray_reason(inputs, decision, machine) {
             decision.actions.push(Action::DeleteStray { machine: machine.clone(), why: why.to_owned() });
@@ -84,6 +84,14 @@ pub(super) fn supervise(inputs: &Inputs<'_>, decision: &mut Decision) {
     if inputs.deleted && inputs.fleet.machines.is_empty() && is_clean && listing.asked >= inputs.fleet.watch_until {
         decision.actions.push(Action::Forget);
     }
+}
+
+/// Whether a deleted fleet has left this machine to the user, who may have renamed it. The id does not count for a machine with one
+/// of this fleet's names, because providers reuse ids.
+fn is_released(inputs: &Inputs<'_>, machine: &ProviderMachine) -> bool {
+    let released = &inputs.state.released_machines;
+    released.contains_key(machine.name.as_str())
+        || !is_named_by(inputs.name, &machine.name) && released.values().any(|one| one.id.as_ref() == Some(&machine.id))
 }
 
 fn mark_running(decision: &mut Decision, name: &Name) {

@@ -8,7 +8,7 @@ use api::{
     resource::{
         Fleet, Kind, Record,
         fleet::{
-            FleetState, Machine, Phase, Size,
+            FleetState, Machine, Phase, ReleasedMachine, Size,
             protocol::{MachineKind, Offer, ProviderMachine},
         },
     },
@@ -312,4 +312,14 @@ fn admission_counts_on_what_fleets_may_add() {
     };
     assert!(fits("job web 18 memory=2G", 2) && !fits("job web 19 memory=2G", 2));
     assert!(fits("container web memory=16G", 1) && !fits("container web memory=16G", 0));
+}
+
+#[test]
+fn a_released_machine_is_no_stray_even_under_a_new_name() {
+    let mut bed = bed("", 0, 5);
+    for (machine, id) in [("f-00000a", None), ("g-00000b", Some("2")), ("g-00000c", Some("3")), ("g-00000d", Some("4"))] {
+        bed.world.state.released_machines.insert(name(machine), Arc::new(ReleasedMachine { id: id.map(str::to_owned) }));
+    }
+    bed.list(&["1 f-00000a", "2 g-00000b", "3 renamed", "4 f-00000e", "5 unknown"]);
+    assert_eq!(actions(&bed.held_for("1h")), ["stray 4", "stray 5"]);
 }

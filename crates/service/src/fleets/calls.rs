@@ -234,6 +234,10 @@ async fn destroy(subject: Subject) -> Outcome {
     let unlisted = machine.id.iter().filter(|id| listed.iter().all(|listed| listed.id != **id));
     let ids: Vec<String> = named.chain(unlisted).cloned().collect();
     for id in &ids {
+        // The machine may have been released while the provider answered.
+        if subject.in_phase(&fleets.cluster.state(), Phase::Deleting).is_none() {
+            return Ok(());
+        }
         fleets.delete(caller, id).await?;
     }
     let has_it = |all: &[ProviderMachine]| all.iter().any(|listed| listed.name == name.as_str());

@@ -4,7 +4,7 @@ use super::{object, provider::Failure, tracker::RETRY_AFTER_MAX};
 use api::{
     Error, Name, Result,
     cluster::{event::EventReason, server::ServerSpec, store_key},
-    resource::fleet::{FleetState, Machine, Phase, Size},
+    resource::fleet::{FleetState, Machine, Phase, ReleasedMachine, Size},
 };
 use cluster::Transaction;
 use plan::fleets::{Action, failure_after, machine_name, owner_of};
@@ -53,7 +53,8 @@ pub(super) fn stage(txn: &mut Transaction, name: &Name, action: &Action) -> Resu
 fn stage_request(txn: &mut Transaction, name: &Name, kind: &str, why: &str) -> Result<()> {
     let (state, server) = (txn.state(), machine_name(name, base::env::random_bytes())?);
     let is_workload = state.jobs.contains_key(&server) || state.containers.contains_key(&server);
-    if is_workload || state.servers.contains_key(&server) || owner_of(&state, server.as_str()).is_some() {
+    let is_machine = owner_of(&state, server.as_str()).is_some() || state.released_machines.contains_key(&server);
+    if is_workload || is_machine || state.servers.contains_key(&server) {
         return Err(Error::conflict(format!("the random name {server} is in use")));
     }
     txn.event(object(name), EventReason::FleetGrowing, format!("adding {server} of the kind {kind}: {why}"));
@@ -110,11 +111,13 @@ pub(super) fn stage_failure(txn: &mut Transaction, name: &Name, server: &Name, f
     })
 }
 
-/// Stages what a machine needs when its fleet lets go of it: an end to the fleet's drain, and to its unused tokens.
+/// Stages what a machine needs when its fleet lets go of it: a record that protects it from other fleets, and an end to the
+/// fleet's drain and to its unused tokens.
 pub(super) fn stage_release(txn: &mut Transaction, name: &Name, machine: &Machine) -> Result<()> {
     if machine.phase == Phase::Draining {
         set_draining(txn, name, false)?;
     }
+    txn.put_at(store_key::for_name(store_key::RELEASED_MACHINES, name), &ReleasedMachine { id: machine.id.clone() })?;
     revoke(txn, &machine.tokens)
 }
 

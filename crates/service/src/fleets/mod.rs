@@ -19,7 +19,7 @@ use api::{
     object::ObjectRef,
     resource::{
         Kind,
-        fleet::{Fleet, FleetServer, FleetState, FleetStatus, Machine},
+        fleet::{Fleet, FleetServer, FleetState, FleetStatus, Machine, Phase},
     },
     view::ChangeSummary,
 };
@@ -157,7 +157,11 @@ impl Fleets {
             for (server, machine) in &fleet.machines {
                 changes::stage_release(txn, server, machine)?;
                 let id = machine.id.as_deref().unwrap_or("unknown");
-                txn.note(format!("warning: machine {server} (id {id}) is left to you, and Roost will not delete it"));
+                let fate = match machine.phase {
+                    Phase::Deleting => "but its deletion had begun and may still finish",
+                    _ => "and Roost will not delete it",
+                };
+                txn.note(format!("warning: machine {server} (id {id}) is left to you, {fate}"));
             }
             txn.event(object(name), EventReason::Deleted, format!("deleted, leaving {} machines", fleet.machines.len()));
             txn.delete(store_key::for_resource(Kind::Fleet, name))?;

@@ -4,7 +4,7 @@ pub mod protocol;
 mod state;
 mod status;
 
-pub use state::{FleetState, KindFailure, Machine, Phase, Size};
+pub use state::{FleetState, KindFailure, Machine, Phase, ReleasedMachine, Size};
 pub use status::{FleetServer, FleetStatus, STATUS_PATH};
 
 use super::Resource;

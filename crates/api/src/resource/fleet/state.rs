@@ -91,6 +91,14 @@ impl Machine {
     }
 }
 
+/// A machine that a deleted fleet has left to the user. It still has the cluster's label at its provider, so only this record tells
+/// it from an orphan. The record is never removed, because a provider's list cannot prove that the machine is gone for good.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleasedMachine {
+    /// The provider's id, if it was known. It identifies the machine after the user has renamed it.
+    pub id: Option<String>,
+}
+
 /// The phase of a fleet's machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "MachinePhase")]

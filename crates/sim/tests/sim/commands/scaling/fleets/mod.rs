@@ -115,6 +115,22 @@ fn a_fleet_can_be_paused_and_can_leave_its_servers_behind() {
 }
 
 #[test]
+fn a_released_machine_outlives_its_server_and_a_later_fleet() {
+    with_tiny(1, |lab| {
+        ok(lab, &format!("{ADD} --min 1"));
+        wait_for_size(lab, 1);
+        let server = status(lab).servers[0].name.clone();
+        ok(lab, "fleet delete burst --keep-servers");
+        ok(lab, &format!("server delete {server}"));
+        ok(lab, ADD);
+        advance(TIMEOUT);
+        ok(lab, "fleet delete burst");
+        eventually(TIMEOUT, "the fleet is forgotten", || ok(lab, "fleet list -q").stdout.is_empty());
+        assert_eq!((lab.server_views().len(), lab.cluster.cloud.machines().len()), (1, 1));
+    });
+}
+
+#[test]
 fn a_sold_out_kind_backs_off_and_a_vanished_machine_is_replaced() {
     with_tiny(1, |lab| {
         let cloud = &lab.cluster.cloud;
