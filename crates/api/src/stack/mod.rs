@@ -6,7 +6,7 @@ mod request;
 mod site;
 
 pub use plan::{Action, FieldChange, ObjectChange, StackPlan};
-pub use request::{DiffQuery, StackDeleteQuery, StackObject, StackRequest, UndoRequest};
+pub use request::{DiffQuery, StackDeleteQuery, StackObject, StackOrigin, StackRequest, UndoRequest};
 pub use site::StackSite;
 
 use crate::{

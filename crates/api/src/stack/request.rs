@@ -36,6 +36,29 @@ pub struct StackRequest {
     /// Applies the objects only if the stack has this revision, which is 0 for a new stack. Default: no condition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_revision: Option<u32>,
+    /// What Autopilot has generated the objects from. With an origin, the request is refused if it would adopt a job, or replace
+    /// workloads of another origin. Default: no condition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<StackOrigin>,
+}
+
+/// The origin of a generated stack, and what the stack may replace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StackOrigin {
+    /// The source, such as `image nginx`. It is compared with the annotation `autopilot/source` of the stack's jobs.
+    pub source: String,
+    /// Allows the stack to have been generated from another source.
+    #[serde(default)]
+    pub replace: bool,
+    /// Allows a stack that was not generated, if the templates of all its jobs and containers have a label with this key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub take_over_label: Option<String>,
+}
+
+impl StackOrigin {
+    /// The annotation that marks the main job of a generated stack, and holds its source.
+    pub const ANNOTATION: &str = "autopilot/source";
 }
 
 /// One object of a stack.

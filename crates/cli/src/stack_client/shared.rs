@@ -132,5 +132,6 @@ fn save(file: &Path, line: &str) -> io::Result<()> {
     let mut fresh = tempfile::NamedTempFile::new_in(folder)?;
     writeln!(fresh, "{line}")?;
     fresh.as_file().sync_all()?;
-    fresh.persist_noclobber(file).map(drop).map_err(Into::into)
+    fresh.persist_noclobber(file)?;
+    fs::File::open(folder)?.sync_all()
 }

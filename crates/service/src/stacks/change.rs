@@ -6,6 +6,7 @@ use super::{
     health::{self, Awaited},
     history::stack_ref,
     item::{Item, ItemSpec},
+    origin,
     removal::{self, Leftovers},
     sites,
 };
@@ -144,6 +145,7 @@ impl Stacks {
 
     /// Stages the removals that cannot wait, and the items that have been prepared so far.
     pub(super) fn stage_items(&self, txn: &mut Transaction, change: &Change<'_>) -> Result<Effects> {
+        origin::check(&txn.state(), change.name, change.request)?;
         let (mut effects, name) = (Effects::default(), change.name);
         effects.leftovers.remove_data = change.request.remove_data;
         if !txn.cached().stacks.contains_key(name) {

@@ -8,6 +8,7 @@ mod generated;
 mod health;
 mod history;
 mod item;
+mod origin;
 mod prepare;
 mod procedure;
 mod removal;

@@ -27,7 +27,7 @@ use api::{
     },
     image::{ImageRecord, normalise},
     path,
-    stack::{self, StackObject},
+    stack::{self, StackObject, StackOrigin, StackRequest},
     view::ServerView,
 };
 use catalogue::Part;
@@ -37,6 +37,8 @@ use wire::client::Client;
 /// Everything that a run knows before it decides.
 pub struct Gathered {
     pub facts: Facts,
+    /// The origin that the manager checks against an existing stack.
+    pub origin: StackOrigin,
     /// The images that a run without builds assumes.
     pub building: Vec<String>,
     /// Whether an image was not pulled again although its tag may have moved.
@@ -66,7 +68,7 @@ pub async fn gather(client: &Client, args: &AutopilotArgs, may_fetch: bool) -> R
         Source::Dockerfile(file) => ("Dockerfile".to_owned(), source::context_of(file)?.display().to_string()),
         Source::Compose(files) => {
             let loaded = project.insert(compose::load_stack(files, args.name.as_ref())?);
-            (design::COMPOSE_ORIGIN.to_owned(), loaded.name().to_string())
+            ("Compose file".to_owned(), loaded.name().to_string())
         }
     };
     if args.from.is_some() && !matches!(source, Source::App(_)) {
@@ -74,7 +76,9 @@ pub async fn gather(client: &Client, args: &AutopilotArgs, may_fetch: bool) -> R
     }
     let name = source::name_of(args.name.as_ref(), &name)?;
     let cluster = cluster_facts(client, &name).await?;
-    cluster.check_origin(&name, &origin, args.name.is_some())?;
+    let take_over_label = project.is_some().then(|| ::compose::translate::PROJECT_LABEL.to_owned());
+    let origin = StackOrigin { source: origin, replace: args.name.is_some(), take_over_label };
+    try_origin(client, &name, &origin, &cluster).await?;
     let mut choices = Choices { variables: parse_variables(&args.env, &args.env_file)?, ..args.choices.clone() };
     choices.recall(&cluster, args.reset, &args.env_rm)?;
     let certificate = certificate(args)?;
@@ -88,8 +92,18 @@ pub async fn gather(client: &Client, args: &AutopilotArgs, may_fetch: bool) -> R
         }
     };
     let is_pulled = matches!(&source, Source::Image(image) if own.find(image).is_some_and(|record| record.pulled.is_some()));
-    let facts = Facts { name, origin, input, choices, certificate, keys, cluster };
-    Ok(Gathered { facts, building: own.building, may_be_stale: is_pulled && !may_fetch, project })
+    let facts = Facts { name, origin: origin.source.clone(), input, choices, certificate, keys, cluster };
+    Ok(Gathered { facts, origin, building: own.building, may_be_stale: is_pulled && !may_fetch, project })
+}
+
+/// Asks the manager whether an existing stack may be replaced, before a build moves the tags of that stack's images.
+async fn try_origin(client: &Client, name: &Name, origin: &StackOrigin, cluster: &ClusterFacts) -> Result<()> {
+    if cluster.own.is_empty() {
+        return Ok(());
+    }
+    let keep = cluster.own.iter().map(StackObject::reference).collect();
+    let request = StackRequest { keep, origin: Some(origin.clone()), ..StackRequest::default() };
+    Box::pin(stack_client::preview(client, name, request)).await.map(drop)
 }
 
 fn certificate(args: &AutopilotArgs) -> Result<Certificate> {

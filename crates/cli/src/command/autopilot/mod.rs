@@ -22,7 +22,7 @@ use api::{
     error::printable,
     object::ObjectKind,
     resource::{Kind, Spec},
-    stack::{Action, StackPlan, StackRequest, generated::GENERATE},
+    stack::{StackPlan, StackRequest, generated::GENERATE},
 };
 use design::Design;
 use gather::Gathered;
@@ -36,7 +36,7 @@ pub async fn run(client: &Client, args: AutopilotArgs) -> Result<u8> {
 async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
     // A run that cannot be confirmed shows its plan like a dry run, and builds nothing.
     let may_apply = !args.dry_run && (args.yes || terminal::is_interactive());
-    let Gathered { facts, building, may_be_stale, project } =
+    let Gathered { facts, origin, building, may_be_stale, project } =
         Box::pin(gather::gather(client, args, may_apply || args.export)).await?;
     let (design, name) = (design::design(&facts)?, &facts.name);
     if args.dry_run {
@@ -47,7 +47,7 @@ async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
     if args.export {
         return export(name, design).map(|()| 0);
     }
-    let mut request = StackRequest { objects: design.objects.clone(), ..StackRequest::default() };
+    let mut request = StackRequest { objects: design.objects.clone(), origin: Some(origin), ..StackRequest::default() };
     let mut tried = StackRequest { building: building.clone(), ..request.clone() };
     if let Some(project) = &project {
         tried.objects.extend(compose::provide_externals(client, project, true).await?);
@@ -58,7 +58,6 @@ async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
     plan.warnings.extend(building.iter().map(|image| format!("the image {image} has to be built")));
     plan.warnings
         .extend(may_be_stale.then(|| "the plan uses the cluster's copy of the image, whose tag may have moved".to_owned()));
-    refuse_adoption(&plan)?;
     let options = Options { dry_run: args.dry_run, yes: true, timeout: args.timeout, is_plan_shown: true, ..Options::default() };
     if args.dry_run {
         return stack_client::print_dry_run(&plan, &options);
@@ -76,15 +75,6 @@ async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
     request.if_revision = Some(plan.from_revision);
     let code = stack_client::submit(client, name, request, &options).await.map_err(|error| with_advice(error, &design))?;
     finish(client, &design, &plan).await.map(|()| code)
-}
-
-/// Refuses to take over a job that was made by hand and happens to have the application's name.
-fn refuse_adoption(plan: &StackPlan) -> Result<()> {
-    let taken = plan.changes.iter().find(|change| change.action == Action::Adopt && change.object.kind == ObjectKind::Job);
-    taken.map_or(Ok(()), |change| {
-        Err(Error::conflict(format!("there is a {} already", change.object))
-            .hint("give the application another name with --name"))
-    })
 }
 
 /// Adds the guesses that may have caused a failure, with the flags that correct them.

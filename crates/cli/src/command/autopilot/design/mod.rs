@@ -19,7 +19,7 @@ mod variables;
 pub use app::{managed_engine, parts};
 pub use backup::repository;
 pub use choices::Choices;
-pub use cluster::{COMPOSE_ORIGIN, ClusterFacts};
+pub use cluster::ClusterFacts;
 pub use dependencies::DEPENDENCY_FILES;
 pub use facts::{Certificate, Facts, Image, Input};
 pub use project::main_service;

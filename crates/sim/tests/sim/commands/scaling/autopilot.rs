@@ -1,9 +1,9 @@
 //! Tests the plans, upgrades, exports and refusals of `roost autopilot`, and the parts of stacks that it relies on.
 
-use crate::commands::harness::{Lab, TIMEOUT, block_on, eventually, fails, ok, run_with_stdin, with_tiny, words};
+use crate::commands::harness::{Lab, TIMEOUT, advance, block_on, eventually, fails, ok, run_with_stdin, with_tiny, words};
 use serde_json::Value;
 use sim::stand_ins::database::Engine;
-use std::fs;
+use std::{fs, time::Duration};
 
 const SHOP: &str = "autopilot tiny -n shop --url shop.test --port 80 -y";
 
@@ -93,6 +93,27 @@ fn a_second_run_upgrades_and_undo_takes_it_back() {
         assert!(hosts(lab, "nginx1").is_empty());
         ok(lab, SHOP);
         assert_eq!(variable(lab, "shop/1", "DATABASE_URL").as_ref(), Some(&before.0[0]));
+    });
+}
+
+#[test]
+fn a_run_that_is_killed_before_its_stack_exists_can_be_repeated() {
+    with_tiny(1, |lab| {
+        let (line, file) = (format!("{SHOP} -v /data"), lab.server("s1").layout.state().join(".config/roost/passphrases/shop"));
+        let webservers = || ok(lab, "webserver list -q").stdout;
+        let first = lab.command(&words(&line)).start();
+        let is_created = (0..10_000).any(|_| {
+            advance(Duration::from_millis(1));
+            !lab.cluster.store.keys(api::cluster::store_key::RESOURCES).is_empty()
+        });
+        assert!(is_created, "{}", first.wait(TIMEOUT));
+        drop(first);
+        assert_eq!((webservers().as_str(), ok(lab, "stack list -q").stdout.as_str()), ("nginx1\n", ""));
+        let passphrase = fs::read(&file).unwrap();
+        ok(lab, &line);
+        assert_eq!((webservers().as_str(), fs::read(&file).unwrap()), ("nginx1\n", passphrase));
+        assert_eq!(hosts(lab, "nginx1"), ["shop.test"]);
+        assert!(lab.json(&words("backup list"))[0]["status"]["proven"].is_number());
     });
 }
 

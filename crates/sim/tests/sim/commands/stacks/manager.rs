@@ -390,3 +390,27 @@ fn a_reader_sees_a_stack_but_not_its_content() {
         assert!(!stored.contains("b25l"));
     });
 }
+
+#[test]
+fn a_request_with_an_origin_replaces_only_what_it_allows() {
+    with_tiny(1, |lab| {
+        let request = |name: &str, origin: Value| {
+            let mut main = job(name, json!({}));
+            main["annotations"] = json!({"autopilot/source": origin["source"]});
+            start(lab, json!({"objects": [main], "origin": origin}))
+        };
+        let refused = |name: &str, origin: Value, expected: &str| {
+            let error = request(name, origin).unwrap_err();
+            assert!(error.kind == Kind::Conflict && error.message.contains(expected), "{error}");
+        };
+        ok(lab, "job add tiny 1 --name mine");
+        refused("mine", json!({"source": "a", "replace": true}), "there is a job mine already");
+        apply(lab, &[with(job("web", json!({})), "/template/labels", json!({"project": "shop"}))]);
+        refused("web", json!({"source": "a", "replace": true}), "was not made by Autopilot");
+        refused("web", json!({"source": "a", "take_over_label": "other"}), "was not made by Autopilot");
+        finish(lab, &request("web", json!({"source": "a", "take_over_label": "project"})).unwrap()).unwrap();
+        assert!(request("web", json!({"source": "a"})).unwrap().unchanged);
+        refused("web", json!({"source": "b"}), "made from another source: a");
+        finish(lab, &request("web", json!({"source": "b", "replace": true})).unwrap()).unwrap();
+    });
+}
