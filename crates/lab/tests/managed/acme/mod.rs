@@ -1,5 +1,6 @@
 //! Tests certificates from pebble, a real ACME server that runs outside the cluster.
 
+mod autopilot;
 mod binding;
 
 use crate::{TIMEOUT, balancers::external_address, certificate, cluster, curl, file, ok, start_backend, words};
