@@ -11,8 +11,7 @@ const PAGE: &str = "#!/bin/sh\n\
     if [ \"$HTTP_HOST\" = heavy ]; then i=0; while [ $i -lt 1000 ]; do i=$((i+1)); done; sleep 0.5; else sleep 1; fi\n\
     printf 'Content-Type: text/plain\\r\\n\\r\\n%s %s' \"$VERSION\" \"$(hostname)\"\n";
 
-/// The stack, whose instances are killed as soon as they are stopped. On an overloaded machine, HAProxy can follow a change later
-/// than the default drain timeout allows.
+/// The stack, whose instances are killed as soon as they are stopped.
 const STACK: &str = "
 stack: shop
 jobs:
@@ -22,7 +21,6 @@ jobs:
     command: [httpd, -f, -p, 8000, -h, /srv]
     health: {tcp: 8000}
     stop_grace: 0s
-    drain_timeout: 1m
     update: {monitor: 0s}
     env: {VERSION: NUMBER}
 ";
