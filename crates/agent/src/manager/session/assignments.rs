@@ -1,5 +1,6 @@
 //! Receives the server's assignments from the manager, as deltas or as full copies.
 
+use super::server_lists::ServerLists;
 use crate::engine::Engine;
 use api::{
     Error, Result,
@@ -15,6 +16,8 @@ use wire::{
 };
 
 type Updates = BoxStream<'static, Result<AssignmentUpdate>>;
+
+static SERVER_LISTS: ServerLists = ServerLists::new();
 
 /// Opens the stream of assignments, and gives the manager the key of this session's heartbeats.
 pub async fn open(client: &Client, generation: u64, key: &Key, deltas: bool) -> Result<Updates> {
@@ -36,7 +39,11 @@ pub async fn receive(
     // A delta follows the stream's previous item, even if the engine has rejected that.
     let mut last: Option<Arc<Assignment>> = None;
     while let Some(update) = updates.next().await {
-        let resolved = update?.resolve(last.as_deref());
+        let mut update = update?;
+        if let AssignmentUpdate::Full(full) = &mut update {
+            SERVER_LISTS.share(Arc::make_mut(full));
+        }
+        let resolved = update.resolve(last.as_deref());
         let assignment = resolved.map_err(|gap| Error::failed(format!("the stream of assignments has a gap: {gap}")))?;
         last = Some(Arc::clone(&assignment));
         on_assignment(&assignment);

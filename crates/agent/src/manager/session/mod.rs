@@ -3,6 +3,7 @@
 
 mod assignments;
 mod reports;
+mod server_lists;
 
 use crate::{
     Options,

@@ -118,6 +118,11 @@ pub struct BackendLocation<'a> {
 /// Returns the location of every backend in an assignment's routes and DNS names whose server is known.
 pub fn locate(assignment: &Assignment) -> BTreeMap<BackendKey, BackendLocation<'_>> {
     let (network, table) = (&assignment.network, &assignment.names);
+    let has_names = !(table.names.is_empty() && table.hosts.is_empty() && table.domains.is_empty() && table.stacks.is_empty());
+    if !has_names && assignment.routes.is_empty() {
+        // This runs four times a second during an outage, and the indexes below have an entry for every server.
+        return BTreeMap::new();
+    }
     let peers = network.peers.iter().map(|peer| (&peer.name, peer.underlay, peer.subnet));
     let servers: Vec<_> = peers.chain([(&assignment.server, network.underlay, network.subnet)]).collect();
     let subnets: BTreeMap<_, _> = servers.iter().map(|(name, _, subnet)| (subnet.network(), (*name, *subnet))).collect();
