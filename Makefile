@@ -109,6 +109,7 @@ bench: packages build ## Benchmark the planner, Compose files, user-space WireGu
 	cargo build --release $(LOCKED) --package roost-hollow
 	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow bench/scale.sh
 	@ROOST=$(RELEASE) bench/discovery.sh
+	@ROOST=$(RELEASE) bench/dns.sh
 	@ROOST=$(RELEASE) bench/network.sh
 	@ROOST=$(RELEASE) bench/managed.sh
 	@ROOST=$(RELEASE) bench/starts.sh

@@ -109,6 +109,8 @@ pub struct Drivers {
     pub backup_worker: StartBackupWorker,
     /// Passes the assignment to the DNS server. Called at start-up and whenever the assignment's DNS records or subnet change.
     pub names: Arc<dyn Fn(&Assignment) + Send + Sync>,
+    /// The names that the DNS server needs while the name table is partial. Without a DNS server, use the default.
+    pub name_demand: Arc<driver::NameDemand>,
 }
 
 /// An error that prevents the agent from running.
@@ -172,6 +174,8 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
 /// containers.
 fn start_outage_components(options: &Options, engine: &Engine, scope: &Scope) -> Arc<manager::outage::Contact> {
     let contact = Arc::new(manager::outage::Contact::new());
+    let watched = Arc::clone(&contact);
+    engine.0.drivers.name_demand.set_outage_check(move || watched.silence() >= manager::outage::SILENCE_THRESHOLD);
     scope.component("outage", manager::outage::run(Arc::clone(&engine.0), Arc::clone(&contact), options.identity.clone()));
     let router = http_api::local_socket::router(engine, Arc::clone(&contact), options.manager);
     let (path, own) = (options.run_dir.join(wire::client::outage::SOCKET), scope.clone());

@@ -12,6 +12,7 @@ pub mod content;
 pub mod counters;
 pub mod fake;
 pub mod image;
+pub mod name_demand;
 pub mod network;
 pub mod runtime;
 pub mod shared_storage;
@@ -20,6 +21,7 @@ pub mod volume;
 pub use build::{BuildNetworkDriver, Builder, Layers};
 pub use content::{Content, Registries, Uploads};
 pub use image::{Archives, Commit, Images};
+pub use name_demand::NameDemand;
 pub use network::{LinkKeys, Network, Ports, Reach};
 pub use runtime::Runtime;
 

@@ -4,6 +4,7 @@
 
 use api::assignment::NameTable;
 use base::supervise::Scope;
+use driver::NameDemand;
 use edge::dns::{DnsServer, Options, Upstreams};
 use hickory_proto::{
     op::{Edns, Message, MessageType, OpCode, Query, ResponseCode},
@@ -32,7 +33,7 @@ fn range() -> ipnet::Ipv4Net {
 async fn serve(scope: &Scope, domain: &str, upstreams: Upstreams, names: Arc<NameTable>) -> (DnsServer, SocketAddr) {
     let addresses = vec!["127.0.0.1:0".parse().unwrap()];
     let options = Options { addresses, domain: domain.into(), range: range(), upstreams };
-    let server = DnsServer::bind(options, scope).await.unwrap();
+    let server = DnsServer::bind(options, Arc::default(), scope).await.unwrap();
     server.set_names(names);
     let at = server.addresses()[0];
     (server, at)
@@ -197,14 +198,14 @@ async fn the_resolver_file_is_reloaded_and_own_addresses_are_skipped() {
     fs::write(&file, "search example\n").unwrap();
     let addresses = vec!["127.0.77.1:53".parse().unwrap()];
     let options = Options { addresses, domain: "internal".into(), range: range(), upstreams: Upstreams::File(file.clone()) };
-    let server = DnsServer::bind(options, &scope).await.unwrap();
+    let server = DnsServer::bind(options, Arc::default(), &scope).await.unwrap();
     let other = Options {
         addresses: vec!["127.0.77.2:53".parse().unwrap()],
         domain: "example".into(),
         range: range(),
         upstreams: Upstreams::Fixed(vec![]),
     };
-    let other = DnsServer::bind(other, &scope).await.unwrap();
+    let other = DnsServer::bind(other, Arc::default(), &scope).await.unwrap();
     other.set_names(table(&[("www", &[[192, 0, 2, 1]])]));
     let at = server.addresses()[0];
     let code = || async { send_query(at, &question("www.example.", RecordType::A)).await.metadata.response_code };
@@ -229,13 +230,13 @@ async fn binding_accepts_an_unassigned_address_but_not_one_in_use() {
         range: range(),
         upstreams: Upstreams::Fixed(vec![]),
     };
-    let bind = |address: &str| DnsServer::bind(options(vec![address.parse().unwrap()], "internal"), &scope);
+    let bind = |address: &str| DnsServer::bind(options(vec![address.parse().unwrap()], "internal"), Arc::default(), &scope);
     let absent = bind("192.0.2.77:5300").await.unwrap();
     assert_eq!(absent.addresses()[0].ip(), IpAddr::from([192, 0, 2, 77]));
     let first = bind("127.0.0.1:0").await.unwrap();
     let error = bind(&first.addresses()[0].to_string()).await.err().unwrap();
     assert!(error.to_string().starts_with(&format!("cannot serve names at {}: ", first.addresses()[0])), "{error}");
-    assert!(DnsServer::bind(options(vec![], "in..ternal"), &scope).await.is_err());
+    assert!(DnsServer::bind(options(vec![], "in..ternal"), Arc::default(), &scope).await.is_err());
     scope.stop();
     scope.clone().join().await.unwrap();
     // Ending the scope closed the sockets, so the address can be bound again.
@@ -281,4 +282,89 @@ async fn a_slow_resolver_does_not_delay_local_answers() {
     });
     assert_eq!(codes.await.unwrap(), vec![ResponseCode::ServFail; 600]);
     scope.stop();
+}
+
+fn partial(covered: &[&str], entries: &[(&str, &[[u8; 4]])]) -> Arc<NameTable> {
+    let covered = Some(covered.iter().map(|key| (*key).to_owned()).collect());
+    Arc::new(NameTable { covered, ..NameTable::clone(&table(entries)) })
+}
+
+/// Starts a server whose partial table covers only `c1`. Its upstream resolver knows `shop.app`.
+async fn serve_partial(scope: &Scope) -> (DnsServer, SocketAddr, Arc<NameDemand>) {
+    let (_, upstream) = serve(scope, "app", Upstreams::Fixed(vec![]), table(&[("shop", &[[192, 0, 2, 1]])])).await;
+    let (addresses, demand) = (vec!["127.0.0.1:0".parse().unwrap()], Arc::<NameDemand>::default());
+    let options = Options { addresses, domain: "internal".into(), range: range(), upstreams: Upstreams::Fixed(vec![upstream]) };
+    let server = DnsServer::bind(options, Arc::clone(&demand), scope).await.unwrap();
+    server.set_names(partial(&["c1"], &[("c1", &[[10, 88, 1, 9]])]));
+    let at = server.addresses()[0];
+    (server, at, demand)
+}
+
+async fn response_code(at: SocketAddr, name: &str) -> ResponseCode {
+    send_query(at, &question(name, RecordType::A)).await.metadata.response_code
+}
+
+#[tokio::test]
+async fn a_held_query_is_answered_when_the_table_covers_its_key() {
+    let scope = Scope::new();
+    let (server, at, demand) = serve_partial(&scope).await;
+    let (asked, mut changes) = (Arc::clone(&demand), demand.changed.listen());
+    scope.job(async move {
+        while changes.changed().await.is_ok() {
+            // A table that does not cover the key yet must not end the wait.
+            server.set_names(partial(&[], &[]));
+            tokio::task::yield_now().await;
+            let keys = asked.keys();
+            let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+            let known = [("web", "web"), ("tasks.web", "tasks.web"), ("10.88.1.2", "web-11.web")];
+            let entries = known.iter().filter(|(key, _)| keys.contains(key)).map(|(_, name)| (*name, &[[10, 88, 1, 2]][..]));
+            server.set_names(partial(&keys, &entries.collect::<Vec<_>>()));
+        }
+    });
+    assert_eq!(dig(at, &["+short", "web.internal"]).await, "10.88.1.2\n");
+    assert_eq!(dig(at, &["+short", "+tcp", "tasks.web.internal"]).await, "10.88.1.2\n");
+    assert_eq!(dig(at, &["+short", "-x", "10.88.1.2"]).await, "web-11.web.internal.\n");
+    assert_eq!(dig(at, &["+short", "shop.app"]).await, "192.0.2.1\n");
+    assert_eq!(response_code(at, "nope.internal.").await, ResponseCode::NXDomain);
+    assert_eq!(demand.keys(), ["10.88.1.2", "nope", "shop", "tasks.web", "web"]);
+    scope.stop();
+}
+
+#[tokio::test]
+async fn without_the_manager_uncovered_names_fail_and_all_others_resolve() {
+    use ResponseCode::{NXDomain, NoError, ServFail};
+    let scope = Scope::new();
+    let (_server, at, demand) = serve_partial(&scope).await;
+    for is_outage_known in [false, true] {
+        let begun = base::env::instant();
+        let names = ["web.internal.", "web.app.", "shop.app.", "shop.app.internal.", "c1.internal."];
+        let codes = futures_util::future::join_all(names.map(|name| response_code(at, name))).await;
+        assert_eq!(codes, [ServFail, ServFail, NoError, NXDomain, NoError]);
+        assert_eq!(begun.elapsed() < Duration::from_millis(1500), is_outage_known);
+        demand.set_outage_check(|| true);
+    }
+    assert_eq!(dig(at, &["+tcp", "web.internal", "web.app"]).await.matches("status: SERVFAIL").count(), 2);
+    scope.stop();
+}
+
+#[tokio::test]
+async fn each_client_of_a_burst_gets_its_own_reply_and_a_stopped_server_frees_its_port() {
+    let scope = Scope::new();
+    let (_server, at) = serve(&scope, "internal", Upstreams::Fixed(vec![]), table(&[("c1", &[[10, 88, 1, 9]])])).await;
+    // The server's thread starts at the next `await`, so it finds full batches, in which every other datagram gets no reply.
+    let send = |n| {
+        let (client, query) = (UdpSocket::bind("127.0.0.1:0").unwrap(), question(&format!("c{n}.internal."), RecordType::A));
+        client.set_read_timeout(Some(Duration::from_secs(8))).unwrap();
+        client.send_to(&[], at).unwrap();
+        client.send_to(&query.to_vec().unwrap(), at).unwrap();
+        (client, query)
+    };
+    for (client, query) in (0..40).map(send).collect::<Vec<_>>() {
+        let (alone, mut buffer) = (send_query(at, &query).await, [0; 512]);
+        let length = client.recv(&mut buffer).unwrap();
+        assert_eq!(Message::from_vec(&buffer[..length]).unwrap(), alone);
+    }
+    scope.stop();
+    scope.join().await.unwrap();
+    UdpSocket::bind(at).unwrap();
 }

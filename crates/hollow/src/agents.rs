@@ -90,5 +90,6 @@ fn drivers(server: &Server, mut image: &[u8], runtime: HollowRuntime, network: &
         builder: Arc::new(FakeBuilder::default()),
         backup_worker: |_| Err(Error::failed("a hollow server makes no backups")),
         names: Arc::new(|_| {}),
+        name_demand: Arc::default(),
     })
 }

@@ -17,8 +17,8 @@ use std::{
 pub struct StackMembers {
     pods: BTreeMap<InstanceId, Arc<StackMember>>,
     /// For each stack that has a pod which is being removed: the names that the stack has had since then. They stay reserved, so
-    /// that the pod does not reach a cluster-wide `db` while its own stack is deleted.
-    reserved: BTreeMap<Name, BTreeSet<String>>,
+    /// that the pod does not reach a cluster-wide `db` while its own stack is deleted. Each has its last addresses.
+    reserved: BTreeMap<Name, BTreeMap<String, Vec<Ipv4Addr>>>,
 }
 
 impl StackMembers {
@@ -33,8 +33,10 @@ impl StackMembers {
         let leaving: BTreeSet<&Name> = self.pods.values().map(|member| &member.stack).collect();
         self.reserved.retain(|stack, _| leaving.contains(stack));
         for stack in leaving {
-            let names = previous.and_then(|previous| previous.names.stacks.get(stack)).into_iter().flat_map(BTreeMap::keys);
-            self.reserved.entry(stack.clone()).or_default().extend(names.cloned());
+            let Some(names) = previous.and_then(|previous| previous.names.stacks.get(stack)) else { continue };
+            let reserved = self.reserved.entry(stack.clone()).or_default();
+            reserved.values_mut().for_each(Vec::clear);
+            reserved.extend(names.clone());
         }
         self.pods.extend(current.pods.iter().filter_map(|(id, pod)| Some((*id, Arc::new(member(current, pod)?)))));
     }
@@ -45,8 +47,10 @@ impl StackMembers {
             table.members.extend(member.addresses.iter().map(|address| (*address, Arc::clone(member))));
         }
         for (stack, names) in &self.reserved {
-            let listed = table.stacks.entry(stack.clone()).or_default();
-            for name in names {
+            // A partial table omits a stack as soon as its last pod here leaves the assignment, although the stack may live on.
+            let last_known = || if table.covered.is_some() { names.clone() } else { BTreeMap::new() };
+            let listed = table.stacks.entry(stack.clone()).or_insert_with(last_known);
+            for name in names.keys() {
                 listed.entry(name.clone()).or_default();
             }
         }
@@ -103,6 +107,16 @@ mod tests {
         let (mut members, assignment) = (StackMembers::default(), assignment());
         members.update(None, &assignment, |_| false);
         assert_eq!(table(&members, &assignment).members.into_keys().collect::<Vec<_>>(), [Ipv4Addr::new(10, 70, 1, 5), LEASE]);
+    }
+
+    #[test]
+    fn a_stopping_pod_keeps_the_last_addresses_of_a_stack_that_a_partial_table_omits() {
+        let (mut members, before, mut after) = (StackMembers::default(), assignment(), testing::assignment(2));
+        Arc::make_mut(&mut after.names).covered = Some(BTreeSet::new());
+        members.update(None, &before, |_| true);
+        members.update(Some(&before), &after, |_| true);
+        members.update(Some(&after), &after, |_| true);
+        assert_eq!(table(&members, &after).stacks["shop"]["db"], [LEASE]);
     }
 
     #[test]

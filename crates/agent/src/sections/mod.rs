@@ -13,7 +13,7 @@ use crate::engine::section::Section;
 /// Returns the sections that every agent runs.
 pub fn built_in() -> Vec<Box<dyn Section>> {
     vec![
-        Box::new(names::Names),
+        Box::new(names::Names::default()),
         Box::new(networks::Networks::default()),
         Box::new(files::Files),
         Box::new(volumes::Volumes),

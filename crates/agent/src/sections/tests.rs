@@ -200,3 +200,31 @@ fn the_networks_section_changes_when_the_dataplane_does() {
     assert!(differs(|assignment| assignment.pods.get_mut(&POD_ID).unwrap().template = "fenced".to_owned()));
     assert!(!differs(|assignment| drop(assignment.pods.insert(InstanceId(2), testing::pod("c2", 6)))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_names_in_demand_are_reported_restored_and_expired() {
+    let observed = |agent: &Agent| agent.engine.report().sections[sections::NAMES].observed.clone();
+    let cover = |assignment: &mut Assignment| {
+        let table = Arc::make_mut(&mut assignment.names);
+        table.covered = Some(["junk", "web"].map(str::to_owned).into());
+        table.names.insert("web".to_owned(), vec![[10, 70, 2, 2].into()]);
+    };
+    let bed = TestBed::new();
+    let first = bed.agent().await;
+    first.assign(1, |assignment| Arc::make_mut(&mut assignment.names).covered = Some([].into())).await;
+    tokio::time::sleep(Duration::from_millis(3300)).await;
+    assert_eq!(observed(&first), Value::Null);
+    let mut reports = first.engine.reports();
+    first.engine.0.drivers.name_demand.record_use("web", false);
+    tokio::time::timeout(Duration::from_millis(1), reports.changed()).await.unwrap().unwrap();
+    first.assign(2, cover).await;
+    assert_eq!(observed(&first), json!(["web"]), "a late echo does not bring a key back");
+    drop(first);
+
+    let second = bed.agent().await;
+    assert_eq!(observed(&second), json!(["junk", "web"]));
+    tokio::time::sleep(7 * driver::name_demand::EXPIRY_PERIOD).await;
+    assert_eq!(observed(&second), json!(["web"]));
+    second.assign(3, |_| ()).await;
+    assert_eq!(observed(&second), Value::Null);
+}

@@ -110,6 +110,7 @@ impl TestBed {
             content: self.images.clone(),
             builder: self.builder.clone(),
             backup_worker: |_| Err(api::Error::failed("the test bed has no backup worker")),
+            name_demand: Arc::default(),
             names: Arc::new(move |assignment| names.lock().unwrap().push(Arc::clone(&assignment.names))),
         }
     }

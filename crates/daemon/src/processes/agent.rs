@@ -190,7 +190,8 @@ pub fn run() -> Result<()> {
     agent::mount_projected_tmpfs(run_dir).map_err(|error| Error::failed(format!("cannot mount a tmpfs for secrets: {error}")))?;
     let options = options(&config, identity, facts(&network));
     daemon::serve("agent", |scope: Scope| async move {
-        let names = dns_server::start(config.domain, &scope);
+        let name_demand = Arc::<driver::NameDemand>::default();
+        let names = dns_server::start(config.domain, Arc::clone(&name_demand), &scope);
         let content = Arc::clone(&images) as Arc<dyn driver::Content>;
         let ports = Arc::new(net::ServerPorts::default());
         let reach = Arc::clone(&network) as Arc<dyn driver::Reach>;
@@ -210,6 +211,7 @@ pub fn run() -> Result<()> {
             content,
             builder,
             names,
+            name_demand,
             backup_worker: agent::BackupWorker::spawn,
         };
         let ended = agent::run(options, drivers, receiver, scope).await;

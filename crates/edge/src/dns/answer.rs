@@ -1,4 +1,4 @@
-//! Answers a query from the cluster's zone, or decides that it must be forwarded. It performs no I/O.
+//! Answers a query from the cluster's zone, or decides that it must be forwarded or held. It performs no I/O.
 
 use super::{
     question::{Question, Transport, Verdict, error_reply},
@@ -7,7 +7,7 @@ use super::{
 };
 use hickory_proto::op::ResponseCode;
 
-/// Parses one query, and decides whether to answer, forward or ignore it.
+/// Parses one query, and decides whether to answer, forward, hold or ignore it.
 pub fn handle_query(zone: &Zone, bytes: &[u8], transport: Transport) -> Verdict {
     let question = match Question::parse(bytes) {
         Ok(question) => question,
@@ -19,6 +19,7 @@ pub fn handle_query(zone: &Zone, bytes: &[u8], transport: Transport) -> Verdict 
     };
     match place {
         ZoneLookup::Elsewhere => Verdict::Forward,
+        ZoneLookup::Uncovered(uncovered) => Verdict::Hold(uncovered),
         ZoneLookup::NotReady => Verdict::Reply(error_reply(bytes, ResponseCode::ServFail)),
         ZoneLookup::Unknown => Verdict::Reply(respond(zone, &question, transport, None)),
         ZoneLookup::Known(content) => Verdict::Reply(respond(zone, &question, transport, Some(&content))),
@@ -41,18 +42,17 @@ fn respond(zone: &Zone, question: &Question<'_>, transport: Transport, content: 
     match content {
         None => reply.set_code(NXDOMAIN),
         Some(Content::Addresses(addresses, turn)) if matches_type(wanted, kind::A) || wanted == kind::AAAA => {
-            let (before, after) = addresses.split_at((*turn).min(addresses.len()));
-            let is_visible = zone.address_filter(addresses);
-            for address in after.iter().chain(before).filter(|address| is_visible(address)) {
+            zone.select(addresses, *turn, wanted == kind::AAAA, |address| {
                 if matches_type(wanted, kind::A) {
-                    reply.add_address(Section::Answer, Owner::Question, (*address).into());
+                    reply.add_address(Section::Answer, Owner::Question, address.into());
                 }
                 if matches_type(wanted, kind::AAAA)
-                    && let Some(address) = zone.ipv6(*address)
+                    && let Some(address) = zone.ipv6(address)
                 {
                     reply.add_address(Section::Answer, Owner::Question, address.into());
                 }
-            }
+                !reply.is_truncated()
+            });
         }
         Some(Content::Pointer(to)) if matches_type(wanted, kind::PTR) => {
             reply.add(Section::Answer, Owner::Question, kind::PTR, &encode_name(&format!("{to}.{}", zone.domain())));
@@ -199,6 +199,72 @@ mod tests {
         for kind in [RecordType::AAAA, RecordType::MX] {
             assert_eq!(ask("10.88.1.5", "cache.", kind), "NoError", "{kind}");
         }
+    }
+
+    /// Returns a zone whose table covers `web`, `gone` and two addresses. The pod 10.88.1.5 has the address 172.20.0.5 too.
+    fn partial_zone() -> Arc<Zone> {
+        let covered = Some(["web", "gone", "10.88.1.9", "10.88.1.8"].map(str::to_owned).into());
+        let networks = vec!["172.20.0.0/24".parse().unwrap(), "192.168.1.0/24".parse().unwrap()];
+        let mut table = NameTable { covered, lans: networks[1..].to_vec(), networks, ..NameTable::default() };
+        table.names.insert("web".to_owned(), vec![[172, 20, 0, 7].into(), [192, 168, 1, 7].into()]);
+        table.names.insert("c1".to_owned(), vec![[10, 88, 1, 9].into()]);
+        Arc::new(zone(0).with_pods(&[vec![[10, 88, 1, 5].into(), [172, 20, 0, 5].into()]]).with_names(Arc::new(table)))
+    }
+
+    #[test]
+    fn a_partial_table_holds_only_the_queries_that_the_manager_could_answer() {
+        let zone = partial_zone();
+        for (name, expected) in [
+            ("web.internal.", "NoError"),
+            ("web.app.", "NoError"),
+            ("c1.", "NoError"),
+            ("gone.internal.", "NXDomain"),
+            ("gone.", "Forward"),
+            ("gone.app.", "Forward"),
+            ("My_DB.internal.", "my-db"),
+            ("web-3.web.internal.", "web-3.web"),
+            ("db.", "db or external"),
+            ("db.app.", "db or external"),
+            ("my_db.app.", "Forward"),
+            ("www.example.app.", "Forward"),
+            ("example.org.", "Forward"),
+            ("example.org.internal.", "NXDomain"),
+            ("10.88.1.9.internal.", "NXDomain"),
+            ("9.1.88.10.in-addr.arpa.", "NoError"),
+            ("8.1.88.10.in-addr.arpa.", "NXDomain"),
+            ("7.0.20.172.in-addr.arpa.", "172.20.0.7"),
+            ("1.1.168.192.in-addr.arpa.", "192.168.1.1 or external"),
+            ("1.2.0.192.in-addr.arpa.", "Forward"),
+        ] {
+            let seen = match handle_query(&zone, &question(name, RecordType::A, None), Transport::Udp) {
+                Verdict::Reply(bytes) => format!("{:?}", Message::from_vec(&bytes).unwrap().metadata.response_code),
+                Verdict::Hold(held) => held.key + if held.may_be_external { " or external" } else { "" },
+                other => format!("{other:?}"),
+            };
+            assert_eq!(seen, expected, "{name}");
+        }
+        assert_eq!(zone.demand().keys(), ["10.88.1.8", "10.88.1.9", "c1", "gone", "web"], "answered keys stay in use");
+    }
+
+    #[test]
+    fn a_pod_that_a_partial_table_does_not_name_gets_the_addresses_in_its_networks() {
+        let seen = partial_zone().for_client([10, 88, 1, 5].into());
+        let answers = reply(&seen, &question("web.internal.", RecordType::A, None), Transport::Udp).0.answers;
+        assert_eq!(answers.iter().map(|record| record.data.to_string()).collect::<Vec<_>>(), ["172.20.0.7"]);
+    }
+
+    #[test]
+    fn a_few_answers_for_a_huge_job_are_spread_over_all_its_addresses() {
+        let mut table = NameTable::default();
+        table.names.insert("web".to_owned(), (0..100_000).map(Ipv4Addr::from_bits).collect());
+        let zone = zone(0).with_names(Arc::new(table));
+        let tenth = |_| {
+            let (reply, _) = reply(&zone, &question("web.internal.", RecordType::A, None), Transport::Udp);
+            assert!(reply.metadata.truncation && reply.answers.len() == 30);
+            reply.answers[0].data.to_string().parse::<Ipv4Addr>().unwrap().to_bits() / 10_000
+        };
+        assert_eq!((0..30).map(tenth).collect::<std::collections::BTreeSet<_>>().len(), 10);
+        assert!(zone.demand().keys().is_empty(), "a complete table needs no keys");
     }
 
     #[test]

@@ -8,11 +8,15 @@
 //!
 //! A client whose address belongs to a pod of a stack also resolves that stack's names, with or without the domain. They take
 //! precedence over all other names.
+//!
+//! In a large cluster the name table is partial. A query for a name that it does not cover is held while the agent asks the
+//! manager for that name.
 
 pub(crate) mod answer;
 pub(crate) mod cname;
 mod dead_backends;
 pub(crate) mod forward;
+mod hold;
 pub(crate) mod question;
 pub(crate) mod reply;
 mod resolver_health;
@@ -25,13 +29,15 @@ pub use forward::Upstreams;
 
 use api::assignment::NameTable;
 use base::{supervise::Scope, sync::IgnorePoison as _};
+use driver::NameDemand;
 use forward::Forwarder;
 use hickory_proto::{ProtoError, rr::Name};
+use hold::{HeldQueries, Hold};
 use nix::sys::socket::{AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind, listen, setsockopt, socket, sockopt};
-use question::{Transport, Verdict};
+use question::{Transport, Uncovered, Verdict};
 use std::{
     io,
-    net::{IpAddr, SocketAddr, TcpListener, UdpSocket},
+    net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
     os::fd::OwnedFd,
     sync::{Arc, RwLock},
 };
@@ -90,14 +96,19 @@ pub struct DnsServer {
 
 /// The state that all of the DNS server's tasks share.
 struct Shared {
-    /// The current zone. It is replaced as a whole, and the lock is held only to clone or swap the pointer.
+    /// The current zone. It is replaced as a whole, and a query holds the lock only to clone the pointer.
     zone: RwLock<Arc<Zone>>,
     forwarder: Forwarder,
+    held: HeldQueries,
 }
 
 impl serve::QueryHandler for Shared {
     fn handle(&self, question: &[u8], how: Transport, from: IpAddr) -> Verdict {
         answer::handle_query(&self.zone().for_client(from), question, how)
+    }
+
+    fn hold(&self, uncovered: &Uncovered, from: IpAddr) -> Option<Hold> {
+        self.held.hold(self.zone().demand(), uncovered, from)
     }
 
     fn forwarder(&self) -> &Forwarder {
@@ -113,16 +124,17 @@ impl Shared {
 
 impl DnsServer {
     /// Binds the sockets and starts serving. Until a name table is set, queries about the cluster get `SERVFAIL`, which clients
-    /// retry.
+    /// retry. While the table is partial, the keys that queries need are recorded in `demand`.
     #[allow(clippy::unused_async, reason = "sockets are registered with the runtime, so there has to be one")]
-    pub async fn bind(options: Options, scope: &Scope) -> Result<Self, Error> {
+    pub async fn bind(options: Options, demand: Arc<NameDemand>, scope: &Scope) -> Result<Self, Error> {
         let Options { addresses, domain, range, upstreams } = options;
         let bad = |source| Error::Domain { domain: domain.clone(), source };
         Name::from_ascii(&domain).map_err(bad)?;
         let sockets: Vec<_> = addresses.iter().map(|address| bind_sockets(*address)).collect::<Result<_, _>>()?;
         let addresses: Vec<_> = sockets.iter().map(|(_, _, at)| *at).collect();
-        let zone = RwLock::new(Arc::new(Zone::new(&domain, range)));
-        let shared = Arc::new(Shared { zone, forwarder: Forwarder::new(upstreams, addresses.clone()) });
+        let zone = RwLock::new(Arc::new(Zone::new(&domain, range).with_demand(demand)));
+        let shared =
+            Arc::new(Shared { zone, forwarder: Forwarder::new(upstreams, addresses.clone()), held: HeldQueries::default() });
         for (udp, tcp, address) in sockets {
             serve::start(udp, tcp, &shared, scope).map_err(|source| Error::Bind { address, source })?;
         }
@@ -135,6 +147,14 @@ impl DnsServer {
         self.shared.forwarder.set_withheld(&names.withheld);
         let mut zone = self.shared.zone.write().ignore_poison();
         *zone = Arc::new(zone.with_names(names));
+        drop(zone);
+        self.shared.held.new_table.wake();
+    }
+
+    /// Sets the addresses of each pod on this server. With a partial name table, they tell which networks a client is in.
+    pub fn set_pods(&self, pods: &[Vec<Ipv4Addr>]) {
+        let mut zone = self.shared.zone.write().ignore_poison();
+        *zone = Arc::new(zone.with_pods(pods));
     }
 
     /// Returns the addresses that the server listens on, with their actual ports.

@@ -43,8 +43,19 @@ pub enum Verdict {
     Alias(Vec<u8>),
     /// Forward the query to the upstream resolvers.
     Forward,
+    /// Ask the manager for a key, and handle the query again when the name table covers it.
+    Hold(Uncovered),
     /// Send no reply, because the message is not a query. Otherwise two servers could answer each other endlessly.
     Ignore,
+}
+
+/// The key that a query needs and a partial name table does not cover.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Uncovered {
+    /// A name without the cluster's domain, or a dotted IPv4 address.
+    pub key: String,
+    /// Whether the query would be forwarded if the cluster had no such key.
+    pub may_be_external: bool,
 }
 
 /// A parsed DNS query with exactly one question.
@@ -116,16 +127,16 @@ impl<'a> Question<'a> {
 
 /// Decodes a name from DNS wire format into lower-case labels separated by dots.
 fn decode_name(mut name: &[u8]) -> String {
-    let mut text = String::with_capacity(name.len());
+    let mut text = Vec::with_capacity(name.len());
     while let Some((length @ 1.., rest)) = name.split_first() {
         let (label, after) = rest.split_at(usize::from(*length).min(rest.len()));
         if !text.is_empty() {
-            text.push('.');
+            text.push(b'.');
         }
-        text.extend(label.iter().map(|byte| char::from(byte.to_ascii_lowercase())));
+        text.extend(label.iter().map(u8::to_ascii_lowercase));
         name = after;
     }
-    text
+    if text.is_ascii() { String::from_utf8(text).unwrap_or_default() } else { text.into_iter().map(char::from).collect() }
 }
 
 /// Returns the offset at which a message's question ends, or `None` unless the message has exactly one well-formed question.

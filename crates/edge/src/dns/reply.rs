@@ -31,6 +31,8 @@ pub const NXDOMAIN: u8 = 3;
 const REFUSED: u8 = 5;
 /// The size in bytes of the OPT record that ends a reply to an EDNS query.
 const OPT_RECORD_LEN: usize = 11;
+/// The initial capacity of a reply in bytes. Most replies fit, and the allocator has a per-thread cache for blocks this small.
+const USUAL_LEN: usize = 512;
 /// A compression pointer to the name in the question, which directly follows the header (RFC 1035, 4.1.4).
 const QUESTION_POINTER: [u8; 2] = [0xc0, HEADER_LEN as u8];
 
@@ -67,7 +69,7 @@ impl Reply {
     /// send instead.
     pub fn start(question: &Question<'_>, transport: Transport) -> Result<Self, Vec<u8>> {
         let asked = &question.bytes[..question.end];
-        let mut bytes = Vec::with_capacity(SAFE_UDP_LEN.into());
+        let mut bytes = Vec::with_capacity(USUAL_LEN);
         bytes.extend(asked);
         // Set the response and authoritative flags, copy "recursion desired" from the query, and set "recursion available".
         bytes[2] = 0x84 | (asked[2] & 0x01);
@@ -98,13 +100,18 @@ impl Reply {
         self.counts[0] == 0
     }
 
+    /// Whether a record of the answer section has been left out.
+    pub fn is_truncated(&self) -> bool {
+        self.bytes[2] & 0x02 != 0
+    }
+
     /// Adds a record with a time to live of [`TTL`] seconds. A record that does not fit is left out. If it belongs to the answer
     /// section, the truncation flag is set.
     pub fn add(&mut self, section: Section, owner: Owner<'_>, kind: u16, data: &[u8]) {
         let begin = self.bytes.len();
         match owner {
             Owner::Question => self.bytes.extend(QUESTION_POINTER),
-            Owner::Name(name) => self.bytes.extend(encode_name(name)),
+            Owner::Name(name) => append_name(&mut self.bytes, name),
         }
         self.bytes.extend(kind.to_be_bytes());
         self.bytes.extend([0, 1]);
@@ -152,13 +159,17 @@ impl Reply {
 /// that does not exist.
 pub fn encode_name(name: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(name.len() + 2);
+    append_name(&mut out, name);
+    out
+}
+
+fn append_name(out: &mut Vec<u8>, name: &str) {
     for label in name.trim_end_matches('.').split('.').filter(|label| !label.is_empty()) {
         let label = &label.as_bytes()[..label.len().min(63)];
         out.push(label.len() as u8);
         out.extend(label);
     }
     out.push(0);
-    out
 }
 
 /// Encodes the data of an SRV record: priority 1, then weight, port and host (RFC 2782).
@@ -169,9 +180,14 @@ pub fn srv_data(weight: u16, port: u16, host: &str) -> Vec<u8> {
 /// Encodes the data of a domain's SOA record. Its last field is the time for which negative answers may be cached (RFC 2308,
 /// section 5).
 fn soa_data(domain: &str) -> Vec<u8> {
-    let names = [encode_name(&format!("ns.{domain}")), encode_name(&format!("hostmaster.{domain}"))].concat();
-    let numbers = [1, 60, 60, 60, TTL].into_iter().flat_map(u32::to_be_bytes);
-    names.into_iter().chain(numbers).collect()
+    let mut data = Vec::with_capacity(USUAL_LEN);
+    for label in ["ns", "hostmaster"] {
+        data.push(label.len() as u8);
+        data.extend(label.as_bytes());
+        append_name(&mut data, domain);
+    }
+    data.extend([1, 60, 60, 60, TTL].map(u32::to_be_bytes).as_flattened());
+    data
 }
 
 /// Whether a query for the type `wanted` is answered with records of the type `kind`.

@@ -1,13 +1,17 @@
-//! The UDP and TCP server loops for DNS. Local answers are built in the receive loop, and only forwarded queries spawn a task.
+//! The UDP and TCP server loops for DNS. Local answers are built in the receive loop, and only forwarded and held queries
+//! spawn a task.
 
 use super::{
     cname,
     forward::Forwarder,
-    question::{HEADER_LEN, Transport, Verdict, error_reply},
+    hold::Hold,
+    question::{HEADER_LEN, Transport, Uncovered, Verdict, error_reply},
+    reply::NXDOMAIN,
     tcp_framing::{read_message, write_message},
-    udp_batch::Inbox,
+    udp_batch::{Batch, Socket},
 };
-use base::supervise::Scope;
+use base::supervise::{Scope, block_for};
+use futures_util::FutureExt as _;
 use hickory_proto::op::ResponseCode;
 use std::{
     collections::HashMap,
@@ -17,7 +21,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    net::{TcpListener, TcpStream, UdpSocket},
+    net::{TcpListener, TcpStream},
     sync::Semaphore,
     time::{sleep, timeout},
 };
@@ -33,11 +37,18 @@ const QUESTIONS_PER_CONNECTION: usize = 1000;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay after a socket error, so that a persistent error does not cause a busy loop.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
+/// How long a stopping scope waits for the thread of a UDP socket to release the socket.
+const STOP_GRACE: Duration = Duration::from_secs(1);
 
 /// The logic that decides how a DNS server answers queries.
 pub trait QueryHandler: Send + Sync + 'static {
     /// Decides whether to answer, forward or ignore a query from the client at `from`.
     fn handle(&self, question: &[u8], how: Transport, from: IpAddr) -> Verdict;
+
+    /// Asks for the key of a [`Verdict::Hold`], and returns the query's permit to wait for it, if it may wait.
+    fn hold(&self, _uncovered: &Uncovered, _from: IpAddr) -> Option<Hold> {
+        None
+    }
 
     /// Returns the forwarder for queries that cannot be answered locally.
     fn forwarder(&self) -> &Forwarder;
@@ -53,68 +64,110 @@ pub fn start<A: QueryHandler>(
     shared: &Arc<A>,
     scope: &Scope,
 ) -> io::Result<()> {
-    let udp = Arc::new(UdpSocket::from_std(udp)?);
+    let (socket, guard) = Socket::new(udp)?;
     let tcp = TcpListener::from_std(tcp)?;
-    scope.component("dns over udp", serve_udp(udp, Arc::clone(shared), scope.clone()));
+    let server = Arc::new(UdpServer { socket, handler: Arc::clone(shared), scope: scope.clone() });
+    // Simulations run no DNS server, so this work may block on its socket.
+    let thread = Scope::blocking(move || server.run()).shared();
+    scope.graceful_job(STOP_GRACE, thread.clone().map(drop));
+    scope.component("dns over udp", async move {
+        let _guard = guard;
+        thread.await
+    });
     scope.component("dns over tcp", serve_tcp(tcp, Arc::clone(shared), scope.clone()));
     Ok(())
 }
 
-async fn serve_udp<A: QueryHandler>(socket: Arc<UdpSocket>, shared: Arc<A>, scope: Scope) -> Result<(), String> {
-    let mut inbox = Inbox::default();
-    loop {
-        let judged = inbox.serve(&socket, |question, from| match shared.handle(question, Transport::Udp, from.ip()) {
-            Verdict::Reply(reply) => Some(reply),
-            Verdict::Forward => forward_udp(UdpClient { socket: Arc::clone(&socket), address: from }, &shared, question, &scope),
-            Verdict::Alias(reply) => {
-                complete_udp(UdpClient { socket: Arc::clone(&socket), address: from }, &shared, reply, &scope)
+/// The server of one UDP socket. Its methods for a query return the reply to send at once, or `None` if there is none or a task
+/// sends it later.
+struct UdpServer<A> {
+    socket: Arc<Socket>,
+    handler: Arc<A>,
+    scope: Scope,
+}
+
+impl<A: QueryHandler> UdpServer<A> {
+    /// Answers queries on the calling thread until the socket is shut down.
+    fn run(self: Arc<Self>) {
+        let mut batch = Batch::default();
+        while self.socket.is_open() {
+            let judge = |question: &[u8], from: SocketAddr| match self.handler.handle(question, Transport::Udp, from.ip()) {
+                Verdict::Hold(uncovered) => self.hold(uncovered, question, from),
+                verdict => self.carry_out(verdict, question, from),
+            };
+            if let Err(error) = batch.serve(&self.socket, judge) {
+                tracing::debug!(%error, "receive questions");
+                block_for(ERROR_PAUSE);
             }
-            Verdict::Ignore => None,
+        }
+    }
+
+    fn hold(self: &Arc<Self>, uncovered: Uncovered, question: &[u8], from: SocketAddr) -> Option<Vec<u8>> {
+        let Some(hold) = self.handler.hold(&uncovered, from.ip()) else {
+            return self.carry_out(Verdict::Hold(uncovered), question, from);
+        };
+        let (server, question) = (Arc::clone(self), question.to_vec());
+        self.scope.job(async move {
+            let verdict = wait_until_covered(hold, || server.handler.handle(&question, Transport::Udp, from.ip())).await;
+            if let Some(reply) = server.carry_out(verdict, &question, from) {
+                server.socket.send_reply(&reply, from);
+            }
         });
-        if let Err(error) = judged.await {
-            tracing::debug!(%error, "receive questions");
-            sleep(ERROR_PAUSE).await;
+        None
+    }
+
+    /// Carries out the verdict on a query that cannot be held any longer.
+    fn carry_out(self: &Arc<Self>, verdict: Verdict, question: &[u8], from: SocketAddr) -> Option<Vec<u8>> {
+        match verdict {
+            Verdict::Reply(reply) => Some(reply),
+            Verdict::Hold(Uncovered { may_be_external: false, .. }) => Some(error_reply(question, ResponseCode::ServFail)),
+            Verdict::Forward | Verdict::Hold(_) => self.forward(verdict, question, from),
+            Verdict::Alias(reply) => self.complete(reply, from),
+            Verdict::Ignore => None,
+        }
+    }
+
+    /// Spawns a task that forwards a query. The reply is an immediate `SERVFAIL` instead if too many queries are in flight.
+    fn forward(self: &Arc<Self>, verdict: Verdict, question: &[u8], from: SocketAddr) -> Option<Vec<u8>> {
+        let Some(turn) = self.handler.forwarder().try_acquire() else {
+            return Some(error_reply(question, ResponseCode::ServFail));
+        };
+        let (server, question) = (Arc::clone(self), question.to_vec());
+        self.scope.job(async move {
+            let reply = forward(server.handler.forwarder(), &verdict, &question, Transport::Udp).await;
+            drop(turn);
+            server.handler.on_forwarded(&question, &reply);
+            server.socket.send_reply(&reply, from);
+        });
+        None
+    }
+
+    fn complete(self: &Arc<Self>, reply: Vec<u8>, from: SocketAddr) -> Option<Vec<u8>> {
+        let Some(turn) = self.handler.forwarder().try_acquire() else { return Some(reply) };
+        let server = Arc::clone(self);
+        self.scope.job(async move {
+            server.socket.send_reply(&cname::complete(server.handler.forwarder(), reply, Transport::Udp).await, from);
+            drop(turn);
+        });
+        None
+    }
+}
+
+/// Handles a held query again with each new name table. The result is still a [`Verdict::Hold`] if the time has run out.
+async fn wait_until_covered(mut hold: Hold, handle: impl Fn() -> Verdict) -> Verdict {
+    loop {
+        let verdict = handle();
+        if !matches!(verdict, Verdict::Hold(_)) || !hold.next_table().await {
+            return verdict;
         }
     }
 }
 
-/// The client of a UDP query, and the socket on which the query arrived.
-struct UdpClient {
-    socket: Arc<UdpSocket>,
-    address: SocketAddr,
-}
-
-impl UdpClient {
-    /// Sends a reply to the client. A send error is only logged, because the client retries as for any lost datagram.
-    async fn send_reply(&self, reply: &[u8]) {
-        if let Err(error) = self.socket.send_to(reply, self.address).await {
-            tracing::debug!(%error, to = %self.address, "send an answer");
-        }
-    }
-}
-
-/// Spawns a task that forwards a UDP query and replies to the client. Returns an immediate `SERVFAIL` reply instead if too many
-/// queries are in flight.
-fn forward_udp<A: QueryHandler>(client: UdpClient, shared: &Arc<A>, question: &[u8], scope: &Scope) -> Option<Vec<u8>> {
-    let Some(turn) = shared.forwarder().try_acquire() else { return Some(error_reply(question, ResponseCode::ServFail)) };
-    let (shared, question) = (Arc::clone(shared), question.to_vec());
-    scope.job(async move {
-        let reply = shared.forwarder().forward(&question, Transport::Udp).await;
-        drop(turn);
-        shared.on_forwarded(&question, &reply);
-        client.send_reply(&reply).await;
-    });
-    None
-}
-
-fn complete_udp<A: QueryHandler>(client: UdpClient, shared: &Arc<A>, reply: Vec<u8>, scope: &Scope) -> Option<Vec<u8>> {
-    let Some(turn) = shared.forwarder().try_acquire() else { return Some(reply) };
-    let shared = Arc::clone(shared);
-    scope.job(async move {
-        client.send_reply(&cname::complete(shared.forwarder(), reply, Transport::Udp).await).await;
-        drop(turn);
-    });
-    None
+/// Forwards a query. For an uncovered name, `NXDOMAIN` becomes `SERVFAIL`, because the cluster may have that name.
+async fn forward(forwarder: &Forwarder, verdict: &Verdict, question: &[u8], transport: Transport) -> Vec<u8> {
+    let reply = forwarder.forward(question, transport).await;
+    let is_denied = reply.get(3).is_some_and(|flags| flags & 0x0f == NXDOMAIN);
+    if is_denied && matches!(verdict, Verdict::Hold(_)) { error_reply(question, ResponseCode::ServFail) } else { reply }
 }
 
 async fn serve_tcp<A: QueryHandler>(listener: TcpListener, shared: Arc<A>, scope: Scope) -> Result<(), String> {
@@ -151,13 +204,20 @@ async fn serve_connection(mut stream: TcpStream, from: IpAddr, shared: &impl Que
         if question.len() < HEADER_LEN {
             return Ok(());
         }
-        let verdict = shared.handle(&question, Transport::Tcp, from);
+        let handle = || shared.handle(&question, Transport::Tcp, from);
+        let mut verdict = handle();
+        if let Verdict::Hold(uncovered) = &verdict
+            && let Some(hold) = shared.hold(uncovered, from)
+        {
+            verdict = wait_until_covered(hold, handle).await;
+        }
         let reply = match verdict {
             Verdict::Reply(reply) => reply,
             Verdict::Alias(reply) => cname::complete(shared.forwarder(), reply, Transport::Tcp).await,
             Verdict::Ignore => return Ok(()),
-            Verdict::Forward => match shared.forwarder().try_acquire() {
-                Some(_turn) => shared.forwarder().forward(&question, Transport::Tcp).await,
+            Verdict::Hold(Uncovered { may_be_external: false, .. }) => error_reply(&question, ResponseCode::ServFail),
+            Verdict::Forward | Verdict::Hold(_) => match shared.forwarder().try_acquire() {
+                Some(_turn) => forward(shared.forwarder(), &verdict, &question, Transport::Tcp).await,
                 None => error_reply(&question, ResponseCode::ServFail),
             },
         };

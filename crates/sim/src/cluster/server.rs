@@ -92,6 +92,7 @@ impl Fakes {
             builder: self.builder.clone(),
             backup_worker: backup_worker::start,
             names: Arc::new(|_| {}),
+            name_demand: Arc::default(),
         }
     }
 }

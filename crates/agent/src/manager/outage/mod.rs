@@ -27,7 +27,7 @@ use wire::identity::Identity;
 
 /// How long the manager may be silent before this server checks its backends itself. A single lost heartbeat acknowledgement
 /// causes a shorter silence.
-const SILENCE_THRESHOLD: Duration = Duration::from_millis(1250);
+pub const SILENCE_THRESHOLD: Duration = Duration::from_millis(1250);
 /// How often this server decides which backends to remove from its routes and DNS answers during a manager outage.
 const DECISION_PERIOD: Duration = Duration::from_millis(250);
 /// How long the backends that were removed during an outage stay removed after the manager is back, unless they recover. A
@@ -104,17 +104,22 @@ async fn apply(ctx: &Arc<AgentContext>, next: Withheld) {
 /// Returns which instances on this server are ready, or `None` before the first assignment.
 pub fn own_status(state: &State) -> Option<Status> {
     let (now, mut status, mut serving_names) = (base::env::timer(), Status::default(), BTreeSet::new());
-    for id in state.assignment.as_ref()?.pods.keys() {
+    let assignment = state.assignment.as_ref()?;
+    for id in assignment.pods.keys() {
         let (Some(told), Some(pod)) = (state.desired(*id), state.pods.get(id)) else { continue };
         let serves = pod.health() == Health::Healthy && state.phase(*id, pod, now) == Phase::Running;
+        let addresses = told.pod.leases.iter().map(|lease| lease.address).chain([told.pod.address]);
         if serves {
-            status.serving.extend(told.pod.leases.iter().map(|lease| lease.address).chain([told.pod.address]));
+            status.serving.extend(addresses);
+        } else if assignment.names.covered.is_some() {
+            status.unready.extend(addresses);
         }
         if told.template.network == NetworkMode::Host {
             let names = if serves { &mut serving_names } else { &mut status.stopped_host_names };
             names.extend(dns_names(&told));
         }
     }
+    status.unready.retain(|address| !status.serving.contains(address));
     status.stopped_host_names.retain(|name| !serving_names.contains(name));
     Some(status)
 }

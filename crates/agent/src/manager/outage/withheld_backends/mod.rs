@@ -33,6 +33,9 @@ const ISOLATION_ENDS_AFTER: Duration = Duration::from_secs(3);
 pub struct Status {
     /// All addresses of the instances that run and are healthy.
     pub serving: BTreeSet<Ipv4Addr>,
+    /// All addresses of the other instances, if the name table is partial and so does not tell which backends are instances.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unready: BTreeSet<Ipv4Addr>,
     /// The DNS names whose host-network instances on this server are all not ready. Names are listed instead of addresses,
     /// because such instances share the server's address.
     pub stopped_host_names: BTreeSet<String>,
@@ -185,7 +188,7 @@ impl Withheld {
             let (stopped, unreachable) = match if *server == assignment.server { Evidence::Status(own) } else { of_peer } {
                 Evidence::Status(status) => {
                     let is_stopped_name = key.1.as_ref().is_some_and(|name| status.stopped_host_names.contains(name));
-                    (is_stopped_name || is_instance && !status.serving.contains(&key.0), false)
+                    (is_stopped_name || status.unready.contains(&key.0) || is_instance && !status.serving.contains(&key.0), false)
                 }
                 Evidence::MachineOnly => (self.stopped.contains(&key), false),
                 Evidence::Silent => (self.stopped.contains(&key), true),

@@ -142,6 +142,16 @@ fn a_target_that_is_no_known_instance_is_not_judged_by_a_status() {
 }
 
 #[test]
+fn a_target_that_a_partial_table_does_not_name_is_removed_while_it_is_not_ready() {
+    let mut fixture = Fixture::new();
+    fixture.assignment.names = Arc::new(NameTable { covered: Some([].into()), ..NameTable::default() });
+    fixture.report("s2", Status { unready: [instance(2)].into(), ..Status::default() });
+    assert_eq!(fixture.ports(), [vec![1, 3], vec![]]);
+    fixture.report("s2", serving(&[instance(2)]));
+    assert_eq!(fixture.ports(), [vec![1, 2, 3], vec![2]]);
+}
+
+#[test]
 fn a_saved_set_holds_until_there_is_evidence_and_only_shrinks_with_a_manager() {
     let mut fixture = Fixture::new();
     fixture.probe("s2", &[false; 2]);

@@ -1,11 +1,19 @@
-//! Looks up names and addresses in the cluster's name table. The only mutable state is the set of round-robin counters.
+//! Looks up names and addresses in the cluster's name table. A lookup advances a round-robin counter and, in a partial table,
+//! records that its key is in use.
 
-use super::question::Question;
+mod key;
+mod reverse;
+mod selection;
+
+use super::question::{Question, Uncovered};
 use api::{Name, assignment::NameTable};
+use driver::NameDemand;
+use imbl::ordmap::DiffItem;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use reverse::ReverseIndex;
+use selection::{LONG_LIST, Selections};
 use std::{
     collections::HashMap,
-    hash::{DefaultHasher, Hash, Hasher},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::{
         Arc, OnceLock,
@@ -16,21 +24,35 @@ use std::{
 /// The number of round-robin counters. Names are assigned to counters by hash, so a new name table needs no new counters. It is
 /// harmless if two names share a counter.
 const ROTATION_COUNTERS: usize = 256;
+/// 2^32 divided by the golden ratio. Its successive multiples are spread evenly over the range of `u32`.
+const GOLDEN_STEP: u32 = 0x9e37_79b9;
 
 /// The cluster's DNS zone: its domain, address range and current name table.
+#[derive(Clone)]
 pub struct Zone {
     /// The cluster's domain in lower case, without a trailing dot.
     domain: Arc<str>,
     range: Ipv4Net,
     /// The name table, or `None` until the first one has been set.
     names: Option<Arc<NameTable>>,
-    /// The name of each address for reverse lookups, built on first use.
-    reverse: Arc<OnceLock<HashMap<Ipv4Addr, String>>>,
+    derived: Arc<Derived>,
+    demand: Arc<NameDemand>,
+    /// All addresses of this server's pods, under each of them. A partial table need not name those pods.
+    pods: Arc<HashMap<Ipv4Addr, Vec<Ipv4Addr>>>,
+    /// A random offset into long lists of addresses, so that servers do not all answer with the same part.
+    long_offset: u32,
     rotations: Arc<[AtomicU32; ROTATION_COUNTERS]>,
     /// The subnets of the networks that the querying client is in. `None` stands for the default network.
     client_networks: Vec<Option<Ipv4Net>>,
     /// The stack that the querying client belongs to.
     client_stack: Option<Name>,
+}
+
+/// The data that is computed from a name table on first use.
+#[derive(Default)]
+struct Derived {
+    reverse: OnceLock<ReverseIndex>,
+    selections: Selections,
 }
 
 /// The result of looking up a query in the cluster's zone.
@@ -42,8 +64,21 @@ pub enum ZoneLookup<'a> {
     Unknown,
     /// The name belongs to the zone, but no name table has been set yet.
     NotReady,
+    /// The name table is partial, and does not say whether the name exists.
+    Uncovered(Uncovered),
     /// The name is outside the zone, so the query must be forwarded.
     Elsewhere,
+}
+
+impl ZoneLookup<'_> {
+    /// Converts the result for a name that belongs to the upstream resolvers unless the cluster has it.
+    fn or_elsewhere(self) -> Self {
+        match self {
+            Self::Known(_) => self,
+            Self::Uncovered(uncovered) => Self::Uncovered(Uncovered { may_be_external: true, ..uncovered }),
+            _ => Self::Elsewhere,
+        }
+    }
 }
 
 /// The data that a name in the zone resolves to.
@@ -60,23 +95,46 @@ pub enum Content<'a> {
 impl Zone {
     /// Creates a zone that has no name table yet.
     pub fn new(domain: &str, range: Ipv4Net) -> Self {
-        let rotations = Arc::new([const { AtomicU32::new(0) }; ROTATION_COUNTERS]);
-        let domain = domain.trim_end_matches('.').to_ascii_lowercase().into();
-        Self { domain, range, names: None, reverse: Arc::default(), rotations, client_networks: vec![None], client_stack: None }
-    }
-
-    /// Returns a copy of the zone with a new name table. The round-robin counters are shared.
-    pub fn with_names(&self, names: Arc<NameTable>) -> Self {
-        let rotations = Arc::clone(&self.rotations);
         Self {
-            domain: Arc::clone(&self.domain),
-            range: self.range,
-            names: Some(names),
-            reverse: Arc::default(),
-            rotations,
+            domain: domain.trim_end_matches('.').to_ascii_lowercase().into(),
+            range,
+            names: None,
+            derived: Arc::default(),
+            demand: Arc::default(),
+            pods: Arc::default(),
+            long_offset: u32::from_ne_bytes(base::env::random_bytes()),
+            rotations: Arc::new([const { AtomicU32::new(0) }; ROTATION_COUNTERS]),
             client_networks: vec![None],
             client_stack: None,
         }
+    }
+
+    /// Makes the zone record the keys that are in use in `demand`.
+    pub fn with_demand(self, demand: Arc<NameDemand>) -> Self {
+        Self { demand, ..self }
+    }
+
+    pub fn demand(&self) -> &NameDemand {
+        &self.demand
+    }
+
+    /// Returns a copy of the zone that knows the addresses of each of these pods.
+    pub fn with_pods(&self, pods: &[Vec<Ipv4Addr>]) -> Self {
+        let pods = pods.iter().flat_map(|own| own.iter().map(move |address| (*address, own.clone())));
+        Self { pods: Arc::new(pods.collect()), ..self.clone() }
+    }
+
+    /// Returns a copy of the zone with a new name table, at the cost of the names that differ. The counters are shared.
+    pub fn with_names(&self, names: Arc<NameTable>) -> Self {
+        let old = self.names.clone().unwrap_or_default();
+        if names.covered.is_some() {
+            for change in old.names.diff(&names.names) {
+                let DiffItem::Add(name, _) = change else { continue };
+                self.demand.confirm(name);
+            }
+        }
+        let reverse = self.derived.reverse.get().map_or_else(OnceLock::new, |index| index.updated(&old, &names).into());
+        Self { names: Some(names), derived: Arc::new(Derived { reverse, ..Derived::default() }), ..self.clone() }
     }
 
     /// Returns the zone as seen by the client at `address`, whose stack and networks determine which addresses it gets.
@@ -88,38 +146,20 @@ impl Zone {
         }
         let Some(table) = self.names.as_ref().filter(|names| !names.networks.is_empty()) else { return self };
         // If the client has a DNS name, the client counts as a member of every network in which that name has an address.
-        let name = self.reverse.get_or_init(|| reverse_map(table)).get(&address);
-        let own = name.and_then(|name| table.names.get(name)).map_or_else(|| vec![address], |own| own.clone());
-        let client_networks: Vec<_> = own.iter().map(|own| self.network_of(*own)).collect();
-        if client_networks == [None] {
-            return self;
-        }
-        self.with_client(client_networks, None)
+        let own =
+            if table.covered.is_some() { self.pods.get(&address) } else { self.name_of(table, address).map(|(_, own)| own) };
+        let networks = own.map_or(std::slice::from_ref(&address), Vec::as_slice).iter().map(|own| self.network_of(*own));
+        let networks: Vec<_> = networks.collect();
+        if networks == [None] { self } else { self.with_client(networks, None) }
     }
 
     fn with_client(&self, client_networks: Vec<Option<Ipv4Net>>, client_stack: Option<Name>) -> Arc<Self> {
-        Arc::new(Self {
-            domain: Arc::clone(&self.domain),
-            range: self.range,
-            names: self.names.clone(),
-            reverse: Arc::clone(&self.reverse),
-            rotations: Arc::clone(&self.rotations),
-            client_networks,
-            client_stack,
-        })
+        Arc::new(Self { client_networks, client_stack, ..self.clone() })
     }
 
     /// Returns the subnet of the user-created network that contains an address, if any.
     fn network_of(&self, address: Ipv4Addr) -> Option<Ipv4Net> {
         self.names.as_ref()?.networks.iter().find(|network| network.contains(&address)).copied()
-    }
-
-    /// Returns a filter that keeps those of `addresses` that are in one of the client's networks. If no address is, the filter
-    /// keeps all of them.
-    pub fn address_filter<'a>(&'a self, addresses: &[Ipv4Addr]) -> impl Fn(&Ipv4Addr) -> bool + 'a {
-        let is_near = |address: &Ipv4Addr| self.client_networks.contains(&self.network_of(*address));
-        let any = addresses.iter().any(is_near);
-        move |address| !any || is_near(address)
     }
 
     /// Returns the cluster's domain in lower case, without a trailing dot.
@@ -140,10 +180,7 @@ impl Zone {
         }
         match question.reverse() {
             Some(IpNet::V4(net)) if self.names.iter().flat_map(|table| &table.lans).any(|lan| lan.contains(&net.addr())) => {
-                match self.find_net(net) {
-                    container @ ZoneLookup::Known(Content::Pointer(_)) => container,
-                    _ => ZoneLookup::Elsewhere,
-                }
+                if net.prefix_len() == 32 { self.find_address(net.addr()).or_elsewhere() } else { ZoneLookup::Elsewhere }
             }
             Some(IpNet::V4(net)) if self.range.contains(&net) || self.network_of(net.addr()).is_some() => self.find_net(net),
             Some(IpNet::V6(net)) => self.find_net6(net),
@@ -154,10 +191,7 @@ impl Zone {
     /// Looks up a single-label name as if it were in the cluster's domain. If the cluster has no such name, the query is to be
     /// forwarded.
     pub fn find_single_label(&self, name: &str) -> ZoneLookup<'_> {
-        match self.find_relative(name) {
-            known @ ZoneLookup::Known(_) => known,
-            _ => ZoneLookup::Elsewhere,
-        }
+        self.find_relative(name).or_elsewhere()
     }
 
     /// Looks up a reverse name for IPv4. A full address resolves to its DNS name. The name of a shorter prefix exists, but has no
@@ -188,7 +222,10 @@ impl Zone {
         let Some(table) = &self.names else { return ZoneLookup::Elsewhere };
         match (table.hosts.get(name), name.strip_suffix(".app")) {
             (Some(addresses), _) => ZoneLookup::Known(Content::Addresses(addresses, 0)),
-            (None, Some(container)) if table.names.contains_key(container) => self.find_relative(container),
+            (None, Some(container)) => match self.find_key(table, container) {
+                Ok(addresses) => self.rotate(container, self.find_in_stack(container).unwrap_or(addresses)),
+                Err(missing) => missing.or_elsewhere(),
+            },
             _ => ZoneLookup::Elsewhere,
         }
     }
@@ -197,10 +234,23 @@ impl Zone {
         let Some(table) = &self.names else { return ZoneLookup::NotReady };
         // Accept underscores for hyphens, so that a Docker-style name such as `DB_HOST=my_db` resolves too.
         let plain = name.contains('_').then(|| name.replace('_', "-"));
-        let spellings = || std::iter::once(name).chain(plain.as_deref());
-        let in_stack = spellings().find_map(|name| self.find_in_stack(name));
-        let found = in_stack.or_else(|| spellings().find_map(|name| table.names.get(name)).map(Vec::as_slice));
-        found.map_or(ZoneLookup::Unknown, |addresses| self.rotate(name, addresses))
+        let in_stack = std::iter::once(name).chain(plain.as_deref()).find_map(|name| self.find_in_stack(name));
+        match in_stack.map_or_else(|| self.find_key(table, plain.as_deref().unwrap_or(name)), Ok) {
+            Ok(addresses) => self.rotate(name, addresses),
+            Err(missing) => missing,
+        }
+    }
+
+    /// Returns the addresses of a cluster-wide name, or else whether it is unknown or uncovered.
+    fn find_key<'a>(&self, table: &'a NameTable, key: &str) -> Result<&'a [Ipv4Addr], ZoneLookup<'a>> {
+        let found = table.names.get(key);
+        if let Some(covered) = table.covered.as_ref().filter(|_| found.is_some() || key::is_possible(key)) {
+            if found.is_none() && !covered.contains(key) {
+                return Err(ZoneLookup::Uncovered(Uncovered { key: key.to_owned(), may_be_external: false }));
+            }
+            self.demand.record_use(key, found.is_some());
+        }
+        found.map(Vec::as_slice).ok_or(ZoneLookup::Unknown)
     }
 
     /// Looks up a name among those of the client's stack. A name without addresses is found too, so that its queries reach neither
@@ -210,34 +260,40 @@ impl Zone {
         self.names.as_ref()?.stacks.get(stack)?.get(name).map(Vec::as_slice)
     }
 
-    /// Returns a name's addresses with its next round-robin offset.
+    /// Returns a name's addresses with its next round-robin offset. A reply has room for only a part of a long list, so the
+    /// offsets into such a list are far apart.
     fn rotate<'a>(&self, name: &str, addresses: &'a [Ipv4Addr]) -> ZoneLookup<'a> {
-        let mut hasher = DefaultHasher::new();
-        name.hash(&mut hasher);
-        let turn = self.rotations[hasher.finish() as usize % ROTATION_COUNTERS].fetch_add(1, Ordering::Relaxed);
-        ZoneLookup::Known(Content::Addresses(addresses, turn as usize % addresses.len().max(1)))
+        if addresses.len() < 2 {
+            return ZoneLookup::Known(Content::Addresses(addresses, 0));
+        }
+        let hash = name.bytes().fold(0_usize, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
+        let turn = self.rotations[hash % ROTATION_COUNTERS].fetch_add(1, Ordering::Relaxed);
+        let offset = if addresses.len() > LONG_LIST {
+            let fraction = turn.wrapping_mul(GOLDEN_STEP).wrapping_add(self.long_offset);
+            ((u64::from(fraction) * addresses.len() as u64) >> u32::BITS) as usize
+        } else {
+            turn as usize % addresses.len()
+        };
+        ZoneLookup::Known(Content::Addresses(addresses, offset))
     }
 
     fn find_address(&self, address: Ipv4Addr) -> ZoneLookup<'_> {
         let Some(table) = &self.names else { return ZoneLookup::NotReady };
-        let names = self.reverse.get_or_init(|| reverse_map(table));
-        names.get(&address).map_or(ZoneLookup::Unknown, |name| ZoneLookup::Known(Content::Pointer(name)))
-    }
-}
-
-/// Maps each address to its most specific name: the one with the fewest addresses, and among those the longest, so `web-3.web`
-/// rather than `web`.
-fn reverse_map(table: &NameTable) -> HashMap<Ipv4Addr, String> {
-    let mut best: HashMap<Ipv4Addr, (usize, &str)> = HashMap::new();
-    for (name, addresses) in &table.names {
-        for address in addresses {
-            let entry = best.entry(*address).or_insert((addresses.len(), name));
-            if (addresses.len(), std::cmp::Reverse(name.len())) < (entry.0, std::cmp::Reverse(entry.1.len())) {
-                *entry = (addresses.len(), name);
+        let found = self.name_of(table, address);
+        if let Some(covered) = &table.covered {
+            let key = address.to_string();
+            // The table may list an uncovered address under its job, and lack the instance's own name.
+            if !covered.contains(&key) {
+                return ZoneLookup::Uncovered(Uncovered { key, may_be_external: false });
             }
+            self.demand.record_use(&key, found.is_some());
         }
+        found.map_or(ZoneLookup::Unknown, |(name, _)| ZoneLookup::Known(Content::Pointer(name)))
     }
-    best.into_iter().map(|(address, (_, name))| (address, name.to_owned())).collect()
+
+    fn name_of<'a>(&self, table: &'a NameTable, address: Ipv4Addr) -> Option<(&'a String, &'a Vec<Ipv4Addr>)> {
+        self.derived.reverse.get_or_init(|| ReverseIndex::new(table)).find(table, address)
+    }
 }
 
 #[cfg(test)]
