@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Volumes beside rsync and btrfs. `files`: snapshots and copies of many small files. `move`: one large file under 200 writes a second.
+# Volumes beside rsync, btrfs and restic. `files`: snapshots and copies of many small files. `move`: one large file under 200 writes a second.
+# `backup`: backups of many small files in a `dir` volume that a running container mounts, beside restic alone.
 # Roost's copies go over TLS through the manager, and the peers copy on one machine. All times include the flush to disk.
 #
 # ROOST=<path> uses that binary. PARTS, DRIVERS: which to run. FILES, GIGABYTES: the sizes. Needs root and both lists of packages.
 set -euo pipefail
 
 ROOST=$(realpath "${ROOST:-$(dirname "$0")/../target/x86_64-unknown-linux-gnu/release/roost}")
-PARTS=${PARTS:-files move} DRIVERS=${DRIVERS:-dir btrfs} FILES=${FILES:-1000000} GIGABYTES=${GIGABYTES:-10}
+PARTS=${PARTS:-files move backup} DRIVERS=${DRIVERS:-dir btrfs} FILES=${FILES:-1000000} GIGABYTES=${GIGABYTES:-10}
 SANDBOX=storage$$
 VOLUMES=/var/lib/roost/agent/volumes
 export ROOST_SOCKET=/var/lib/roost-sandbox/$SANDBOX/s1/run/roost/api.sock
@@ -79,12 +80,43 @@ part_files() {
     done
 }
 
-# The worst case: all data is in one file, which the last round has to read. A log outside the cluster has each write.
-part_move() {
+# An image whose containers mount the host's /usr.
+import_image() {
+    [[ ! -e $work/root.tar ]] || return 0
     mkdir -p "$work/root/usr"
     ln -s usr/lib usr/lib64 "$work/root"
     tar -C "$work/root" -cf "$work/root.tar" .
     quiet "$ROOST" image import "$work/root.tar" host
+}
+
+peer_restic() { on s2 restic --quiet --cache-dir "$work/cache" -r "$work/alone" -p "$work/passphrase" "$@"; }
+
+# Both sides are timed as whole commands. Only Roost's first run includes a proof.
+part_backup() {
+    local round
+    echo "backups of $FILES small files"
+    import_image
+    echo "a passphrase for the benchmark" >"$work/passphrase"
+    quiet "$ROOST" volume add saved --server s2
+    quiet "$ROOST" run -d --name user --stop-timeout 0 -v saved:/data -v /usr:/usr:ro host -- /usr/bin/sleep infinity
+    quiet "$ROOST" backup add saved --paused --prove-every 7d --to "$work/ours" --passphrase-file "$work/passphrase"
+    quiet peer_restic init
+    write_files saved 1
+    timed "first backup by restic alone" peer_restic backup "$VOLUMES/saved"
+    timed "first backup, with its proof" "$ROOST" backup run saved
+    for round in 1 2; do
+        write_files saved 100
+        {
+            timed "round $round: restic alone after 1 % changed" peer_restic backup "$VOLUMES/saved"
+            timed "round $round: backup after 1 % changed" "$ROOST" backup run saved
+        } | awk '{ print; took[NR] = $(NF - 1) } END { if (NR == 2) printf "%-52s %8.2f\n", "ratio", took[2] / took[1] }'
+    done
+    quiet "$ROOST" backup delete saved
+}
+
+# The worst case: all data is in one file, which the last round has to read. A log outside the cluster has each write.
+part_move() {
+    import_image
     quiet "$ROOST" volume add large --server s2
     head -c 1M /dev/urandom >"$work/block"
     on s2 perl -0777 -e 'my $block = <STDIN>; open my $file, ">", $ARGV[1] or die $!; print $file $block for 1 .. $ARGV[0] << 10' \

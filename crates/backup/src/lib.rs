@@ -7,6 +7,7 @@
 //! that directory only after it matches the manifest that was recorded when the data was saved. A manifest covers a whole volume,
 //! so single files are verified by restic instead, against the hashes in the repository.
 
+mod copies;
 mod local_fs;
 mod merge_files;
 mod repository;

@@ -99,9 +99,10 @@ impl Repository {
         self.restic.run(arguments, failure, each)
     }
 
-    /// Saves the scratch directory. Returns the snapshot's short id.
-    pub(crate) fn save(&self, host: &str, tags: &[String], progress: Progress<'_>) -> Result<String> {
-        let (mut id, failure) = (None, self.failure("write to"));
+    /// Saves the scratch directory. Returns the snapshot's short id. restic reads only the files that differ from the snapshot
+    /// `parent` in inode, size, mtime or ctime.
+    pub(crate) fn save(&self, host: &str, tags: &[String], parent: Option<&str>, progress: Progress<'_>) -> Result<String> {
+        let (mut id, failure) = (None::<String>, self.failure("write to"));
         let mut each = |line: &[u8]| match serde_json::from_slice(line) {
             Ok(Message::Status { bytes_done, total_bytes }) => {
                 progress(format!("saving: {} of {}", Bytes(bytes_done), Bytes(total_bytes)));
@@ -109,11 +110,17 @@ impl Repository {
             Ok(Message::Summary { snapshot_id }) => id = Some(snapshot_id.chars().take(8).collect()),
             Err(_) => {}
         };
+        let base = parent.map_or_else(|| "--force".to_owned(), |parent| format!("--parent={parent}"));
         // Each tag is an argument of its own, because the kernel limits the length of one argument.
-        let tags = tags.iter().flat_map(|tag| ["--tag", tag.as_str()]);
-        let arguments: Vec<_> = ["backup", "--json", "--force", "--host", host].into_iter().chain(tags).chain(["."]).collect();
+        let flags = tags.iter().flat_map(|tag| ["--tag", tag.as_str()]);
+        let arguments: Vec<_> = ["backup", "--json", &base, "--host", host].into_iter().chain(flags).chain(["."]).collect();
         let saved = self.run_with_lock(&arguments, &failure, &mut each);
         match (saved, id) {
+            // The parent may be damaged, which must not fail every later run.
+            (Err(_), Some(partial)) if parent.is_some() => {
+                self.run_with_lock(&["forget", "--quiet", &partial], &failure, &mut |_| {})?;
+                self.save(host, tags, None, progress)
+            }
             // restic keeps a snapshot even if it could not read some files. Delete it, so that it is not mistaken for a restore
             // point.
             (Err(error), Some(partial)) => self.forget(&[partial]).and(Err(error)),

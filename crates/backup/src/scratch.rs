@@ -18,13 +18,13 @@ use api::{
 };
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     fs::{self, File},
     io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
     path::{Component, Path, PathBuf},
 };
-use treesync::{LocalCopy, Manifest, Trees};
+use treesync::Manifest;
 
 /// The name of the file in each snapshot that holds its [`Index`].
 const INDEX_FILE: &str = "roost.json";
@@ -56,7 +56,11 @@ pub struct Scratch {
     pub repository: Repository,
     pub(crate) data: PathBuf,
     /// For each saved path: the creation time of the directory that it was copied from.
-    births: BTreeMap<String, u64>,
+    pub(crate) births: BTreeMap<String, u64>,
+    /// The manifests that are known before the data is saved, by saved path.
+    pub(crate) manifests: BTreeMap<String, Manifest>,
+    /// The repository's snapshots when the session last listed them.
+    pub(crate) listed: Vec<ResticSnapshot>,
 }
 
 impl Scratch {
@@ -64,25 +68,19 @@ impl Scratch {
     pub fn new(access: Access, directory: &Path) -> Result<Self> {
         let data = directory.join(DATA);
         create_private_dir(&data).map_err(error_context("create a scratch directory"))?;
-        Ok(Self { repository: Repository::new(access, directory)?, data, births: BTreeMap::new() })
+        Ok(Self {
+            repository: Repository::new(access, directory)?,
+            data,
+            births: BTreeMap::new(),
+            manifests: BTreeMap::new(),
+            listed: Vec::new(),
+        })
     }
 
     /// Returns the path of an item in the scratch directory. Fails if the item would point outside it.
     pub fn item_path(&self, item: &str) -> Result<PathBuf> {
         let is_inside = Path::new(item).components().all(|part| matches!(part, Component::Normal(_)));
         is_inside.then(|| self.data.join(item)).ok_or_else(|| Error::usage(format!("{item:?} points outside the backup")))
-    }
-
-    /// Prepares a local copy of each tree, and skips missing ones because a container may have no files yet. A missing volume is
-    /// detected by [`Self::save`].
-    pub(crate) fn prepare_copies(&mut self, trees: &Trees) -> Result<Vec<(String, LocalCopy)>> {
-        self.births.extend(trees.iter().filter_map(|(item, from)| Some((item.clone(), stats::birth_time(from)?))));
-        let present = trees.iter().filter(|(_, from)| from.try_exists().unwrap_or(true));
-        present
-            .map(|(item, from)| {
-                Ok((item.clone(), LocalCopy::new(from, &self.item_path(item)?).map_err(error_context(format!("copy {item}")))?))
-            })
-            .collect()
     }
 
     pub(crate) fn write(&self, item: &str, value: &impl Serialize) -> Result<()> {
@@ -94,9 +92,14 @@ impl Scratch {
         write().map_err(error_context(format!("write {item}")))
     }
 
-    pub(crate) fn save(&self, host: &str, mut tags: Vec<String>, contents: Contents, progress: Progress<'_>) -> Result<String> {
-        progress("computing digests".to_owned());
-        let items = self.manifests().map_err(error_context("read the copied data"))?;
+    pub(crate) fn save(
+        &mut self,
+        host: &str,
+        mut tags: Vec<String>,
+        contents: Contents,
+        progress: Progress<'_>,
+    ) -> Result<String> {
+        let items = self.take_manifests().map_err(error_context("read the copied data"))?;
         if let Some(gone) = contents.volumes.iter().find(|name| !items.contains_key(&contents::volume(name))) {
             return Err(Error::not_found(format!("volume {gone} has vanished")));
         }
@@ -105,23 +108,28 @@ impl Scratch {
         let mut volumes = index.stats();
         for volume in &mut volumes {
             let item = contents::volume(&volume.name);
-            (volume.files, volume.born) = (stats::count_files(&self.item_path(&item)?), self.births.get(&item).copied());
+            (volume.files, volume.born) =
+                (index.items.get(&item).map(|manifest| manifest.files), self.births.get(&item).copied());
         }
         tags.extend(VolumeStats::tags(&volumes));
         self.write(INDEX_FILE, &index)?;
-        self.repository.save(host, &tags, progress)
+        // restic skips a file whose inode, size and times are those in the parent. If the file system counts only whole seconds,
+        // a file that two runs wrote could pass that test.
+        let has_exact_times = self.data.metadata().is_ok_and(|stat| stat.ctime_nsec() != 0);
+        self.repository.save(host, &tags, parent(&self.listed, host, &tags).filter(|_| has_exact_times), progress)
     }
 
-    fn manifests(&self) -> io::Result<BTreeMap<String, Manifest>> {
-        let mut all = BTreeMap::new();
+    fn take_manifests(&mut self) -> io::Result<BTreeMap<String, Manifest>> {
+        let mut all = std::mem::take(&mut self.manifests);
         for kind in fs::read_dir(&self.data)? {
             let kind = kind?;
             for item in fs::read_dir(kind.path())? {
                 let item = item?;
-                all.insert(
-                    format!("{}/{}", kind.file_name().display(), item.file_name().display()),
-                    Manifest::from_path(&item.path())?,
-                );
+                if let Entry::Vacant(missing) =
+                    all.entry(format!("{}/{}", kind.file_name().display(), item.file_name().display()))
+                {
+                    missing.insert(Manifest::from_path(&item.path())?);
+                }
             }
         }
         Ok(all)
@@ -189,6 +197,14 @@ impl Scratch {
         let from = self.item_path(item)?;
         if from.exists() { install(&from, to, replace).map_err(error_context(format!("restore {item}"))) } else { Ok(()) }
     }
+}
+
+/// Returns the id of the newest snapshot that this server saved for the backup that `tags` name. restic cannot find it, because it
+/// searches by path, and each session has another scratch directory.
+fn parent<'a>(listed: &'a [ResticSnapshot], host: &str, tags: &[String]) -> Option<&'a str> {
+    let (_, series) = ResticSnapshot { id: String::new(), hostname: host.to_owned(), tags: tags.to_vec() }.run()?;
+    let runs = listed.iter().filter(|one| one.hostname == host).filter_map(|one| Some((one.run()?, one.id.as_str())));
+    runs.filter(|((_, other), _)| *other == series).max().map(|(_, id)| id)
 }
 
 /// Moves a tree to `to`. With `replace`, the data is synced into `to` instead, because `to` is a mount point or subvolume that

@@ -4,7 +4,7 @@ use api::{
     Bytes,
     backup::{VolumeStats, contents},
 };
-use std::{collections::BTreeMap, fs, path::Path, time::UNIX_EPOCH};
+use std::{collections::BTreeMap, path::Path, time::UNIX_EPOCH};
 use treesync::Manifest;
 
 /// The number of bytes of a volume manifest's digest that are kept in a snapshot tag.
@@ -29,16 +29,4 @@ pub fn from_manifests(contents: &contents::Contents, items: &BTreeMap<String, Ma
 pub fn birth_time(directory: &Path) -> Option<u64> {
     let since_epoch = directory.metadata().ok()?.created().ok()?.duration_since(UNIX_EPOCH).ok()?;
     u64::try_from(since_epoch.as_nanos()).ok().filter(|nanos| *nanos > 0)
-}
-
-/// Counts the entries of a tree that are not directories. Returns None if a part of the tree cannot be read.
-pub fn count_files(top: &Path) -> Option<u64> {
-    let (mut pending, mut count) = (vec![top.to_owned()], 0);
-    while let Some(directory) = pending.pop() {
-        for entry in fs::read_dir(directory).ok()? {
-            let entry = entry.ok()?;
-            if entry.file_type().ok()?.is_dir() { pending.push(entry.path()) } else { count += 1 }
-        }
-    }
-    Some(count)
 }

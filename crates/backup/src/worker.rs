@@ -1,6 +1,7 @@
 //! The worker process: reads tasks from standard input, and writes replies to standard output.
 
 use crate::{
+    copies::Copies,
     error_context,
     scratch::{Index, Scratch},
 };
@@ -18,7 +19,6 @@ use std::{
     path::Path,
     sync::mpsc,
 };
-use treesync::LocalCopy;
 
 /// Runs tasks until standard input ends, which also interrupts the current task.
 pub fn run(directory: &Path) -> Result<()> {
@@ -28,7 +28,7 @@ pub fn run(directory: &Path) -> Result<()> {
         std::process::exit(0);
     });
     let access = serde_json::from_str(&lines.recv().unwrap_or_default()).map_err(|_| out_of_order())?;
-    let mut worker = Scratch::new(access, directory).map(|scratch| Worker { scratch, copies: Vec::new(), index: None });
+    let mut worker = Scratch::new(access, directory).map(|scratch| Worker { scratch, copies: Copies::default(), index: None });
     for line in lines {
         let task = serde_json::from_str(&line).map_err(|_| out_of_order())?;
         reply(&Reply::Done(worker.as_mut().map_err(|error| error.clone()).and_then(|worker| worker.run_task(task))));
@@ -52,15 +52,9 @@ fn encode_result(result: Result<impl Serialize>) -> Result<Value> {
     serde_json::to_value(result?).map_err(error_context("write an answer"))
 }
 
-fn catch_up(copies: &mut [(String, LocalCopy)]) -> Result<()> {
-    copies
-        .iter_mut()
-        .try_for_each(|(item, copy)| copy.round().map_err(error_context(format!("copy {item} to the scratch directory"))))
-}
-
 struct Worker {
     scratch: Scratch,
-    copies: Vec<(String, LocalCopy)>,
+    copies: Copies,
     index: Option<Index>,
 }
 
@@ -69,14 +63,16 @@ impl Worker {
         let Self { scratch, copies, index } = self;
         match task {
             Task::Create => encode_result(scratch.repository.create()),
-            Task::List => encode_result(scratch.repository.list()),
+            Task::List => encode_result(scratch.repository.list().inspect(|listed| scratch.listed.clone_from(listed))),
             Task::Copy(trees) => {
-                *copies = scratch.prepare_copies(&trees)?;
-                encode_result(catch_up(copies))
+                copies.finish(scratch)?;
+                *copies = Copies::start(scratch, &trees)?;
+                Ok(Value::Null)
             }
-            Task::CatchUp => encode_result(catch_up(copies)),
+            Task::CatchUp => encode_result(copies.catch_up()),
             Task::Save { host, tags, contents, state } => {
-                copies.clear();
+                progress("computing digests".to_owned());
+                copies.finish(scratch)?;
                 state.iter().try_for_each(|state| scratch.write(STATE, state))?;
                 encode_result(scratch.save(&host, tags, contents, &progress))
             }

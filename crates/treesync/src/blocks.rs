@@ -50,6 +50,16 @@ pub fn scan(file: &File, size: u64, known: &Hashes, mut visit: impl FnMut(Block)
     Ok(())
 }
 
+/// Returns the number and hash of each block that [`scan`] visits.
+pub fn hash_all(file: &File, size: u64) -> io::Result<Vec<(u64, Hash)>> {
+    let mut all = Vec::new();
+    scan(file, size, &Hashes::new(), |block| {
+        all.push((block.number, block.hash));
+        Ok(())
+    })?;
+    Ok(all)
+}
+
 fn read(file: &File, size: u64, known: &Hashes, numbers: &[u64]) -> io::Result<Vec<Block>> {
     let (mut buffer, mut blocks) = (vec![0; BLOCK.min(size) as usize], Vec::new());
     for &number in numbers {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
     ffi::{OsStr, OsString},
-    fs::{self, File, Metadata, Permissions},
+    fs::{self, DirEntry, File, Metadata, Permissions},
     io,
     os::{
         fd::AsRawFd as _,
@@ -51,6 +51,17 @@ impl Directory {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a name leads out of its directory"));
         }
         Ok(proc_fd_path(&self.0).join(OsStr::from_bytes(name)))
+    }
+
+    /// Lists the entries in order of name. Their paths are valid while this directory is open. Reading their metadata is faster
+    /// than by path, because it resolves only one name.
+    pub fn entries(&self) -> io::Result<Vec<(FileName, DirEntry)>> {
+        let named = fs::read_dir(proc_fd_path(&self.0))?.map(|entry| entry.map(|entry| (entry.file_name().into_vec(), entry)));
+        let mut entries = named.collect::<io::Result<Vec<_>>>()?;
+        entries.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+        // A name that is created again during the listing may appear twice.
+        entries.dedup_by(|one, other| one.0 == other.0);
+        Ok(entries)
     }
 
     pub fn names(&self) -> io::Result<BTreeSet<FileName>> {
@@ -103,7 +114,21 @@ impl Meta {
         for name in attribute_names(path)? {
             attributes.extend(xattr::get(path, &name)?.map(|value| (name.into_vec(), value)));
         }
-        Ok(Self { mode: stat.mode(), owner: (stat.uid(), stat.gid()), modified: (stat.mtime(), stat.mtime_nsec()), attributes })
+        Ok(Self { attributes, ..Self::without_attributes(stat) })
+    }
+
+    /// Returns the metadata of an entry that is known to have no extended attributes.
+    pub fn without_attributes(stat: &Metadata) -> Self {
+        Self {
+            mode: stat.mode(),
+            owner: (stat.uid(), stat.gid()),
+            modified: (stat.mtime(), stat.mtime_nsec()),
+            attributes: Vec::new(),
+        }
+    }
+
+    pub const fn has_attributes(&self) -> bool {
+        !self.attributes.is_empty()
     }
 
     /// Returns the metadata in a form for hashing, which does not depend on the order in which the file system lists attributes.

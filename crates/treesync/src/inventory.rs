@@ -32,20 +32,30 @@ pub enum Content {
     /// A regular file with its block hashes. Only one hard link of an inode is a `File`, so writing to it never changes another
     /// `File`.
     File(Hashes),
+    /// Like `File`, but in a local target, and neither read nor written in this session. An index may have supplied its summary.
+    Unread(Option<Summary>),
     /// An additional hard link to an inode.
     Link,
     /// Any other entry. The whole entry is replaced when it changes.
     Other,
 }
 
+/// What a manifest needs to know about a file besides the result of `stat`.
+#[derive(Default)]
+pub struct Summary {
+    pub has_attributes: bool,
+    /// The number and hash of each non-zero block.
+    pub blocks: Box<[(u64, blocks::Hash)]>,
+}
+
 /// A fingerprint that changes whenever an entry does. It uses the change time (ctime), which programs cannot set, unlike the
 /// modification time.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Stamp {
     /// The inode number. The device number is omitted, because it differs in each btrfs snapshot.
-    inode: u64,
-    size: u64,
-    changed: (i64, i64),
+    pub inode: u64,
+    pub size: u64,
+    pub changed: (i64, i64),
 }
 
 impl Stamp {

@@ -10,9 +10,11 @@
 mod blocks;
 mod entry;
 pub mod frame;
+mod index;
 mod inventory;
 mod local;
 mod manifest;
+mod mirror;
 mod receive;
 mod send;
 mod sink;
@@ -21,6 +23,7 @@ mod tests;
 
 pub use local::LocalCopy;
 pub use manifest::Manifest;
+pub use mirror::Mirror;
 pub use receive::Receiver;
 pub use send::Sender;
 

@@ -1,24 +1,44 @@
 //! A sync session whose source and target are on the same machine. Files are copied as reflinks if the file system supports them.
 
-use crate::{Receiver, Sender, Trees};
+use crate::{
+    Receiver, Sender, Trees,
+    entry::{Directory, unless_gone},
+    index::Records,
+    inventory::{Content, Entries, Node, Stamp},
+};
 use std::{
+    collections::HashMap,
+    fs::{self, Metadata},
     io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
+
+/// The label of the session's only tree.
+const LABEL: &str = ".";
 
 /// An incremental copy of one local tree to another. It cannot be used again after an error.
 pub struct LocalCopy {
     from: PathBuf,
-    sender: Sender,
-    receiver: Receiver,
+    pub(crate) sender: Sender,
+    pub(crate) receiver: Receiver,
 }
 
 impl LocalCopy {
     /// Starts a session by listing the files that the target already has.
     pub fn new(from: &Path, to: &Path) -> io::Result<Self> {
-        let (tree, mut inventory) = (|path: &Path| Trees::from([(".".to_owned(), path.to_owned())]), Vec::new());
-        let receiver = Receiver::new(tree(to), &mut inventory)?;
-        Ok(Self { from: from.to_owned(), sender: Sender::without_estimate(tree(from), &mut inventory.as_slice())?, receiver })
+        Self::with_records(from, to, Records::new())
+    }
+
+    /// Like [`Self::new`], but skips the entries that `records` show to be unchanged on both sides.
+    pub(crate) fn with_records(from: &Path, to: &Path, records: Records) -> io::Result<Self> {
+        let tree = |path: &Path| Trees::from([(LABEL.to_owned(), path.to_owned())]);
+        let receiver = Receiver::without_inventory(tree(to))?;
+        let (mut lister, mut known) = (Lister { records, links: HashMap::new(), serial: 0 }, Entries::new());
+        if let Some(stat) = unless_gone(fs::symlink_metadata(to))? {
+            known.insert(LABEL.into(), lister.list(to, &stat, 0)?);
+        }
+        Ok(Self { from: from.to_owned(), sender: Sender::with_inventory(tree(from), known, lister.serial), receiver })
     }
 
     /// Copies everything that has changed since the previous call. A missing source is an error, and leaves the target unchanged.
@@ -30,5 +50,47 @@ impl LocalCopy {
     /// Waits until everything that [`Self::round`] has copied is on disk.
     pub fn flush(&mut self) -> io::Result<()> {
         self.receiver.flush()
+    }
+
+    /// Returns the inventory of the target.
+    pub(crate) fn top(&self) -> Option<&Node> {
+        self.sender.known(LABEL)
+    }
+}
+
+/// Builds the inventory of a local target without reading its files.
+struct Lister {
+    records: Records,
+    /// The serial number of each inode that has several hard links.
+    links: HashMap<(u64, u64), u64>,
+    serial: u64,
+}
+
+impl Lister {
+    fn list(&mut self, path: &Path, stat: &Metadata, depth: usize) -> io::Result<Node> {
+        self.serial += 1;
+        let is_linked = !stat.is_dir() && stat.nlink() > 1;
+        let serial = if is_linked { *self.links.entry((stat.dev(), stat.ino())).or_insert(self.serial) } else { self.serial };
+        if serial != self.serial {
+            return Ok(Node { stamp: None, serial, content: Content::Link });
+        }
+        let (stamp, summary) =
+            self.records.remove(&Stamp::from_metadata(stat)).map(|record| (record.source, record.summary)).unzip();
+        let content = match stat.file_type() {
+            kind if kind.is_dir() => Content::Directory(self.list_directory(path, depth)?),
+            kind if kind.is_file() => Content::Unread(summary),
+            _ => Content::Other,
+        };
+        Ok(Node { stamp, serial, content })
+    }
+
+    fn list_directory(&mut self, path: &Path, depth: usize) -> io::Result<Entries> {
+        let (directory, mut nodes) = (Directory::open(path, depth)?, Vec::new());
+        for (name, entry) in directory.entries()? {
+            if let Some(stat) = unless_gone(entry.metadata())? {
+                nodes.push((name, self.list(&entry.path(), &stat, depth + 1)?));
+            }
+        }
+        Ok(nodes.into_iter().collect())
     }
 }

@@ -1,8 +1,10 @@
 //! Verifies and repairs a copy of a directory tree that another program, such as restic, has made. The tree must not be in use.
 
 use crate::{
-    blocks::{self, BLOCK, Hashes},
+    blocks::{self, BLOCK},
     entry::{Directory, FileName, Meta, error_with_path, open_file, unless_gone},
+    index::Encoder,
+    inventory::{Content, Entries, Node, Stamp, Summary},
 };
 use nix::sys::stat::{Mode, SFlag, mknod};
 use serde::{Deserialize, Serialize};
@@ -25,6 +27,9 @@ pub struct Manifest {
     pub digest: Vec<u8>,
     /// The total size of all files in bytes, including holes.
     pub bytes: u64,
+    /// The number of entries that are not directories. It is not stored.
+    #[serde(skip)]
+    pub files: u64,
     fragile: Vec<(Vec<FileName>, Meta, Fragile)>,
 }
 
@@ -43,9 +48,17 @@ enum Fragile {
 impl Manifest {
     /// Computes the manifest of a directory tree or a single file.
     pub fn from_path(top: &Path) -> io::Result<Self> {
-        let mut walk = Walk::default();
-        walk.visit(top).map_err(|error| error_with_path(&walk.path, &error))?;
-        Ok(Self { digest: walk.hash.finalize().as_bytes().to_vec(), ..walk.manifest })
+        Self::with_index(top, None, None)
+    }
+
+    /// Computes a manifest without reading the files that have a summary in the inventory `known`. Adds each entry that is known
+    /// to equal its source to `index`.
+    pub(crate) fn with_index(top: &Path, known: Option<&Node>, index: Option<&mut Encoder>) -> io::Result<Self> {
+        let mut walk = Walk { index, ..Walk::default() };
+        fs::symlink_metadata(top)
+            .and_then(|stat| walk.visit(top, &stat, known))
+            .map_err(|error| error_with_path(&walk.path, &error))?;
+        Ok(Self { digest: walk.hash.update(&walk.pending).finalize().as_bytes().to_vec(), ..walk.manifest })
     }
 
     /// Recreates, in the copy at `top`, the entries and metadata that archivers tend to lose.
@@ -57,20 +70,41 @@ impl Manifest {
 }
 
 #[derive(Default)]
-struct Walk {
+struct Walk<'a> {
     manifest: Manifest,
     hash: blake3::Hasher,
+    /// Input of the digest that is not hashed yet.
+    pending: Vec<u8>,
     path: Vec<FileName>,
     /// The first path of each inode that has several hard links.
     links: HashMap<u64, Vec<FileName>>,
+    index: Option<&'a mut Encoder>,
 }
 
-impl Walk {
-    fn visit(&mut self, path: &Path) -> io::Result<()> {
-        let stat = fs::symlink_metadata(path)?;
-        let meta = Meta::read(path, &stat)?;
+impl Walk<'_> {
+    fn visit(&mut self, path: &Path, stat: &Metadata, node: Option<&Node>) -> io::Result<()> {
+        let (known, entries) = match node.map(|node| &node.content) {
+            Some(Content::Unread(summary)) => (summary.as_ref(), None),
+            Some(Content::Directory(entries)) => (None, Some(entries)),
+            _ => (None, None),
+        };
+        let meta =
+            if known.is_none_or(|known| known.has_attributes) { Meta::read(path, stat)? } else { Meta::without_attributes(stat) };
+        let is_first = !self.links.contains_key(&stat.ino());
+        let mut read = Summary { has_attributes: meta.has_attributes(), ..Summary::default() };
+        if known.is_none() && is_first && stat.is_file() {
+            read.blocks = blocks::hash_all(&open_file(path, false)?, stat.len())?.into();
+        }
+        let summary = known.unwrap_or(&read);
+        if let (Some(index), Some(source), true) = (&mut self.index, node.and_then(|node| node.stamp), is_first) {
+            index.add(Stamp::from_metadata(stat), source, summary);
+        }
         self.add_to_digest(&(self.path.len(), self.path.last().cloned(), meta.canonical()))?;
-        let fragile = if stat.is_dir() { self.visit_directory(path).map(|()| None) } else { self.visit_leaf(path, &stat) }?;
+        let fragile = if stat.is_dir() {
+            self.visit_directory(path, entries).map(|()| None)
+        } else {
+            self.visit_leaf(path, stat, summary)
+        }?;
         if !stat.is_file() && !stat.is_dir() {
             self.add_to_digest(&fragile)?;
         }
@@ -79,18 +113,19 @@ impl Walk {
         Ok(())
     }
 
-    fn visit_directory(&mut self, path: &Path) -> io::Result<()> {
+    fn visit_directory(&mut self, path: &Path, known: Option<&Entries>) -> io::Result<()> {
         let directory = Directory::open(path, self.path.len())?;
-        for name in directory.names()? {
-            let path = directory.entry_path(&name)?;
+        for (name, entry) in directory.entries()? {
+            let node = known.and_then(|known| known.get(&name));
             self.path.push(name);
-            self.visit(&path)?;
+            self.visit(&entry.path(), &entry.metadata()?, node)?;
             self.path.pop();
         }
         Ok(())
     }
 
-    fn visit_leaf(&mut self, path: &Path, stat: &Metadata) -> io::Result<Option<Fragile>> {
+    fn visit_leaf(&mut self, path: &Path, stat: &Metadata, summary: &Summary) -> io::Result<Option<Fragile>> {
+        self.manifest.files += 1;
         if let Some(first) = self.links.get(&stat.ino()).cloned() {
             return self.add_to_digest(&first).map(|()| (!stat.is_file()).then_some(Fragile::Link(first)));
         }
@@ -103,14 +138,17 @@ impl Walk {
         }
         self.manifest.bytes += stat.len();
         self.add_to_digest(&[stat.len()])?;
-        blocks::scan(&open_file(path, false)?, stat.len(), &Hashes::new(), |block| {
-            self.add_to_digest(&(block.number, block.hash))
-        })?;
+        summary.blocks.iter().try_for_each(|block| self.add_to_digest(block))?;
         Ok((stat.blocks() * 512 < stat.len()).then_some(Fragile::Sparse))
     }
 
     fn add_to_digest(&mut self, fact: &impl Serialize) -> io::Result<()> {
-        self.hash.update(&serde_json::to_vec(fact)?);
+        serde_json::to_writer(&mut self.pending, fact)?;
+        // BLAKE3 is several times faster on long inputs.
+        if self.pending.len() >= BLOCK as usize {
+            self.hash.update(&self.pending);
+            self.pending.clear();
+        }
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     Trees,
-    blocks::{self, BLOCK, ZEROS},
+    blocks::{self, BLOCK, Hashes, ZEROS},
     entry::{Directory, FileName, Meta, error_with_path, open_file, unless_gone},
     frame::{self, Change, Frame, Signal, unexpected},
     inventory,
@@ -46,9 +46,13 @@ pub struct Receiver {
 impl Receiver {
     /// Creates the parent directories of the trees, and writes the list of the files already in the trees to `to`.
     pub fn new(trees: Trees, to: &mut dyn Write) -> io::Result<Self> {
+        let receiver = Self::without_inventory(trees)?;
+        inventory::write(&receiver.trees, to).map(|()| receiver)
+    }
+
+    pub(crate) fn without_inventory(trees: Trees) -> io::Result<Self> {
         let mut parents = trees.values().filter_map(|path| path.parent());
         parents.try_for_each(|parent| fs::DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
-        inventory::write(&trees, to)?;
         Ok(Self { trees, directories: Vec::new(), file: None, changed: None })
     }
 
@@ -142,6 +146,11 @@ impl Receiver {
         Ok(())
     }
 
+    /// Declares that the next flush needs to cover only the entries that change from now on.
+    pub(crate) fn assume_flushed(&mut self) {
+        self.changed = Some(Vec::new());
+    }
+
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         let mut parents = self.trees.values().filter_map(|path| path.parent()).map(File::open);
         match self.changed.replace(Vec::new()) {
@@ -158,6 +167,11 @@ impl Sink for Receiver {
 
     fn data(&mut self, number: u64, content: &[u8]) -> io::Result<()> {
         self.write_block(number, content)
+    }
+
+    fn hashes(&mut self) -> io::Result<Hashes> {
+        let (_, file, size) = self.file.as_ref().ok_or_else(unexpected)?;
+        Ok(blocks::hash_all(file, *size)?.into_iter().collect())
     }
 
     fn reflink(&mut self, source: &File) -> io::Result<bool> {

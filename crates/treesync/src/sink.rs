@@ -1,6 +1,9 @@
 //! The destination of a sender's changes: a byte stream, or a receiver in the same process.
 
-use crate::frame::{self, Change, Signal};
+use crate::{
+    blocks::Hashes,
+    frame::{self, Change, Signal},
+};
 use std::{
     fs::File,
     io::{self, Write},
@@ -13,6 +16,11 @@ pub(crate) trait Sink {
 
     fn signal(&mut self, _: Signal) -> io::Result<()> {
         Ok(())
+    }
+
+    /// Reads and hashes the receiver's open file. Only a local receiver can do so.
+    fn hashes(&mut self) -> io::Result<Hashes> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     /// Turns the receiver's open file into a reflink of the given file. Returns `false` if that is not possible.

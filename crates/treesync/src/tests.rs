@@ -63,7 +63,7 @@ fn describe(top: &Path) -> BTreeMap<PathBuf, (String, Vec<u8>)> {
 }
 
 #[track_caller]
-fn assert_equal(top: &Path) {
+pub fn assert_equal(top: &Path) {
     assert!(describe(&top.join("a")) == describe(&top.join("b")), "the trees differ");
 }
 
@@ -73,7 +73,7 @@ fn memory_tempdir() -> tempfile::TempDir {
 }
 
 /// Applies one of several file operations to the source tree. Many calls fail, for example when the entry has the wrong type.
-fn mutate_tree(top: &Path, (what, one, other, number): (u8, usize, usize, u64)) -> io::Result<()> {
+pub fn mutate_tree(top: &Path, (what, one, other, number): (u8, usize, usize, u64)) -> io::Result<()> {
     let [one, other] = [one, other].map(|index| top.join(["a/x", "a/y", "a/z", "a/x/x", "a/y/x"][index]));
     let open = || File::options().write(true).create(true).truncate(false).open(&one);
     match what {

@@ -2,7 +2,7 @@
 //! frozen only to copy what has changed meanwhile.
 
 use super::{Session, attach_volume, blocking, hooks, own_files};
-use crate::{engine::context::AgentContext, pod::hold::Hold};
+use crate::{engine::context::AgentContext, pod::hold::Hold, volumes::mirrors};
 use api::{
     Error, InstanceId, Result,
     backup::{
@@ -17,6 +17,11 @@ pub(super) async fn run(session: &mut Session<'_>, capture: Capture) -> Result<(
     let (ctx, mut trees) = (session.ctx, BTreeMap::new());
     for name in &capture.volumes {
         trees.insert(contents::volume(name), attach_volume(ctx, name.clone(), capture.storage.get(name).cloned()).await?);
+        // The change times of a shared volume are not reliable, so a mirror would not save reading it.
+        if capture.storage.get(name).is_none_or(|storage| !storage.driver.capabilities().shared) {
+            session.move_mirror(name.clone(), mirrors::lend).await?;
+            session.mirrored.push(name.clone());
+        }
     }
     for writer in capture.writers.iter().filter(|writer| writer.files) {
         trees.extend(own_files(ctx, writer.id, &writer.name)?);

@@ -9,7 +9,7 @@ use crate::{
     engine::context::AgentContext,
     files::unstarted_container,
     pod::{action, exec},
-    volumes,
+    volumes::{self, mirrors},
 };
 use api::{
     Error, InstanceId, Result, Timestamp,
@@ -60,7 +60,7 @@ pub async fn session(
         // Keep the connection open until the clean-up has finished, so that the manager can wait for the clean-up.
         let mut halves = stream.await.map(json_channel::split);
         if let Ok((orders, replies)) = &mut halves {
-            let ended = Session { ctx: &ctx, directory: &directory, worker, replies }.serve(orders).await;
+            let ended = Session { ctx: &ctx, directory: &directory, worker, replies, mirrored: Vec::new() }.serve(orders).await;
             tracing::debug!(?ended, "a backup session ended");
         }
         clean_up(&ctx, &directory).await;
@@ -95,6 +95,8 @@ struct Session<'a> {
     directory: &'a Path,
     worker: BackupWorker,
     replies: &'a mut Outgoing,
+    /// The volumes whose copies are kept for the next backup.
+    mirrored: Vec<String>,
 }
 
 impl Session<'_> {
@@ -137,7 +139,30 @@ impl Session<'_> {
     }
 
     async fn run_task(&mut self, task: Task) -> Result<Value> {
-        self.worker.run_task(&task, self.replies).await
+        let result = self.worker.run_task(&task, self.replies).await;
+        match task {
+            Task::Save { .. } => {
+                for volume in std::mem::take(&mut self.mirrored) {
+                    self.move_mirror(volume, mirrors::keep).await?;
+                }
+            }
+            // The task may have lacked the space that mirrors take. A restore that fails its verification also casts doubt on them.
+            Task::Copy(_) | Task::Fetch(_) if result.is_err() && self.discard_mirrors().await? => {
+                return self.worker.run_task(&task, self.replies).await.or(result);
+            }
+            _ => {}
+        }
+        result
+    }
+
+    async fn move_mirror(&mut self, volume: String, step: fn(&AgentContext, &str, &Path)) -> Result<()> {
+        let (ctx, scratch) = (Arc::clone(self.ctx), self.directory.to_owned());
+        Scope::blocking(move || step(&ctx, &volume, &scratch)).await.map_err(Error::failed)
+    }
+
+    /// Deletes the mirrors that no session is using, and returns whether there were any.
+    async fn discard_mirrors(&mut self) -> Result<bool> {
+        blocking(self.ctx, |ctx| Ok(mirrors::list(ctx).iter().filter(|volume| mirrors::discard(ctx, volume)).count() > 0)).await
     }
 
     async fn install_volume(&mut self, from: String, name: String, storage: Option<Storage>) -> Result<()> {

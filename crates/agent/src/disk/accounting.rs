@@ -16,6 +16,9 @@ const LOW_FILES_RANGE: (u64, u64) = (256, 10_000);
 /// A container's disk limit divided by this number is the tolerance with which the limit is enforced. The tolerance keeps a
 /// container close to its limit from being measured constantly.
 const TOLERANCE_DIVISOR: u64 = 64;
+/// Caches must leave the disk's size divided by this number free, but no more than [`CACHE_HEADROOM_MAX`].
+const CACHE_HEADROOM_DIVISOR: u64 = 10;
+const CACHE_HEADROOM_MAX: Size = Size { bytes: 10 << 30, files: 1_000_000 };
 /// The most that the fastest disks can write in one second.
 const MAX_WRITE_RATE: Size = Size { bytes: 8 << 30, files: 500_000 };
 
@@ -66,6 +69,13 @@ impl DiskSpace {
     pub fn time_to_fill(&self) -> Duration {
         let Size { bytes, files } = self.free.saturating_sub(self.low_threshold());
         Duration::from_millis((bytes / (MAX_WRITE_RATE.bytes / 1000)).min(files / (MAX_WRITE_RATE.files / 1000)))
+    }
+
+    /// Whether enough is free to keep data that only saves time.
+    pub fn has_room_for_caches(&self) -> bool {
+        let Size { bytes, files } = self.total.divided_by(CACHE_HEADROOM_DIVISOR);
+        let headroom = Size { bytes: bytes.min(CACHE_HEADROOM_MAX.bytes), files: files.min(CACHE_HEADROOM_MAX.files) };
+        headroom.saturating_sub(self.free).is_zero() && !self.is_nearly_full()
     }
 
     pub fn is_nearly_full(&self) -> bool {

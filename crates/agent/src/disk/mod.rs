@@ -6,7 +6,10 @@ mod reserve;
 mod retained_logs;
 mod usage;
 
-use crate::engine::{context::AgentContext, ledger::Failure, state::State};
+use crate::{
+    engine::{context::AgentContext, ledger::Failure, state::State},
+    volumes::mirrors,
+};
 use accounting::{Consumer, DiskAccounting, DiskSpace, DiskUsage, Size, Violation};
 use api::{
     plan::Wanted,
@@ -142,8 +145,24 @@ fn monitored_container(
     }
 }
 
-fn check_disk(ctx: &AgentContext, watch: &mut Monitor, told: &[MonitoredContainer]) -> std::io::Result<CheckResult> {
+/// Deletes the backup mirrors that are not needed, and others for as long as space is short. Returns the space afterwards.
+fn prune_mirrors(ctx: &Arc<AgentContext>) -> std::io::Result<DiskSpace> {
     let mut space = usage::disk_space(&ctx.state_dir)?;
+    if space.has_room_for_caches() {
+        mirrors::discard_unneeded(ctx);
+        return Ok(space);
+    }
+    for volume in mirrors::list(ctx) {
+        if !space.has_room_for_caches() && mirrors::discard(ctx, &volume) {
+            tracing::info!(volume, "deleted a backup mirror, because disk space is short");
+            space = usage::disk_space(&ctx.state_dir)?;
+        }
+    }
+    Ok(space)
+}
+
+fn check_disk(ctx: &Arc<AgentContext>, watch: &mut Monitor, told: &[MonitoredContainer]) -> std::io::Result<CheckResult> {
+    let mut space = prune_mirrors(ctx)?;
     // Old logs give way before any container is stopped for lack of space.
     if watch.logs.prune_if_due(ctx, &space) {
         space = usage::disk_space(&ctx.state_dir)?;

@@ -161,6 +161,7 @@ pub fn destroy(ctx: &Arc<AgentContext>, Create { name, storage, .. }: &Create) -
         } else {
             VolumeStore::find(ctx, name)
         }?;
+        super::mirrors::discard(ctx, name);
         disk.driver.destroy(&disk.location)
     })();
     super::report(ctx);

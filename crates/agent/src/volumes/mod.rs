@@ -7,6 +7,7 @@ pub mod gate;
 pub mod leases;
 pub mod lifecycle;
 mod locks;
+pub mod mirrors;
 pub mod roles;
 pub mod shared_storage;
 pub mod snapshots;

@@ -35,6 +35,15 @@ pub struct Part {
     pub captures: Vec<Capture>,
 }
 
+/// Returns the name and value of the assignments' section that lists the objects with a backup, if there are any. Agents keep
+/// mirrors only for the volumes of these objects.
+pub fn assigned_section(state: &ClusterState) -> Option<(&'static str, serde_json::Value)> {
+    let backups = state.records.of_kind(Kind::Backup);
+    let subjects: Vec<_> =
+        backups.filter_map(|record| if let Spec::Backup(backup) = &record.spec { Some(&backup.subject) } else { None }).collect();
+    (!subjects.is_empty()).then(|| (Kind::Backup.as_str(), serde_json::json!(subjects)))
+}
+
 /// Returns the servers that have data of `subject`, the object that is backed up.
 pub fn servers(state: &ClusterState, subject: &Subject) -> Result<Vec<Name>> {
     let all = state.servers.keys().cloned();

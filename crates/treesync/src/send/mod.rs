@@ -12,7 +12,7 @@ use crate::{
 };
 use std::{
     collections::HashMap,
-    fs::{self, Metadata},
+    fs::{self, DirEntry, Metadata},
     io::{self, Read, Write},
     os::unix::{ffi::OsStringExt as _, fs::MetadataExt as _},
     path::Path,
@@ -34,13 +34,18 @@ impl Sender {
     /// Starts a session: estimates the size of the trees, and reads the list of the files that the receiver already has.
     pub fn new(trees: Trees, from: &mut dyn Read) -> io::Result<Self> {
         let total = trees.values().filter_map(|path| estimate_size(&path.canonicalize().ok()?, 0).ok()).sum();
-        Ok(Self { total, ..Self::without_estimate(trees, from)? })
+        let (known, serial) = inventory::read(from)?;
+        Ok(Self { total, ..Self::with_inventory(trees, known, serial) })
     }
 
-    /// Like [`Self::new`], but skips the size estimate, which is needed only to report progress.
-    pub(crate) fn without_estimate(trees: Trees, from: &mut dyn Read) -> io::Result<Self> {
-        let (known, serial) = inventory::read(from)?;
-        Ok(Self { trees, known, serial, total: 0, as_of: None })
+    /// Starts a session that reports no progress. `serial` is the highest serial number in `known`.
+    pub(crate) const fn with_inventory(trees: Trees, known: Entries, serial: u64) -> Self {
+        Self { trees, known, serial, total: 0, as_of: None }
+    }
+
+    /// Returns what the receiver has under a label.
+    pub(crate) fn known(&self, label: &str) -> Option<&Node> {
+        self.known.get(label.as_bytes())
     }
 
     /// Declares that the trees are a snapshot taken at this time, in milliseconds since the Unix epoch. A later snapshot may
@@ -75,6 +80,22 @@ impl Sender {
 /// Returns the size of a file in bytes, excluding its holes.
 fn data_size(stat: &Metadata) -> u64 {
     stat.len().min(stat.blocks() * 512)
+}
+
+/// Returns the names in `known` that the sorted listing of a source directory lacks.
+fn missing_names(known: &Entries, listed: &[(FileName, DirEntry)]) -> Vec<FileName> {
+    let mut names = listed.iter().map(|(name, _)| name).peekable();
+    let is_missing = |known: &&FileName| {
+        while names.next_if(|name| name < known).is_some() {}
+        names.next_if_eq(known).is_none()
+    };
+    known.keys().filter(is_missing).cloned().collect()
+}
+
+/// Returns the size of an entry that needs no visit, because it is unchanged and has neither entries nor other hard links.
+fn unchanged_size(node: &Node, entry: &DirEntry) -> Option<u64> {
+    let (stamp, stat) = (node.stamp?, entry.metadata().ok()?);
+    (!stat.is_dir() && stat.nlink() == 1 && stamp == Stamp::from_metadata(&stat)).then(|| data_size(&stat))
 }
 
 /// Estimates the size of a tree in bytes, for reporting progress.
@@ -122,17 +143,22 @@ impl Walk<'_> {
 
     fn visit_directory(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
         let (stamp, depth) = (stamps::reliable_stamp(stat, self.as_of), self.path.len());
-        let opened = Directory::open(path, depth - 1).and_then(|open| Ok((open.names()?, Meta::read(path, stat)?, open)));
-        let Some((names, meta, directory)) = unless_gone(opened)? else { return Ok(None) };
+        let opened = Directory::open(path, depth - 1).and_then(|open| Ok((open.entries()?, Meta::read(path, stat)?, open)));
+        let Some((listed, meta, directory)) = unless_gone(opened)? else { return Ok(None) };
         let (before, mut entries) = match old.take() {
             Some(Node { stamp, content: Content::Directory(entries), .. }) => (stamp, entries),
             mut other => self.remove(&mut other).map(|()| (None, Entries::new()))?,
         };
         // Removals come first, to free disk space.
-        let gone: Vec<FileName> = entries.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        for name in gone.into_iter().chain(names) {
+        for name in missing_names(&entries, &listed) {
             let path = directory.entry_path(&name)?;
             self.visit(name, &path, &mut entries)?;
+        }
+        for (name, entry) in listed {
+            match entries.get(&name).and_then(|node| unchanged_size(node, &entry)) {
+                Some(size) => self.report_progress(self.done + size)?,
+                None => self.visit(name, &entry.path(), &mut entries)?,
+            }
         }
         if self.entered == depth || before != Some(Stamp::from_metadata(stat)) {
             self.enter(depth)?;
@@ -173,18 +199,20 @@ impl Walk<'_> {
         let stamp = stamps::reliable_stamp(&stat, self.as_of).filter(|_| !self.last && stamps::track_writes(&file));
         let Some(meta) = unless_gone(Meta::read(path, &stat))? else { return Ok(None) };
         let (serial, known) = match old.take() {
-            Some(Node { serial, content: Content::File(hashes), .. }) => (serial, hashes),
-            mut other => self.remove(&mut other).map(|()| (self.next_serial(), Hashes::new()))?,
+            Some(Node { serial, content: Content::File(hashes), .. }) => (serial, Some(hashes)),
+            Some(Node { serial, content: Content::Unread(_), .. }) => (serial, None),
+            mut other => self.remove(&mut other).map(|()| (self.next_serial(), Some(Hashes::new())))?,
         };
         self.send_change(|name| Change::Open { name, size: stat.len() })?;
         // A reflinked file has no block hashes, so it is replaced in full when it changes.
         let content =
-            if self.to.reflink(&file)? { Content::Other } else { Content::File(self.send_blocks(&file, &stat, &known)?) };
+            if self.to.reflink(&file)? { Content::Other } else { Content::File(self.send_blocks(&file, &stat, known)?) };
         self.to.change(Change::Close(meta))?;
         Ok(Some(Node { stamp, serial, content }))
     }
 
-    fn send_blocks(&mut self, file: &fs::File, stat: &Metadata, known: &Hashes) -> io::Result<Hashes> {
+    fn send_blocks(&mut self, file: &fs::File, stat: &Metadata, known: Option<Hashes>) -> io::Result<Hashes> {
+        let known = &known.map_or_else(|| self.to.hashes(), Ok)?;
         let (mut hashes, end) = (Hashes::new(), self.done + data_size(stat));
         blocks::scan(file, stat.len(), known, |block| {
             hashes.insert(block.number, block.hash);

@@ -6,6 +6,7 @@ mod containers;
 mod files;
 mod jobs;
 mod long;
+mod mirrors;
 mod retention;
 mod volumes;
 

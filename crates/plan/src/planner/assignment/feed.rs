@@ -156,8 +156,7 @@ impl ServerFeed {
 /// Returns the sections that have no field of their own in an assignment.
 fn sections(state: &ClusterState, server: &Name) -> BTreeMap<String, AssignedSection> {
     let assigned = traffic::assigned_holders(state, server);
-    if assigned.is_empty() {
-        return BTreeMap::new();
-    }
-    [(holders::SECTION.to_owned(), AssignedSection { generation: 0, desired: serde_json::json!(assigned) })].into()
+    let holders = (!assigned.is_empty()).then(|| (holders::SECTION, serde_json::json!(assigned)));
+    let all = holders.into_iter().chain(crate::backup::contents::assigned_section(state));
+    all.map(|(name, desired)| (name.to_owned(), AssignedSection { generation: 0, desired })).collect()
 }

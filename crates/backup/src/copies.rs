@@ -1,0 +1,64 @@
+//! Copies live data into the scratch directory.
+//!
+//! The copy of a volume, `data/volumes/NAME`, is a [`Mirror`] whose index is `volumes/NAME`. The agent may have put both there
+//! from an earlier session.
+
+use crate::{error_context, local_fs::create_private_dir, scratch::Scratch, stats};
+use api::{Result, backup::contents};
+use std::{fs, io, path::Path};
+use treesync::{LocalCopy, Mirror, Trees};
+
+enum TreeCopy {
+    Volume(Mirror),
+    Other(LocalCopy),
+}
+
+/// The copies of trees that are captured at the same moment, each with its path in the snapshot.
+#[derive(Default)]
+pub struct Copies(Vec<(String, TreeCopy)>);
+
+impl Copies {
+    /// Copies each tree, and skips missing ones because a container may have no files yet. A missing volume is detected by
+    /// [`Scratch::save`].
+    pub fn start(scratch: &mut Scratch, trees: &Trees) -> Result<Self> {
+        let mut copies = Self::default();
+        for (item, from) in trees {
+            scratch.births.extend(stats::birth_time(from).map(|born| (item.clone(), born)));
+            let index = item.starts_with(&contents::volume("")).then(|| scratch.data.with_file_name(item));
+            let copy = open(from, &scratch.item_path(item)?, index.as_deref()).map_err(error_context(format!("copy {item}")))?;
+            copies.0.extend(copy.map(|copy| (item.clone(), copy)));
+        }
+        copies.catch_up().map(|()| copies)
+    }
+
+    /// Copies what has changed since the last call.
+    pub fn catch_up(&mut self) -> Result<()> {
+        self.0.iter_mut().try_for_each(|(item, copy)| {
+            let copied = match copy {
+                TreeCopy::Volume(mirror) => mirror.round(),
+                TreeCopy::Other(copy) => copy.round(),
+            };
+            copied.map_err(error_context(format!("copy {item} to the scratch directory")))
+        })
+    }
+
+    /// Ends all copies, and records the manifests of the volumes.
+    pub fn finish(&mut self, scratch: &mut Scratch) -> Result<()> {
+        for (item, copy) in self.0.drain(..) {
+            if let TreeCopy::Volume(mirror) = copy {
+                scratch.manifests.insert(item, mirror.finish().map_err(error_context("read the copied data"))?);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn open(from: &Path, to: &Path, index: Option<&Path>) -> io::Result<Option<TreeCopy>> {
+    if !from.try_exists().unwrap_or(true) {
+        // An old mirror must not be saved in place of a volume that has vanished.
+        return if to.try_exists()? { fs::remove_dir_all(to).map(|()| None) } else { Ok(None) };
+    }
+    let Some(index) = index else { return Ok(Some(TreeCopy::Other(LocalCopy::new(from, to)?))) };
+    create_private_dir(index.parent().unwrap_or(index))?;
+    Ok(Some(TreeCopy::Volume(Mirror::open(from, to, index)?)))
+}

@@ -1,0 +1,57 @@
+//! A local copy that outlives its process. With its index, the next process reads and writes only what has changed, and all other
+//! entries of the copy keep their inode and ctime.
+
+#[cfg(test)]
+mod tests;
+
+use crate::{
+    LocalCopy, Manifest,
+    entry::unless_gone,
+    index::{self, Encoder, Key, Records},
+};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+/// An update of a copy that is kept. It cannot be used again after an error, but a new one can continue its work.
+pub struct Mirror {
+    copy: LocalCopy,
+    to: PathBuf,
+    index: PathBuf,
+    key: Key,
+    /// When all content was last compared, in milliseconds since the Unix epoch.
+    compared: u64,
+}
+
+impl Mirror {
+    /// Starts to update `to`, which may be missing or hold anything. The file `index` is removed until [`Self::finish`], so an
+    /// interrupted update leaves none.
+    pub fn open(from: &Path, to: &Path, index: &Path) -> io::Result<Self> {
+        let (key, now) = (index::key(from)?, base::env::now_millis());
+        let saved = fs::read(index).ok().and_then(|bytes| index::decode(&bytes, &key, now));
+        unless_gone(fs::remove_file(index))?;
+        let (compared, records) = saved.unwrap_or((now, Records::new()));
+        let mut copy = LocalCopy::with_records(from, to, records)?;
+        // An entry with a record was flushed before that record was written, and the first round changes all other entries.
+        copy.receiver.assume_flushed();
+        Ok(Self { copy, to: to.to_owned(), index: index.to_owned(), key, compared })
+    }
+
+    /// Copies everything that has changed. A missing source is an error.
+    pub fn round(&mut self) -> io::Result<()> {
+        self.copy.round()
+    }
+
+    /// Flushes the copy to disk, writes its index and returns its manifest.
+    pub fn finish(mut self) -> io::Result<Manifest> {
+        let mut encoder = Encoder::new(self.compared);
+        let manifest = Manifest::with_index(&self.to, self.copy.top(), Some(&mut encoder))?;
+        self.copy.flush()?;
+        if fs::write(&self.index, encoder.finish(&self.key)).is_err() {
+            // The copy is usable without an index, for which the disk may have no room.
+            unless_gone(fs::remove_file(&self.index))?;
+        }
+        Ok(manifest)
+    }
+}
