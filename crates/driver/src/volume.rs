@@ -4,7 +4,7 @@
 
 use api::volume::{Driver, Storage};
 use std::{
-    io,
+    io::{self, Read, Write},
     path::{Path, PathBuf},
 };
 
@@ -76,6 +76,29 @@ pub trait Volumes: Send + Sync {
     fn copier(&self, _from: &Path, _to: &Path) -> io::Result<Box<dyn Copier>> {
         Err(io::ErrorKind::Unsupported.into())
     }
+
+    /// Returns the driver's own way to transfer snapshots, if it has one.
+    fn streams(&self) -> Option<&dyn SnapshotStreams> {
+        None
+    }
+}
+
+/// Transfers read-only snapshots between servers, in a format of the file system. [`Volumes::remove_tree`] deletes them.
+pub trait SnapshotStreams {
+    /// Takes a snapshot of the tree `from` that can be sent.
+    fn snapshot_read_only(&self, from: &Path, to: &Path) -> io::Result<()>;
+
+    /// Calls `read` with the stream of a snapshot, or of its changes since `parent`. After an error the stream is incomplete.
+    fn send(
+        &self,
+        snapshot: &Path,
+        parent: Option<&Path>,
+        read: &mut dyn FnMut(&mut dyn Read) -> io::Result<()>,
+    ) -> io::Result<()>;
+
+    /// Creates a snapshot in `directory`, under its original name, from the stream that `write` supplies. Waits until it is on
+    /// disk. An error may leave a part of it.
+    fn receive(&self, directory: &Path, write: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<()>;
 }
 
 /// Copies a directory tree that may be in use. The steps can be repeated to catch up with changes to the source.

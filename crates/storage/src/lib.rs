@@ -6,6 +6,7 @@ mod btrfs;
 mod dir;
 pub mod shared;
 
+pub use btrfs::delete_subvolumes_below;
 use driver::volume::Volumes;
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ const PAYLOAD_MAX: usize = 16 << 20;
 
 const SIGNAL: u8 = 0;
 const MESSAGE: u8 = 1;
-const DATA: u8 = 2;
+pub(crate) const DATA: u8 = 2;
 
 /// A control message of a sync session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -65,7 +65,7 @@ impl Stamp {
 }
 
 #[derive(Serialize, Deserialize)]
-enum Item {
+pub enum Item {
     /// Starts a directory, whose entries follow.
     Enter,
     /// Ends the directory that the last unmatched `Enter` started, and gives its name.

@@ -18,6 +18,7 @@ mod mirror;
 mod receive;
 mod send;
 mod sink;
+pub mod stream;
 #[cfg(test)]
 mod tests;
 

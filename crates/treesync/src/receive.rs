@@ -194,7 +194,7 @@ fn remove(path: &Path) -> io::Result<()> {
     if fs::symlink_metadata(path)?.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
 }
 
-fn check_free_space(file: &File) -> io::Result<()> {
+pub fn check_free_space(file: &File) -> io::Result<()> {
     let disk = fstatvfs(file)?;
     let reserve = (disk.blocks() * disk.fragment_size() / RESERVE_DIVISOR).min(RESERVE_MAX);
     if disk.blocks_available() * disk.fragment_size() < reserve {

@@ -13,6 +13,7 @@ pub mod shared_storage;
 pub mod snapshots;
 pub mod staging;
 mod store;
+mod streams;
 pub mod transfer;
 mod volumes_from;
 

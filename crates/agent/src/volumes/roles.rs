@@ -8,8 +8,8 @@ use super::{
     locks::{self, VolumeLock},
     snapshots,
     store::{
-        self, ARRIVED, COMPLETE_COPY_NOTE, COPY, HELD_EPOCH_NOTE, INCOMING, OUTGOING, REPLACED_RETENTION, SNAPSHOTS, UNUSED_NOTE,
-        VolumeStore, volume_error,
+        self, ARRIVED, COMPLETE_COPY_NOTE, COPY, HELD_EPOCH_NOTE, INCOMING, OUTGOING, RECEIVED, REPLACED_RETENTION, SENT,
+        SNAPSHOTS, UNUSED_NOTE, VolumeStore, volume_error,
     },
 };
 use crate::engine::context::AgentContext;
@@ -161,6 +161,15 @@ fn demote(ctx: &AgentContext, disk: &VolumeStore, told: &AssignedVolume) -> io::
     Ok(())
 }
 
+/// Returns the tree whose lock also covers `tree`.
+fn lock_name(tree: &str) -> String {
+    match tree.strip_prefix(SENT) {
+        Some(server) => format!("{OUTGOING}{server}"),
+        None if [COPY, RECEIVED].contains(&tree) => INCOMING.to_owned(),
+        None => tree.to_owned(),
+    }
+}
+
 /// Removes the copies of a volume that this server no longer needs in its assigned role, and scratch files left by a crash.
 fn remove_unneeded_trees(ctx: &AgentContext, name: &str, told: Option<&AssignedVolume>) -> io::Result<()> {
     let disk = VolumeStore::open(ctx, name)?;
@@ -168,12 +177,12 @@ fn remove_unneeded_trees(ctx: &AgentContext, name: &str, told: Option<&AssignedV
         disk.clear_scratch()?;
     }
     let Some(told) = told.filter(|told| matches!(told.role, Role::Holder | Role::Copy | Role::Former)) else { return Ok(()) };
-    let is_needed = |tree: &String| match tree.strip_prefix(OUTGOING) {
+    let is_needed = |tree: &String| match lock_name(tree).strip_prefix(OUTGOING) {
         Some(server) => told.role == Role::Holder && told.copies.contains(server),
-        None => told.role == Role::Copy || ![INCOMING, COPY].contains(&tree.as_str()),
+        None => told.role == Role::Copy || lock_name(tree) != INCOMING,
     };
     for tree in super::names(&disk.location.trees()).into_iter().filter(|tree| !is_needed(tree)) {
-        let _claim = VolumeLock::tree(ctx, name, if tree == COPY { INCOMING } else { &tree })?;
+        let _claim = VolumeLock::tree(ctx, name, &lock_name(&tree))?;
         if told.role != Role::Copy {
             disk.clear_note(COMPLETE_COPY_NOTE)?;
         }

@@ -8,6 +8,8 @@
 //!   trees/work/                     a snapshot that is being created or deleted
 //!   trees/outgoing-<server>         the consistent state that is being sent to that server
 //!   trees/incoming, trees/copy      the copy being received, and the last complete copy
+//!   trees/sent-<server>/<id>        read-only snapshots that were sent to that server as streams
+//!   trees/received/<id>             the read-only snapshot that was received as a stream
 //!   trees/arrived/<snapshot>/       snapshots that were received in a move
 //! ```
 
@@ -40,6 +42,8 @@ pub const ARRIVED: &str = "arrived";
 pub const INCOMING: &str = "incoming";
 pub const COPY: &str = "copy";
 pub const OUTGOING: &str = "outgoing-";
+pub const SENT: &str = "sent-";
+pub const RECEIVED: &str = "received";
 const WORK: &str = "work";
 const DATA: &str = "data";
 const INFO: &str = "info";

@@ -7,6 +7,7 @@
 use super::{
     locks::{self, Quiesced, VolumeLock, WAIT_TIMEOUT},
     store::{self, ARRIVED, COMPLETE_COPY_NOTE, COPY, INCOMING, OUTGOING, SNAPSHOTS, VolumeStore},
+    streams::Streams,
 };
 use crate::{
     engine::{context::AgentContext, state::State},
@@ -22,7 +23,7 @@ use std::{
     path::PathBuf,
     sync::Arc,
 };
-use treesync::{Receiver, Sender, Trees, frame::Signal};
+use treesync::{Receiver, Sender, Trees, frame::Signal, stream};
 
 /// One side of a volume transfer between two servers.
 pub struct Session<'a> {
@@ -102,6 +103,7 @@ impl Session<'_> {
         let copiers = disks.iter().map(|disk| disk.driver.copier(&disk.live()?, &disk.tree(&outgoing)));
         let mut copiers = copiers.collect::<io::Result<Vec<_>>>()?;
         let mut sender = Sender::new(self.trees(disks, |disk| Ok(disk.tree(&outgoing)))?, from)?;
+        let mut streams = Streams::accept(disks, &self.order.to, &sender)?;
         loop {
             wait_for_round(from)?;
             let claims = self.lock_trees("")?;
@@ -111,7 +113,10 @@ impl Session<'_> {
             copiers.iter_mut().try_for_each(|copier| copier.capture())?;
             drop((quiet, claims));
             copiers.iter_mut().try_for_each(|copier| copier.flush())?;
-            sender.round(to, false)?;
+            match &mut streams {
+                Some(streams) => streams.send(&disks[0].tree(&outgoing), to)?,
+                None => sender.round(to, false)?,
+            }
         }
     }
 
@@ -126,9 +131,10 @@ impl Session<'_> {
             || disks.iter().zip(&mut copiers).try_for_each(|(disk, copier)| preserve_complete_copy(disk, copier));
         secure_all()?;
         disks.iter().try_for_each(seed)?;
+        let mut streams = if role == Role::Copy { Streams::offer(&disks, to)? } else { None };
         let mut receiver = Receiver::new(self.trees(&disks, |disk| Ok(disk.tree(INCOMING)))?, to)?;
         loop {
-            let last = receiver.round(from)?;
+            let last = receive_round(&mut receiver, &mut streams, from)?;
             if last || role == Role::Copy {
                 disks.iter().try_for_each(|disk| self.complete(disk))?;
             }
@@ -152,6 +158,18 @@ impl Session<'_> {
         // was assigned a copy.
         super::leases::extend_promise(&mut self.ctx.lock(), name);
         disk.set_note(COMPLETE_COPY_NOTE, &INCOMING)
+    }
+}
+
+/// Applies one round, and returns whether it was the last. The sender uses streams in all rounds of a session or in none.
+fn receive_round(receiver: &mut Receiver, streams: &mut Option<Streams<'_>>, from: &mut dyn Read) -> io::Result<bool> {
+    let (is_stream, mut from) = stream::detect(from)?;
+    if let Some(declined) = streams.take_if(|_| !is_stream) {
+        declined.keep_only(None)?;
+    }
+    match streams {
+        Some(streams) => streams.receive(&mut from).map(|()| false),
+        None => receiver.round(&mut from),
     }
 }
 

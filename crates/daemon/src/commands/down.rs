@@ -145,7 +145,15 @@ pub fn remove_dir(dir: &Path) -> std::result::Result<(), String> {
     // Follow a symlink, which may point to another disk. Removing only the link would leave keys and data there.
     let real = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     unmount_below(dir);
-    let gone = if is_mount(&real) || dir.is_symlink() { empty_dir(&real) } else { fs::remove_dir_all(&real) };
+    let remove = || if is_mount(&real) || dir.is_symlink() { empty_dir(&real) } else { fs::remove_dir_all(&real) };
+    let gone = remove().or_else(|error| {
+        if error.kind() != std::io::ErrorKind::ReadOnlyFilesystem {
+            return Err(error);
+        }
+        // The copies of btrfs volumes keep read-only snapshots.
+        storage::delete_subvolumes_below(&real);
+        remove()
+    });
     match gone {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.to_string()),
         _ => Ok(()),

@@ -56,7 +56,7 @@ fn check_driver(lab: &Lab, flags: &str) {
 }
 
 /// Puts the volumes of both servers on a new file system of type `kind`, which is unmounted with the sandbox.
-fn mount_new_filesystem(lab: &Lab, kind: &str) {
+pub fn mount_new_filesystem(lab: &Lab, kind: &str) {
     for server in ["s1", "s2"] {
         shell_on(
             lab,

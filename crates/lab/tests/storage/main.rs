@@ -7,6 +7,7 @@ mod data;
 mod drivers;
 mod moves;
 mod placement;
+mod streams;
 #[path = "../moving/tree.rs"]
 mod tree;
 

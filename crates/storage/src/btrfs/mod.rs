@@ -3,10 +3,11 @@
 //! directory to be on btrfs.
 
 mod pool;
+mod streams;
 
 use crate::dir::Dir;
 use api::volume::Driver;
-use driver::volume::{Copier, VolumeLocation, Volumes};
+use driver::volume::{Copier, SnapshotStreams, VolumeLocation, Volumes};
 use nix::sys::statfs::{BTRFS_SUPER_MAGIC, statfs};
 use std::{
     fs::File,
@@ -38,6 +39,8 @@ impl Volumes for Btrfs {
     fn destroy(&self, site: &VolumeLocation) -> io::Result<()> {
         pool::unmount(site)?;
         self.remove_tree(&site.live())?;
+        // Sent and received snapshots are read-only, so they cannot be removed file by file.
+        self.remove_tree(&site.trees())?;
         Dir.destroy(site)
     }
 
@@ -51,16 +54,24 @@ impl Volumes for Btrfs {
         if !tree.try_exists()? || run("btrfs", &["subvolume", "delete"], &[tree]).is_ok() {
             return Ok(());
         }
-        // The top directory of every subvolume has the inode number 256.
-        let each =
-            ["-depth", "-mindepth", "1", "-type", "d", "-inum", "256", "-execdir", "btrfs", "subvolume", "delete", "{}", ";"];
-        let _ = Command::new("find").arg(tree).args(each).output();
+        delete_subvolumes_below(tree);
         Dir.remove_tree(tree)
     }
 
     fn copier(&self, from: &Path, to: &Path) -> io::Result<Box<dyn Copier>> {
         Ok(Box::new(Snapshotter { from: from.to_owned(), to: to.to_owned(), by_file: None }))
     }
+
+    fn streams(&self) -> Option<&dyn SnapshotStreams> {
+        Some(self)
+    }
+}
+
+/// Tries to delete all btrfs subvolumes below a directory. Read-only ones cannot be removed file by file.
+pub fn delete_subvolumes_below(tree: &Path) {
+    // The top directory of every subvolume has the inode number 256.
+    let each = ["-depth", "-mindepth", "1", "-type", "d", "-inum", "256", "-execdir", "btrfs", "subvolume", "delete", "{}", ";"];
+    let _ = Command::new("find").arg(tree).args(each).output();
 }
 
 struct Snapshotter {
