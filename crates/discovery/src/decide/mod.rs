@@ -84,9 +84,14 @@ impl State {
 
     /// Returns the changes that replace all entries derived from the cluster's servers and containers with `entries`.
     pub fn derive(&self, entries: Vec<Entry>, now: u64) -> Vec<Change> {
+        self.replace_derived(self.derived().collect(), entries, now)
+    }
+
+    /// Like [`Self::derive`], but deletes only derived entries whose keys are in `replaced`.
+    pub fn replace_derived(&self, replaced: Vec<String>, entries: Vec<Entry>, now: u64) -> Vec<Change> {
         let wanted: BTreeMap<String, Entry> =
             entries.into_iter().filter_map(|entry| Some((entry.key()?, mark_derived(entry)))).collect();
-        let gone = self.derived().filter(|key| !wanted.contains_key(key)).map(Change::delete);
+        let gone = replaced.into_iter().filter(|key| self.is_derived(key) && !wanted.contains_key(key)).map(Change::delete);
         let mut changes: Vec<_> = gone.collect();
         let is_other = |key: &str, entry: &Entry| self.entry(key).and_then(|there| there.entry).as_ref() != Some(entry);
         let fresh = wanted.into_iter().filter(|(key, entry)| is_other(key, entry));

@@ -8,6 +8,10 @@ use crate::{
 };
 use api::{
     ClusterState, Name, Timestamp,
+    cluster::{
+        index::{PlacementIndex, WorkloadSpec},
+        server::Liveness,
+    },
     plan::Wanted,
     primitives::name::InstanceId,
     report::{CheckState, Health, InstanceReport, Phase},
@@ -66,6 +70,28 @@ pub fn offerings(state: &ClusterState) -> Vec<Offering<'_>> {
         }
     }
     all
+}
+
+/// Returns those of the [`offerings`] that run on one server. `index` must be that of `state`.
+pub fn offerings_on<'a>(state: &'a ClusterState, index: &'a PlacementIndex, server: &Name) -> Vec<Offering<'a>> {
+    if !state.servers.contains_key(server) || state.liveness(server) == Liveness::Lost {
+        return Vec::new();
+    }
+    let running = index.on(server).filter_map(|placed| {
+        let (spec, placement) = (placed.spec.as_ref()?, &placed.placement);
+        let offers = match spec {
+            WorkloadSpec::Container(spec) => &spec.offers,
+            WorkloadSpec::Job(spec) => &spec.offers,
+        };
+        if placement.wanted != Wanted::Run || *offers == Offers::default() {
+            return None;
+        }
+        let address = address(state, spec.template_of(placement)?, placement)?;
+        let running = Some(running_offer(placement.id, state.report_of(placement)?, offers, address)?);
+        let container = placed.workload.owner().instance_name(placement);
+        Some(Offering { container, server: Some(&placement.server), offers, running })
+    });
+    running.collect()
 }
 
 fn running_offer<'a>(

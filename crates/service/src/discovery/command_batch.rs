@@ -43,6 +43,11 @@ impl Round {
         self.apply(self.state.derive(entries, self.now));
     }
 
+    /// Deletes and sets some of the derived entries.
+    pub fn update_derived(&mut self, gone: Vec<String>, entries: Vec<Entry>) {
+        self.apply(self.state.replace_derived(gone, entries, self.now));
+    }
+
     /// Applies one command and returns its outcome.
     pub fn decide(&mut self, command: &Command) -> Outcome {
         match self.state.decide(command, self.now) {

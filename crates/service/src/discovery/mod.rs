@@ -49,6 +49,7 @@ struct PendingRequest {
 enum Request {
     Commands(Vec<Command>),
     Derived(Vec<Entry>),
+    DerivedUpdate { gone: Vec<String>, entries: Vec<Entry> },
 }
 
 impl Default for Discovery {
@@ -78,6 +79,11 @@ impl Discovery {
     /// differences.
     pub async fn derive(&self, entries: Vec<Entry>) -> Result<()> {
         self.send_request(Request::Derived(entries)).await.map(drop)
+    }
+
+    /// Deletes the derived entries with the keys in `gone`, and sets `entries`. The other derived entries stay.
+    pub async fn update_derived(&self, gone: Vec<String>, entries: Vec<Entry>) -> Result<()> {
+        self.send_request(Request::DerivedUpdate { gone, entries }).await.map(drop)
     }
 
     /// Returns the change feed from which discovery endpoints replicate the state.
@@ -147,6 +153,10 @@ async fn receive_batch(waiting: &mut mpsc::Receiver<PendingRequest>, is_due_soon
 fn apply_request(round: &mut Round, request: &Request) -> Vec<Outcome> {
     match request {
         Request::Commands(commands) => commands.iter().map(|command| round.decide(command)).collect(),
+        Request::DerivedUpdate { gone, entries } => {
+            round.update_derived(gone.clone(), entries.clone());
+            Vec::new()
+        }
         Request::Derived(entries) => {
             round.derive(entries.clone());
             Vec::new()
