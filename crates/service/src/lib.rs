@@ -39,6 +39,7 @@ pub mod stacks;
 pub mod tokens;
 pub mod traffic;
 pub mod transfers;
+pub mod updates;
 pub mod view;
 pub mod volumes;
 pub mod webhooks;

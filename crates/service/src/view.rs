@@ -1,10 +1,11 @@
 //! Computes the API's views of containers, jobs and servers from the cluster state. Does no I/O.
 
+use crate::jobs::{Census, Listed};
 use api::{
     ClusterState, Name,
     cluster::server::{Liveness, ServerSpec},
     object::{ObjectKind, ObjectRef},
-    plan::{JobPlan, Owner, Placement, Wanted},
+    plan::{Owner, Placement, Wanted},
     primitives::quantity::Bytes,
     report::{Health, InstanceReport, Phase},
     resource::{Record, ResourceContainer},
@@ -65,6 +66,11 @@ pub fn of_placement(state: &ClusterState, owner: Owner<'_>, placement: &Placemen
     }
 }
 
+/// Counts the instances of these jobs, including those of a deleted job that are still being removed.
+pub fn instance_count(state: &ClusterState, jobs: &[Name]) -> usize {
+    jobs.iter().filter_map(|job| state.job_plans.get(job)).map(|plan| plan.placements.len()).sum()
+}
+
 /// Returns the views of all containers and instances.
 pub fn containers(state: &ClusterState) -> Vec<ContainerView> {
     container_refs(state).iter().filter_map(|(_, seen)| from_ref(state, seen)).collect()
@@ -106,14 +112,6 @@ fn mark_restart_pending(view: &mut ContainerView) {
         (view.phase, view.state) = (Some(Phase::Pending), InstanceState::Pending);
         (view.message, view.exit_code, view.last_lines) = (None, None, Vec::new());
     }
-}
-
-/// Returns the views of a job's placed instances, sorted by slot.
-fn instances(state: &ClusterState, job: &Name, plan: &JobPlan) -> Vec<ContainerView> {
-    let spec = state.jobs.get(job);
-    let mut views: Vec<_> = plan.placements.iter().map(|placement| instance(state, job, spec, placement)).collect();
-    views.sort_by_key(|view| (view.slot, view.id));
-    views
 }
 
 /// Returns the status of each container that the cluster runs for a resource. A job of the resource is represented by one
@@ -283,17 +281,25 @@ pub fn detail(state: &ClusterState, view: ContainerView) -> Option<ContainerDeta
 
 /// Returns the view of a job with its instances, or `None` if the job does not exist.
 pub fn job(state: &ClusterState, name: &Name) -> Option<JobView> {
+    job_with(state, name, Listed::ALL)
+}
+
+/// Returns a view of a job that is enough to judge its progress and outcome.
+pub fn brief_job(state: &ClusterState, name: &Name) -> Option<JobView> {
+    job_with(state, name, Listed::Brief)
+}
+
+/// Returns the view of a job with a selection of its instances.
+pub fn job_with(state: &ClusterState, name: &Name, listed: Listed) -> Option<JobView> {
     let plan = state.job_plans.get(name);
-    let instances = plan.map(|plan| instances(state, name, plan)).unwrap_or_default();
     let (mut spec, deleting) = match state.jobs.get(name) {
         Some(spec) => (spec.as_ref().clone(), false),
         None => return None,
     };
     let revision = plan::effective_revision(&spec, plan.map(AsRef::as_ref));
-    let placements = plan.map(|plan| plan.placements.as_slice()).unwrap_or_default();
-    let serving = |p: &&Placement| p.wanted == Wanted::Run && state.is_ready(p);
-    let healthy = placements.iter().filter(serving).filter(|p| p.revision == revision).count();
-    let running = placements.iter().filter(serving).count();
+    let Census { running, healthy, placements, waiting, totals } =
+        plan.map(|plan| Census::take(state, plan, revision, listed)).unwrap_or_default();
+    let instances = placements.into_iter().map(|placement| instance(state, name, state.jobs.get(name), placement)).collect();
     let servers = spec.placement.global.then(|| plan::eligible_servers(state, &spec));
     spec.count = servers.as_ref().map_or(spec.count, |servers| u32::try_from(servers.len()).unwrap_or(u32::MAX));
     let is_wanted = |slot: u32| servers.as_ref().map_or(slot <= spec.count, |servers| servers.contains(&slot));
@@ -310,10 +316,11 @@ pub fn job(state: &ClusterState, name: &Name) -> Option<JobView> {
         hold,
         task_status: plan::task_status(state, &spec).cloned(),
         spec,
-        healthy: u32::try_from(healthy).unwrap_or(u32::MAX),
-        running: u32::try_from(running).unwrap_or(u32::MAX),
+        healthy,
+        running,
         completed: u32::try_from(completed).unwrap_or(u32::MAX),
-        waiting: plan.map(|plan| plan.waiting.clone()).unwrap_or_default(),
+        waiting,
+        totals,
         last_failure: plan.and_then(|plan| plan.last_failure.clone()),
         rollout: plan.and_then(|plan| plan.rollout.clone()),
         instances,

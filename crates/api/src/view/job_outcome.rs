@@ -48,7 +48,7 @@ impl JobView {
             // Old instances that are still stopping after an upgrade are not awaited, because they no longer receive traffic.
             Some(rollout) if matches!(rollout.state, RolloutState::Done | RolloutState::RolledBack) => true,
             // An instance that ran to completion may already be removed, so there can be fewer instances than `count`.
-            None if self.spec.revision == 1 && self.rollout.is_none() => self.instances.len() <= self.spec.count as usize,
+            None if self.spec.revision == 1 && self.rollout.is_none() => self.instance_count() <= self.spec.count as usize,
             // While an upgrade is running or about to start, the planner decides whether its instances have failed.
             _ => return None,
         };
@@ -76,11 +76,11 @@ impl JobView {
             return (0, format!("waiting: {reason}"));
         }
         if self.awaits_servers {
-            let text = format!("{} instances wait for new servers; see: roost fleet list", self.waiting.len());
+            let text = format!("{} instances wait for new servers; see: roost fleet list", self.waiting_count());
             return (self.ready().min(self.spec.count), text);
         }
         if self.spec.is_idle() {
-            return (0, format!("{} instances left", self.instances.len()));
+            return (0, format!("{} instances left", self.instance_count()));
         }
         if self.spec.is_task() {
             let retried = self.last_failure.as_deref().and_then(|failure| failure.lines().next());
@@ -103,6 +103,9 @@ impl JobView {
 
     /// Counts the replicas of the active revision that are healthy or have run to completion.
     fn ready(&self) -> u32 {
+        if self.totals.is_some() {
+            return self.healthy.saturating_add(self.completed);
+        }
         let revision = self.active_revision();
         let counts = |view: &&ContainerView| view.wanted == Some(Wanted::Run) && view.revision == revision && is_ready(view);
         u32::try_from(self.instances.iter().filter(counts).count()).unwrap_or(u32::MAX).saturating_add(self.completed)
@@ -121,9 +124,8 @@ fn placement_error(view: &JobView) -> Option<Error> {
     if view.awaits_servers {
         return None;
     }
-    let waiting: Vec<_> = view.waiting.iter().filter(|waiting| waiting.after.is_none() && !waiting.paused).collect();
-    let (name, count, first) = (&view.spec.name, view.spec.count, waiting.first()?);
-    let error = Error::not_placed(format!("cannot place {} of {count} instances of {name}", waiting.len()));
+    let (name, count, first) = (&view.spec.name, view.spec.count, view.waiting.iter().find(|waiting| waiting.is_unplaced())?);
+    let error = Error::not_placed(format!("cannot place {} of {count} instances of {name}", view.unplaced_count()));
     Some(Error { details: first.reasons.clone(), ..error }.hint(format!("see: roost why {name}/{}", first.slot)))
 }
 
@@ -132,7 +134,7 @@ fn stuck_error(view: &JobView) -> Error {
     let (name, count) = (&view.spec.name, view.spec.count);
     let message = match &view.hold {
         Some(hold) => format!("{name} is not upgraded to revision {}", hold.revision),
-        None => format!("cannot place {} of {count} instances of {name}", view.waiting.len()),
+        None => format!("cannot place {} of {count} instances of {name}", view.waiting_count()),
     };
     Error { details: view.stuck_because.clone(), ..Error::not_placed(message) }.hint(format!("see: roost why {name}"))
 }

@@ -5,6 +5,7 @@ mod image;
 mod instance_state;
 mod job;
 mod job_outcome;
+mod job_totals;
 mod launch;
 mod service;
 mod start_outcome;
@@ -18,6 +19,7 @@ pub use image::{
 pub use instance_state::InstanceState;
 pub use job::{JobCreated, JobEdit, JobRequest, RolloutResult, RunRequest, RunState, RunView, ScaleRequest, UpgradeRequest};
 pub use job_outcome::JobChange;
+pub use job_totals::JobTotals;
 pub use launch::{LaunchRequest, LaunchResponse, LaunchResult, LaunchWorkload, PullPolicy};
 pub use service::{ExternalCheck, ExternalCheckOptions, PublishRequest, ServiceKind, ServiceView};
 pub use whoami::Whoami;
@@ -262,8 +264,11 @@ pub struct JobView {
     pub last_failure: Option<String>,
     /// The current or most recent upgrade.
     pub rollout: Option<Rollout>,
-    /// Every instance.
+    /// Every instance, unless the request asked for fewer.
     pub instances: Vec<ContainerView>,
+    /// The counts for the whole job. They are present only if `instances` or `waiting` is incomplete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub totals: Option<JobTotals>,
     /// Whether the job has been deleted and its last instances are being removed.
     pub deleting: bool,
     /// The object's UID, labels, annotations and owner.

@@ -54,7 +54,9 @@ pub async fn show(client: &Client, ShowArgs { name, output: format }: ShowArgs) 
         Err(error) if matches!(error.kind, Kind::NotFound | Kind::Usage) => error,
         Err(error) => return Err(error),
     };
-    if let Ok(job) = client.get::<JobView>(&format!("{}/{segment}", path::JOBS)).await {
+    if let Ok(name) = name.parse()
+        && let Ok(job) = job::whole_job(client, &name).await
+    {
         return show_job(job, format);
     }
     if let Ok(server) = client.get::<ServerView>(&format!("{}/{segment}", path::SERVERS)).await {

@@ -41,7 +41,7 @@ pub async fn resolve_workload(client: &Client, text: &str) -> Result<BTreeSet<St
                 return Ok(names);
             }
         }
-        if client.get::<IgnoredAny>(&format!("{}/{name}", path::JOBS)).await.is_ok() {
+        if client.get::<IgnoredAny>(&format!("{}/{name}?brief=true", path::JOBS)).await.is_ok() {
             return Ok(names);
         }
     }

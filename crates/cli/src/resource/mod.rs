@@ -138,7 +138,8 @@ pub async fn print_list<T: Serialize + DeserializeOwned>(
     if !args.watch {
         return output::list(client.get::<Vec<T>>(path).await?, columns, args);
     }
-    let mut lines = client.lines::<Vec<T>>(Method::GET, &format!("{path}?watch=true"), None, &[]).await?;
+    let separator = if path.contains('?') { '&' } else { '?' };
+    let mut lines = client.lines::<Vec<T>>(Method::GET, &format!("{path}{separator}watch=true"), None, &[]).await?;
     while let Some(all) = lines.next().await {
         output::list(all?, columns, args)?;
         output::print("\n")?;

@@ -16,7 +16,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use cluster::Cluster;
+use cluster::{CachedState, Cluster};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::{
@@ -41,16 +41,30 @@ pub fn routes() -> Router<ApiState> {
         .route(&verb("limits"), post(limits))
 }
 
-async fn list(State(cluster): State<Cluster>, Query(query): Query<ListQuery>) -> Response {
+/// The query parameter that counts instances.
+#[derive(Debug, Deserialize, JsonSchema)]
+pub struct CountQuery {
+    /// Names of jobs, separated by commas. The response is the number of their instances in place of a list, and only `watch`
+    /// applies. A deleted job has instances until they are removed.
+    #[serde(default)]
+    count_of: Option<String>,
+}
+
+async fn list(
+    State(cluster): State<Cluster>,
+    Query(query): Query<ListQuery>,
+    Query(count): Query<CountQuery>,
+) -> Result<Response, ApiError> {
+    if let Some(jobs) = count.count_of {
+        let jobs = jobs.split(',').map(|job| Name::parse("job", job)).collect::<Result<Vec<_>, _>>()?;
+        let count = move |cached: &CachedState| Some(view::instance_count(&cached.state, &jobs));
+        return Ok(if query.watch { watch(&cluster, count) } else { Json(count(&cluster.cached())).into_response() });
+    }
     if !query.watch {
         cluster.wait_for_reports().await;
     }
-    list_response(
-        &cluster,
-        query,
-        |cached| view::container_refs(&cached.state),
-        |cached, seen| view::from_ref(&cached.state, seen),
-    )
+    let all = |cached: &CachedState| view::container_refs(&cached.state);
+    Ok(list_response(&cluster, query, all, |cached, seen| view::from_ref(&cached.state, seen)))
 }
 
 async fn show(

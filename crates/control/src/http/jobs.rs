@@ -4,10 +4,10 @@ use super::{
     Acting, ApiState, JsonResult,
     list::{ListQuery, list_response},
     query::DryRun,
-    watch::{WatchQuery, watch},
+    watch::{WatchQuery, watch_only},
 };
 use api::{
-    Name, path,
+    Error, Name, path,
     view::{ChangeSummary, JobCreated, JobRequest, RunRequest, RunView, ScaleRequest, UpgradeRequest},
 };
 use axum::{
@@ -17,8 +17,37 @@ use axum::{
     routing::{MethodRouter, get, post},
 };
 use cluster::{CachedState, Cluster};
-use service::jobs::{Jobs, StateChange, redacted_view};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use service::{
+    jobs::{Jobs, Listed, StateChange, redacted_view},
+    updates::Interest,
+};
 use wire::server::{ApiError, Body};
+
+/// The query parameters that select the instances and waiting slots in the view of a job.
+#[derive(Debug, Deserialize, JsonSchema)]
+pub struct InstancesQuery {
+    /// For a job with more than 64 instances and waiting slots, list only the first in each condition, and add `totals`.
+    #[serde(default)]
+    brief: bool,
+    /// List only this slot and those after it.
+    #[serde(default)]
+    first_slot: Option<u32>,
+    /// List only this slot and those before it.
+    #[serde(default)]
+    last_slot: Option<u32>,
+}
+
+impl InstancesQuery {
+    fn listed(&self) -> Result<Listed, Error> {
+        match (self.brief, self.first_slot, self.last_slot) {
+            (false, first, last) => Ok(Listed::Slots(first.unwrap_or(0), last.unwrap_or(u32::MAX))),
+            (true, None, None) => Ok(Listed::Brief),
+            (true, ..) => Err(Error::usage("brief cannot be combined with first_slot or last_slot")),
+        }
+    }
+}
 
 pub fn routes() -> Router<ApiState> {
     let one = format!("{}/{{name}}", path::JOBS);
@@ -54,7 +83,12 @@ async fn start_run(
     Ok(Json(jobs.start_run(&actor, &name, &request).await?))
 }
 
-async fn list(Acting { subject: cluster, actor }: Acting<Cluster>, Query(query): Query<ListQuery>) -> Response {
+async fn list(
+    Acting { subject: cluster, actor }: Acting<Cluster>,
+    Query(query): Query<ListQuery>,
+    Query(instances): Query<InstancesQuery>,
+) -> Result<Response, ApiError> {
+    let listed = instances.listed()?;
     if !query.watch {
         cluster.wait_for_reports().await;
     }
@@ -62,7 +96,7 @@ async fn list(Acting { subject: cluster, actor }: Acting<Cluster>, Query(query):
         let jobs = cached.state.jobs.values().filter(|job| job.run.is_none());
         jobs.map(|job| (job.name.to_string(), job.name.clone())).collect()
     };
-    list_response(&cluster, query, all, move |cached, name| redacted_view(&actor, &cached.state, name))
+    Ok(list_response(&cluster, query, all, move |cached, name| redacted_view(&actor, &cached.state, name, listed)))
 }
 
 async fn show(
@@ -70,11 +104,14 @@ async fn show(
     Acting { subject: jobs, actor }: Acting<Jobs>,
     Path(name): Path<Name>,
     Query(query): Query<WatchQuery>,
+    Query(instances): Query<InstancesQuery>,
 ) -> Result<Response, ApiError> {
+    let listed = instances.listed()?;
     if query.watch {
-        return Ok(watch(&cluster, move |cached| redacted_view(&actor, &cached.state, &name)));
+        let interest = Interest::Jobs(vec![name.clone()]);
+        return Ok(watch_only(&cluster, interest, move |cached| redacted_view(&actor, &cached.state, &name, listed)));
     }
-    Ok(Json(jobs.show(&actor, &name).await?).into_response())
+    Ok(Json(jobs.show(&actor, &name, listed).await?).into_response())
 }
 
 async fn create(Acting { subject: jobs, actor }: Acting<Jobs>, Body(request): Body<JobRequest>) -> JsonResult<JobCreated> {

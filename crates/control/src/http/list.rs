@@ -1,6 +1,6 @@
 //! List responses: pagination, filtering, sorting, counting, and watching for changed rows.
 
-use super::watch::watch;
+use super::watch::watch_only;
 use api::{
     Error, Name, Result,
     view::{ContainerView, InstanceState, JobView},
@@ -14,6 +14,7 @@ use futures_util::stream;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use service::updates::{Interest, Updates};
 use std::{collections::BTreeMap, time::Duration};
 use wire::server::ApiError;
 
@@ -55,6 +56,9 @@ pub struct ListQuery {
 
 /// A row of a list response, with the fields that filters and sorting use.
 pub trait Row: Serialize + PartialEq + Clone + Send + Sync + 'static {
+    /// The changes that may affect rows of this type.
+    const INTEREST: Interest = Interest::Everything;
+
     /// Returns the name shown to users.
     fn name(&self) -> &str;
 
@@ -75,6 +79,8 @@ pub trait Row: Serialize + PartialEq + Clone + Send + Sync + 'static {
 }
 
 impl Row for ContainerView {
+    const INTEREST: Interest = Interest::Instances;
+
     fn name(&self) -> &str {
         &self.name
     }
@@ -93,6 +99,8 @@ impl Row for ContainerView {
 }
 
 impl Row for JobView {
+    const INTEREST: Interest = Interest::AllJobs;
+
     fn name(&self) -> &str {
         self.spec.name.as_str()
     }
@@ -180,7 +188,7 @@ pub fn list_response<K, T: Row>(
             let (rows, total) = look(&cluster.cached());
             ([(TOTAL_HEADER, total.to_string())], Json(rows)).into_response()
         }
-        (true, false) => watch(cluster, move |cached| Some(look(cached).0)),
+        (true, false) => watch_only(cluster, T::INTEREST, move |cached| Some(look(cached).0)),
         (true, true) => stream_changes(cluster, move |cached| look(cached).0),
     }
 }
@@ -193,20 +201,20 @@ struct Changes {
 }
 
 fn stream_changes<T: Row>(cluster: &Cluster, list_rows: impl Fn(&CachedState) -> Vec<T> + Send + 'static) -> Response {
-    let state = (cluster.subscribe(), None::<BTreeMap<String, T>>, list_rows);
+    let state = (Updates::new(cluster), None::<BTreeMap<String, T>>, list_rows);
     wire::server::ndjson(stream::unfold(state, |(mut updates, mut last, look)| async move {
-        if last.is_some() {
-            tokio::time::sleep(MIN_UPDATE_INTERVAL).await;
-        }
+        let mut shortest = MIN_UPDATE_INTERVAL;
         loop {
-            let cached = updates.borrow_and_update().clone();
-            let fresh: BTreeMap<String, T> = look(&cached).into_iter().map(|row| (row.key(), row)).collect();
+            if last.is_some() {
+                updates.pause(std::mem::take(&mut shortest)).await;
+                updates.changed(&T::INTEREST).await?;
+            }
+            let fresh: BTreeMap<String, T> = look(&updates.read()).into_iter().map(|row| (row.key(), row)).collect();
             let line = difference(last.as_ref().unwrap_or(&BTreeMap::new()), &fresh);
             let first = last.replace(fresh).is_none();
             if first || line != Changes::default() {
                 return Some((line, (updates, last, look)));
             }
-            updates.changed().await.ok()?;
         }
     }))
 }

@@ -5,6 +5,7 @@ use cluster::{CachedState, Cluster};
 use futures_util::stream;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use service::updates::{Interest, Updates};
 use std::time::Duration;
 
 /// Returns the minimum interval between two updates of a watch stream that has been open for `age`. A new stream updates quickly,
@@ -28,19 +29,30 @@ pub fn watch<T>(cluster: &Cluster, render: impl Fn(&CachedState) -> Option<T> + 
 where
     T: Serialize + PartialEq + Clone + Send + Sync + 'static,
 {
-    let updates = cluster.subscribe();
-    let (state, began) = ((updates, None::<T>, render), base::env::timer());
-    wire::server::ndjson(stream::unfold(state, move |(mut updates, last, render)| async move {
-        if last.is_some() {
-            tokio::time::sleep(min_interval(began.elapsed())).await;
-        }
+    watch_only(cluster, Interest::Everything, render)
+}
+
+/// Like [`watch`], but renders again only after changes that affect `interest`.
+pub fn watch_only<T>(
+    cluster: &Cluster,
+    interest: Interest,
+    render: impl Fn(&CachedState) -> Option<T> + Send + 'static,
+) -> Response
+where
+    T: Serialize + PartialEq + Clone + Send + Sync + 'static,
+{
+    let (state, began) = ((Updates::new(cluster), interest, None::<T>, render), base::env::timer());
+    wire::server::ndjson(stream::unfold(state, move |(mut updates, interest, last, render)| async move {
+        let mut shortest = min_interval(began.elapsed());
         loop {
-            let cached = updates.borrow_and_update().clone();
-            let fresh = render(&cached)?;
-            if last.as_ref() != Some(&fresh) {
-                return Some((fresh.clone(), (updates, Some(fresh), render)));
+            if last.is_some() {
+                updates.pause(std::mem::take(&mut shortest)).await;
+                updates.changed(&interest).await?;
             }
-            updates.changed().await.ok()?;
+            let fresh = render(&updates.read())?;
+            if last.as_ref() != Some(&fresh) {
+                return Some((fresh.clone(), (updates, interest, Some(fresh), render)));
+            }
         }
     }))
 }

@@ -1,5 +1,6 @@
 //! Jobs: their creation, scaling, upgrades, runs and deletion.
 
+mod census;
 mod definition;
 mod rollout;
 mod runs;
@@ -11,6 +12,8 @@ mod tests;
 mod upgrade;
 
 pub use admit::job::DefineMode;
+pub(crate) use census::Census;
+pub use census::Listed;
 pub use definition::stage_definition;
 pub use rollout::Rollout;
 pub use state::StateChange;
@@ -60,8 +63,8 @@ fn find<'a>(state: &'a ClusterState, name: &Name) -> Result<&'a Arc<JobSpec>> {
 }
 
 /// Returns the view of a job, hiding the values that the actor may not read.
-pub fn redacted_view(actor: &Actor, state: &ClusterState, name: &Name) -> Option<JobView> {
-    let mut job = view::job(state, name)?;
+pub fn redacted_view(actor: &Actor, state: &ClusterState, name: &Name, listed: Listed) -> Option<JobView> {
+    let mut job = view::job_with(state, name, listed)?;
     actor.redact(&mut job.spec.template);
     job.spec.history.iter_mut().for_each(|former| actor.redact(&mut former.template));
     job.spec.offers.checks.values_mut().for_each(|check| actor.redact_probe(&mut check.probe));
@@ -142,10 +145,10 @@ impl Jobs {
     }
 
     /// Returns a job with its instances, hiding the values that the actor may not read.
-    pub async fn show(&self, actor: &Actor, name: &Name) -> Result<JobView> {
+    pub async fn show(&self, actor: &Actor, name: &Name, listed: Listed) -> Result<JobView> {
         self.cluster.wait_for_reports().await;
         let state = self.cluster.state();
-        redacted_view(actor, &state, name).ok_or_else(|| no_job_for_actor(actor, &state, name))
+        redacted_view(actor, &state, name, listed).ok_or_else(|| no_job_for_actor(actor, &state, name))
     }
 
     /// Brings the soft state that [`stage_create`] reads up to date. Hold the result until the transaction has ended.

@@ -5,7 +5,10 @@
 //! trying.
 
 use super::stall::StallTimer;
-use crate::view;
+use crate::{
+    updates::{Interest, Updates},
+    view,
+};
 use admit::Actor;
 use api::{
     ClusterState, Error, Kind, Name, Result, Timestamp,
@@ -23,6 +26,8 @@ use std::time::Duration;
 /// The shortest and the longest pause between two evaluations of a job. The pause grows with the age of the rollout, because
 /// building the view of a large job uses CPU time that its starting instances need.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+/// The longest time between two evaluations, so that the time for which a rollout was paused does not count as a stall.
+const MAX_IDLE: Duration = Duration::from_secs(10);
 
 /// The procedure of the `rollout` operation.
 pub struct Rollout {
@@ -103,23 +108,23 @@ impl Rollout {
 
     /// Follows the job's newest revision until there is a verdict, or until this operation is no longer the one to give it.
     async fn follow(&self, ctx: &Context<Data>, data: &Data) -> End {
-        let (mut updates, began) = (self.cluster.subscribe(), base::env::timer());
-        let mut stall = StallTimer::start();
+        let (mut updates, began) = (Updates::new(&self.cluster), base::env::timer());
+        let (mut stall, interest) = (StallTimer::start(), Interest::Jobs(vec![data.job.clone()]));
         loop {
-            let cached = updates.borrow_and_update().clone();
+            let cached = updates.read();
             if let Some(end) = evaluate(&cached, ctx, data, &mut stall) {
                 return end;
             }
-            tokio::time::sleep((began.elapsed() / 32).clamp(PAUSE.0, PAUSE.1)).await;
+            updates.pause((began.elapsed() / 32).clamp(PAUSE.0, PAUSE.1)).await;
             // The channel cannot close, because its sender lives as long as the cluster.
-            let _ = tokio::time::timeout(stall.remaining(), updates.changed()).await;
+            let _ = tokio::time::timeout(stall.remaining().min(MAX_IDLE), updates.changed(&interest)).await;
         }
     }
 }
 
 /// Returns how the wait has ended. Shows the job's progress instead if it has not.
 fn evaluate(cached: &CachedState, ctx: &Context<Data>, data: &Data, stall: &mut StallTimer) -> Option<End> {
-    let Some(job) = data.spec(&cached.state).and_then(|spec| view::job(&cached.state, &spec.name)) else {
+    let Some(job) = data.spec(&cached.state).and_then(|spec| view::brief_job(&cached.state, &spec.name)) else {
         return Some(End::Deleted);
     };
     if job.spec.revision != data.revision

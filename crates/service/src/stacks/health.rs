@@ -1,7 +1,10 @@
 //! Decides whether the workloads of a stack are ready, and waits for those that a change has touched.
 
 use super::Stacks;
-use crate::view;
+use crate::{
+    updates::{Interest, Updates},
+    view,
+};
 use api::{
     ClusterState, Error, Kind, Name, Result, Span,
     object::{ObjectKind, ObjectRef},
@@ -77,7 +80,7 @@ fn status(cached: &CachedState, Awaited { object, has_new_revision, .. }: &Await
             Some((None, one)) => Status::Pending(one.view.description.clone(), None),
             _ => Status::Ready(String::new()),
         }),
-        (ObjectKind::Job, Some(name)) => view::job(state, &name).map(|job| of_job(&job, *has_new_revision)),
+        (ObjectKind::Job, Some(name)) => view::brief_job(state, &name).map(|job| of_job(&job, *has_new_revision)),
         (ObjectKind::Container, Some(name)) => state.containers.get(&name).map(|spec| of_container(state, spec)),
         (ObjectKind::Other(kind), Some(name)) => state.records.get(kind, &name).map(|record| of_resource(state, record)),
         _ => Some(Status::Ready(String::new())),
@@ -87,7 +90,7 @@ fn status(cached: &CachedState, Awaited { object, has_new_revision, .. }: &Await
 
 /// Whether a job has running instances, and is ready.
 pub(super) fn is_serving(state: &ClusterState, name: &Name) -> bool {
-    view::job(state, name)
+    view::brief_job(state, name)
         .is_some_and(|job| !job.spec.is_task() && job.running > 0 && matches!(of_job(&job, false), Status::Ready(_)))
 }
 
@@ -213,17 +216,22 @@ fn evaluate(cached: &CachedState, awaited: Vec<Awaited>) -> Result<Remaining> {
     failures.into_iter().next().map_or(Ok(remaining), Err)
 }
 
+fn interest_in(awaited: &[Awaited]) -> Interest {
+    let job = |one: &Awaited| one.object.parsed_name().filter(|_| one.object.kind == ObjectKind::Job && !one.restarts_in_place);
+    awaited.iter().map(job).collect::<Option<_>>().map_or(Interest::Everything, Interest::Jobs)
+}
+
 impl Stacks {
     /// Waits until every object has been ready once. Fails as soon as one has failed, or if none makes progress.
     pub(super) async fn wait_until_ready(&self, mut awaited: Vec<Awaited>, show: impl Fn(String)) -> Result<()> {
         // A manager that has just started places nothing until the servers have reported.
         self.cluster.wait_for_liveness().await;
         self.cluster.wait_for_reports().await;
-        let (mut updates, began, total) = (self.cluster.subscribe(), base::env::timer(), awaited.len());
+        let (mut updates, began, total) = (Updates::new(&self.cluster), base::env::timer(), awaited.len());
         // A state that was seen before is no progress, because an instance may fail and start again for ever.
         let (mut seen, mut since) = (std::collections::BTreeSet::new(), began);
         loop {
-            let cached = updates.borrow_and_update().clone();
+            let cached = updates.read();
             let Remaining { awaited: rest, lines, allowance } = match evaluate(&cached, awaited.clone()) {
                 Err(error) if error.kind == Kind::NotPlaced && began.elapsed() < PLANNING_GRACE => {
                     tokio::time::sleep(PAUSE.1).await;
@@ -249,9 +257,10 @@ impl Stacks {
             show(format!("{}/{total} ready; {named}", total - rest.len()));
             // No update announces the end of a monitor time.
             let longest = if rest.iter().any(|one| one.ready_since.is_some()) { Duration::ZERO } else { STALL_MARGIN };
+            let interest = interest_in(&rest);
             awaited = rest;
-            tokio::time::sleep((began.elapsed() / 32).clamp(PAUSE.0, PAUSE.1)).await;
-            let _ = tokio::time::timeout(limit.saturating_sub(since.elapsed()).min(longest), updates.changed()).await;
+            updates.pause((began.elapsed() / 32).clamp(PAUSE.0, PAUSE.1)).await;
+            let _ = tokio::time::timeout(limit.saturating_sub(since.elapsed()).min(longest), updates.changed(&interest)).await;
         }
     }
 }

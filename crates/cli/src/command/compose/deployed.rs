@@ -3,7 +3,6 @@
 use api::{
     Error, Kind, Name, Result,
     object::{ObjectKind, ObjectRef},
-    path,
     stack::{self, StackView},
     view::JobView,
 };
@@ -47,8 +46,11 @@ impl Deployed {
         };
         let objects: BTreeSet<_> = view.objects.into_iter().map(|member| ObjectRef { uid: None, ..member.object }).collect();
         let needs_jobs = objects.iter().any(|object| object.kind == ObjectKind::Job && is_needed(&object.name));
-        let mut jobs: Vec<JobView> = if needs_jobs { client.get(path::JOBS).await? } else { Vec::new() };
-        jobs.retain(|job| objects.contains(&reference(job)));
+        let jobs = if needs_jobs {
+            crate::command::job::whole_jobs(client, |job| objects.contains(&reference(job))).await?
+        } else {
+            Vec::new()
+        };
         Ok(Self { name: name.clone(), exists: true, objects, jobs })
     }
 

@@ -1,6 +1,6 @@
 //! `roost job history`: lists a job's revisions with what changed in each.
 
-use super::job_path;
+use super::brief_path;
 use crate::output::{self, Column, Format, ListArgs, column, or_dash};
 use api::{
     Name, Result, Timestamp,
@@ -47,7 +47,7 @@ const COLUMNS: &[Column<Row>] = &[
 ];
 
 pub async fn history(client: &Client, args: HistoryArgs) -> Result<()> {
-    let job: JobView = client.get(&job_path(&args.name)).await?;
+    let job: JobView = client.get(&brief_path(&args.name)).await?;
     output::list(rows(&job), COLUMNS, &ListArgs { output: args.output, ..ListArgs::default() })
 }
 

@@ -5,6 +5,7 @@ mod args;
 mod edit;
 #[cfg(test)]
 mod edit_tests;
+mod fetch;
 mod from_container;
 mod history;
 mod runs;
@@ -15,6 +16,7 @@ mod upgrade;
 mod wait;
 
 pub use args::JobCommand;
+pub use fetch::{whole_job, whole_jobs};
 pub use runs::{TaskOptions, refuse_input, run_task};
 pub use state::{StateVerb, change_state};
 
@@ -30,6 +32,7 @@ use api::{
     view::{ChangeSummary, ContainerView, JobView, ScaleRequest, UpgradeRequest},
 };
 use args::{DeleteArgs, RollbackArgs, ScaleArgs, ShowArgs, StartEmptyArgs};
+use fetch::brief_path;
 use http::Method;
 use wait::{Awaited, WaitTarget, wait_and_report};
 use wire::client::Client;
@@ -81,7 +84,7 @@ const COLUMNS: &[Column<JobView>] = &[
 pub async fn run(client: &Client, command: JobCommand) -> Result<u8> {
     match command {
         JobCommand::Add(args) => add::add(client, *args).await,
-        JobCommand::List(args) => resource::print_list(client, path::JOBS, COLUMNS, &args).await.map(|()| 0),
+        JobCommand::List(args) => list(client, &args).await.map(|()| 0),
         JobCommand::Show(args) => show(client, args).await.map(|()| 0),
         JobCommand::Scale(args) => scale(client, args).await,
         JobCommand::Set(args) => set::set(client, args).await,
@@ -114,8 +117,18 @@ const INSTANCE_COLUMNS: &[Column<ContainerView>] = &[
     column("MESSAGE", |row| or_dash(row.message.as_ref())),
 ];
 
+async fn list(client: &Client, args: &ListArgs) -> Result<()> {
+    if args.quiet || !matches!(args.output, Format::Json | Format::Yaml) {
+        resource::print_list(client, &format!("{}?brief=true", path::JOBS), COLUMNS, args).await
+    } else if args.watch {
+        resource::print_list(client, path::JOBS, COLUMNS, args).await
+    } else {
+        output::list(whole_jobs(client, |_| true).await?, COLUMNS, args)
+    }
+}
+
 async fn show(client: &Client, args: ShowArgs) -> Result<()> {
-    let job: JobView = client.get(&job_path(&args.name)).await?;
+    let job = whole_job(client, &args.name).await?;
     if matches!(args.output, Format::Json | Format::Yaml) {
         return output::print_object(job, COLUMNS, args.output);
     }
@@ -179,6 +192,15 @@ async fn start_empty(client: &Client, args: StartEmptyArgs) -> Result<u8> {
     wait_and_report(client, WaitTarget { name, change: Awaited::Count, format: Format::Table }, &args.change).await
 }
 
+/// A line of the watch on the instances of a deleted job.
+#[derive(serde::Deserialize)]
+#[serde(untagged)]
+enum Remaining {
+    Count(usize),
+    /// A manager of an older release lists all containers.
+    All(Vec<ContainerView>),
+}
+
 /// Deletes jobs. Sends all requests before waiting for any job's instances to be removed.
 async fn delete(client: &Client, args: DeleteArgs) -> Result<u8> {
     let (mut all, mut told) = (Batch::default(), Vec::new());
@@ -195,17 +217,18 @@ async fn delete(client: &Client, args: DeleteArgs) -> Result<u8> {
         }
     }
     for (name, runs) in told.into_iter().filter(|_| !args.change.detach) {
-        let gone = |all: &Vec<ContainerView>| {
-            let left = all
-                .iter()
-                .filter(|container| container.job.as_ref().is_some_and(|job| job == name || runs.contains(job)))
-                .count();
+        let jobs: Vec<&str> = runs.iter().chain([name]).map(Name::as_str).collect();
+        let gone = |remaining: &Remaining| {
+            let left = match remaining {
+                Remaining::Count(count) => *count,
+                Remaining::All(all) => all.iter().flat_map(|one| &one.job).filter(|job| jobs.contains(&job.as_str())).count(),
+            };
             match u32::try_from(left).unwrap_or(u32::MAX) {
                 0 => progress::WaitState::Reached,
                 left => progress::WaitState::Pending { done: 0, total: left, message: format!("{left} left") },
             }
         };
-        let watch = format!("{}?watch=true", path::CONTAINERS);
+        let watch = format!("{}?watch=true&count_of={}", path::CONTAINERS, jobs.join(","));
         let followed = progress::wait_until(
             client,
             WaitOptions { name: name.as_str(), path: &watch, timeout: args.change.timeout.duration() },

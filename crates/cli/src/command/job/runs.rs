@@ -1,6 +1,6 @@
 //! `roost job run` and `roost job runs`: runs one task with a job's settings, and lists a job's runs.
 
-use super::{job_path, wait::failure_code};
+use super::{brief_path, job_path, wait::failure_code};
 use crate::{
     client::{change::print_dry_run, operation::Outage},
     output::{self, Column, Format, ListArgs, column, message, or_dash, wide},
@@ -180,7 +180,7 @@ async fn submit(client: &Client, job: &Name, request: &RunRequest, detach: bool)
 
 /// Returns a run once it has ended or cannot be placed. It keeps waiting while the manager restarts.
 async fn wait_for_end(client: &Client, run: &Name) -> Result<JobView> {
-    let (path, mut outage) = (format!("{}?watch=true", job_path(run)), Outage::default());
+    let (path, mut outage) = (format!("{}&watch=true", brief_path(run)), Outage::default());
     loop {
         let watched = async {
             let mut views = client.get_lines::<JobView>(&path).await?;

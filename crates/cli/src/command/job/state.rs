@@ -1,7 +1,7 @@
 //! `roost job stop`, `start`, `restart`, `pause` and `resume`.
 
 use super::{
-    job_path,
+    brief_path, job_path,
     wait::{self, Awaited, WaitTarget},
 };
 use crate::{
@@ -61,7 +61,7 @@ pub async fn change_state(client: &Client, jobs: &[Name], verb: StateVerb) -> Re
     for job in jobs {
         let word = match verb {
             StateVerb::Stop => "stop",
-            StateVerb::Restart if client.get::<JobView>(&job_path(job)).await?.spec.schedule.is_none() => "restart",
+            StateVerb::Restart if client.get::<JobView>(&brief_path(job)).await?.spec.schedule.is_none() => "restart",
             StateVerb::Start | StateVerb::Restart => "start",
         };
         sent.push((job, client.post::<(), ChangeSummary>(&verb_path(job, word), &()).await?));

@@ -6,7 +6,7 @@
 
 use super::{
     args::UpgradeArgs,
-    edit, job_path,
+    brief_path, edit, job_path,
     wait::{Awaited, WaitTarget, wait_and_report},
 };
 use crate::{client::change::print_dry_run, launch::Launcher, output::message};
@@ -50,7 +50,7 @@ pub async fn upgrade(client: &Client, args: UpgradeArgs) -> Result<u8> {
 
 async fn read_definition(client: &Client, args: &UpgradeArgs) -> Result<JobDefinition> {
     let path = job_path(&args.name);
-    match client.get::<JobView>(&path).await {
+    match client.get::<JobView>(&brief_path(&args.name)).await {
         Ok(job) => Ok(job.spec.definition_in_force(job.active_revision())),
         // The user has asked for an upgrade, so the manager's refusal of that is the clearer error.
         Err(error) if error.kind == Kind::NotAllowed => {

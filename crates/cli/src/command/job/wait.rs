@@ -1,6 +1,6 @@
 //! Waits until a change to a job has taken effect, and reports the result.
 
-use super::job_path;
+use super::{brief_path, whole_job};
 use crate::{
     client::operation,
     output::{Format, message, or_dash},
@@ -52,13 +52,14 @@ pub async fn wait_and_report(client: &Client, target: WaitTarget<'_>, change: &C
     }
     let (job, took) = match wait(client, target.name, target.change, change.timeout.duration()).await {
         Err(error) if error.kind == Kind::Failed => {
-            let job = client.get::<JobView>(&job_path(target.name)).await.ok();
+            let job = client.get::<JobView>(&brief_path(target.name)).await.ok();
             let Some(code) = job.and_then(|job| failure_code(&job.task_status?)) else { return Err(error) };
             message::error(&error);
             return Ok(code);
         }
         waited => waited?,
     };
+    let job = if target.format == Format::Wide && job.totals.is_some() { whole_job(client, target.name).await? } else { job };
     report(client, &job, took, &target).await;
     Ok(0)
 }
@@ -66,7 +67,7 @@ pub async fn wait_and_report(client: &Client, target: WaitTarget<'_>, change: &C
 /// Waits until the job has reached the requested state, and until every server has its names and routes. Returns the job and the
 /// time that it took.
 pub async fn wait(client: &Client, name: &Name, change: Awaited<'_>, timeout: Duration) -> Result<(JobView, Duration)> {
-    let watch = format!("{}?watch=true", job_path(name));
+    let watch = format!("{}&watch=true", brief_path(name));
     let options = WaitOptions { name: name.as_str(), path: &watch, timeout };
     let (job, took) = match change {
         Awaited::Count => progress::wait_until(client, options, |job| progress::job_state(job, JobChange::Count)).await?,
@@ -121,7 +122,7 @@ async fn rolled_out(client: &Client, name: &Name, id: &str) -> Result<JobView> {
         view = operation::follow(client, &successor, |_| {}).await?;
     }
     operation::result_of(&view)?;
-    client.get(&job_path(name)).await
+    client.get(&brief_path(name)).await
 }
 
 fn successor_of(rollout: &OperationView) -> Option<String> {
@@ -134,22 +135,27 @@ const MAX_LISTED: usize = 20;
 /// Returns one line per server with its instances and their addresses. If the job has too many instances to list, the lines give
 /// only counts.
 pub fn placement_lines(job: &JobView, wide: bool) -> Vec<String> {
+    if let Some(totals) = &job.totals {
+        return count_lines(totals.first_servers.iter().map(|(server, count)| (server.as_str(), *count)), totals.servers);
+    }
     let mut servers: BTreeMap<String, Vec<String>> = BTreeMap::new();
     // Skip draining instances: they are finishing their connections and no longer count as part of the job.
     for instance in job.instances.iter().filter(|instance| instance.wanted == Some(Wanted::Run)) {
         let place = format!("{} {}", instance.name, or_dash(instance.address));
         servers.entry(or_dash(instance.server.as_ref())).or_default().push(place);
     }
-    let counted = !wide && servers.values().map(Vec::len).sum::<usize>() > MAX_LISTED;
-    let line = |(server, places): (&String, &Vec<String>)| match places.len() {
-        1 if counted => format!("{server}  1 instance"),
-        many if counted => format!("{server}  {many} instances"),
-        _ => format!("{server}  {}", places.join("   ")),
-    };
-    let shown = if wide { servers.len() } else { MAX_LISTED };
-    let mut lines: Vec<String> = servers.iter().take(shown).map(line).collect();
-    if let Some(more) = servers.len().checked_sub(shown).filter(|more| *more > 0) {
-        lines.push(format!("and {more} more servers"));
+    if !wide && servers.values().map(Vec::len).sum::<usize>() > MAX_LISTED {
+        return count_lines(servers.iter().map(|(server, places)| (server.as_str(), places.len())), servers.len());
+    }
+    servers.iter().map(|(server, places)| format!("{server}  {}", places.join("   "))).collect()
+}
+
+/// Returns a line for each of the first servers with its number of instances, and one for the rest of all `servers`.
+fn count_lines<'a>(counts: impl Iterator<Item = (&'a str, usize)>, servers: usize) -> Vec<String> {
+    let line = |(server, count)| format!("{server}  {count} instance{}", if count == 1 { "" } else { "s" });
+    let mut lines: Vec<String> = counts.take(MAX_LISTED).map(line).collect();
+    if servers > lines.len() {
+        lines.push(format!("and {} more servers", servers - lines.len()));
     }
     lines
 }

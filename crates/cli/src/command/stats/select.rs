@@ -19,7 +19,7 @@ pub async fn containers(client: &Client, arguments: &[String]) -> Result<Vec<Str
         let segment = path::segment(argument);
         if argument.ends_with(':') {
             ls::resolve_server(client, Some(argument)).await?;
-        } else if client.get::<serde::de::IgnoredAny>(&format!("{}/{segment}", path::JOBS)).await.is_err() {
+        } else if client.get::<serde::de::IgnoredAny>(&format!("{}/{segment}?brief=true", path::JOBS)).await.is_err() {
             names.push(client.get::<ContainerView>(&format!("{}/{segment}", path::CONTAINERS)).await?.name);
         }
     }

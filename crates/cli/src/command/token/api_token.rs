@@ -58,7 +58,11 @@ pub async fn create(client: &Client, args: BearerArgs, valid: Option<Span>, dry_
     if let Role::Deploy(job) = &grant.role {
         message::note(&format!("  it may push to {}", made.grant.repositories.join(", ")));
         // A missing job is only a note and not an error, because a job's first image is pushed before the job exists.
-        if client.get::<IgnoredAny>(&format!("{}/{job}", path::JOBS)).await.is_err_and(|error| error.kind == Kind::NotFound) {
+        if client
+            .get::<IgnoredAny>(&format!("{}/{job}?brief=true", path::JOBS))
+            .await
+            .is_err_and(|error| error.kind == Kind::NotFound)
+        {
             message::note(&format!("  there is no job {job} yet"));
         }
     }

@@ -36,6 +36,7 @@ pub struct Operation {
     pub id: &'static str,
     summary: &'static str,
     query: Option<Type>,
+    more_query: Option<Type>,
     body: Option<Body>,
     answer: Option<ResponseBody>,
     /// The type of each line of an NDJSON response. The operation either always sends NDJSON instead of `answer`, or does so when
@@ -45,7 +46,18 @@ pub struct Operation {
 }
 
 const fn operation(method: &'static str, path: &'static str, id: &'static str, summary: &'static str) -> Operation {
-    Operation { method, path, id, summary, query: None, body: None, answer: None, lines: None, is_deprecated: false }
+    Operation {
+        method,
+        path,
+        id,
+        summary,
+        query: None,
+        more_query: None,
+        body: None,
+        answer: None,
+        lines: None,
+        is_deprecated: false,
+    }
 }
 
 macro_rules! methods {
@@ -66,6 +78,10 @@ impl Operation {
     /// Declares the fields of `T` as the query parameters.
     pub const fn query<T: JsonSchema>(self) -> Self {
         Self { query: Some(type_of::<T>()), ..self }
+    }
+    /// Declares the fields of `T` as further query parameters, beside those of a list or watch.
+    pub const fn more_query<T: JsonSchema>(self) -> Self {
+        Self { more_query: Some(type_of::<T>()), ..self }
     }
     /// Declares a required JSON request body.
     pub const fn request_body<T: JsonSchema>(self) -> Self {
@@ -123,7 +139,8 @@ impl Operation {
 
     /// Renders the OpenAPI Operation Object, given its path parameters and the schema of errors.
     pub fn describe(&self, generator: &mut SchemaGenerator, path_parameters: Vec<Value>, error: &Schema) -> Value {
-        let query = self.query.map(|query| parameters(&(query.inline)(generator))).unwrap_or_default();
+        let query: Vec<_> =
+            self.query.iter().chain(&self.more_query).flat_map(|query| parameters(&(query.inline)(generator))).collect();
         let upgrade = matches!(self.answer, Some(ResponseBody::Upgrade)).then(|| {
             let description = "The protocol to switch to. Send it with `Connection: Upgrade`.";
             let schema = json!({"type": "string", "default": stream::PROTOCOL});

@@ -4,11 +4,12 @@ use super::operation::{Operation, PathParameter, delete, get, patch, post, put};
 use crate::http::{
     agent::AddressQuery,
     apps::DeleteAppQuery,
-    containers::{RenameContainerRequest, StopQuery},
+    containers::{CountQuery, RenameContainerRequest, StopQuery},
     diagnostics::StatsQuery,
     discovery::FollowDiscoveryQuery,
     events::EventsQuery,
     images::{BuildQuery, ExportQuery, ImportQuery, PruneQuery, TagImageRequest},
+    jobs::InstancesQuery,
     keyring::RotateKeyringQuery,
     network_attach::{NetworkAttachRequest, SetAddressRequest},
     published_ports::PublishPortRequest,
@@ -93,7 +94,9 @@ pub const OPERATIONS: &[Operation] = &[
     post("/v1/servers/{name}/undrain", "undrain_server", "Let a drained server accept instances again")
         .query::<DryRun>()
         .json_response::<ChangeSummary>(),
-    get("/v1/containers", "list_containers", "List containers and instances").list_response::<ContainerView>(),
+    get("/v1/containers", "list_containers", "List containers and instances")
+        .list_response::<ContainerView>()
+        .more_query::<CountQuery>(),
     post("/v1/containers", "create_container", "Create a container")
         .request_body::<ContainerRequest>()
         .json_response::<ChangeSummary>(),
@@ -201,9 +204,9 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/stats", "stats", "Show the current and recent resource usage of every instance")
         .query::<StatsQuery>()
         .json_response::<Vec<StatsView>>(),
-    get("/v1/jobs", "list_jobs", "List jobs, without their runs").list_response::<JobView>(),
+    get("/v1/jobs", "list_jobs", "List jobs, without their runs").list_response::<JobView>().more_query::<InstancesQuery>(),
     post("/v1/jobs", "create_job", "Create a job").request_body::<JobRequest>().json_response::<JobCreated>(),
-    get("/v1/jobs/{name}", "show_job", "Show a job").watch_response::<JobView>(),
+    get("/v1/jobs/{name}", "show_job", "Show a job").watch_response::<JobView>().more_query::<InstancesQuery>(),
     delete("/v1/jobs/{name}", "delete_job", "Delete a job").query::<DryRun>().json_response::<ChangeSummary>(),
     post("/v1/jobs/{name}/scale", "scale_job", "Scale a job").request_body::<ScaleRequest>().json_response::<ChangeSummary>(),
     post("/v1/jobs/{name}/upgrade", "upgrade_job", "Upgrade or roll back a job")

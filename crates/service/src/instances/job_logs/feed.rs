@@ -48,7 +48,7 @@ fn has_ended(state: &ClusterState, job: &Name) -> bool {
         return plan.is_none_or(|plan| plan.placements.is_empty());
     }
     let may_end = plan.is_some_and(|plan| plan.task.is_some() || !plan.completed.is_empty());
-    let Some(view) = may_end.then(|| view::job(state, job)).flatten() else { return false };
+    let Some(view) = may_end.then(|| view::brief_job(state, job)).flatten() else { return false };
     let is_done = view.task_status.as_ref().is_some_and(|task| task.ended.is_some())
         || view.wanted() > 0 && view.completed >= view.wanted();
     let writes =

@@ -10,6 +10,7 @@ mod harness;
 mod invalid_input;
 mod job_logs;
 mod jobs;
+mod large_jobs;
 mod metadata;
 mod missing_names;
 mod networks;

@@ -1,0 +1,171 @@
+//! Counts a job's instances, and selects those that its view lists.
+
+use api::{
+    ClusterState, Name,
+    cluster::server::Liveness,
+    plan::{JobPlan, Placement, Waiting, Wanted},
+    report::{Health, InstanceReport, Phase},
+    view::JobTotals,
+};
+use std::collections::{BTreeSet, HashMap};
+
+/// The most instances and waiting slots that a brief view lists completely.
+const MAX_COMPLETE: usize = 64;
+
+/// The instances and waiting slots that a job's view lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listed {
+    /// Those in this range of slots, including both ends.
+    Slots(u32, u32),
+    /// For a large job, only the first in each condition. The job's outcome and progress are the same as with all.
+    Brief,
+}
+
+impl Listed {
+    pub const ALL: Self = Self::Slots(0, u32::MAX);
+}
+
+/// Everything about an instance that the verdict on its job may depend on.
+#[derive(PartialEq)]
+struct Condition {
+    wanted: Wanted,
+    revision: u32,
+    is_lost: bool,
+    /// The phase, the health, and whether the exit code is 0.
+    reported: Option<(Phase, Health, bool)>,
+}
+
+/// The result of one pass over a job's plan.
+#[derive(Default)]
+pub(crate) struct Census<'a> {
+    /// The number of ready instances that should run.
+    pub running: u32,
+    /// The number of those that have the revision in force.
+    pub healthy: u32,
+    /// The listed instances, by slot.
+    pub placements: Vec<&'a Placement>,
+    pub waiting: Vec<Waiting>,
+    /// The counts, if anything is not listed.
+    pub totals: Option<JobTotals>,
+}
+
+impl<'a> Census<'a> {
+    pub fn take(state: &ClusterState, plan: &'a JobPlan, revision: u32, listed: Listed) -> Self {
+        let (mut census, mut servers, mut examples) = (Self::default(), HashMap::new(), Vec::new());
+        for one in &plan.placements {
+            let look_up = || (state.liveness(&one.server) == Liveness::Lost, state.reports.get(&one.server), 0);
+            let (is_lost, report, count) = servers.entry(&one.server).or_insert_with(look_up);
+            let report = report.and_then(|report| report.instances.get(&one.id));
+            *count += usize::from(one.wanted == Wanted::Run);
+            if one.wanted == Wanted::Run && !*is_lost && report.is_some_and(InstanceReport::is_ready) {
+                census.running += 1;
+                census.healthy += u32::from(one.revision == revision);
+            }
+            let reported = report.map(|report| (report.phase, report.health, report.exit_code == Some(0)));
+            keep_first(&mut examples, Condition { wanted: one.wanted, revision: one.revision, is_lost: *is_lost, reported }, one);
+        }
+        census.select(plan, listed, examples);
+        if census.placements.len() < plan.placements.len() || census.waiting.len() < plan.waiting.len() {
+            census.totals = Some(totals(plan, servers.into_iter().map(|(name, (_, _, count))| (name, count)).collect()));
+        }
+        census
+    }
+
+    fn select(&mut self, plan: &'a JobPlan, listed: Listed, examples: Vec<(Condition, &'a Placement)>) {
+        match listed {
+            Listed::Brief if plan.placements.len() + plan.waiting.len() <= MAX_COMPLETE => {
+                self.select(plan, Listed::ALL, examples)
+            }
+            Listed::Brief => {
+                let mut seen = BTreeSet::new();
+                self.placements = examples.into_iter().map(|(_, one)| one).collect();
+                self.waiting =
+                    plan.waiting.iter().filter(|one| seen.insert((one.after.is_some(), one.paused))).cloned().collect();
+            }
+            Listed::Slots(first, last) => {
+                self.placements = plan.placements.iter().filter(|one| (first..=last).contains(&one.slot)).collect();
+                self.waiting = plan.waiting.iter().filter(|one| (first..=last).contains(&one.slot)).cloned().collect();
+            }
+        }
+        self.placements.sort_by_key(|one| (one.slot, one.id));
+    }
+}
+
+fn keep_first<'a>(examples: &mut Vec<(Condition, &'a Placement)>, condition: Condition, one: &'a Placement) {
+    match examples.iter_mut().find(|(known, _)| *known == condition) {
+        Some((_, first)) if (one.slot, one.id) < (first.slot, first.id) => *first = one,
+        Some(_) => {}
+        None => examples.push((condition, one)),
+    }
+}
+
+fn totals(plan: &JobPlan, mut servers: Vec<(&Name, usize)>) -> JobTotals {
+    servers.retain(|(_, count)| *count > 0);
+    servers.sort_unstable();
+    let slots = plan.placements.iter().map(|one| one.slot).chain(plan.waiting.iter().map(|one| one.slot));
+    JobTotals {
+        instances: plan.placements.len(),
+        waiting: plan.waiting.len(),
+        unplaced: plan.waiting.iter().filter(|one| one.is_unplaced()).count(),
+        last_slot: slots.max().unwrap_or(0),
+        servers: servers.len(),
+        first_servers: servers.into_iter().take(JobTotals::MAX_SERVERS).map(|(name, count)| (name.clone(), count)).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view;
+    use api::{InstanceId, view::JobChange};
+    use std::sync::Arc;
+
+    /// Returns the sample cluster with 200 slots of `web`. Each bit of `troubles` gives some of them one kind of trouble.
+    fn large_job(mut state: ClusterState, troubles: u32) -> ClusterState {
+        let spec = Arc::make_mut(state.jobs.get_mut("web").unwrap());
+        (spec.count, spec.revision, spec.stopped) = (200, 1, troubles & 64 != 0);
+        let plan = Arc::make_mut(state.job_plans.get_mut("web").unwrap());
+        let model = std::mem::take(plan).placements.remove(0);
+        let reports = &mut Arc::make_mut(state.reports.get_mut("s1").unwrap()).instances;
+        for slot in 1..=200 {
+            let (id, has) = (InstanceId(u64::from(1000 - slot)), |bit: u32| troubles & (1 << bit) != 0 && slot % 9 == bit);
+            if has(0) || has(1) {
+                plan.waiting.push(Waiting { slot, reasons: vec![format!("reason {slot}")], after: None, paused: has(1) });
+                continue;
+            }
+            let (wanted, server) = (if has(2) { Wanted::Drain } else { Wanted::Run }, if has(3) { "s2" } else { "s1" });
+            plan.placements.push(Placement { id, slot, wanted, revision: 1, server: server.parse().unwrap(), ..model.clone() });
+            let mut report = reports[&InstanceId(if has(4) { 0xac } else { 0xab })].clone();
+            report.health = if has(5) { Health::Starting } else { report.health };
+            reports.insert(id, report);
+        }
+        plan.sort();
+        state.liveness.insert("s2".parse().unwrap(), Liveness::Lost);
+        state
+    }
+
+    #[tokio::test]
+    async fn a_brief_view_has_the_outcome_and_progress_of_the_whole_one() {
+        let (sample, name) = (cluster::sample::cluster().await.state(), "web".parse().unwrap());
+        let mut verdicts = BTreeSet::new();
+        for troubles in 0..128 {
+            let state = large_job(sample.clone(), troubles);
+            let (whole, brief) = (view::job(&state, &name).unwrap(), view::brief_job(&state, &name).unwrap());
+            assert!(whole.totals.is_none() && brief.instances.len() + brief.waiting.len() <= 7);
+            assert_eq!(brief.progress(), whole.progress());
+            assert_eq!(brief.outcome(JobChange::Count), whole.outcome(JobChange::Count));
+            verdicts.insert(brief.outcome(JobChange::Count).map(|verdict| verdict.map_err(|error| error.message)));
+        }
+        assert_eq!(verdicts.len(), 5, "{verdicts:?}");
+    }
+
+    #[tokio::test]
+    async fn ranges_of_slots_add_up_to_the_whole_view() {
+        let (state, name) = (large_job(cluster::sample::cluster().await.state(), 63), "web".parse().unwrap());
+        let [whole, first, second] = [Listed::ALL, Listed::Slots(1, 90), Listed::Slots(91, 200)]
+            .map(|listed| view::job_with(&state, &name, listed).unwrap());
+        assert_eq!([first.instances, second.instances].concat(), whole.instances);
+        assert_eq!([first.waiting, second.waiting].concat(), whole.waiting);
+        assert_eq!(first.totals.map(|totals| (totals.last_slot, totals.servers, totals.first_servers["s2"])), Some((200, 2, 22)));
+    }
+}
