@@ -18,6 +18,13 @@ use api::{
     spec::PodTemplate,
 };
 
+/// The longest line of a failure's message and log. They are in the plan's header, which every change to the plan rewrites.
+const MAX_FAILURE_LINE_BYTES: usize = 1024;
+
+fn shorten(line: &str) -> &str {
+    (0..=MAX_FAILURE_LINE_BYTES.min(line.len())).rev().find_map(|end| line.get(..end)).unwrap_or_default()
+}
+
 impl Draft<'_> {
     /// Returns how many instances an upgrade replaces at a time: the configured number, or else a quarter of the job and at least
     /// one.
@@ -161,7 +168,7 @@ impl Draft<'_> {
         let (name, slot, server) = (self.name, placement.slot, &placement.server);
         let sentence = format!("{name}/{slot} on {server} at {}: {what}", placement.address);
         let lines = report.into_iter().flat_map(|report| report.last_lines.iter().map(String::as_str));
-        std::iter::once(sentence.as_str()).chain(lines).collect::<Vec<_>>().join("\n")
+        std::iter::once(sentence.as_str()).chain(lines).map(shorten).collect::<Vec<_>>().join("\n")
     }
 
     /// Marks the upgrade as failed and starts the rollback to the previous revision.
