@@ -94,7 +94,7 @@ fn is_worded_as(reason: &Value, sentence: &str) -> bool {
 fn unpack_fixture(format: u32) -> tempfile::TempDir {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../compat/format-{format}.tar.zst"));
     let folder = tempfile::tempdir().unwrap();
-    let members = ["state/store.redb", "state/agent/ledger/assignment.json"];
+    let members = ["state/store.redb", "state/agent/ledger"];
     assert!(Command::new("tar").arg("-xf").arg(archive).args(members).current_dir(&folder).status().unwrap().success());
     folder
 }
@@ -137,8 +137,11 @@ async fn assert_records_are_read_whole(format: u32, records: &[(&str, RoundTrip)
 #[test]
 fn the_assignment_of_every_format_is_read_whole() {
     for format in 1..=api::FORMAT_VERSION {
-        let file = fs::read(unpack_fixture(format).path().join("state/agent/ledger/assignment.json")).unwrap();
-        let stored = &serde_json::from_slice::<Value>(&file).unwrap()["content"];
+        // A journal has an assignment, and then deltas.
+        let name = if format < 3 { "assignment.json" } else { "assignment.journal" };
+        let file = fs::read(unpack_fixture(format).path().join("state/agent/ledger").join(name)).unwrap();
+        let first = serde_json::Deserializer::from_slice(&file).into_iter::<Value>().next().unwrap().unwrap();
+        let stored = &first["content"];
         let written = round_trip::<api::assignment::Assignment>(stored).unwrap();
         assert_eq!(lost_fields(stored, Some(&written), "assignment"), Vec::<String>::new(), "format {format}");
     }

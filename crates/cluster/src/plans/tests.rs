@@ -1,3 +1,5 @@
+//! Tests how plans are stored, committed and migrated.
+
 use super::*;
 use crate::sample;
 use api::{

@@ -103,8 +103,7 @@ async fn show(
     State(cluster): State<Cluster>,
     Acting { subject: jobs, actor }: Acting<Jobs>,
     Path(name): Path<Name>,
-    Query(query): Query<WatchQuery>,
-    Query(instances): Query<InstancesQuery>,
+    (Query(query), Query(instances)): (Query<WatchQuery>, Query<InstancesQuery>),
 ) -> Result<Response, ApiError> {
     let listed = instances.listed()?;
     if query.watch {
