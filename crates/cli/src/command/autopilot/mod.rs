@@ -129,6 +129,10 @@ async fn finish(client: &Client, design: &Design, plan: &StackPlan) -> Result<()
     for name in &design.new_backups {
         backup::for_first_run(client, name).await.map_err(applied)?;
     }
+    // Repeating the command must not hide that the first backup of an earlier run failed.
+    for object in design.objects.iter().filter(|object| object.kind == ObjectKind::Other(Kind::Backup)) {
+        backup::check_first_run(client, &Name::parse("backup", &object.name)?).await.map_err(applied)?;
+    }
     if let Some((own, host, site)) = served {
         let (scheme, usual) = if site.tls.is_some() || site.acme.is_some() { ("https", 443) } else { ("http", 80) };
         let port = own.publish.iter().find(|port| port.container == usual && port.host != usual);

@@ -5,7 +5,7 @@ mod list;
 mod wait;
 
 pub use args::{Command, KeyArgs, Keys, RecoveryArgs};
-pub use wait::for_first_run;
+pub use wait::{check_first_run, for_first_run};
 
 use crate::{
     client::change::{Route, apply_change, send_dry_run},

@@ -65,6 +65,20 @@ pub async fn for_first_run(client: &Client, name: &Name) -> Result<u8> {
     report(unless_interrupted(name, poll_outcomes(client, name, &before, true)).await?).map(|()| 0)
 }
 
+/// Fails if a backup has never been proven because its run or its proof failed. A paused backup passes.
+pub async fn check_first_run(client: &Client, name: &Name) -> Result<()> {
+    let BackupView { status, next, .. } = fetch_view(client, name).await?;
+    if status.proven.is_some() || next.is_none() {
+        return Ok(());
+    }
+    let failure = [status.run, status.proof].into_iter().flatten().find_map(|outcome| outcome.error);
+    failure.map_or(Ok(()), |error| {
+        Err(Error::failed(format!("backup {name} has never been proven"))
+            .detail(format!("its last attempt failed: {}", error.message))
+            .hint(format!("try it again with: roost backup run {name}")))
+    })
+}
+
 /// Waits for work that a manager of an earlier version runs without an operation, and prints the outcomes that are new since the
 /// status `before`.
 pub async fn for_new_status(client: &Client, name: &Name, before: &Status) -> Result<u8> {

@@ -69,3 +69,22 @@ fn a_compose_project_is_built_certified_and_backed_up_over_sftp() {
     assert_eq!(pebble.verified_certificate(lab, "s1", "shop.example"), certificate);
     ok(lab, "backup run shop-web");
 }
+
+#[test]
+#[ignore = "long: runs a backup over SFTP twice"]
+fn a_second_run_does_not_hide_a_failed_first_backup() {
+    let lab = &cluster(2, &[]);
+    fs::write(file(lab, "Dockerfile"), "FROM tiny\nVOLUME /data\nSTOPSIGNAL SIGKILL\nCMD sleep 9999\n").unwrap();
+    let line = format!("autopilot {} -n notes -y {}", file(lab, "Dockerfile"), start_sftp(lab));
+    let autopilot = || lab.command(&words(&line)).env("XDG_CONFIG_HOME", &file(lab, "config")).timeout(TIMEOUT).run();
+    // The manager can use the repository, but the server that gets the data cannot.
+    ok(lab, "server drain s1");
+    lab.exec_on("s2", &words("mount --bind /bin/false /usr/bin/ssh")).run().assert_code(0);
+    let first = autopilot();
+    assert!(first.code != 0 && first.stderr.contains("stack notes is applied"), "{first}");
+    let second = autopilot().assert_code(1);
+    assert!(second.stderr.contains("backup notes has never been proven"), "{second}");
+    lab.exec_on("s2", &words("umount /usr/bin/ssh")).run().assert_code(0);
+    ok(lab, "backup run notes");
+    autopilot().assert_code(0);
+}
