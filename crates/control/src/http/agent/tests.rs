@@ -31,6 +31,7 @@ struct Manager {
 impl Manager {
     async fn new() -> Self {
         let state = ApiState::sample().await;
+        state.assignments.start(&state.scope);
         Self { cluster: Cluster::from_ref(&state), router: router(state) }
     }
 
