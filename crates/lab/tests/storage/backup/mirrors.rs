@@ -16,7 +16,7 @@ fn a_run_reads_only_what_changed_and_mirrors_go_when_unneeded() {
     let (to, data) = (repository(lab), volume_dir(lab, "s1", "data"));
     run_idle(lab, "user", "-v data:/data", "echo one > /data/edited");
     tree::fill(&data);
-    ok(lab, "volume add other");
+    ok(lab, "volume add other --server s1");
     wait_for_volumes(lab, 2);
     ok(lab, &format!("backup add other --prove-every 1d --to {to}"));
     // Files that have changed in the last two seconds are read again in the next run.
