@@ -175,8 +175,11 @@ async fn a_cluster_of_every_format_opens_with_all_its_objects() {
         let changed = before.iter().filter(|entry| !after.contains(entry)).map(|entry| entry.key.as_str());
         let changed = changed.filter(|key| format >= 3 || !key.starts_with("plan/"));
         assert_plans_are_migrated(&before, &after);
-        let expected =
-            if format < api::FORMAT_VERSION { vec![store_key::FORMAT, store_key::LEADER] } else { vec![store_key::LEADER] };
+        let expected = match format {
+            1 => vec![store_key::FORMAT, store_key::LEADER],
+            api::FORMAT_VERSION => vec![store_key::LEADER],
+            _ => vec![store_key::FORMAT, store_key::LAST_CHANGE, store_key::LEADER],
+        };
         assert_eq!(changed.collect::<Vec<_>>(), expected, "format {format}");
 
         let objects = before.iter().filter_map(|entry| ObjectRef::of_store_key(&entry.key));
