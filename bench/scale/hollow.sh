@@ -146,6 +146,18 @@ pause_manager() {
     echo "the manager paused for $PAUSE s: $(declared_lost 1 "$servers") servers declared lost"
 }
 
+# restart_manager <instances in the cluster>: all agents connect at once.
+restart_manager() {
+    local began
+    kill "$manager"
+    wait "$manager"
+    began=$(now)
+    start manager "$ROOST" manager
+    manager=$!
+    await "healthy instances" confirms roost_job_instances_healthy "$1"
+    echo "the manager restarted: all reports after $(seconds_since "$began") s, $(declared_lost 1 "$servers") servers declared lost"
+}
+
 # lose_servers <instances in the cluster>. Killing the agents is not enough, because a refused connection shows a live machine.
 lose_servers() {
     local began census=/run/census/$((kept + 1)).txt had
@@ -212,6 +224,7 @@ large() {
     place large "$1" "$JOBS"
     if ((IDLE > 0)); then idle; fi
     if ((PAUSE > 0)); then pause_manager; fi
+    if ((${RESTART:-0})); then restart_manager "$1"; fi
     if ((LOSE > 0)); then lose_servers "$1"; fi
 }
 
