@@ -29,9 +29,10 @@ prepare_machine() {
 }
 
 # start_agents <first> <last> <group id>. The manager would have a machine of its own, so the agents yield to it.
+# On a busy machine they would yield to everything, which NICE=0 prevents.
 start_agents() {
     : >"/run/census/$1.txt"
-    start "hollow$1" setpriv --regid "$3" --clear-groups nice -n 5 \
+    start "hollow$1" setpriv --regid "$3" --clear-groups nice -n "${NICE:-5}" \
         "$HOLLOW" "$work/servers" run "$1" "$2" --image "$work/tiny.tar" --census "/run/census/$1.txt"
     hollows+=($!)
 }
