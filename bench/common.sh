@@ -34,8 +34,8 @@ isolate() {
     fi
     work=$(mktemp -d /var/tmp/roost-bench.XXXXXX)
     ISOLATED_WORK=$work unshare --net --mount --pid --fork --kill-child --mount-proc "$0" "$@" &
-    trap 'kill -KILL $! 2>/dev/null && { wait; sleep 1; } 2>/dev/null; rm -rf "$work"; after_isolation' EXIT
-    trap 'exit 130' INT TERM
+    trap 'trap "" INT TERM; kill -KILL $! 2>/dev/null && { wait; sleep 1; } 2>/dev/null; rm -rf "$work"; after_isolation' EXIT
+    trap 'trap "" INT TERM; exit 130' INT TERM
     wait $!
     exit
 }

@@ -92,10 +92,10 @@ reports() {
 }
 
 # Like `reports`, for what the hollow servers have already counted. A scrape visits every instance, so a failed one is followed by a
-# pause of four times its length.
+# pause of the same length.
 confirms() {
     local began=${EPOCHREALTIME/[.,]/}
-    reports "$@" || { sleep "$((4 * ($(now) - began)))e-6" && false; }
+    reports "$@" || { sleep "$(($(now) - began))e-6" && false; }
 }
 
 # declared_lost <first> <last>: how many of these servers the manager has declared lost, however briefly.

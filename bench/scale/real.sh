@@ -10,7 +10,7 @@ SANDBOX=scale$$
 export ROOST_SOCKET=/var/lib/roost-sandbox/$SANDBOX/s1/run/roost/api.sock
 work=$(mktemp -d /var/tmp/roost-bench.XXXXXX)
 trap '"$ROOST" sandbox down --name "$SANDBOX" >/dev/null 2>&1 || true; rm -rf "$work"' EXIT
-trap 'exit 130' INT TERM
+trap 'trap "" INT TERM; exit 130' INT TERM
 
 say "starting $1 sandbox servers"
 roost sandbox up --name "$SANDBOX" --servers "$1"
