@@ -12,7 +12,7 @@ use api::{
 };
 use axum::{
     Json, Router,
-    extract::{Path, Query, State},
+    extract::{Path, Query},
     response::{IntoResponse, Response},
     routing::{MethodRouter, get, post},
 };
@@ -100,15 +100,15 @@ async fn list(
 }
 
 async fn show(
-    State(cluster): State<Cluster>,
     Acting { subject: jobs, actor }: Acting<Jobs>,
     Path(name): Path<Name>,
-    (Query(query), Query(instances)): (Query<WatchQuery>, Query<InstancesQuery>),
+    Query(query): Query<WatchQuery>,
+    Query(instances): Query<InstancesQuery>,
 ) -> Result<Response, ApiError> {
     let listed = instances.listed()?;
     if query.watch {
         let interest = Interest::Jobs(vec![name.clone()]);
-        return Ok(watch_only(&cluster, interest, move |cached| redacted_view(&actor, &cached.state, &name, listed)));
+        return Ok(watch_only(jobs.cluster(), interest, move |cached| redacted_view(&actor, &cached.state, &name, listed)));
     }
     Ok(Json(jobs.show(&actor, &name, listed).await?).into_response())
 }

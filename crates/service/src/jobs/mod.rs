@@ -144,6 +144,10 @@ impl Jobs {
         Self { cluster: cluster.clone(), agents: agents.clone(), images: images.clone(), commits: commits.clone() }
     }
 
+    pub const fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
     /// Returns a job with its instances, hiding the values that the actor may not read.
     pub async fn show(&self, actor: &Actor, name: &Name, listed: Listed) -> Result<JobView> {
         self.cluster.wait_for_reports().await;
