@@ -103,9 +103,15 @@ impl Containers {
     /// Removes a container. A running one is rejected, unless `force` is set, which kills it.
     pub async fn remove(&self, actor: &Actor, target: &Target, force: bool, dry_run: bool) -> Result<ChangeSummary> {
         let before = find_view(&self.cluster.state(), target).ok();
+        let was_reported = before.as_ref().is_some_and(|view| is_reported(&self.cluster.state(), view));
         let changed = self.cluster.transact(actor, dry_run, |txn| stage_remove(txn, target, force)).await?;
         if let Some(view) = before.filter(|_| force && !dry_run) {
-            self.kill(&view).await;
+            // If the agent has removed the pod before the signal arrives, it waits for the pod to appear.
+            let gone = self.cluster.wait_for(|cached| (was_reported && !is_reported(&cached.state, &view)).then_some(()));
+            tokio::select! {
+                () = self.kill(&view) => {}
+                () = gone => {}
+            }
         }
         Ok(changed)
     }
@@ -127,4 +133,10 @@ impl Containers {
         };
         let _ = tokio::time::timeout(KILL_TIMEOUT, killed).await;
     }
+}
+
+/// Whether the latest report of a container's server lists its instance.
+fn is_reported(state: &ClusterState, view: &ContainerView) -> bool {
+    let report = view.server.as_ref().and_then(|server| state.reports.get(server));
+    report.zip(view.id).is_some_and(|(report, id)| report.instances.contains_key(&id))
 }
