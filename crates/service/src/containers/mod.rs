@@ -11,7 +11,7 @@ pub use network::StaticAddress;
 use crate::{agents::Agents, instances::SIGKILL, view};
 use admit::Actor;
 use api::{
-    Error, Kind, Result, Target, path,
+    ClusterState, Error, Kind, Result, Target, path,
     report::Phase,
     spec::ContainerSpec,
     view::{ChangeSummary, ContainerDetail, ContainerRequest, ContainerView},
