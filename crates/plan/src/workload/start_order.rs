@@ -170,10 +170,9 @@ fn all_slots_meet(view: &ClusterView<'_>, spec: &JobSpec, condition: Condition) 
     let revision = effective_revision(spec, Some(plan));
     // An older revision still serves during an upgrade, but its work is not that of the new one.
     let counts = |one: &Placement| one.revision == revision || (condition != Condition::Completed && !spec.is_task());
-    Slots::of(view.state, spec).iter().all(|slot| {
-        let own = plan.placements.iter().filter(|one| one.slot == slot && one.belongs_to(spec.created) && counts(one));
-        is_completed(plan, slot, revision) || own.into_iter().any(|one| meets_condition(view, one, condition))
-    })
+    let own = plan.placements.iter().filter(|one| one.belongs_to(spec.created) && counts(one));
+    let met: BTreeSet<u32> = own.filter(|one| meets_condition(view, one, condition)).map(|one| one.slot).collect();
+    Slots::of(view.state, spec).iter().all(|slot| met.contains(&slot) || is_completed(plan, slot, revision))
 }
 
 fn meets_condition(view: &ClusterView<'_>, placement: &Placement, condition: Condition) -> bool {

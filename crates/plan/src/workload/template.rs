@@ -2,7 +2,7 @@
 
 use api::{
     ClusterState,
-    plan::{JobPlan, RolloutState, TaskStatus},
+    plan::{JobPlan, RolloutState, SlotFailures, TaskStatus},
     spec::{JobDefinition, JobSpec, PodTemplate},
 };
 use sha2::{Digest, Sha256};
@@ -45,7 +45,13 @@ pub(crate) fn templates(spec: &JobSpec) -> impl Iterator<Item = &Arc<PodTemplate
 
 /// Whether the slot has run to completion with this revision.
 pub(crate) fn is_completed(plan: &JobPlan, slot: u32, revision: u32) -> bool {
-    plan.completed.iter().any(|done| (done.slot, done.revision) == (slot, revision))
+    let from_slot = &plan.completed[plan.completed.partition_point(|done| done.slot < slot)..];
+    from_slot.iter().take_while(|done| done.slot == slot).any(|done| done.revision == revision)
+}
+
+/// Returns the recent failures of a slot.
+pub(crate) fn failures_of(plan: &JobPlan, slot: u32) -> Option<&SlotFailures> {
+    plan.failures.binary_search_by_key(&slot, |failures| failures.slot).ok().map(|at| &plan.failures[at])
 }
 
 /// Returns the settings that a job has in force, without those of an upgrade that the planner has rolled back.

@@ -9,6 +9,7 @@ use crate::{
     workload::template::{is_completed, template_of},
 };
 use api::plan::{Completed, JobPlan, Wanted};
+use std::collections::HashSet;
 
 impl Draft<'_> {
     /// Records the slots that have just run to completion. Discards the entries that belong to an earlier job of this name, or to
@@ -19,7 +20,8 @@ impl Draft<'_> {
             self.plan.placements.iter().filter(|one| one.wanted == Wanted::Run && view.observe(one) == ObservedState::Completed)
         {
             if !is_completed(&self.plan, one.slot, one.revision) && !self.is_on_trial(view, groups, one) {
-                self.plan.completed.push(Completed { slot: one.slot, revision: one.revision, at: now });
+                let at = self.plan.completed.partition_point(|done| done.slot <= one.slot);
+                self.plan.completed.insert(at, Completed { slot: one.slot, revision: one.revision, at: now });
             }
         }
         self.plan.completed.retain(|done| done.at >= spec.created && template_of(spec, done.revision).is_some());
@@ -32,7 +34,9 @@ impl Draft<'_> {
     /// so that the instance reserves no capacity. Call this after all other changes.
     pub fn prune_completions(&mut self) {
         let JobPlan { placements, completed, .. } = &mut self.plan;
-        let is_there = |done: &Completed| placements.iter().any(|one| (one.slot, one.revision) == (done.slot, done.revision));
+        let surplus: HashSet<_> =
+            placements.iter().filter(|one| one.slot > self.spec.count).map(|one| (one.slot, one.revision)).collect();
+        let is_there = |done: &Completed| surplus.contains(&(done.slot, done.revision));
         completed.retain(|done| done.slot <= self.spec.count || self.spec.placement.global || is_there(done));
     }
 }

@@ -266,12 +266,13 @@ impl<'a> Draft<'a> {
 
     pub(crate) fn count_failure(&mut self, slot: u32, now: Timestamp) {
         self.plan.last_failure = None;
-        match self.plan.failures.iter_mut().find(|failures| failures.slot == slot) {
-            Some(failures) => {
+        match self.plan.failures.binary_search_by_key(&slot, |failures| failures.slot) {
+            Ok(at) => {
+                let failures = &mut self.plan.failures[at];
                 failures.count = failures.count.saturating_add(1);
                 failures.last = now;
             }
-            None => self.plan.failures.push(SlotFailures { slot, count: 1, last: now.max(self.spec.created) }),
+            Err(at) => self.plan.failures.insert(at, SlotFailures { slot, count: 1, last: now.max(self.spec.created) }),
         }
     }
 

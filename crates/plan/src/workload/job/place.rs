@@ -15,7 +15,7 @@ use crate::{
         fleet::{Fleet, Resources},
         summary,
     },
-    workload::template::template_of,
+    workload::template::{failures_of, template_of},
 };
 use api::{
     Timestamp,
@@ -343,10 +343,9 @@ impl Placer<'_, '_> {
             return;
         }
         draft.count_failure(need.slot, self.view.now);
-        draft.plan.waiting.extend(draft.plan.failures.iter().find(|failures| failures.slot == need.slot).map(backoff_status));
-        let due = draft.plan.failures.iter().find(|failures| failures.slot == need.slot).map(super::retry_at);
-        if let Some(due) = due {
-            draft.wake_at(due);
+        if let Some(failures) = failures_of(&draft.plan, need.slot).cloned() {
+            draft.plan.waiting.push(backoff_status(&failures));
+            draft.wake_at(super::retry_at(&failures));
         }
     }
 

@@ -6,7 +6,7 @@
 use super::{Cause, Draft, Groups, Need};
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
-    workload::template::is_completed,
+    workload::template::{failures_of, is_completed},
 };
 use api::{
     Span, Timestamp,
@@ -77,13 +77,14 @@ impl Draft<'_> {
     }
 
     fn has_retry_left(&self, slot: u32) -> bool {
-        let failed = self.plan.failures.iter().find(|failures| failures.slot == slot).map_or(0, |failures| failures.count);
+        let failed = failures_of(&self.plan, slot).map_or(0, |failures| failures.count);
         failed < self.spec.task.as_ref().map_or(0, |task| task.retries)
     }
 
     /// Counts the attempts that have failed. Stops those that get a retry, and fails the task at the first that does not.
     fn count_attempts(&mut self, view: &ClusterView<'_>, status: &mut TaskStatus) {
         let lost_since = status.lost_since.take().unwrap_or(view.now);
+        let mut retried = HashSet::new();
         for one in self.unfinished() {
             let may_retry = self.has_retry_left(one.slot);
             let (name, slot, server) = (self.name, one.slot, &one.server);
@@ -105,14 +106,16 @@ impl Draft<'_> {
             if !may_retry {
                 status.exit_code = view.report(&one).and_then(|report| report.exit_code);
                 status.server = Some(one.server.clone());
-                return self.fail_task(status, failure, view.now);
+                self.fail_task(status, failure, view.now);
+                break;
             }
-            self.retire_where(view, |_, other| other.id == one.id);
+            retried.insert(one.id);
             if self.wanted.contains(slot) {
                 self.count_failure(slot, view.now);
                 self.plan.last_failure = Some(failure);
             }
         }
+        self.retire_where(view, |_, one| retried.contains(&one.id));
     }
 
     fn describe_end(&self, view: &ClusterView<'_>, one: &Placement) -> String {
@@ -200,7 +203,7 @@ impl Draft<'_> {
         let open = self.wanted.iter().filter(|slot| !done.contains(slot) && !busy.contains(slot));
         // An instance that was stopped while it worked must be gone before its slot runs again.
         let mut stopping = self.terminating_slots();
-        stopping.retain(|slot| self.plan.failures.iter().all(|failures| failures.slot != *slot));
+        stopping.retain(|slot| failures_of(&self.plan, *slot).is_none());
         let ready = open.take(limit.saturating_sub(busy.len())).filter(|slot| !stopping.contains(slot));
         self.needs = ready.map(|slot| Need { slot, cause: Cause::New }).collect();
         self.apply_backoff(view);
