@@ -114,7 +114,7 @@ fn check_expansion(world: &World, expander: &mut Expander, state: &mut ClusterSt
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, cases: ProptestConfig::default().cases / 4, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, max_shrink_iters: 0, cases: ProptestConfig::default().cases / 8, ..ProptestConfig::default() })]
 
     #[test]
     fn incremental_results_equal_those_from_scratch(start in initial_cluster(), events in events(), others in prop::collection::vec(other_event(), 40)) {

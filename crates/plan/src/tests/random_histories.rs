@@ -85,7 +85,7 @@ pub fn is_applicable(world: &World, event: &str) -> bool {
             world.state.jobs.contains_key(job) && world.state.job_plans.get(job).is_some_and(|plan| runs(plan))
         }
         "container" => !world.state.containers.contains_key(words[1]),
-        "job" => !world.state.jobs.contains_key(words[1]),
+        "job" => !world.state.jobs.contains_key(words[1]) && !world.state.job_plans.contains_key(words[1]),
         _ => true,
     }
 }
