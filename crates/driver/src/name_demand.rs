@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-/// The maximum number of keys. It bounds the size of a report and of a partial name table.
+/// The maximum number of DNS names and addresses that a server asks for. It bounds its report and its partial name table.
 const KEYS_MAX: usize = 4096;
 /// The part of [`KEYS_MAX`] for keys that are not known to exist. Queries for such keys never evict one that does exist.
 pub const UNKNOWN_MAX: usize = 1024;

@@ -110,7 +110,7 @@ enum StoredReason {
         choice: ServerChoice,
         cause: Option<ReplacementCause>,
     },
-    /// The form of formats 1 and 2.
+    /// The reason as text, which is how store formats 1 and 2 kept it.
     Sentence(String),
 }
 

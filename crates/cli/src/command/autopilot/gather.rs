@@ -37,7 +37,7 @@ use wire::client::Client;
 /// Everything that a run knows before it decides.
 pub struct Gathered {
     pub facts: Facts,
-    /// The origin that the manager checks against an existing stack.
+    /// What the stack was generated from. The manager uses it to decide whether an existing stack may be replaced.
     pub origin: StackOrigin,
     /// The images that a run without builds assumes.
     pub building: Vec<String>,
