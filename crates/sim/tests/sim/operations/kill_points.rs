@@ -79,7 +79,9 @@ impl Case {
                     cluster.wait_until(async || self.follow(cluster, &id).await).await.unwrap()
                 });
                 let ended = ended.await.unwrap_or_else(|_| panic!("the operation has not ended: {:?}", commits.borrow().last()));
-                assert!(!cluster.store.cancel_kill(), "the operation ended before the kill");
+                // The runs of one process are not identical, so this one may have needed fewer commits than the undisturbed one.
+                let is_due = kill.is_some_and(|(nth, _)| commits.borrow().len() as u64 >= nth);
+                assert!(!(cluster.store.cancel_kill() && is_due), "the manager was not killed");
                 assert_eq!(self.list(cluster).await.difference(&earlier).collect::<Vec<_>>(), [&ended.id]);
                 os::note(format_args!("the operation has ended: {ended:?}"));
                 outcome.get_or_init(|| commits.take());
