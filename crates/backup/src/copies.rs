@@ -19,16 +19,18 @@ pub struct Copies(Vec<(String, TreeCopy)>);
 
 impl Copies {
     /// Copies each tree, and skips missing ones because a container may have no files yet. A missing volume is detected by
-    /// [`Scratch::save`].
-    pub fn start(scratch: &mut Scratch, trees: &Trees) -> Result<Self> {
-        let mut copies = Self::default();
+    /// [`Scratch::save`]. Also returns whether copying took little longer than listing the old copies, so that another round
+    /// would not be much shorter.
+    pub fn start(scratch: &mut Scratch, trees: &Trees) -> Result<(Self, bool)> {
+        let (mut copies, begun) = (Self::default(), base::env::instant());
         for (item, from) in trees {
             scratch.births.extend(stats::birth_time(from).map(|born| (item.clone(), born)));
             let index = item.starts_with(&contents::volume("")).then(|| scratch.data.with_file_name(item));
             let copy = open(from, &scratch.item_path(item)?, index.as_deref()).map_err(error_context(format!("copy {item}")))?;
             copies.0.extend(copy.map(|copy| (item.clone(), copy)));
         }
-        copies.catch_up().map(|()| copies)
+        let listing = begun.elapsed();
+        copies.catch_up().map(|()| (copies, begun.elapsed() < listing * 3))
     }
 
     /// Copies what has changed since the last call.

@@ -66,8 +66,9 @@ impl Worker {
             Task::List => encode_result(scratch.repository.list().inspect(|listed| scratch.listed.clone_from(listed))),
             Task::Copy(trees) => {
                 copies.finish(scratch)?;
-                *copies = Copies::start(scratch, &trees)?;
-                Ok(Value::Null)
+                let (started, has_converged) = Copies::start(scratch, &trees)?;
+                *copies = started;
+                Ok(has_converged.into())
             }
             Task::CatchUp => encode_result(copies.catch_up()),
             Task::Save { host, tags, contents, state } => {

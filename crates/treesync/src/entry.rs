@@ -22,12 +22,15 @@ use std::{
         },
     },
     path::{Path, PathBuf},
+    thread,
 };
 
 /// The maximum directory depth. Each level holds a file descriptor and some stack.
 const DEPTH_MAX: usize = 256;
 /// The maximum number of path components shown in an error.
 const NAMES_SHOWN: usize = 12;
+/// The number of entries in a directory from which a second thread saves more time than its start takes.
+const PARALLEL_ENTRIES_MIN: usize = 256;
 
 /// One component of a path, in any encoding.
 pub type FileName = Vec<u8>;
@@ -67,6 +70,21 @@ impl Directory {
     pub fn names(&self) -> io::Result<BTreeSet<FileName>> {
         fs::read_dir(proc_fd_path(&self.0))?.map(|entry| Ok(entry?.file_name().into_vec())).collect()
     }
+}
+
+/// Reads the metadata of listed entries, which is most of the work on an unchanged tree. A long list is read on two threads.
+pub fn stat_all(entries: &[(FileName, DirEntry)]) -> Vec<io::Result<Metadata>> {
+    let stat = |part: &[(FileName, DirEntry)]| part.iter().map(|(_, entry)| entry.metadata()).collect::<Vec<_>>();
+    if entries.len() < PARALLEL_ENTRIES_MIN {
+        return stat(entries);
+    }
+    let (first, second) = entries.split_at(entries.len() / 2);
+    thread::scope(|scope| {
+        let helper = thread::Builder::new().spawn_scoped(scope, || stat(second));
+        let mut all = stat(first);
+        all.extend(helper.ok().and_then(|helper| helper.join().ok()).unwrap_or_else(|| stat(second)));
+        all
+    })
 }
 
 fn proc_fd_path(file: &File) -> PathBuf {

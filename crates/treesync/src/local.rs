@@ -2,7 +2,7 @@
 
 use crate::{
     Receiver, Sender, Trees,
-    entry::{Directory, unless_gone},
+    entry::{Directory, stat_all, unless_gone},
     index::Records,
     inventory::{Content, Entries, Node, Stamp},
 };
@@ -86,8 +86,9 @@ impl Lister {
 
     fn list_directory(&mut self, path: &Path, depth: usize) -> io::Result<Entries> {
         let (directory, mut nodes) = (Directory::open(path, depth)?, Vec::new());
-        for (name, entry) in directory.entries()? {
-            if let Some(stat) = unless_gone(entry.metadata())? {
+        let listed = directory.entries()?;
+        for (stat, (name, entry)) in stat_all(&listed).into_iter().zip(listed) {
+            if let Some(stat) = unless_gone(stat)? {
                 nodes.push((name, self.list(&entry.path(), &stat, depth + 1)?));
             }
         }

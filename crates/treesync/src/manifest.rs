@@ -2,7 +2,7 @@
 
 use crate::{
     blocks::{self, BLOCK},
-    entry::{Directory, FileName, Meta, error_with_path, open_file, unless_gone},
+    entry::{Directory, FileName, Meta, error_with_path, open_file, stat_all, unless_gone},
     index::Encoder,
     inventory::{Content, Entries, Node, Stamp, Summary},
 };
@@ -115,10 +115,11 @@ impl Walk<'_> {
 
     fn visit_directory(&mut self, path: &Path, known: Option<&Entries>) -> io::Result<()> {
         let directory = Directory::open(path, self.path.len())?;
-        for (name, entry) in directory.entries()? {
+        let listed = directory.entries()?;
+        for (stat, (name, entry)) in stat_all(&listed).into_iter().zip(listed) {
             let node = known.and_then(|known| known.get(&name));
             self.path.push(name);
-            self.visit(&entry.path(), &entry.metadata()?, node)?;
+            self.visit(&entry.path(), &stat?, node)?;
             self.path.pop();
         }
         Ok(())

@@ -26,12 +26,12 @@ pub(super) async fn run(session: &mut Session<'_>, capture: Capture) -> Result<(
     for writer in capture.writers.iter().filter(|writer| writer.files) {
         trees.extend(own_files(ctx, writer.id, &writer.name)?);
     }
-    session.run_task(Task::Copy(trees)).await?;
-    let captured = capture_frozen(session, &capture).await;
+    let has_converged = session.run_task(Task::Copy(trees)).await?.as_bool().unwrap_or(false);
+    let captured = capture_frozen(session, &capture, has_converged).await;
     captured.and(hooks::run_after(ctx, session.directory).await)
 }
 
-async fn capture_frozen(session: &mut Session<'_>, capture: &Capture) -> Result<()> {
+async fn capture_frozen(session: &mut Session<'_>, capture: &Capture, has_converged: bool) -> Result<()> {
     let (ctx, limit) = (session.ctx, capture.limit);
     // Instances may have been added or removed since the manager listed those that write to the volumes.
     let mut ids: Vec<_> = capture.volumes.iter().flat_map(|name| writers(ctx, name)).collect();
@@ -39,7 +39,7 @@ async fn capture_frozen(session: &mut Session<'_>, capture: &Capture) -> Result<
     ids.extend(anonymous_writers(ctx, capture));
     ids.sort();
     ids.dedup();
-    if !ids.is_empty() {
+    if !ids.is_empty() && !has_converged {
         session.run_task(Task::CatchUp).await?;
     }
     hooks::run_before(ctx, session.directory, capture).await?;

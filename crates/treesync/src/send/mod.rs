@@ -5,7 +5,7 @@ mod stamps;
 use crate::{
     Trees,
     blocks::{self, BLOCK, Hashes},
-    entry::{Directory, FileName, Meta, error_with_path, open_file, unless_gone},
+    entry::{Directory, FileName, Meta, error_with_path, open_file, stat_all, unless_gone},
     frame::{Change, Signal},
     inventory::{self, Content, Entries, Node, Stamp},
     sink::Sink,
@@ -93,9 +93,8 @@ fn missing_names(known: &Entries, listed: &[(FileName, DirEntry)]) -> Vec<FileNa
 }
 
 /// Returns the size of an entry that needs no visit, because it is unchanged and has neither entries nor other hard links.
-fn unchanged_size(node: &Node, entry: &DirEntry) -> Option<u64> {
-    let (stamp, stat) = (node.stamp?, entry.metadata().ok()?);
-    (!stat.is_dir() && stat.nlink() == 1 && stamp == Stamp::from_metadata(&stat)).then(|| data_size(&stat))
+fn unchanged_size(node: &Node, stat: &Metadata) -> Option<u64> {
+    (!stat.is_dir() && stat.nlink() == 1 && node.stamp? == Stamp::from_metadata(stat)).then(|| data_size(stat))
 }
 
 /// Estimates the size of a tree in bytes, for reporting progress.
@@ -154,8 +153,8 @@ impl Walk<'_> {
             let path = directory.entry_path(&name)?;
             self.visit(name, &path, &mut entries)?;
         }
-        for (name, entry) in listed {
-            match entries.get(&name).and_then(|node| unchanged_size(node, &entry)) {
+        for (stat, (name, entry)) in stat_all(&listed).into_iter().zip(listed) {
+            match entries.get(&name).and_then(|node| unchanged_size(node, &stat.ok()?)) {
                 Some(size) => self.report_progress(self.done + size)?,
                 None => self.visit(name, &entry.path(), &mut entries)?,
             }
