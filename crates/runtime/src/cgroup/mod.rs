@@ -57,6 +57,15 @@ impl CgroupLayout {
         Ok(layout)
     }
 
+    /// Like [`Self::detect`], but a shim and its children read the mount table only once. It has a line for every pod.
+    pub fn cached() -> Result<Self> {
+        static LAYOUT: std::sync::OnceLock<CgroupLayout> = std::sync::OnceLock::new();
+        match LAYOUT.get() {
+            Some(layout) => Ok(layout.clone()),
+            None => Self::detect().map(|layout| LAYOUT.get_or_init(|| layout).clone()),
+        }
+    }
+
     /// Parses the layout from the contents of `/proc/self/mountinfo` (proc_pid_mountinfo(5)).
     pub fn parse(mountinfo: &str) -> Result<Self> {
         let (mut mounts, mut unified) = (Vec::new(), None);

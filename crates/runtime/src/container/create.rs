@@ -92,7 +92,7 @@ impl ContainerSetup<'_> {
         sys::join_network(&self.task.pod.netns)?;
         rootfs::unshare_mounts()?;
         rootfs::unmount_netns_dir(&self.task.pod.netns);
-        let layout = CgroupLayout::detect()?;
+        let layout = CgroupLayout::cached()?;
         // The v1 cgroup mounts cannot be relocated for a container with a user namespace. In that namespace the kernel refuses to
         // bind a directory without its submounts (mount_namespaces(7)), and directories owned by the host's root user cannot be
         // entered.

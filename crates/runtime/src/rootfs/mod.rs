@@ -234,6 +234,10 @@ fn unescape(text: &str) -> String {
 
 /// Unmounts every mount at or below `directory` in our mount namespace.
 pub fn unmount_below(directory: &Path) -> Result<()> {
+    // A new pod has no directory, and reading the mount table takes longer with every pod.
+    if directory.try_exists().is_ok_and(|exists| !exists) {
+        return Ok(());
+    }
     for point in mounts_below(directory) {
         umount2(&point, MntFlags::MNT_DETACH).map_err(|e| Error::io("unmount", &point, e))?;
     }

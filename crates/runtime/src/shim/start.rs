@@ -187,7 +187,7 @@ enum CreateResult {
 pub fn start_pod(task: &ShimTask, listener: BorrowedFd<'_>) -> Result<Pod, StartFailure> {
     let mut pod = Pod { started: now(), containers: Vec::new() };
     create_private_dir(&task.paths.log)?;
-    CgroupLayout::detect()?.create_parent(&task.cgroup_parent)?;
+    CgroupLayout::cached()?.create_parent(&task.cgroup_parent)?;
     pod.start_pending(task, listener).inspect_err(|_| roll_back(task))?;
     if pod.containers.is_empty() { Err(StartFailure::setup("a pod needs at least one container")) } else { Ok(pod) }
 }
@@ -195,7 +195,7 @@ pub fn start_pod(task: &ShimTask, listener: BorrowedFd<'_>) -> Result<Pod, Start
 /// Kills the containers that were already started, and removes the pod's cgroups.
 fn roll_back(task: &ShimTask) {
     let path = format!("{}/{}", task.cgroup_parent, task.pod.id);
-    if let Ok(layout) = CgroupLayout::detect() {
+    if let Ok(layout) = CgroupLayout::cached() {
         let _ = layout.kill(&path);
         // SAFETY: only our own children are waited for.
         while unsafe { libc::waitpid(-1, std::ptr::null_mut(), libc::WNOHANG) } > 0 {}
