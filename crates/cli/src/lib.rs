@@ -9,6 +9,7 @@ mod command;
 mod complete;
 #[cfg(test)]
 mod consistency;
+mod container_list;
 mod dispatch;
 mod docker;
 mod input;

@@ -14,54 +14,20 @@ use api::{
 };
 use std::sync::Arc;
 
-/// Identifies a container or instance, so that it can be listed without building its view.
-pub enum ContainerRef {
-    /// A standalone container, which belongs to no job.
-    Standalone(Name),
-    /// A container that has been deleted but is still on its server. Its name cannot be reused until it is gone.
-    Removing(Name),
-    /// An instance of a job, identified by its index in the placements of the job's plan.
-    Instance(Name, usize),
-}
-
-/// Lists every container and instance with its name: standalone containers first, then each job's instances by slot.
-pub fn container_refs(state: &ClusterState) -> Vec<(String, ContainerRef)> {
-    let lone = state.containers.keys().map(|name| (name, ContainerRef::Standalone(name.clone())));
-    let removed = state.container_plans.iter().filter(|(name, _)| !state.containers.contains_key(*name));
-    let leaving =
-        removed.filter(|(_, plan)| plan.placement.is_some()).map(|(name, _)| (name, ContainerRef::Removing(name.clone())));
-    let mut lone: Vec<_> = lone.chain(leaving).collect();
-    lone.sort_by_key(|(name, _)| *name);
-    let jobs = state.job_plans.iter().flat_map(|(job, plan)| {
-        let mut own: Vec<_> = plan.placements.iter().enumerate().collect();
-        own.sort_by_key(|(_, one)| (one.slot, one.id));
-        own.into_iter().map(move |(at, one)| (format!("{job}/{}", one.slot), ContainerRef::Instance(job.clone(), at)))
-    });
-    lone.into_iter().map(|(name, seen)| (name.to_string(), seen)).chain(jobs).collect()
-}
-
-/// Builds the view of one container or instance. Returns `None` if it is not in the cluster state.
-pub fn from_ref(state: &ClusterState, reference: &ContainerRef) -> Option<ContainerView> {
-    match reference {
-        ContainerRef::Standalone(name) => state.containers.get(name).map(|spec| container(state, spec)),
-        ContainerRef::Removing(name) => {
-            let mut view = ContainerView { name: name.to_string(), ..empty_view() };
-            apply_placement(state, &mut view, state.container_plans.get(name)?.placement.as_ref()?);
-            view.state = InstanceState::Removing;
-            Some(view)
-        }
-        ContainerRef::Instance(job, at) => {
-            let placement = state.job_plans.get(job)?.placements.get(*at)?;
-            Some(instance(state, job, state.jobs.get(job), placement))
-        }
+/// Returns the view of a standalone container, which may have been deleted and still be on its server.
+pub(crate) fn standalone(state: &ClusterState, name: &Name) -> Option<ContainerView> {
+    if let Some(spec) = state.containers.get(name) {
+        return Some(container(state, spec));
     }
+    let mut view = ContainerView { name: name.to_string(), ..empty_view() };
+    apply_placement(state, &mut view, state.container_plans.get(name)?.placement.as_ref()?);
+    Some(ContainerView { state: InstanceState::Removing, ..view })
 }
 
 /// Returns the view of the container or instance that has this placement.
 pub fn of_placement(state: &ClusterState, owner: Owner<'_>, placement: &Placement) -> Option<ContainerView> {
     match owner {
-        Owner::Container(name) if state.containers.contains_key(name) => from_ref(state, &ContainerRef::Standalone(name.clone())),
-        Owner::Container(name) => from_ref(state, &ContainerRef::Removing(name.clone())),
+        Owner::Container(name) => standalone(state, name),
         Owner::Job(name) => Some(instance(state, name, state.jobs.get(name), placement)),
     }
 }
@@ -69,11 +35,6 @@ pub fn of_placement(state: &ClusterState, owner: Owner<'_>, placement: &Placemen
 /// Counts the instances of these jobs, including those of a deleted job that are still being removed.
 pub fn instance_count(state: &ClusterState, jobs: &[Name]) -> usize {
     jobs.iter().filter_map(|job| state.job_plans.get(job)).map(|plan| plan.placements.len()).sum()
-}
-
-/// Returns the views of all containers and instances.
-pub fn containers(state: &ClusterState) -> Vec<ContainerView> {
-    container_refs(state).iter().filter_map(|(_, seen)| from_ref(state, seen)).collect()
 }
 
 /// Returns the view of a standalone container.
@@ -250,7 +211,7 @@ fn apply_placement(state: &ClusterState, view: &mut ContainerView, placement: &P
 }
 
 /// Derives an instance's displayed state from its server's liveness, its desired state and its report.
-fn instance_state(liveness: Liveness, wanted: Wanted, report: Option<&InstanceReport>) -> InstanceState {
+pub(crate) fn instance_state(liveness: Liveness, wanted: Wanted, report: Option<&InstanceReport>) -> InstanceState {
     if matches!(liveness, Liveness::Lost) {
         return InstanceState::Unknown;
     }

@@ -108,7 +108,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 /// Returns the default name of an endpoint, such as `consul-10` for 10.0.4.10. Appends a number if a container already has that
 /// name.
 async fn default_name(client: &Client, address: Ipv4Addr) -> Result<Name> {
-    let containers: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
+    let containers: Vec<ContainerView> = client.get(&crate::container_list::standalone()).await?;
     let first = format!("consul-{}", address.octets()[3]);
     let mut names = std::iter::once(first.clone()).chain((2..).map(|number: u32| format!("{first}-{number}")));
     let free = names.find(|name| !containers.iter().any(|container| container.name == *name));

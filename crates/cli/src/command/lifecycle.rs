@@ -312,7 +312,7 @@ pub async fn wait_until_removed(client: &Client, view: &ContainerView, timeout: 
             WaitState::Reached
         }
     };
-    let all = format!("{}?watch=true", path::CONTAINERS);
+    let all = format!("{}&watch=true", crate::container_list::of([&view.name]));
     progress::wait_until(client, WaitOptions { name: &view.name, path: &all, timeout }, judge).await.map(drop)
 }
 

@@ -1,6 +1,9 @@
 //! `roost ls`, which lists containers, and the small commands `roost version` and `roost metrics`.
 
-use crate::output::{self, Column, Format, ListArgs, column, go_template::Template, or_dash, wide};
+use crate::{
+    container_list::server_query,
+    output::{self, Column, Format, ListArgs, column, go_template::Template, or_dash, wide},
+};
 use api::{
     Bytes, Error, Kind, Name, Result, Timestamp,
     image::ImageRecord,
@@ -151,13 +154,19 @@ pub const COLUMNS: &[Column<Row>] = &[
     wide("MESSAGE", |row| or_dash(row.container.message.as_ref())),
 ];
 
-/// Fetches the containers, optionally only those of one server, and joins them with their usage statistics.
+/// Fetches the rows of one server, or of all.
 pub async fn fetch_rows(client: &Client, server: Option<&Name>) -> Result<Vec<Row>> {
-    let containers: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
-    let stats: Vec<StatsView> = client.get(path::STATS).await.unwrap_or_default();
+    let mut rows = fetch_selected(client, &server_query(server)).await?;
+    rows.retain(|row| server.is_none() || row.container.server.as_ref() == server);
+    Ok(rows)
+}
+
+/// Fetches the containers that a query selects, and joins them with their usage statistics.
+pub async fn fetch_selected(client: &Client, query: &str) -> Result<Vec<Row>> {
+    let containers: Vec<ContainerView> = client.get(&format!("{}?{query}", path::CONTAINERS)).await?;
+    let stats: Vec<StatsView> = client.get(&format!("{}?{query}", path::STATS)).await.unwrap_or_default();
     let stats: BTreeMap<_, _> = stats.into_iter().map(|stat| ((stat.name.clone(), stat.server.clone()), stat)).collect();
     let now = Timestamp(base::env::now_millis());
-    let here = |container: &ContainerView| server.is_none() || container.server.as_ref() == server;
     let row = |container: ContainerView| {
         let key = container.server.clone().map(|server| (container.name.clone(), server));
         let stat = key.and_then(|key| stats.get(&key)).filter(|_| container.pid.is_some());
@@ -165,7 +174,7 @@ pub async fn fetch_rows(client: &Client, server: Option<&Name>) -> Result<Vec<Ro
         let cpu_seconds = stat.map(|stat| stat.stats.cpu_micros as f64 / 1e6);
         Row { memory: stat.map(|stat| stat.stats.memory), cpu_seconds, size: None, container, now }
     };
-    Ok(containers.into_iter().filter(here).map(row).collect())
+    Ok(containers.into_iter().map(row).collect())
 }
 
 /// Parses a server argument such as `s2:`. Fails if the cluster has no such server.
@@ -183,7 +192,7 @@ pub async fn ls(client: &Client, args: LsArgs) -> Result<()> {
     if !args.list.watch {
         return output::list(fetch_rows(client, server.as_ref()).await?, COLUMNS, &args.list);
     }
-    let watched = format!("{}?watch=true&changes=true", path::CONTAINERS);
+    let watched = format!("{}?watch=true&changes=true&{}", path::CONTAINERS, server_query(server.as_ref()));
     let mut lines = client.lines::<serde::de::IgnoredAny>(Method::GET, &watched, None, &[]).await?;
     while let Some(line) = lines.next().await {
         line?;

@@ -13,7 +13,7 @@ use crate::{
     resource::batch::Batch,
 };
 use api::{
-    Error, Kind, Result, path,
+    Error, Kind, Result,
     prune::{ImagePrune, PATH, PruneReport, PruneRequest, PruneResponse, PrunedObject, WAITING_FOR_TRANSFERS},
     view::{ChangeSummary, ContainerView, InstanceState},
 };
@@ -58,7 +58,7 @@ pub async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     }
     let removed: Vec<&String> = containers.iter().filter(|one| one.error.is_none()).map(|one| &one.name).collect();
     if !args.change.detach && !removed.is_empty() {
-        let views: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
+        let views: Vec<ContainerView> = client.get(&crate::container_list::standalone()).await?;
         for view in views.iter().filter(|view| view.state == InstanceState::Removing && removed.contains(&&view.name)) {
             all.record(wait_until_removed(client, view, args.change.timeout.duration()).await)?;
         }

@@ -106,7 +106,7 @@ pub async fn unpublish(client: &Client, args: UnpublishArgs) -> Result<u8> {
 
 async fn list(client: &Client, target: Option<&str>, args: &ListArgs) -> Result<()> {
     crate::resource::filter_names::check_server_filter(client, args).await?;
-    let mut containers: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
+    let mut containers: Vec<ContainerView> = client.get(&crate::container_list::standalone()).await?;
     let mut jobs: Vec<JobView> = client.get(&format!("{}?brief=true", path::JOBS)).await?;
     if let Some(target) = target {
         let names = crate::resource::filter_names::resolve_workload(client, target).await?;

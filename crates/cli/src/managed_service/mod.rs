@@ -90,11 +90,13 @@ pub async fn choose_name(client: &Client, requested: Option<Name>, kind: Kind, s
     let mut taken: BTreeSet<String> = fetch_all(client, &[kind]).await?.iter().map(|view| view.record.name.to_string()).collect();
     taken.extend(
         client
-            .get::<Vec<ContainerView>>(path::CONTAINERS)
+            .get::<Vec<ContainerView>>(&crate::container_list::standalone())
             .await?
             .into_iter()
             .map(|view| view.job.map_or(view.name, |job| job.to_string())),
     );
+    let jobs: Vec<api::view::JobView> = client.get(&format!("{}?brief=true", path::JOBS)).await?;
+    taken.extend(jobs.iter().map(|job| job.spec.name.to_string()));
     taken.extend(client.get::<Vec<VolumeView>>(path::VOLUMES).await?.into_iter().map(|view| view.name));
     let mut names = (1..=taken.len() + 1).filter_map(|number| format!("{stem}{number}").parse::<Name>().ok());
     names
@@ -203,7 +205,7 @@ pub async fn delete(client: &Client, kind: Kind, args: &DeleteArgs) -> Result<u8
     };
     while code == 0
         && begun.elapsed() < READY_TIMEOUT
-        && client.get::<Vec<ContainerView>>(path::CONTAINERS).await?.iter().any(is_going)
+        && client.get::<Vec<ContainerView>>(&crate::container_list::of(&own)).await?.iter().any(is_going)
     {
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -10,7 +10,7 @@ use crate::{
     resource::{self, ResourceRef},
 };
 use api::{
-    Error, Name, Result, path,
+    Error, Name, Result,
     resource::{RecordView, Resource, Vip, Webserver},
     view::{ChangeSummary, ContainerView, InstanceState},
 };
@@ -182,7 +182,9 @@ async fn wait_until_removed(client: &Client, before: &RecordView, after: &Record
     let removed: Vec<String> = old.flatten().filter(|old| after.runs.iter().all(|runs| runs.name.as_str() != old)).collect();
     let is_going = |view: &ContainerView| view.state == InstanceState::Removing && removed.contains(&view.name);
     let begun = base::env::timer();
-    while begun.elapsed() < READY_TIMEOUT && client.get::<Vec<ContainerView>>(path::CONTAINERS).await?.iter().any(is_going) {
+    while begun.elapsed() < READY_TIMEOUT
+        && client.get::<Vec<ContainerView>>(&crate::container_list::of(&removed)).await?.iter().any(is_going)
+    {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())

@@ -20,7 +20,7 @@ use cluster::{CachedState, Cluster};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::{
-    containers::{Containers, find_view},
+    containers::{Containers, Selection, find_view},
     view,
 };
 use wire::server::{ApiError, Body};
@@ -41,21 +41,27 @@ pub fn routes() -> Router<ApiState> {
         .route(&verb("limits"), post(limits))
 }
 
-/// The query parameter that counts instances.
+/// The query parameters that count or select the containers of particular workloads.
 #[derive(Debug, Deserialize, JsonSchema)]
-pub struct CountQuery {
+pub struct WorkloadQuery {
     /// Names of jobs, separated by commas. The response is the number of their instances in place of a list, and only `watch`
     /// applies. A deleted job has instances until they are removed.
     #[serde(default)]
     count_of: Option<String>,
+    /// Names of standalone containers and jobs, separated by commas. Only these containers and these jobs' instances are listed.
+    #[serde(default)]
+    of: Option<String>,
+    /// Leave out the instances of jobs.
+    #[serde(default)]
+    standalone: bool,
 }
 
 async fn list(
     State(cluster): State<Cluster>,
     Query(query): Query<ListQuery>,
-    Query(count): Query<CountQuery>,
+    Query(scope): Query<WorkloadQuery>,
 ) -> Result<Response, ApiError> {
-    if let Some(jobs) = count.count_of {
+    if let Some(jobs) = scope.count_of {
         let jobs = jobs.split(',').map(|job| Name::parse("job", job)).collect::<Result<Vec<_>, _>>()?;
         let count = move |cached: &CachedState| Some(view::instance_count(&cached.state, &jobs));
         return Ok(if query.watch { watch(&cluster, count) } else { Json(count(&cluster.cached())).into_response() });
@@ -63,8 +69,11 @@ async fn list(
     if !query.watch {
         cluster.wait_for_reports().await;
     }
-    let all = |cached: &CachedState| view::container_refs(&cached.state);
-    Ok(list_response(&cluster, query, all, |cached, seen| view::from_ref(&cached.state, seen)))
+    let selection = Selection { standalone: scope.standalone, ..Selection::of(scope.of.as_deref(), query.server.clone()) };
+    if query.limit.is_none() && query.q.is_none() && query.state.is_none() {
+        selection.check_size(&cluster.state())?;
+    }
+    Ok(list_response(&cluster, query, move |cached| selection.list(&cached.state), |cached, one| one.view(&cached.state)))
 }
 
 async fn show(

@@ -33,10 +33,17 @@ pub struct StatsQuery {
     /// A comma-separated list of the containers or instances to include.
     #[serde(default)]
     names: Option<String>,
+    /// Names of standalone containers and jobs to include, separated by commas.
+    #[serde(default)]
+    of: Option<String>,
+    /// Include only what runs on this server.
+    #[serde(default)]
+    server: Option<api::Name>,
 }
 
-async fn stats(State(instances): State<Instances>, Query(query): Query<StatsQuery>) -> Json<Vec<StatsView>> {
-    Json(instances.stats(query.names.as_deref().map(|names| names.split(',').collect()), query.since).await)
+async fn stats(State(instances): State<Instances>, Query(query): Query<StatsQuery>) -> JsonResult<Vec<StatsView>> {
+    let selection = service::containers::Selection::of(query.of.as_deref(), query.server);
+    Ok(Json(instances.stats(&selection, query.names.as_deref().map(|names| names.split(',').collect()), query.since).await?))
 }
 
 async fn check(State(instances): State<Instances>, Query(ends): Query<PathCheckQuery>) -> JsonResult<Vec<PathCheckView>> {

@@ -4,9 +4,11 @@
 mod changes;
 mod lookup;
 mod network;
+mod selection;
 
 pub use lookup::{find_standalone, find_view, whole_job};
 pub use network::StaticAddress;
+pub use selection::Selection;
 
 use crate::{agents::Agents, instances::SIGKILL, view};
 use admit::Actor;

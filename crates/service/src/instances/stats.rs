@@ -1,9 +1,9 @@
 //! Current and recent resource usage, fetched from the agents that run the instances.
 
 use super::Instances;
-use crate::view;
+use crate::{containers::Selection, view};
 use api::{
-    ClusterState, InstanceId, Name, Timestamp,
+    ClusterState, InstanceId, Name, Result, Timestamp,
     cluster::server::Liveness,
     path,
     plan::{Owner, Placement, Wanted},
@@ -16,16 +16,25 @@ use std::collections::{BTreeMap, BTreeSet};
 type UsageByServer = BTreeMap<Name, BTreeMap<InstanceId, InstanceUse>>;
 
 impl Instances {
-    /// Returns the usage of the named instances, or of all. With `since`, the rows include the samples since that time.
-    pub async fn stats(&self, names: Option<BTreeSet<&str>>, since: Option<Timestamp>) -> Vec<StatsView> {
+    /// Returns the usage of the selected instances, or of the named ones among them.
+    /// With `since`, the rows include the samples since that time.
+    pub async fn stats(
+        &self,
+        selection: &Selection,
+        names: Option<BTreeSet<&str>>,
+        since: Option<Timestamp>,
+    ) -> Result<Vec<StatsView>> {
         let state = self.cluster.state();
+        if names.is_none() {
+            selection.check_size(&state)?;
+        }
         let asked = |(owner, placement): &(Owner<'_>, &Placement)| {
             names.as_ref().is_none_or(|names| names.contains(owner.instance_name(placement).as_str()))
         };
-        let placements: Vec<_> = state.placements().filter(asked).collect();
+        let placements: Vec<_> = selection.placements(&state).filter(asked).collect();
         let servers = placements.iter().map(|(_, placement)| &placement.server).collect();
         let answers = self.fetch_usage(&state, servers, since).await;
-        rows(&state, &placements, answers, Timestamp(base::env::now_millis()))
+        Ok(rows(&state, &placements, answers, Timestamp(base::env::now_millis())))
     }
 
     async fn fetch_usage(&self, state: &ClusterState, servers: BTreeSet<&Name>, since: Option<Timestamp>) -> UsageByServer {

@@ -1,6 +1,7 @@
 //! Prometheus metrics of the cluster, computed from the cached state on each scrape. Every state has a series, even at 0, so that
 //! alerts can compare them.
 
+mod instances;
 mod manager;
 mod shared_storage;
 mod targets;
@@ -21,11 +22,10 @@ use crate::{
 use api::{
     ClusterState, Error, Name, Result,
     cluster::server::Liveness,
-    plan::RolloutState,
     resource::{frontend::https::CertificateView, webhook::WebhookStatus},
-    view::{ContainerView, InstanceState, JobView, ServerView},
+    view::ServerView,
 };
-use cluster::{Cluster, keyring};
+use cluster::{Cluster, keyring, pacing};
 use std::{sync::Arc, time::Duration};
 use wire::{
     client::Client,
@@ -56,7 +56,12 @@ impl Metrics {
     pub async fn collect(&self) -> Page {
         // A manager that has just started has no reports yet, and would show that nothing runs.
         self.cluster.wait_for_reports().await;
-        let (state, mut all) = (&self.cluster.state(), Page::default());
+        let state = self.cluster.state();
+        pacing::compute(&state, || self.page(&state)).0
+    }
+
+    fn page(&self, state: &ClusterState) -> Page {
+        let mut all = Page::default();
         let page = &mut all;
         manager(page, self, state);
         self.meters.write_metrics(page);
@@ -65,9 +70,8 @@ impl Metrics {
             server(page, &self.heartbeats, &view);
             resources(page, &view, state.reports.contains_key(&spec.name));
         }
-        state.jobs.keys().filter_map(|name| view::job(state, name)).for_each(|view| job(page, &view));
+        instances::write_metrics(page, state);
         self.autoscalers.write_metrics(page, state);
-        containers(page, state);
         shared_storage::write_metrics(page, state);
         self.fleets.write_metrics(page, state);
         certificates::list(state).iter().for_each(|view| certificate(page, view));
@@ -136,70 +140,6 @@ fn resources(page: &mut Page, view: &ServerView, has_reported: bool) {
         own.gauge("roost_server_cpu_used_cores", "Cores in use on the server", cores(view.usage.cpu_milli));
         own.gauge("roost_server_disk_free_bytes", "Free space below the state directory", view.usage.disk_free.0 as f64);
     }
-}
-
-const ROLLOUTS: [(RolloutState, &str); 4] = [
-    (RolloutState::Running, "running"),
-    (RolloutState::Done, "done"),
-    (RolloutState::RollingBack, "rolling-back"),
-    (RolloutState::RolledBack, "rolled-back"),
-];
-
-fn job(page: &mut Page, job: &JobView) {
-    let name = ("name", job.spec.name.as_str());
-    let mut own = page.with_labels(&[name]);
-    own.gauge("roost_job_instances_wanted", "Instances the job asks for", job.wanted());
-    own.gauge("roost_job_instances_healthy", "Instances of the job that are healthy", job.running);
-    own.gauge("roost_job_instances_completed", "Instances of the job that have done their work", job.completed);
-    for state in InstanceState::ALL {
-        let count = count(&job.instances, job.waiting.len(), state);
-        page.with_labels(&[name, ("state", state.as_str())]).gauge("roost_job_instances", "Instances of the job by state", count);
-    }
-    for (state, word) in ROLLOUTS {
-        let is_now = job.rollout.as_ref().is_some_and(|rollout| rollout.state == state);
-        page.with_labels(&[name, ("state", word)]).gauge(
-            "roost_job_rollout",
-            "1 for the state of the job's last upgrade",
-            is_now,
-        );
-    }
-}
-
-/// Counts the instances that are in `state`. `unplaced` is the number of job replicas without a server, which are missing from
-/// `all` and count as waiting.
-fn count(all: &[ContainerView], unplaced: usize, state: InstanceState) -> f64 {
-    (all.iter().filter(|one| one.state == state).count() + if state == InstanceState::Waiting { unplaced } else { 0 }) as f64
-}
-
-fn containers(page: &mut Page, cluster: &ClusterState) {
-    let (all, unplaced) = (view::containers(cluster), cluster.job_plans.values().map(|plan| plan.waiting.len()).sum());
-    for state in InstanceState::ALL {
-        page.with_labels(&[("state", state.as_str())]).gauge(
-            "roost_containers",
-            "Containers and instances by state",
-            count(&all, unplaced, state),
-        );
-    }
-    // Restarts are exported here rather than by the agent, because a container that keeps crashing is rarely running when it is
-    // scraped.
-    for (id, one) in all.iter().filter(|one| one.phase.is_some()).filter_map(|one| Some((one.id?.to_string(), one))) {
-        page.with_labels(&[("id", &id), ("name", &one.name)]).counter(
-            "roost_container_restarts_total",
-            "Starts after the first",
-            one.restarts,
-        );
-    }
-    let mut own = page.with_labels(&[]);
-    own.counter(
-        "roost_placements_total",
-        "Instances placed since the cluster was made",
-        cluster.next_instance.saturating_sub(1) as f64,
-    );
-    own.gauge(
-        "roost_placements_waiting",
-        "Containers and instances that have no server",
-        count(&all, unplaced, InstanceState::Waiting),
-    );
 }
 
 fn certificate(page: &mut Page, view: &CertificateView) {

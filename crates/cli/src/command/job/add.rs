@@ -49,7 +49,8 @@ async fn request(client: &Client, args: &AddArgs) -> Result<JobRequest> {
             (with_tag(&definition.template.containers[0].image.name), count_for_file(args)?, Some(definition.template))
         }
         None => {
-            let bases: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
+            let bases: Vec<ContainerView> =
+                client.get(&format!("{}&standalone=true", crate::container_list::of([&first]))).await?;
             let is_container = bases.iter().any(|container| container.job.is_none() && container.name == first);
             let own = flags.template.clone();
             let template = if is_container { container_template(client, args, own).await? } else { Some(own) };

@@ -181,7 +181,7 @@ async fn drain(client: &Client, args: DrainArgs) -> Result<u8> {
     if args.change.detach {
         return Ok(0);
     }
-    let watch = format!("{}?watch=true", path::CONTAINERS);
+    let watch = format!("{}?watch=true&server={}", path::CONTAINERS, args.name);
     let timeout = args.change.timeout.duration();
     let name = args.name.clone();
     let empty = move |all: &Vec<ContainerView>| {

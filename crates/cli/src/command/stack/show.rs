@@ -121,7 +121,8 @@ async fn containers(client: &Client, name: &Name) -> Result<Vec<ls::Row>> {
     let mut services = fetch_all(client, &kinds).await?;
     services.retain(|view| members.contains(&ObjectRef::new(view.record.spec.kind(), &view.record.name)));
     let managed: BTreeSet<String> = services.iter().flat_map(|view| &view.runs).map(|runs| runs.name.to_string()).collect();
-    let mut rows = ls::fetch_rows(client, None).await?;
+    let workloads = members.iter().map(|member| &member.name).chain(&managed);
+    let mut rows = ls::fetch_selected(client, &crate::container_list::workload_query(workloads)).await?;
     rows.retain(|ls::Row { container, .. }| {
         let job = container.job.as_ref().map(|job| ObjectRef::new(ObjectKind::Job, job));
         let workload = job.unwrap_or_else(|| ObjectRef::new(ObjectKind::Container, &container.name));

@@ -88,10 +88,10 @@ fn cpu_seconds(row: &Row) -> String {
 }
 
 /// Fetches the statistics twice, [`CPU_WINDOW`] apart, and computes CPU usage from the difference.
-async fn measure(client: &Client) -> Result<Vec<Row>> {
-    let before: Vec<StatsView> = client.get(path::STATS).await?;
+async fn measure(client: &Client, query: &str) -> Result<Vec<Row>> {
+    let before: Vec<StatsView> = client.get(&format!("{}?{query}", path::STATS)).await?;
     tokio::time::sleep(CPU_WINDOW).await;
-    let after: Vec<StatsView> = client.get(path::STATS).await?;
+    let after: Vec<StatsView> = client.get(&format!("{}?{query}", path::STATS)).await?;
     let before: BTreeMap<_, _> = before.into_iter().map(|stat| ((stat.name.clone(), stat.server.clone()), stat)).collect();
     let row = |now: StatsView| {
         let earlier = before.get(&(now.name.clone(), now.server.clone()));
@@ -103,8 +103,8 @@ async fn measure(client: &Client) -> Result<Vec<Row>> {
 
 /// Returns rows with zero usage for the containers that are not running. Unplaced containers are omitted, because they have no
 /// server.
-async fn stopped_rows(client: &Client, running: &[Row]) -> Result<Vec<Row>> {
-    let mut all: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
+async fn stopped_rows(client: &Client, query: &str, running: &[Row]) -> Result<Vec<Row>> {
+    let mut all: Vec<ContainerView> = client.get(&format!("{}?{query}", path::CONTAINERS)).await?;
     all.retain(|container| !running.iter().any(|row| row.now.name == container.name));
     let at = Timestamp(base::env::now_millis());
     let row = |container: ContainerView| {
@@ -181,12 +181,13 @@ pub async fn stats(client: &Client, args: StatsArgs) -> Result<()> {
     }
     let template = Template::from_flag(args.format.as_deref())?;
     loop {
-        let mut rows = measure(client).await?;
+        let names = select::containers(client, &args.names).await?;
+        let query = if args.names.is_empty() { String::new() } else { crate::container_list::workload_query(&names) };
+        let mut rows = measure(client, &query).await?;
         if args.all {
-            rows.extend(stopped_rows(client, &rows).await?);
+            rows.extend(stopped_rows(client, &query, &rows).await?);
         }
         if !args.names.is_empty() {
-            let names = select::containers(client, &args.names).await?;
             rows.retain(|row| names.contains(&row.now.name));
         }
         match &template {
@@ -208,7 +209,7 @@ pub async fn top(client: &Client, args: TopArgs) -> Result<()> {
     let terminal = std::io::stdout().is_terminal();
     let mut left = args.times.unwrap_or(if terminal { u32::MAX } else { 1 });
     while left > 0 {
-        let mut rows = measure(client).await?;
+        let mut rows = measure(client, "").await?;
         if args.by == "memory" {
             rows.sort_by_key(|row| std::cmp::Reverse(row.now.stats.memory));
         } else {

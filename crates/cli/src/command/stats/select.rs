@@ -1,14 +1,18 @@
 //! Finds the containers that the arguments of `stats` name.
 
-use crate::command::ls;
+use crate::{command::ls, container_list};
 use api::{Result, path, view::ContainerView};
 use wire::client::Client;
 
 /// Returns the names of the containers that the arguments select. Fails if an argument names nothing.
 pub async fn containers(client: &Client, arguments: &[String]) -> Result<Vec<String>> {
-    let all: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     let mut names = Vec::new();
     for argument in arguments {
+        let list = match argument.split_once(':') {
+            Some((server, _)) => format!("{}?{}", path::CONTAINERS, container_list::server_query(server.parse().ok().as_ref())),
+            None => container_list::of([argument]),
+        };
+        let all: Vec<ContainerView> = client.get(&list).await?;
         let before = names.len();
         names.extend(all.iter().filter(|container| is_selected(container, argument)).map(|container| container.name.clone()));
         if names.len() > before {

@@ -69,7 +69,7 @@ pub struct RunningContainers(Vec<ContainerView>);
 
 impl RunningContainers {
     pub async fn fetch(client: &Client, VolumeDetails { view, .. }: &VolumeDetails) -> Result<Self> {
-        let mut all: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
+        let mut all: Vec<ContainerView> = client.get(&crate::container_list::of(&view.used_by)).await?;
         let mounts =
             |one: &ContainerView| view.used_by.iter().any(|user| one.job.as_ref() == Some(user) || one.name == user.as_str());
         all.retain(|one| mounts(one) && one.server == view.server && one.phase == Some(Phase::Running));
@@ -80,7 +80,7 @@ impl RunningContainers {
     pub async fn wait_for_restart(mut self, client: &Client) -> Result<u8> {
         let began = base::env::timer();
         while let Some(before) = self.0.last() {
-            let all: Vec<ContainerView> = match client.get(path::CONTAINERS).await {
+            let all: Vec<ContainerView> = match client.get(&crate::container_list::of([&before.name])).await {
                 Err(error) if error.kind == Kind::Unreachable && began.elapsed() < RESTART_TIMEOUT.duration() => {
                     sleep(POLL_INTERVAL).await;
                     continue;

@@ -4,7 +4,7 @@ use super::operation::{Operation, PathParameter, delete, get, patch, post, put};
 use crate::http::{
     agent::AddressQuery,
     apps::DeleteAppQuery,
-    containers::{CountQuery, RenameContainerRequest, StopQuery},
+    containers::{RenameContainerRequest, StopQuery, WorkloadQuery},
     diagnostics::StatsQuery,
     discovery::FollowDiscoveryQuery,
     events::EventsQuery,
@@ -96,7 +96,7 @@ pub const OPERATIONS: &[Operation] = &[
         .json_response::<ChangeSummary>(),
     get("/v1/containers", "list_containers", "List containers and instances")
         .list_response::<ContainerView>()
-        .more_query::<CountQuery>(),
+        .more_query::<WorkloadQuery>(),
     post("/v1/containers", "create_container", "Create a container")
         .request_body::<ContainerRequest>()
         .json_response::<ChangeSummary>(),

@@ -1,0 +1,125 @@
+//! Selects containers and instances for a list, without visiting the others.
+
+use crate::view;
+use api::{
+    ClusterState, Error, Name, Result,
+    plan::{JobPlan, Owner, Placement},
+    view::ContainerView,
+};
+use std::collections::BTreeSet;
+
+/// The most rows that a list without a limit may have. More would exceed the size of response that clients accept.
+const MAX_ROWS: usize = 50_000;
+
+/// Identifies a container or instance, so that it can be listed without building its view.
+pub enum ContainerRef {
+    /// A container that belongs to no job. It may have been deleted, and still be on its server.
+    Standalone(Name),
+    /// An instance of a job, identified by its index in the placements of the job's plan.
+    Instance(Name, usize),
+}
+
+impl ContainerRef {
+    /// Builds the view, or returns `None` if the container or instance is not in the cluster state.
+    pub fn view(&self, state: &ClusterState) -> Option<ContainerView> {
+        match self {
+            Self::Standalone(name) => view::standalone(state, name),
+            Self::Instance(job, at) => view::of_placement(state, Owner::Job(job), state.job_plans.get(job)?.placements.get(*at)?),
+        }
+    }
+}
+
+/// The containers and instances that a list is about. The default is all.
+#[derive(Default)]
+pub struct Selection {
+    /// Only these standalone containers, and the instances of these jobs.
+    pub workloads: Option<BTreeSet<Name>>,
+    /// Whether instances are left out.
+    pub standalone: bool,
+    /// Only the instances on this server. The caller filters the standalone containers, which may have no placement yet.
+    pub server: Option<Name>,
+}
+
+impl Selection {
+    /// Selects the workloads in a list that is separated by commas, or all. An invalid name selects nothing, like an unknown one.
+    pub fn of(names: Option<&str>, server: Option<Name>) -> Self {
+        let workloads = names.map(|names| names.split(',').filter_map(|name| name.parse().ok()).collect());
+        Self { workloads, standalone: false, server }
+    }
+
+    /// Returns the selected placements.
+    pub(crate) fn placements<'a>(&'a self, state: &'a ClusterState) -> impl Iterator<Item = (Owner<'a>, &'a Placement)> {
+        let jobs = self.jobs(state).into_iter().map(|(name, _)| Owner::Job(name));
+        let owners = jobs.chain(self.containers(state).into_iter().map(Owner::Container));
+        owners
+            .flat_map(|owner| state.placements_of(owner).iter().map(move |one| (owner, one)))
+            .filter(|(_, one)| self.is_on_server(one))
+    }
+
+    fn is_on_server(&self, placement: &Placement) -> bool {
+        self.server.as_ref().is_none_or(|server| placement.server == *server)
+    }
+
+    /// Returns the selection with its names: standalone containers first, then each job's instances by slot.
+    pub fn list(&self, state: &ClusterState) -> Vec<(String, ContainerRef)> {
+        let lone = self.containers(state).into_iter().map(|name| (name.to_string(), ContainerRef::Standalone(name.clone())));
+        let instances = self.jobs(state).into_iter().flat_map(|(job, plan)| {
+            let mut own: Vec<_> = plan.placements.iter().enumerate().filter(|(_, one)| self.is_on_server(one)).collect();
+            own.sort_by_key(|(_, one)| (one.slot, one.id));
+            own.into_iter().map(move |(at, one)| (Owner::Job(job).instance_name(one), ContainerRef::Instance(job.clone(), at)))
+        });
+        lone.chain(instances).collect()
+    }
+
+    /// Refuses a selection that is too large for one response.
+    pub fn check_size(&self, state: &ClusterState) -> Result<()> {
+        let count = self.containers(state).len() + self.jobs(state).iter().map(|(_, plan)| plan.placements.len()).sum::<usize>();
+        if self.server.is_some() || count <= MAX_ROWS {
+            return Ok(());
+        }
+        let error = Error::usage(format!("there are {count} containers and instances, and one list can have {MAX_ROWS}"));
+        Err(error.hint("list a part: roost ls <server>:, or roost job show <job>; in the API, use limit and after"))
+    }
+
+    fn containers<'a>(&'a self, state: &'a ClusterState) -> BTreeSet<&'a Name> {
+        let exists = |name: &&Name| {
+            state.containers.contains_key(*name) || state.container_plans.get(*name).is_some_and(|plan| plan.placement.is_some())
+        };
+        match &self.workloads {
+            Some(names) => names.iter().filter(exists).collect(),
+            None => state.containers.keys().chain(state.container_plans.keys().filter(exists)).collect(),
+        }
+    }
+
+    fn jobs<'a>(&'a self, state: &'a ClusterState) -> Vec<(&'a Name, &'a JobPlan)> {
+        match &self.workloads {
+            _ if self.standalone => Vec::new(),
+            Some(names) => names.iter().filter_map(|name| Some((name, state.job_plans.get(name)?.as_ref()))).collect(),
+            None => state.job_plans.iter().map(|(name, plan)| (name, plan.as_ref())).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn a_list_that_is_too_long_is_refused_and_its_parts_are_not() {
+        let (mut state, name) = (cluster::sample::cluster().await.state(), |text: &str| text.parse::<Name>().unwrap());
+        let plan = Arc::make_mut(state.job_plans.get_mut("web").unwrap());
+        let on = |slot: u32| Placement { slot, server: name(if slot == 7 { "s9" } else { "s1" }), ..plan.placements[0].clone() };
+        plan.placements = (1..=50_001).map(on).collect();
+        assert!(Selection::default().check_size(&state).unwrap_err().message.ends_with("one list can have 50000"));
+        let names = |selection: Selection| {
+            selection.check_size(&state).unwrap();
+            selection.list(&state).into_iter().map(|(name, _)| name).collect::<Vec<_>>()
+        };
+        let lone = names(Selection { standalone: true, ..Selection::default() });
+        assert!(lone.iter().all(|name| !name.contains('/')));
+        let of = |text: &str| Selection { workloads: Some([name(text), name("unknown")].into()), ..Selection::default() };
+        assert_eq!(names(of(&lone[0])), lone[..1]);
+        assert_eq!(names(Selection { server: Some(name("s9")), ..of("web") }), ["web/7"]);
+    }
+}
