@@ -5,9 +5,9 @@
 #   change  the manager's CPU and the user's time for one `run` and `rm`, beside FEW [1000] and beside JOB instances
 #   real    the same on REAL_SERVERS [10] sandbox servers, beside REAL_FEW [100] and REAL_MANY [1500] real instances
 #   job     one job of JOB [100000] instances is placed, upgraded and deleted
-#   large   JOBS [10] jobs with LARGE [1000000] instances in all. The cluster then idles for IDLE [10] seconds, the manager is paused
-#           for PAUSE [0] seconds and restarted if RESTART=1, and LOSE [100] servers are lost at once. After `job`, the costs
-#           per instance are compared.
+#   large   JOBS [10] jobs with LARGE [1000000] instances in all. The cluster then idles for IDLE [10] seconds, some commands are timed,
+#           the manager is paused for PAUSE [0] seconds and restarted if RESTART=1, and LOSE [100] servers are lost at once. After
+#           `job`, the costs per instance are compared. Each of ten jobs has its own tenth of the servers, unless POOLS=0.
 #
 # All parts but `real` use hollow servers, one for every PER_SERVER [200] instances and PER_PROCESS [1000] in a process. ROUNDS [5] is
 # how often `rate` is repeated, and a quarter of the number of changes. TIMEOUT [900] limits each step, in seconds. The script fails if

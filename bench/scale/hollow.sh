@@ -28,11 +28,10 @@ prepare_machine() {
     make_image
 }
 
-# start_agents <first> <last> <group id>. The manager would have a machine of its own, so the agents yield to it.
-# On a busy machine they would yield to everything, which NICE=0 prevents.
+# start_agents <first> <last> <group id>. Huge pages make the agents' gigabytes faster to scan.
 start_agents() {
     : >"/run/census/$1.txt"
-    start "hollow$1" setpriv --regid "$3" --clear-groups nice -n "${NICE:-5}" \
+    start "hollow$1" setpriv --regid "$3" --clear-groups env GLIBC_TUNABLES=glibc.malloc.hugetlb=1 \
         "$HOLLOW" "$work/servers" run "$1" "$2" --image "$work/tiny.tar" --census "/run/census/$1.txt"
     hollows+=($!)
 }
@@ -108,16 +107,18 @@ declared_lost() {
 
 # place <name of the figures> <instances> <jobs>: adds the jobs one after the other.
 place() {
-    local job began took used resident
+    local job began took used resident pool=()
     (($2 % $3 == 0)) || die "$2 instances cannot be divided among $3 jobs"
     used=$(cpu "$manager") began=$(now)
     for ((job = 1; job <= $3; job++)); do
-        roost addjob tiny $(($2 / $3)) --name "job$job" --detach -- old
+        if (($3 == 10 && ${POOLS:-1})); then pool=(--require "pool=$((job % 10))"); fi
+        roost addjob tiny $(($2 / $3)) "${pool[@]}" --name "job$job" --detach -- old
         await "running instances" counts old $((job * $2 / $3))
         say "$((job * $2 / $3)) instances run after $(seconds_since "$began") s; $(memories)"
     done
     await "healthy instances" confirms roost_job_instances_healthy "$2"
     took=$(($(now) - began)) used=$(($(cpu "$manager") - used)) resident=$(memory VmRSS "$manager")
+    await "servers that resolve a name" counts resolving $(((servers + 99) / 100))
     echo "$1 $(calc 3 "$took / $2") $(calc 3 "$resident / $2")" >>"$FIGURES"
     echo "$2 instances on $servers servers: healthy after $(calc 2 "$took / 1e6") s; each took $((took / $2)) µs, and of the manager" \
         "$((used / $2)) µs of CPU and $((resident * 1024 / $2)) bytes (peak in all: $(($(memory VmHWM "$manager") / 1024)) MiB)"
@@ -136,6 +137,17 @@ idle() {
     sleep "$IDLE"
     echo "idle: the manager uses $(calc 2 "($(cpu "$manager") - $own) / $IDLE / 1e6") cores," \
         "the hollow servers $(calc 2 "($(cpu "${hollows[@]}") - $theirs) / $IDLE / 1e6"); $(memories)"
+}
+
+# Times everyday commands, each of which must succeed.
+commands() {
+    local line words began
+    for line in "server list" "job list" "ls h2:" "why job1/1" "publish --list" "run -d --name probe tiny probe" "rm -f probe" metrics; do
+        read -ra words <<<"$line"
+        began=$(now)
+        roost "${words[@]}"
+        echo "roost $line: $(seconds_since "$began") s"
+    done
 }
 
 pause_manager() {
@@ -210,7 +222,8 @@ job() {
     start_cluster "$(servers_for "$1")"
     place job "$1" 1
     began=$(now)
-    roost upgradejob job1 --monitor 0 --detach -- new
+    # A quarter of the job starts at once, on the processors of one machine.
+    roost upgradejob job1 --healthy-deadline 5m --monitor 0 --detach -- new
     await "new instances" counts new "$1"
     await "removal of old instances" counts old 0
     await "end of the upgrade" confirms roost_server_instances "$1"
@@ -224,6 +237,7 @@ large() {
     start_cluster "$(servers_for "$1")" "$LOSE"
     place large "$1" "$JOBS"
     if ((IDLE > 0)); then idle; fi
+    commands
     if ((PAUSE > 0)); then pause_manager; fi
     if ((${RESTART:-0})); then restart_manager "$1"; fi
     if ((LOSE > 0)); then lose_servers "$1"; fi

@@ -66,8 +66,8 @@ pub struct Options {
     pub run_dir: PathBuf,
     /// The listen address of the agent's API. Agents on other servers are expected to use the same port.
     pub listen: SocketAddr,
-    /// The maximum number of pods that are worked on concurrently.
-    pub parallel: usize,
+    /// Limits how many pods are worked on concurrently. Agents that share processors can share it.
+    pub pod_work: Arc<tokio::sync::Semaphore>,
     /// The server's resources and capabilities.
     pub facts: ServerFacts,
     /// The path of the local API socket for root, whose connections are tunnelled to the manager. Only set on servers that are
@@ -137,7 +137,7 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
         server: options.server.clone(),
         state_dir: options.state_dir.clone(),
         projected_dir,
-        parallel: options.parallel,
+        pod_work: Arc::clone(&options.pod_work),
         drivers,
         sources: images::peer_blobs::sources(&options, tokio::runtime::Handle::current()),
         secrets: files::keyring::load(&options.state_dir),

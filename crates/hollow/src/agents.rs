@@ -7,19 +7,30 @@ use crate::{
     runtime::HollowRuntime,
     server::{self, MANAGER, Server},
 };
-use api::{Error, path::AGENT_PORT};
+use api::{Error, assignment::Assignment, path::AGENT_PORT};
 use base::supervise::Scope;
 use driver::{
-    Archives as _,
+    Archives as _, NameDemand,
     fake::{FakeBuilder, FakeImages, FakeInspect, FakeNetwork, FakePorts},
 };
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use std::{fs, path::PathBuf, sync::Arc};
+use std::{
+    fs,
+    path::PathBuf,
+    sync::{Arc, LazyLock, Once},
+};
+use tokio::sync::Semaphore;
 use wire::identity::Identity;
 
 /// The maximum number of agents that wait for their first assignment at once. Each assignment lists all servers, and one thread
 /// decodes them, so with more the agents' own requests would time out.
 const STARTS_MAX: usize = 100;
+/// The name of the first instance of the benchmark's first job. Every hundredth server looks it up.
+const NAME: &str = "job1-1.job1";
+
+/// The agents share one queue of starts, as they share the processors. Each then starts its pods in one short burst, as it would on
+/// a machine of its own.
+static POD_WORK: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Semaphore::new(32).into());
 
 /// Runs the agents until one of them fails. `image` is the archive of the image that all servers have.
 pub async fn run(servers: Vec<Server>, image: Vec<u8>, census_file: PathBuf) -> Result<()> {
@@ -40,14 +51,31 @@ async fn start(server: &Server, image: &[u8], census: &Census, process: &Scope) 
     // The agent takes an existing directory for its disk reserve, and does not allocate the 32 MiB.
     fs::create_dir_all(options.state_dir.join("kept"))?;
     let (callback, changed) = agent::change_channel();
-    let running =
-        agent::run(options, drivers(server, image, HollowRuntime::new(census, callback), &network)?, changed, scope.clone());
+    let mut drivers = drivers(server, image, HollowRuntime::new(census, callback), &network)?;
+    if server.number % 100 == 1 {
+        drivers.names = Arc::new(look_up(Arc::clone(&drivers.name_demand), census.clone()));
+    }
+    let running = agent::run(options, drivers, changed, scope.clone());
     scope.component("agent", async move { running.await.map_err(|error| error.to_string()) });
     let name = server.name.clone();
     process.component("server", async move { scope.join().await.map_err(|why| format!("{name}: {why}")) });
     network.applied.notified().await;
     census.add("servers", 1);
     Ok(())
+}
+
+/// Stands in for a DNS server whose client looks up [`NAME`], and counts the server once it has an answer.
+fn look_up(demand: Arc<NameDemand>, census: Census) -> impl Fn(&Assignment) {
+    let counted = Once::new();
+    move |assignment| {
+        let exists = assignment.names.names.contains_key(NAME);
+        if assignment.names.covered.is_some() {
+            demand.record_use(NAME, exists);
+        }
+        if exists {
+            counted.call_once(|| census.add("resolving", 1));
+        }
+    }
 }
 
 fn options(server: &Server) -> Result<agent::Options> {
@@ -62,7 +90,7 @@ fn options(server: &Server) -> Result<agent::Options> {
         state_dir: server.directory.join("lib"),
         run_dir: server.directory.join("run"),
         listen: (server.address, AGENT_PORT).into(),
-        parallel: 4,
+        pod_work: Arc::clone(&POD_WORK),
         facts: server::facts(),
         tunnel_socket: None,
         discovery_socket: None,

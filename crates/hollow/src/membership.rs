@@ -65,7 +65,7 @@ fn initial_specs(first: &Server, identity: &Identity) -> Result<(ClusterSpec, Se
         subnet: "10.0.2.0/23".parse()?,
         manager: true,
         draining: false,
-        labels: Default::default(),
+        labels: first.labels(),
         key_fingerprint: identity.fingerprint()?,
         facts: server::facts(),
         joined: now,
@@ -88,7 +88,7 @@ pub async fn join(servers: &[Server], socket: &Path) -> Result<()> {
             subnet: None,
             csr,
             facts: server::facts(),
-            labels: Default::default(),
+            labels: server.labels(),
         };
         let answer: JoinResponse = client.post(path::JOIN, &request).await?;
         save_identity(server, &Identity { certificate: answer.certificate, key, authority: answer.authority })?;

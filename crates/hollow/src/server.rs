@@ -11,6 +11,7 @@ use std::{
 pub const MANAGER: SocketAddr = SocketAddr::new(address(1), MANAGER_PORT);
 
 pub struct Server {
+    pub number: u16,
     pub name: Name,
     pub address: IpAddr,
     pub directory: PathBuf,
@@ -19,7 +20,12 @@ pub struct Server {
 impl Server {
     pub fn new(parent: &Path, number: u16) -> Result<Self> {
         let name = Name::parse("server", &format!("h{number}"))?;
-        Ok(Self { directory: parent.join(name.as_str()), address: address(number), name })
+        Ok(Self { number, directory: parent.join(name.as_str()), address: address(number), name })
+    }
+
+    /// Returns the label that puts every tenth server into the same pool.
+    pub fn labels(&self) -> std::collections::BTreeMap<String, String> {
+        [("pool".to_owned(), (self.number % 10).to_string())].into()
     }
 
     pub fn identity_dir(&self) -> PathBuf {

@@ -17,7 +17,6 @@ fn hollow_servers_run_jobs_through_a_paused_manager_and_the_loss_of_servers() {
         ("LOSE", "2"),
         ("PAUSE", "2"),
         ("IDLE", "0"),
-        ("NICE", "0"),
         ("TIMEOUT", "60"),
     ]);
     let output = script.output().unwrap();

@@ -76,8 +76,13 @@ pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
         nearly_full: false,
         logs: LogPruner::default(),
     };
+    let (mut listed_at, mut listed) = (None, Arc::default());
     loop {
-        let (looking, told) = (Arc::clone(&ctx), monitored_containers(&ctx));
+        let version = ctx.lock().pods.version();
+        if listed_at.replace(version) != Some(version) {
+            listed = Arc::new(monitored_containers(&ctx));
+        }
+        let (looking, told) = (Arc::clone(&ctx), Arc::clone(&listed));
         let limited = told.iter().any(|told| told.consumer.limit.is_some());
         let (after, looked) = Scope::blocking(move || {
             let looked = check_disk(&looking, &mut watch, &told).unwrap_or_else(|error| {

@@ -31,10 +31,9 @@ pub fn between(old: &Assignment, new: &Assignment) -> Option<BTreeSet<InstanceId
         return None;
     }
     let networks_differ = *networks != old.networks;
+    let new_templates: BTreeSet<_> = templates.keys().filter(|key| old.templates.get(*key) != templates.get(*key)).collect();
     let differs = |id: &InstanceId, pod: &PodAssignment| {
-        old.pods.get(id) != Some(pod)
-            || old.templates.get(&pod.template) != templates.get(&pod.template)
-            || (networks_differ && !pod.leases.is_empty())
+        old.pods.get(id) != Some(pod) || new_templates.contains(&pod.template) || (networks_differ && !pod.leases.is_empty())
     };
     let changed = pods.iter().filter(|(id, pod)| differs(id, pod)).map(|(id, _)| id);
     Some(changed.chain(old.pods.keys().filter(|id| !pods.contains_key(id))).copied().collect())

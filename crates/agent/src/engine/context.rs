@@ -63,8 +63,8 @@ pub struct EngineConfig {
     pub state_dir: PathBuf,
     /// The directory for containers' projected files.
     pub projected_dir: PathBuf,
-    /// The maximum number of pods that are worked on concurrently.
-    pub parallel: usize,
+    /// Limits how many pods are worked on concurrently.
+    pub pod_work: Arc<Semaphore>,
     pub drivers: Drivers,
     /// Provides the source from which missing images are fetched.
     pub sources: BlobSourceFactory,
@@ -100,7 +100,7 @@ pub struct AgentContext {
     /// Signalled when volumes may need to change.
     pub storage: Signal,
     /// Limits how many expensive pod operations run concurrently.
-    pub pod_work: Semaphore,
+    pub pod_work: Arc<Semaphore>,
     /// Limits concurrent image fetches for pods.
     pub pulls: Semaphore,
     /// Limits concurrent pod stops.
@@ -147,7 +147,7 @@ impl AgentContext {
             dirty: Signal::new(),
             network: Signal::new(),
             storage: Signal::new(),
-            pod_work: Semaphore::new(setup.parallel.max(1)),
+            pod_work: setup.pod_work,
             pulls: Semaphore::new(MAX_PULLS),
             stops: Semaphore::new(MAX_STOPS),
             probes: Semaphore::new(MAX_PROBES),
@@ -251,7 +251,8 @@ impl AgentContext {
     /// The last lines of a container's output.
     pub fn last_lines(&self, id: InstanceId, container: &Name) -> Vec<String> {
         let directory = self.drivers.inspect.log_directory(id);
-        logs::tail(&directory, container, LAST_LINES).into_iter().map(|line| line.message).collect()
+        let lines: Vec<_> = logs::tail(&directory, container, LAST_LINES).into_iter().map(|line| line.message).collect();
+        logs::excerpt::excerpt(&lines)
     }
 
     /// Stores the assignment in the ledger. A failure is reported as a problem, and the write is retried later.
@@ -294,7 +295,7 @@ impl AgentContext {
         let needs =
             |id: &InstanceId, pod: &Pod| pod.has_worker || !matches!(state.next_step(*id, now), Step::Idle | Step::AwaitNetwork);
         let ids: Vec<InstanceId> =
-            state.pods.iter().filter(|(id, pod)| is_selected(**id) && needs(id, pod)).map(|(id, _)| *id).collect();
+            state.pods.unsettled().filter(|(id, pod)| is_selected(**id) && needs(id, pod)).map(|(id, _)| *id).collect();
         drop(state);
         for id in ids {
             self.wake_worker(id);

@@ -5,6 +5,7 @@ mod affected_pods;
 pub mod context;
 pub mod ledger;
 pub mod observe;
+pub mod pods;
 pub mod report;
 pub mod runtime_events;
 pub mod section;
@@ -106,10 +107,16 @@ impl Engine {
 
     /// Returns the server's current report for the manager.
     pub fn report(&self) -> Report {
-        let (state, now) = (self.0.lock(), base::env::timer());
-        let mut report = report::report(&self.0.server, &state, now);
+        let (mut state, now) = (self.0.lock(), base::env::timer());
+        let mut report = report::report(&self.0.server, &mut state, now);
         section::complete_report(&self.1, &state, now, &mut report);
         report
+    }
+
+    /// Whether the next report can wait: pods are queued for starts or stops, and `last` already lists the newest one.
+    pub(crate) fn may_delay_report(&self, last: &Report) -> bool {
+        let is_busy = self.0.pod_work.available_permits() == 0 || self.0.stops.available_permits() == 0;
+        is_busy && self.0.lock().pods.keys().next_back() <= last.instances.get_max().map(|(id, _)| id)
     }
 
     /// Returns a receiver that wakes whenever the report may have changed.
@@ -126,9 +133,11 @@ impl Engine {
         let withheld = outage::load(&self.0);
         let mut state = self.0.lock();
         state.withheld = withheld;
-        state.pods = records.into_iter().map(|(id, record)| (id, Pod::from_saved(record))).collect();
-        state.assignment = assignment;
-        state.track_assigned_pods();
+        records.into_iter().for_each(|(id, record)| state.pods.insert(id, Pod::from_saved(record)));
+        if let Some(assignment) = assignment {
+            state.set_assignment(assignment);
+        }
+        state.track_assigned_pods(|_| true);
     }
 
     /// Computes the boot order, passes the stored assignment to the sections and starts the pod workers. Called once the existing
@@ -158,16 +167,21 @@ impl Engine {
 
     fn apply(&self, assignment: Arc<Assignment>) {
         let mut state = self.0.lock();
-        let previous = state.assignment.replace(Arc::clone(&assignment));
-        state.track_assigned_pods();
-        section::notify(&self.1, &self.0, &mut state, Change { previous: previous.as_deref(), current: &assignment });
+        let previous = state.set_assignment(Arc::clone(&assignment));
         let mut affected = previous.as_deref().and_then(|previous| affected_pods::between(previous, &assignment));
         // A pod in the boot order waits for other pods, so their changes affect it too.
         if let Some(affected) = affected.as_mut().filter(|affected| !affected.is_empty()) {
             affected.extend(state.boot.iter().map(|entry| entry.id));
         }
+        match &affected {
+            Some(affected) => state.pods.unsettle(affected.iter().copied()),
+            None => state.pods.unsettle_all(),
+        }
+        let is_affected = |id| affected.as_ref().is_none_or(|affected| affected.contains(&id));
+        state.track_assigned_pods(is_affected);
+        section::notify(&self.1, &self.0, &mut state, Change { previous: previous.as_deref(), current: &assignment });
         drop(state);
-        self.0.wake_workers(|id| affected.as_ref().is_none_or(|affected| affected.contains(&id)));
+        self.0.wake_workers(is_affected);
         self.0.dirty.wake();
     }
 }

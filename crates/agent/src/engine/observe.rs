@@ -123,21 +123,23 @@ fn apply(ctx: &Arc<AgentContext>, mut observed: Observed, epochs: Option<&BTreeM
     let now = base::env::timer();
     let mut state = ctx.lock();
     for (id, (kind, _)) in &observed {
-        state.pods.entry(*id).or_insert_with(|| Pod::new(PodRecord::new(id.to_string(), *kind))).record.kind = *kind;
+        if state.pods.get(id).is_none_or(|pod| pod.record.kind != *kind) {
+            state.pods.entry(*id).or_insert_with(|| Pod::new(PodRecord::new(id.to_string(), *kind))).record.kind = *kind;
+        }
     }
     let stale = |id: &InstanceId, pod: &Pod| {
         pod.acting || epochs.is_some_and(|epochs| epochs.get(id).copied().unwrap_or(pod.epoch) != pod.epoch)
     };
     let ids: Vec<InstanceId> = state.pods.iter().filter(|(id, pod)| !stale(id, pod)).map(|(id, _)| *id).collect();
     let skipped = ids.len() < state.pods.len();
-    let mut touched = Vec::new();
+    let mut touched = BTreeMap::new();
     for id in ids {
         let status = observed.remove(&id).map(|(_, status)| status);
         if let Some(begun) = update(&mut state, id, status, now) {
-            touched.push((id, begun));
+            touched.insert(id, begun);
         }
     }
-    state.track_assigned_pods();
+    state.track_assigned_pods(|id| touched.contains_key(&id));
     drop(state);
     for (id, (run, checks)) in touched {
         probe::start(ctx, id, run, checks);
@@ -152,8 +154,9 @@ fn apply(ctx: &Arc<AgentContext>, mut observed: Observed, epochs: Option<&BTreeM
 /// Applies one pod's observed status. If the status changed, returns the pod's run number (a count of its starts) and the number
 /// of health checks to start.
 fn update(state: &mut State, id: InstanceId, status: Option<PodStatus>, now: Instant) -> Option<(u64, usize)> {
+    state.pods.get(&id).filter(|pod| pod.status != status)?;
     let checks = state.desired(id).map(|told| new_trackers(&told, state, id)).unwrap_or_default();
-    let pod = state.pods.get_mut(&id).filter(|pod| pod.status != status)?;
+    let pod = state.pods.get_mut(&id)?;
     let was = pod.is_up();
     let started = status.as_ref().and_then(|status| status.started);
     pod.update_status(status, now);

@@ -1,9 +1,10 @@
-//! Builds the server's report for the manager from the agent's state, without side effects.
+//! Builds the server's report for the manager from the agent's state. It examines only the pods that are unsettled.
 
 use crate::{
     engine::state::State,
     files::projected,
     health::Tracker,
+    logs::excerpt::excerpt,
     pod::{
         Pod,
         steps::{self, Step},
@@ -18,14 +19,15 @@ use tokio::time::Instant;
 const AWAITS_ROLLING_RESTART: &str = "has its old files, and restarts with the new ones when the other instances answer";
 
 /// Builds the server's report without the parts that its sections add.
-pub fn report(server: &Name, state: &State, now: Instant) -> Report {
-    let present = state.pods.iter().filter(|(id, _)| !state.is_gone(**id, now));
+pub fn report(server: &Name, state: &mut State, now: Instant) -> Report {
+    state.pods.unsettled_ids().into_iter().for_each(|id| refresh(state, id, now));
+    debug_assert_eq!(state.reported, instances(state, now).collect::<api::report::InstanceReports>());
     let generation = state.assignment.as_ref().map_or(0, |assignment| assignment.generation);
     Report {
         server: server.clone(),
         generation,
         applied: generation,
-        instances: present.map(|(id, pod)| (*id, instance(state, *id, pod, now))).collect(),
+        instances: state.reported.clone(),
         usage: state.usage.clone(),
         problems: state.problems.values().cloned().collect(),
         images: Default::default(),
@@ -34,6 +36,27 @@ pub fn report(server: &Name, state: &State, now: Instant) -> Report {
         shared: Default::default(),
         sections: Default::default(),
     }
+}
+
+/// Computes the entries of all pods from scratch.
+pub fn instances(state: &State, now: Instant) -> impl Iterator<Item = (InstanceId, InstanceReport)> {
+    state.pods.keys().filter_map(move |id| Some((*id, entry(state, *id, now)?)))
+}
+
+/// Brings a pod's entry up to date. An equal entry is kept, so that it stays shared with the last report.
+fn refresh(state: &mut State, id: InstanceId, now: Instant) {
+    match entry(state, id, now) {
+        fresh if state.reported.get(&id) == fresh.as_ref() => {}
+        Some(fresh) => drop(state.reported.insert(id, fresh)),
+        None => drop(state.reported.remove(&id)),
+    }
+    if state.pods.get(&id).is_none_or(|pod| state.is_settled(id, pod, now)) {
+        state.pods.settle(id);
+    }
+}
+
+fn entry(state: &State, id: InstanceId, now: Instant) -> Option<InstanceReport> {
+    state.pods.get(&id).filter(|_| !state.is_gone(id, now)).map(|pod| instance(state, id, pod, now))
 }
 
 fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceReport {
@@ -52,7 +75,8 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
             .or_else(|| message(pod))
             .or_else(|| restart_limit_message(state, id, pod, phase))
             .or_else(rolling_restart),
-        last_lines: failure.map(|failure| failure.last_lines.clone()).unwrap_or_else(|| last_lines(pod)),
+        // An older agent stored the lines of a failure in full.
+        last_lines: failure.map(|failure| excerpt(&failure.last_lines)).unwrap_or_else(|| last_lines(pod)),
         pid: status.and_then(|status| status.pid),
         started: status.and_then(|status| status.started),
         exit_code: failure.and_then(|failure| failure.exit_code).or_else(|| status.and_then(|status| status.exit_code)),
@@ -133,7 +157,24 @@ mod tests {
     }
 
     fn instance_report(state: &State) -> Option<InstanceReport> {
-        report(&testing::name("s1"), state, base::env::timer()).instances.remove(&InstanceId(7))
+        entry(state, InstanceId(7), base::env::timer())
+    }
+
+    #[tokio::test]
+    async fn a_running_pod_is_examined_again_only_after_it_has_changed() {
+        let (mut state, id) = (state(Wanted::Run, Some(PodState::Running)), InstanceId(7));
+        let kills = |state: &mut State| {
+            let report = report(&testing::name("s1"), state, base::env::timer());
+            assert_eq!(state.pods.unsettled_ids(), []);
+            report.instances.get(&id).map(|one| one.starved)
+        };
+        let pod = state.pods.get_mut(&id).unwrap();
+        (pod.linked, pod.netns) = (true, Some("netns".into()));
+        assert_eq!([kills(&mut state), kills(&mut state)], [Some(0); 2]);
+        state.pods.get_mut(&id).unwrap().oom_kills = 2;
+        assert_eq!(kills(&mut state), Some(2));
+        state.pods.remove(&id);
+        assert_eq!(kills(&mut state), None);
     }
 
     #[tokio::test]

@@ -2,7 +2,7 @@
 //! queries, and does no I/O.
 
 use crate::{
-    engine::ledger::PodRecord,
+    engine::{ledger::PodRecord, pods::Pods},
     files::projected,
     health::{self, service_status::ServiceChecks},
     manager::outage::withheld_backends::{PeerRecord, Withheld},
@@ -24,7 +24,7 @@ use api::{
         name::{InstanceId, Name},
         quantity::Timestamp,
     },
-    report::{Phase, ServerUsage},
+    report::{InstanceReports, Phase, ServerUsage},
     spec::ContainerKind,
     volume::AssignedVolume,
 };
@@ -42,7 +42,9 @@ pub struct State {
     /// The current assignment, or `None` before the first one.
     pub assignment: Option<Arc<Assignment>>,
     /// Every pod that is assigned, observed on this server, or recorded in the ledger.
-    pub pods: BTreeMap<InstanceId, Pod>,
+    pub pods: Pods,
+    /// The instances of the last report.
+    pub reported: InstanceReports,
     /// The images that are completely present on this server.
     pub images: LocalImages,
     /// The kernel network state that was last applied, and when.
@@ -59,6 +61,8 @@ pub struct State {
     pub boot: Vec<BootEntry>,
     /// The health checks of the services that pods register in service discovery.
     pub service_checks: ServiceChecks,
+    /// The assigned pods that have service checks.
+    pub with_service_checks: Vec<InstanceId>,
     /// The status of local volumes, which decides whether the pods that mount them may run.
     pub gate: VolumeGate,
     /// The backends that this server has removed from its routes and DNS answers while the manager is unreachable.
@@ -77,6 +81,12 @@ impl State {
         Some(Desired { pod, template: assignment.templates.get(&pod.template)?, file_sources: &assignment.given })
     }
 
+    /// Replaces the assignment, and returns the previous one.
+    pub fn set_assignment(&mut self, assignment: Arc<Assignment>) -> Option<Arc<Assignment>> {
+        self.with_service_checks = assignment.pods.iter().filter(|(_, pod)| !pod.checks.is_empty()).map(|(id, _)| *id).collect();
+        self.assignment.replace(assignment)
+    }
+
     /// Whether the pods' network bridge, as last configured in the kernel, matches the assignment.
     pub fn is_bridge_ready(&self) -> bool {
         match (&self.assignment, &self.applied) {
@@ -85,11 +95,11 @@ impl State {
         }
     }
 
-    /// Adds a state entry for each assigned pod that has none. For running pods, it also fills in the fields that their saved
-    /// records lack.
-    pub fn track_assigned_pods(&mut self) {
+    /// Adds a state entry for each selected pod of the assignment that has none. For running pods, it also fills in the fields
+    /// that their saved records lack.
+    pub fn track_assigned_pods(&mut self, is_selected: impl Fn(InstanceId) -> bool) {
         let Some(assignment) = self.assignment.clone() else { return };
-        for (id, pod) in assignment.pods.iter().filter(|(_, pod)| pod.wanted != Wanted::Stop) {
+        for (id, pod) in assignment.pods.iter().filter(|(id, pod)| is_selected(**id) && pod.wanted != Wanted::Stop) {
             let kind =
                 assignment.templates.get(&pod.template).and_then(|t| t.containers.first()).map_or(ContainerKind::App, |c| c.kind);
             let own = self.pods.entry(*id).or_insert_with(|| Pod::new(PodRecord::new(pod.display.clone(), kind)));
@@ -106,7 +116,9 @@ impl State {
 
     /// Finds the pods whose record could not be written to disk, marks them for another write, and returns their ids.
     pub fn requeue_failed_writes(&mut self) -> Vec<InstanceId> {
-        self.pods.iter_mut().filter_map(|(id, pod)| pod.requeue_failed_write().then_some(*id)).collect()
+        let mut ids: Vec<_> = self.pods.unsettled().filter(|(_, pod)| pod.is_unwritten()).map(|(id, _)| *id).collect();
+        ids.retain(|id| self.pods.get_mut(id).is_some_and(Pod::requeue_failed_write));
+        ids
     }
 
     /// Whether any pod has failed permanently but is still running.
@@ -215,7 +227,7 @@ impl State {
 
     /// Whether any pod is due to receive updated projected files. A pod whose delivery has already failed does not count.
     pub fn is_delivering(&self, now: Instant) -> bool {
-        let given = self.pods.iter().filter(|(_, pod)| pod.record.given.as_ref().is_some_and(|given| !given.is_empty()));
+        let given = self.pods.unsettled().filter(|(_, pod)| pod.record.given.as_ref().is_some_and(|given| !given.is_empty()));
         given.into_iter().any(|(id, _)| self.next_step(*id, now) == Step::Deliver)
     }
 
@@ -225,7 +237,7 @@ impl State {
             pod.retries_in(&Step::Link, now).is_none()
                 && pod.status.as_ref().is_some_and(|status| status.state == PodState::Running)
         };
-        let mut up = self.pods.iter().filter(|(_, pod)| runs(pod) && !pod.is_retrying());
+        let mut up = self.pods.unsettled().filter(|(_, pod)| runs(pod) && !pod.is_retrying());
         up.any(|(id, pod)| pod.link() == LinkState::Ready && self.link_state(*id, pod) != LinkState::Ready)
     }
 
@@ -263,6 +275,20 @@ impl State {
             return Phase::Stopping;
         }
         steps::phase(self.desired(id), &self.observed(id, pod, now), pod.work_started)
+    }
+
+    /// Whether a pod runs with nothing to do, and its report depends only on itself and its assignment. Volumes and service checks
+    /// change without a change to the pod.
+    pub fn is_settled(&self, id: InstanceId, pod: &Pod, now: Instant) -> bool {
+        let is_plain = |told: Desired<'_>| told.pod.checks.is_empty() && told.template.volumes().next().is_none();
+        pod.is_up()
+            && !pod.has_worker
+            && !pod.is_unwritten()
+            && pod.held.is_none()
+            && self.desired(id).is_some_and(is_plain)
+            && self.service_checks.reports(id).is_empty()
+            && self.link_state(id, pod) == LinkState::Ready
+            && self.next_step(id, now) == Step::Idle
     }
 
     /// Whether a pod is no longer wanted and has been cleaned up completely. Such a pod is left out of reports.

@@ -31,7 +31,7 @@ pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
 /// Returns the service checks of all running pods, each with the container in which command checks run.
 fn desired_checks(state: &State) -> BTreeMap<ServiceCheckKey, (Name, HealthCheck)> {
     let Some(assignment) = &state.assignment else { return BTreeMap::new() };
-    let checked = assignment.pods.iter().filter(|(_, pod)| !pod.checks.is_empty());
+    let checked = state.with_service_checks.iter().filter_map(|id| assignment.pods.get_key_value(id));
     let running = checked.filter_map(|(id, told)| Some((*id, told, state.pods.get(id).filter(|pod| pod.is_up())?.run)));
     let all = running.filter_map(|(id, pod, run)| {
         let container = &state.desired(id)?.template.containers.first()?.name;

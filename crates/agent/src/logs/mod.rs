@@ -1,5 +1,6 @@
 //! Reads container logs: `<container>.log` and its rotated files, of which `.1` is the newest. All functions block.
 
+pub mod excerpt;
 pub mod instance;
 pub mod merge;
 pub mod previous;

@@ -369,11 +369,16 @@ impl Pod {
         }
     }
 
-    /// Records the connection count of a draining pod. `None` means that counting failed.
+    /// Records the connection count of a draining pod. `None` means that it must not count as idle.
     pub fn record_connections(&mut self, connections: Option<u32>, now: Instant) {
         let before = self.drain.unwrap_or(DrainWatch { began: now, idle_since: None, last_count: now });
         let idle_since = (connections == Some(0)).then(|| before.idle_since.unwrap_or(now));
         self.drain = Some(DrainWatch { idle_since, last_count: now, ..before });
+    }
+
+    /// Whether the last write of the record failed.
+    pub const fn is_unwritten(&self) -> bool {
+        self.unwritten
     }
 
     /// If the last write of the record failed, marks the record to be written again and returns true.

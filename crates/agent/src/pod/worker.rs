@@ -43,9 +43,9 @@ enum Pool {
     Stops,
 }
 
-/// Spawns the worker task for a pod.
+/// Spawns the worker task for a pod. Its future is boxed, because each wrapper of a supervised task would hold a copy.
 pub fn spawn(ctx: Arc<AgentContext>, id: InstanceId) {
-    ctx.scope.clone().critical_job("worker", reconcile_pod(ctx, id));
+    ctx.scope.clone().critical_job("worker", Box::pin(reconcile_pod(ctx, id)));
 }
 
 /// Reconciles one pod until there is nothing left to do.
@@ -73,7 +73,8 @@ async fn reconcile_pod(ctx: Arc<AgentContext>, id: InstanceId) {
                 remove_record(&ctx, id).await;
             }
             Next::Act(step, action) => {
-                let result = action.perform(&ctx, id).await;
+                // The future is large, and most workers of a burst only wait for a permit.
+                let result = Box::pin(action.perform(&ctx, id)).await;
                 if step == Step::Run {
                     report_new_volumes(&ctx, id).await;
                 }
@@ -85,7 +86,7 @@ async fn reconcile_pod(ctx: Arc<AgentContext>, id: InstanceId) {
 }
 
 impl AgentContext {
-    const fn pool(&self, pool: Pool) -> &Semaphore {
+    fn pool(&self, pool: Pool) -> &Semaphore {
         match pool {
             Pool::Pulls => &self.pulls,
             Pool::PodWork => &self.pod_work,
@@ -123,10 +124,16 @@ fn decide(ctx: &Arc<AgentContext>, id: InstanceId, held: Option<Pool>) -> Next {
         (Step::Forget, _) => Next::Forget,
         (step, held) if pool_of(&step).is_some() && pool_of(&step) != held => pool_of(&step).map_or(Next::End, Next::Queue),
         (step, _) => {
-            let next = prepare(ctx, &mut state, id, step);
-            ctx.dirty.wake();
-            next
+            wake_report(ctx, &step);
+            prepare(ctx, &mut state, id, step)
         }
+    }
+}
+
+/// Requests a report, unless the step cannot change it.
+fn wake_report(ctx: &AgentContext, step: &Step) {
+    if *step != Step::CountConnections {
+        ctx.dirty.wake();
     }
 }
 
@@ -218,7 +225,7 @@ fn finish_step(ctx: &Arc<AgentContext>, id: InstanceId, step: &Step, result: Res
         (pod.acting, pod.epoch) = (false, pod.epoch.wrapping_add(1));
     }
     drop(state);
-    ctx.dirty.wake();
+    wake_report(ctx, step);
     if let Some((run, checks)) = begun {
         probe::start(ctx, id, run, checks);
     }
@@ -257,6 +264,8 @@ impl State {
             self.pods.get_mut(&id)?.on_step_succeeded(step);
             return None;
         }
+        // The quiet time of a drain begins only when no new requests are sent to the pod.
+        let is_withdrawn = self.desired(id).is_none_or(|told| told.pod.withdrawn != Some(false));
         let pod = self.pods.get_mut(&id)?;
         pod.on_step_succeeded(step);
         match done {
@@ -273,7 +282,7 @@ impl State {
             ActionResult::Frozen(frozen) => pod.set_frozen(frozen),
             ActionResult::Limited(limits) => pod.record.limits = Some(limits),
             ActionResult::Delivered(versions) => pod.record.given = Some(versions),
-            ActionResult::Connections(count) => pod.record_connections(count, now),
+            ActionResult::Connections(count) => pod.record_connections(count.filter(|_| is_withdrawn), now),
             ActionResult::RecordOnly => (pod.record.halted, pod.record.failed) = (true, None),
             ActionResult::Failed(failure) => pod.record.failed = Some(failure),
             ActionResult::Removed => {

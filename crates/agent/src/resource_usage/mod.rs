@@ -67,10 +67,10 @@ fn read_pod_usage(ctx: &AgentContext) -> UsageReading {
 
 /// Updates each running pod's count of processes killed by the OOM killer.
 async fn update_oom_kills(ctx: &Arc<AgentContext>) -> Result<(), String> {
-    let up: Vec<InstanceId> = ctx.lock().pods.iter().filter(|(_, pod)| pod.is_up()).map(|(id, _)| *id).collect();
+    let up: Vec<_> = ctx.lock().pods.iter().filter(|(_, pod)| pod.is_up()).map(|(id, pod)| (*id, pod.oom_kills)).collect();
     let inspect = Arc::clone(&ctx.drivers.inspect);
-    let look = move || up.into_iter().filter_map(|id| Some((id, inspect.oom_kills(id).ok()?))).collect::<Vec<_>>();
-    let counted = Scope::blocking(look).await?;
+    let changed = move |(id, known)| Some((id, inspect.oom_kills(id).ok().filter(|count| *count != known)?));
+    let counted: Vec<_> = Scope::blocking(move || up.into_iter().filter_map(changed).collect()).await?;
     let mut state = ctx.lock();
     for (id, starved) in counted {
         if let Some(pod) = state.pods.get_mut(&id) {

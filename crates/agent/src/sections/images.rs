@@ -5,7 +5,12 @@ use crate::engine::{
     section::{Progress, Section, Status, Task},
     state::State,
 };
-use api::{assignment::sections::IMAGES, plan::Wanted, report::Report, spec::Power};
+use api::{
+    assignment::sections::IMAGES,
+    plan::Wanted,
+    report::Report,
+    spec::{PodTemplate, Power},
+};
 use base::supervise::Scope;
 use driver::Content;
 use futures_util::{FutureExt as _, future::BoxFuture};
@@ -39,9 +44,13 @@ impl Section for Images {
 /// Whether the server has the images of every pod that is meant to run.
 fn has_all_images(state: &State) -> bool {
     let Some(assignment) = &state.assignment else { return false };
+    let is_complete = |template: &Arc<PodTemplate>| {
+        let mut digests = template.containers.iter().filter_map(|container| container.image.digest.as_ref());
+        digests.all(|digest| state.images.contains_key(digest))
+    };
     let pods = assignment.pods.values().filter(|pod| pod.wanted == Wanted::Run && pod.power != Power::Off);
-    let containers = pods.filter_map(|pod| assignment.templates.get(&pod.template)).flat_map(|template| &template.containers);
-    containers.filter_map(|container| container.image.digest.as_ref()).all(|digest| state.images.contains_key(digest))
+    assignment.templates.values().all(is_complete)
+        || pods.filter_map(|pod| assignment.templates.get(&pod.template)).all(is_complete)
 }
 
 async fn list_local_images(ctx: &AgentContext) -> Result<(), String> {

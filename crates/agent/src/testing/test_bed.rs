@@ -129,7 +129,7 @@ impl TestBed {
             server: testing::name("s1"),
             state_dir: self.directory.path().to_owned(),
             projected_dir: self.directory.path().join("given"),
-            parallel: 4,
+            pod_work: tokio::sync::Semaphore::new(4).into(),
             drivers,
             sources: Arc::new(move |_| Arc::new(PeerSource(Arc::clone(&elsewhere)))),
             secrets: keyring::load(self.directory.path()),

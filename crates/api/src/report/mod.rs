@@ -16,6 +16,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The instances of a report. Copies share their unchanged entries.
+pub type InstanceReports = OrdMap<InstanceId, InstanceReport>;
+
 /// The complete observed state of one server, as its agent reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Report {
@@ -28,7 +31,7 @@ pub struct Report {
     pub applied: u64,
     /// Every instance on the server, including those being removed. An instance that is not listed no longer exists.
     #[schemars(with = "BTreeMap<InstanceId, InstanceReport>")]
-    pub instances: OrdMap<InstanceId, InstanceReport>,
+    pub instances: InstanceReports,
     /// The digests of the image manifests whose content is on the server.
     #[serde(default)]
     pub images: Vec<String>,

@@ -157,7 +157,7 @@ fn options(config: &Config, identity: Identity, facts: ServerFacts) -> agent::Op
         state_dir: config::state_path("agent"),
         run_dir: PathBuf::from(path::RUN_DIR),
         listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, path::AGENT_PORT)),
-        parallel: parallel(),
+        pod_work: tokio::sync::Semaphore::new(parallel()).into(),
         facts,
         tunnel_socket: (!config.manager).then(|| PathBuf::from(path::SOCKET)),
         discovery_socket: Some(PathBuf::from(path::DISCOVERY_DIR).join(path::DISCOVERY_SOCKET)),

@@ -10,6 +10,7 @@ use crate::{
 };
 use api::{
     Bytes, Cpu, Name,
+    assignment::NameTable,
     cluster::server::ServerFacts,
     network::connectivity::{ConnectivityProbe, Outcome, ProbeKind},
     path::{AGENT_PORT, MANAGER_PORT},
@@ -27,6 +28,7 @@ use std::{
     rc::Rc,
     sync::Arc,
 };
+use tokio::sync::watch;
 use wire::identity::Identity;
 
 /// The number of the server that runs the manager.
@@ -68,16 +70,23 @@ pub struct Fakes {
     pub images: Arc<FakeImages>,
     pub inspect: Arc<FakeInspect>,
     pub builder: Arc<FakeBuilder>,
+    names: Arc<watch::Sender<Arc<NameTable>>>,
 }
 
 impl Fakes {
     fn new(directory: &Path) -> Self {
-        let (network, ports, images, builder) = Default::default();
+        let (network, ports, images, builder, names) = Default::default();
         let inspect = Arc::new(FakeInspect::new(&directory.join("pods")));
-        Self { runtime: Arc::new(FakeRuntime::new(ContainerKind::App)), network, ports, images, inspect, builder }
+        Self { runtime: Arc::new(FakeRuntime::new(ContainerKind::App)), network, ports, images, inspect, builder, names }
+    }
+
+    /// Returns the names that the agent last gave to its DNS server.
+    pub fn names(&self) -> Arc<NameTable> {
+        Arc::clone(&self.names.borrow())
     }
 
     fn drivers(&self) -> agent::Drivers {
+        let names = Arc::clone(&self.names);
         agent::Drivers {
             runtimes: vec![Arc::new(DatabaseRuntime::new(&self.runtime))],
             shared: Some(Arc::new(UnmountedStorage::default())),
@@ -91,7 +100,7 @@ impl Fakes {
             volumes: storage::local().into_iter().filter(|driver| driver.driver() == Driver::Dir).collect(),
             builder: self.builder.clone(),
             backup_worker: backup_worker::start,
-            names: Arc::new(|_| {}),
+            names: Arc::new(move |assignment| drop(names.send_replace(Arc::clone(&assignment.names)))),
             name_demand: Arc::default(),
         }
     }
@@ -166,7 +175,7 @@ impl Server {
             state_dir: layout.agent(),
             run_dir: layout.run(),
             listen: (Ipv4Addr::UNSPECIFIED, AGENT_PORT).into(),
-            parallel: 4,
+            pod_work: tokio::sync::Semaphore::new(4).into(),
             facts,
             tunnel_socket: manager.is_none().then(|| layout.socket()),
             discovery_socket: None,

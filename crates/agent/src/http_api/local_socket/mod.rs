@@ -88,7 +88,7 @@ impl LocalState {
     }
 
     fn containers(&self) -> Vec<ContainerDetail> {
-        view::containers(&self.ctx.server, &self.ctx.lock())
+        view::containers(&self.ctx.lock())
     }
 
     /// Resolves a name to an instance on this server. The name is that of a container, of a job's numbered replica such as

@@ -18,14 +18,14 @@ use ipnet::{Ipv4Net, Ipv6Net};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 /// Returns every assigned instance: standalone containers first, then the instances of jobs by replica number.
-pub fn containers(server: &Name, state: &State) -> Vec<ContainerDetail> {
+pub fn containers(state: &State) -> Vec<ContainerDetail> {
     let Some(assignment) = &state.assignment else { return Vec::new() };
     let detail = |(id, report): (InstanceId, InstanceReport)| {
         let told = state.desired(id)?;
         let template = Arc::clone(assignment.templates.get(&told.pod.template)?);
         Some(ContainerDetail { view: view(assignment, id, &told, report)?, template, image_config: None, remove_on_exit: false })
     };
-    let mut all: Vec<_> = report::report(server, state, base::env::timer()).instances.into_iter().filter_map(detail).collect();
+    let mut all: Vec<_> = report::instances(state, base::env::timer()).filter_map(detail).collect();
     all.sort_by_cached_key(|one| (one.view.job.clone(), one.view.slot, one.view.name.clone(), one.view.id));
     all
 }

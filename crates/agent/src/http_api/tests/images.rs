@@ -49,7 +49,7 @@ fn empty_server_options(api: &ApiFixture, manager: SocketAddr, listen: SocketAdd
         state_dir: "/nonexistent".into(),
         run_dir: "/nonexistent".into(),
         listen,
-        parallel: 1,
+        pod_work: tokio::sync::Semaphore::new(1).into(),
         facts: Default::default(),
         tunnel_socket: None,
         discovery_socket: None,

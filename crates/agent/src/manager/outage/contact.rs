@@ -25,7 +25,7 @@ impl Contact {
         Self(Mutex::new(ContactState { last: base::env::timer(), in_session: false, gets_acks: false }))
     }
 
-    /// Records that a session has started or an assignment has arrived.
+    /// Records that an assignment has arrived.
     pub fn renew(&self) {
         let mut signs = self.lock();
         (signs.last, signs.in_session) = (base::env::timer(), true);

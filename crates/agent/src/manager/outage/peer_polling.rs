@@ -79,8 +79,10 @@ fn servers_to_poll(assignment: &Assignment) -> Vec<(&Peer, Vec<Ipv4Addr>)> {
         backends.entry(located.server).or_default().push(address);
     }
     let all = assignment.network.peers.iter().map(|peer| (peer, backends.remove(&peer.name).unwrap_or_default()));
-    let (needed, others): (Vec<_>, Vec<_>) =
+    let (needed, mut others): (Vec<_>, Vec<_>) =
         all.partition(|(_, backends)| !backends.is_empty() || is_outbound_only(assignment, &assignment.server));
+    // Each server takes the witnesses that follow it, so that no server is polled by all.
+    others.sort_by_key(|(peer, _)| peer.number.wrapping_sub(assignment.network.number));
     needed.into_iter().chain(others.into_iter().take(WITNESSES)).collect()
 }
 

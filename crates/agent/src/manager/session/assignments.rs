@@ -19,7 +19,7 @@ type Updates = BoxStream<'static, Result<AssignmentUpdate>>;
 
 static SERVER_LISTS: ServerLists = ServerLists::new();
 
-/// Opens the stream of assignments, and gives the manager the key of this session's heartbeats.
+/// Opens the stream of assignments, and gives the manager the key of the heartbeats.
 pub async fn open(client: &Client, generation: u64, key: &Key, deltas: bool) -> Result<Updates> {
     let headers = [(HEADER, key.to_hex())];
     if deltas {

@@ -52,6 +52,13 @@ pub struct Session {
     pub callback: Callback,
 }
 
+/// The heartbeats outlive sessions, so that an API failure does not make the server look lost. So does their key: a slow manager
+/// may register the key of a session that the agent has already given up.
+struct Heartbeat {
+    key: Key,
+    sender: Option<Sender>,
+}
+
 impl Session {
     /// Runs sessions in a loop, and reconnects with backoff whenever one ends.
     pub async fn run(self) -> std::result::Result<(), String> {
@@ -59,8 +66,7 @@ impl Session {
             .map_err(|error| error.message)?
             .with_timeout(REQUEST_TIMEOUT);
         let mut backoff = Backoff::new(RECONNECT_BACKOFF.0, RECONNECT_BACKOFF.1);
-        // The heartbeat sender outlives sessions, so that a brief API failure does not make the server look lost.
-        let mut heartbeat = None;
+        let mut heartbeat = Heartbeat { key: Key::random(), sender: None };
         let (mut refused, mut last_error) = (None, String::new());
         loop {
             let begun = base::env::timer();
@@ -99,22 +105,23 @@ impl Session {
     async fn run_once(
         &self,
         client: &Client,
-        heartbeat: &mut Option<Sender>,
+        heartbeat: &mut Heartbeat,
         address: Option<IpAddr>,
         deltas: bool,
     ) -> Result<std::convert::Infallible> {
-        let key = Key::random();
+        let key = heartbeat.key.clone();
         let lines =
             tokio::time::timeout(REQUEST_TIMEOUT, assignments::open(client, self.engine.generation(), &key, deltas)).await;
         let lines = lines.map_err(|_| Error::unreachable("the manager did not open the stream of assignments in time"))??;
-        self.contact.renew();
         let contact = Arc::clone(&self.contact);
-        *heartbeat =
-            Some(Sender::with_acks(self.options.server.clone(), self.options.manager, key, move || contact.acknowledged()));
+        heartbeat.sender.get_or_insert_with(|| {
+            Sender::with_acks(self.options.server.clone(), self.options.manager, key, move || contact.acknowledged())
+        });
         self.manager.set_connected(true);
         tracing::info!(manager = %self.options.manager, "session with the manager");
         let (outbound_only, needed) = tokio::sync::watch::channel(false);
         let on_assignment = |assignment: &Assignment| {
+            // An outage lasts until the first assignment, which a restarted manager may hold back for a minute.
             self.contact.renew();
             let is_closed = assignment.network.mesh.outbound_only.contains(&self.options.server);
             outbound_only.send_if_modified(|known| std::mem::replace(known, is_closed) != is_closed);

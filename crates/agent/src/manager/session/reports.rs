@@ -2,7 +2,7 @@
 
 use crate::engine::Engine;
 use api::{
-    Error, Result,
+    Error, Kind, Result,
     path::{AGENT_REPORT, AGENT_REPORT_UPDATES},
     report::{
         Report,
@@ -18,6 +18,15 @@ use wire::client::Client;
 const REPORT_DEBOUNCE: Duration = Duration::from_millis(3);
 /// The maximum time between two reports, even if nothing has changed.
 const REPORT_PERIOD: Duration = Duration::from_secs(10);
+/// While pods are queued, a report is followed by a pause of this many times its round trip. A loaded manager thus gets fewer and
+/// larger reports.
+const BURST_PAUSE_FACTOR: u32 = 20;
+/// The shortest and the longest such pause.
+const BURST_PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// How often an unanswered update is repeated before the session ends. A new session would cost an overloaded manager a full
+/// assignment and a full report.
+const RETRIES: usize = 2;
+
 /// Sends a report immediately, then whenever it changes and at least every [`REPORT_PERIOD`]. Only one request is in flight
 /// at a time.
 pub async fn send(engine: &Engine, client: &Client, deltas: bool) -> Result<std::convert::Infallible> {
@@ -35,8 +44,8 @@ pub async fn send(engine: &Engine, client: &Client, deltas: bool) -> Result<std:
             } else {
                 let _: IgnoredAny = client.send(Method::POST, AGENT_REPORT, &report).await?;
             }
-            last = Some(report);
             due = base::env::next_tick(REPORT_PERIOD);
+            pause_during_burst(engine, last.insert(report), now.elapsed()).await;
         }
         tokio::select! {
             changed = wakes.changed() => {
@@ -46,6 +55,12 @@ pub async fn send(engine: &Engine, client: &Client, deltas: bool) -> Result<std:
             () = tokio::time::sleep_until(due) => {}
         }
     }
+}
+
+async fn pause_during_burst(engine: &Engine, last: &Report, round_trip: Duration) {
+    let mut wakes = engine.reports();
+    let burst = async { while engine.may_delay_report(last) && wakes.changed().await.is_ok() {} };
+    let _ = tokio::time::timeout((round_trip * BURST_PAUSE_FACTOR).clamp(BURST_PAUSE.0, BURST_PAUSE.1), burst).await;
 }
 
 /// Numbers the report updates of one session.
@@ -69,6 +84,12 @@ impl UpdateSender {
     async fn post(&mut self, client: &Client, content: ReportContent) -> Result<ReportReceipt> {
         self.sequence += 1;
         let update = ReportUpdate { session: self.session, sequence: self.sequence, content };
+        for _ in 0..RETRIES {
+            match client.send(Method::POST, AGENT_REPORT_UPDATES, &update).await {
+                Err(error) if error.kind == Kind::Unreachable => tracing::debug!(%error, "a report is sent again"),
+                answer => return answer,
+            }
+        }
         client.send(Method::POST, AGENT_REPORT_UPDATES, &update).await
     }
 }

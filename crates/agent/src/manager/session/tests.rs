@@ -195,7 +195,7 @@ fn start_agent(bed: &TestBed, office: &FakeManager, manager: SocketAddr, forget:
         state_dir: bed.directory.path().to_owned(),
         run_dir: bed.directory.path().join("run"),
         listen: "127.0.0.1:0".parse().unwrap(),
-        parallel: 4,
+        pod_work: tokio::sync::Semaphore::new(4).into(),
         facts: ServerFacts { arch: "x86_64".to_owned(), ..ServerFacts::default() },
         tunnel_socket: Some(bed.directory.path().join("api.sock")),
         discovery_socket: None,

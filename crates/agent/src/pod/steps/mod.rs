@@ -173,6 +173,7 @@ fn drain_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
     match observed.drain {
         None => Step::CountConnections,
         Some(drain) if drain.elapsed >= most => Step::Stop(told.grace()),
+        Some(drain) if told.pod.withdrawn == Some(false) => Step::Wait(most - drain.elapsed),
         // On a busy server the last count can be seconds old, and a request may have arrived since.
         Some(drain) if drain.since_count >= DRAIN_POLL_INTERVAL => Step::CountConnections,
         Some(drain) if is_withdrawn(drain) && drain.quiet >= DRAIN_QUIET => Step::Stop(told.grace()),
