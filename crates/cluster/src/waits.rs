@@ -41,7 +41,8 @@ impl Cluster {
     /// Waits until the servers have reported after the manager's start. Before that, every container would appear stopped.
     pub async fn wait_for_reports(&self) {
         let informed = |cached: &CachedState| plan::has_all_reports(&cached.state);
-        let _ = timeout(plan::planner::liveness::START_GRACE.duration(), self.subscribe().wait_for(informed)).await;
+        let grace = plan::planner::liveness::report_grace(self.state().servers.len());
+        let _ = timeout(grace.duration(), self.subscribe().wait_for(informed)).await;
     }
 
     /// Waits until the planner has processed a new container, so that the user's next command finds it on its server.

@@ -44,9 +44,9 @@ impl Planner {
 
     async fn replan(&self, cached: &CachedState) -> Outcome {
         let plan = || plan::propose_with_baseline(&cached.state, clock::now(), plan::planner::seed::tie_seed(&cached.state));
-        let ((proposal, baseline), took) = pacing::compute(&cached.state, plan);
+        let ((proposal, baseline), cost) = pacing::compute(&cached.state, plan);
         self.cluster.cache().set_baseline(baseline);
-        self.meters.record_plan(took);
+        self.meters.record_plan(cost.took);
         let committed = match self.cluster.commit_plans(cached, &proposal).await {
             Ok(committed) => committed,
             Err(error) => {
@@ -57,7 +57,7 @@ impl Planner {
         for note in proposal.notes.into_iter().filter(|note| committed.written.contains(&note.name)) {
             self.cluster.record(&Actor::system("planner"), ObjectRef::new(note.kind, note.name), note.reason, note.message);
         }
-        pacing::pause_after(took).await;
+        cost.pause().await;
         let again = if committed.is_partial { Some(Duration::ZERO) } else { proposal.requeue_after.map(|span| span.duration()) };
         for (name, error) in &committed.failed {
             tracing::error!(name, %error, details = ?error.details, "plan not committed");

@@ -2,7 +2,7 @@
 
 use api::{ClusterState, Name, cluster::server::ServerSpec, primitives::diff::changed_keys, report::CheckState};
 use base::supervise::Scope;
-use cluster::Cluster;
+use cluster::{Cluster, pacing};
 use discovery::{Check, Entry, Node, Origin, Service, Status};
 use plan::{Offering, RunningOffer};
 use service::discovery::Discovery;
@@ -23,10 +23,11 @@ async fn run(cluster: &Cluster, discovery: &Discovery) -> Result<(), String> {
     loop {
         listen.changed().await.map_err(|error| error.to_string())?;
         let state = listen.borrow_and_update().state.clone();
-        let Update { gone, entries } = published.advance(state);
+        let (Update { gone, entries }, cost) = pacing::compute(&state, || published.advance(state.clone()));
         if !gone.is_empty() || !entries.is_empty() {
             discovery.update_derived(gone, entries).await.map_err(|error| error.message)?;
         }
+        cost.pause().await;
     }
 }
 

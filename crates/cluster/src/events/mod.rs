@@ -30,6 +30,7 @@ pub struct Events {
     path: PathBuf,
     latest: Mutex<Latest>,
     last: watch::Sender<u64>,
+    inherited_until: Timestamp,
 }
 
 /// The recent events that are held in memory.
@@ -64,8 +65,14 @@ impl Events {
     /// Opens the event log and continues its sequence numbers. An unreadable file counts as empty.
     pub fn open(path: &Path) -> Self {
         let events = file::read(path, CACHED_EVENTS);
+        let inherited_until = events.back().map(|event| event.at).unwrap_or_default();
         let latest = Latest { written: events.back().map_or(0, |event| event.sequence), events };
-        Self { path: path.to_owned(), last: watch::Sender::new(latest.written), latest: Mutex::new(latest) }
+        Self { path: path.to_owned(), last: watch::Sender::new(latest.written), latest: Mutex::new(latest), inherited_until }
+    }
+
+    /// Returns the time of the last event that was recorded before this manager started.
+    pub const fn inherited_until(&self) -> Timestamp {
+        self.inherited_until
     }
 
     fn latest(&self) -> MutexGuard<'_, Latest> {

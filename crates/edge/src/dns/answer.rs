@@ -264,6 +264,8 @@ mod tests {
             reply.answers[0].data.to_string().parse::<Ipv4Addr>().unwrap().to_bits() / 10_000
         };
         assert_eq!((0..30).map(tenth).collect::<std::collections::BTreeSet<_>>().len(), 10);
+        let (whole, length) = reply(&zone, &question("web.internal.", RecordType::A, None), Transport::Tcp);
+        assert!(whole.answers.len() > 4_000 && length <= 65_535);
         assert!(zone.demand().keys().is_empty(), "a complete table needs no keys");
     }
 

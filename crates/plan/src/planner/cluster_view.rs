@@ -74,7 +74,7 @@ fn server_views(state: &ClusterState) -> Vec<ServerView<'_>> {
 
 /// Whether a revision of a job runs to completion, as tasks and those with the restart policy `on-failure` do. The policy `no`
 /// alone does not count: a job created from a container usually inherits it, and must still keep running.
-fn runs_to_completion(spec: &JobSpec, revision: u32) -> bool {
+pub(crate) fn runs_to_completion(spec: &JobSpec, revision: u32) -> bool {
     let ends = |template: &PodTemplate| template.containers.first().is_some_and(|main| main.restart == Restart::OnFailure);
     spec.is_task_at(revision) || template_of(spec, revision).is_some_and(|own| ends(own))
 }

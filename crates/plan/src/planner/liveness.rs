@@ -22,6 +22,11 @@ const AWAY_GRACE_PER_SERVER_MILLIS: u64 = 20;
 /// within a second, slow ones within five.
 pub const START_GRACE: Span = Span::seconds(5);
 
+/// Returns how long after its start the manager waits for the first reports of this many servers, whose agents all connect at once.
+pub const fn report_grace(servers: usize) -> Span {
+    Span(START_GRACE.0 + Span::seconds(servers as u64 / 100).0)
+}
+
 /// The heartbeat and probe history from which one server's liveness is decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Signals {
@@ -78,17 +83,28 @@ pub struct Observer {
     pub probe_missed: bool,
     /// The number of servers in the cluster.
     pub servers: usize,
+    /// Whether the manager [seems cut off](seems_cut_off), or did so in the last [`START_GRACE`].
+    pub is_cut_off: bool,
 }
 
-/// Like [`decide`], but does not hold a silence against the server if the manager may have caused it, because the manager was paused
-/// or has not had the time to probe.
+/// Whether so many of the servers that are not lost have fallen silent together that the fault is probably the manager's own.
+pub const fn seems_cut_off(silent: usize, not_lost: usize) -> bool {
+    silent >= 3 && silent * 2 > not_lost
+}
+
+/// Like [`decide`], but does not hold a silence against the server if the manager may have caused it, because the manager was paused,
+/// is cut off or has not had the time to probe.
 pub fn decide_as(observer: Observer, signs: Signals) -> Liveness {
     let grace = AWAY_GRACE.duration() + Span::millis(AWAY_GRACE_PER_SERVER_MILLIS * observer.servers as u64).duration();
+    let is_awaited = signs.current == Liveness::Unknown
+        && signs.last_beat.is_none()
+        && signs.heartbeat_age() <= report_grace(observer.servers);
     match decide(signs) {
         decided if decided == Liveness::Alive || decided == signs.current => decided,
         _ if observer.listening_for < PROBE_AFTER => signs.current,
         _ if signs.heartbeat_age().duration() > grace => Liveness::Lost,
-        _ if signs.machine_answers() => Liveness::AgentAway,
+        _ if signs.machine_answers() && is_awaited => Liveness::Unknown,
+        _ if signs.machine_answers() || observer.is_cut_off => Liveness::AgentAway,
         _ if observer.probe_missed => Liveness::Lost,
         _ => signs.current,
     }
@@ -98,7 +114,7 @@ pub fn decide_as(observer: Observer, signs: Signals) -> Liveness {
 mod tests {
     use super::*;
 
-    const ATTENTIVE: Observer = Observer { listening_for: Span::seconds(60), probe_missed: true, servers: 3 };
+    const ATTENTIVE: Observer = Observer { listening_for: Span::seconds(60), probe_missed: true, servers: 3, is_cut_off: false };
 
     fn silent_for(seconds: u64) -> Signals {
         let (started, now) = (Timestamp(0), Timestamp(seconds * 1_000));
@@ -110,6 +126,20 @@ mod tests {
         assert_eq!(decide_as(ATTENTIVE, silent_for(2)), Liveness::Lost);
         assert_eq!(decide_as(Observer { probe_missed: false, ..ATTENTIVE }, silent_for(10)), Liveness::Alive);
         assert_eq!(decide_as(Observer { listening_for: Span::millis(100), ..ATTENTIVE }, silent_for(600)), Liveness::Alive);
+    }
+
+    #[test]
+    fn a_restarted_manager_waits_longer_for_the_agents_of_a_large_cluster() {
+        let queued = |seconds| Signals {
+            last_beat: None,
+            current: Liveness::Unknown,
+            last_answer: Some(Timestamp(seconds * 1_000)),
+            ..silent_for(seconds)
+        };
+        let large = Observer { servers: 5_000, ..ATTENTIVE };
+        assert_eq!(decide_as(ATTENTIVE, queued(6)), Liveness::AgentAway);
+        assert_eq!([54, 56].map(|seconds| decide_as(large, queued(seconds))), [Liveness::Unknown, Liveness::AgentAway]);
+        assert_eq!(decide_as(large, Signals { last_answer: None, ..queued(6) }), Liveness::Lost);
     }
 
     #[test]

@@ -125,6 +125,7 @@ impl<'a> Drafts<'a> {
         let mut out = ProposalBuilder { view, proposal: Proposal { next_instance, ..Proposal::default() }, wake: None };
         for mut draft in self.jobs {
             draft.plan.sort();
+            job::abridge_waiting(&mut draft.plan.waiting);
             out.job(draft);
         }
         for (name, plan) in self.orphans {

@@ -17,7 +17,7 @@ use base::{
     sync::IgnorePoison as _,
 };
 use cluster::Cluster;
-use plan::planner::liveness::{self, Observer, PROBE_AFTER, PROBE_INTERVAL, Signals};
+use plan::planner::liveness::{self, Observer, PROBE_AFTER, PROBE_INTERVAL, START_GRACE, Signals};
 use std::{
     collections::HashMap,
     net::SocketAddr,
@@ -134,6 +134,15 @@ impl Heartbeats {
         if now.since(listening.until) > LISTENING_GAP_MAX { Span::millis(0) } else { now.since(listening.since) }
     }
 
+    fn are_most_silent(&self, state: &ClusterState, now: Timestamp) -> bool {
+        let contacts = self.contacts.lock().ignore_poison();
+        let is_expected = |name: &Name| state.servers.contains_key(name) && state.liveness(name) != Liveness::Lost;
+        let silent = contacts
+            .iter()
+            .filter(|(name, signs)| signs.beat.is_some_and(|at| now.since(at) >= PROBE_AFTER) && is_expected(name));
+        liveness::seems_cut_off(silent.count(), state.liveness.values().filter(|liveness| **liveness != Liveness::Lost).count())
+    }
+
     fn record_probe(&self, server: &Name, answered: bool, took: Duration) {
         self.with_contact(server, |signs| {
             signs.probing = false;
@@ -161,6 +170,14 @@ pub struct Monitor {
     pub(crate) scope: Scope,
 }
 
+/// What the evaluations of all servers share.
+struct Watch {
+    started: Timestamp,
+    probes: Arc<Semaphore>,
+    /// When the manager last seemed cut off.
+    cut_off: Option<Timestamp>,
+}
+
 impl Monitor {
     /// Starts the tasks that receive heartbeats and update the liveness of servers.
     pub fn start(&self, listener: Listener) {
@@ -172,12 +189,13 @@ impl Monitor {
     }
 
     async fn run(self) -> Result<(), String> {
-        let (started, probes) = (now(), Arc::new(Semaphore::new(PROBES_MAX)));
+        let mut watch = Watch { started: now(), probes: Arc::new(Semaphore::new(PROBES_MAX)), cut_off: None };
         let mut back = self.heartbeats.server_returned.listen();
         loop {
             back.mark_unchanged();
             let state = self.cluster.state();
-            let due = state.servers.values().map(|server| self.evaluate(&state, server, started, &probes)).min();
+            watch.cut_off = self.heartbeats.are_most_silent(&state, now()).then(now).or(watch.cut_off);
+            let due = state.servers.values().map(|server| self.evaluate(&state, server, &watch)).min();
             let next = base::env::timer() + due.unwrap_or(IDLE_PERIOD).clamp(PERIOD, IDLE_PERIOD);
             let rest = Duration::from_millis((state.servers.len() / SERVERS_PER_REST_MILLI) as u64);
             drop(state);
@@ -190,19 +208,21 @@ impl Monitor {
 
     /// Updates a server's liveness, and returns the time until it has to be evaluated again. A lost server that makes contact again
     /// wakes the liveness task earlier.
-    fn evaluate(&self, state: &ClusterState, server: &ServerSpec, started: Timestamp, probes: &Arc<Semaphore>) -> Duration {
+    fn evaluate(&self, state: &ClusterState, server: &ServerSpec, watch: &Watch) -> Duration {
         let (name, now) = (&server.name, now());
         let (signs, current) = (self.heartbeats.with_contact(name, |signs| *signs), state.liveness(name));
         // The manager's own machine is up, even when it is too busy to answer a probe in time.
         let last_answer = if name == self.cluster.server() { Some(now) } else { signs.answer };
-        let input = Signals { now, started, last_beat: signs.beat, last_probe: signs.probe, last_answer, current };
+        let input = Signals { now, started: watch.started, last_beat: signs.beat, last_probe: signs.probe, last_answer, current };
         if !signs.probing && liveness::is_probe_due(input) {
-            self.probe(server, Arc::clone(probes));
+            self.probe(server, Arc::clone(&watch.probes));
         }
         let (listening_for, probe_missed) = (self.heartbeats.listening_for(now), signs.misses == Misses::Certain);
-        let decided = liveness::decide_as(Observer { listening_for, probe_missed, servers: state.servers.len() }, input);
+        let is_cut_off = watch.cut_off.is_some_and(|at| now.since(at) <= START_GRACE);
+        let decided =
+            liveness::decide_as(Observer { listening_for, probe_missed, servers: state.servers.len(), is_cut_off }, input);
         if decided != current && self.cluster.cache().set_liveness(name, decided) {
-            self.record_event(name, decided, signs.beat.map(|beat| now.since(beat)));
+            self.record_event(name, decided, signs.beat.map(|beat| now.since(beat)), is_cut_off);
             self.cluster.changed().wake();
         }
         match decided {
@@ -212,12 +232,13 @@ impl Monitor {
         }
     }
 
-    fn record_event(&self, server: &Name, liveness: Liveness, silence: Option<Span>) {
+    fn record_event(&self, server: &Name, liveness: Liveness, silence: Option<Span>, is_cut_off: bool) {
         let silence = silence.map_or_else(|| "since this manager started".to_owned(), |span| format!("for {span}"));
         let (reason, message) = match liveness {
             Liveness::Alive => (EventReason::Alive, "is there".to_owned()),
             Liveness::AgentAway => {
-                (EventReason::AgentAway, format!("its agent is silent {silence}, its machine answers: containers are left alone"))
+                let doubt = if is_cut_off { "as are most others" } else { "its machine answers" };
+                (EventReason::AgentAway, format!("its agent is silent {silence}, {doubt}: containers are left alone"))
             }
             Liveness::Lost => (EventReason::Lost, format!("lost: no sign {silence}")),
             Liveness::Unknown => return,

@@ -2,7 +2,7 @@
 
 use admit::{Actor, access::Caller};
 use api::{
-    Name,
+    Name, Timestamp,
     cluster::event::EventReason,
     object::{ObjectKind, ObjectRef},
     primitives::diff::changed_keys,
@@ -10,7 +10,8 @@ use api::{
 };
 use cluster::Cluster;
 
-/// Records events for the instance changes between a server's previous report and its cached one.
+/// Records events for the instance changes between a server's previous report and its cached one. A first report gives
+/// none for what an earlier manager has seen.
 pub fn record(cluster: &Cluster, server: &Name, previous: Option<&Report>) {
     let (state, actor) = (cluster.state(), Actor::admin(Caller::Server(server.clone())));
     let Some(report) = state.reports.get(server) else { return };
@@ -18,6 +19,9 @@ pub fn record(cluster: &Cluster, server: &Name, previous: Option<&Report>) {
     for placed in changed_keys(&known, &report.instances).filter_map(|id| index.get(server, *id)) {
         let (owner, placement) = (placed.workload.owner(), &placed.placement);
         let Some(now) = report.instances.get(&placement.id) else { continue };
+        if previous.is_none() && last_change(now, placement.placed).is_some_and(|at| at <= cluster.events().inherited_until()) {
+            continue;
+        }
         let before = known.get(&placement.id);
         for (reason, message) in missed_crash(before, now).into_iter().chain(transition(before, now)) {
             let uid = state.instance_metadata(owner, placement).map(|metadata| metadata.uid);
@@ -27,6 +31,14 @@ pub fn record(cluster: &Cluster, server: &Name, previous: Option<&Report>) {
             cluster.record(&actor, object, reason, message);
         }
     }
+}
+
+/// Returns when an instance was last placed, started or crashed. The result is `None` if it may have changed later, because a
+/// report has no time for a successful exit or a failed start.
+fn last_change(now: &InstanceReport, placed: Timestamp) -> Option<Timestamp> {
+    let is_untimed =
+        now.phase == Phase::Exited && now.exit_code == Some(0) || now.phase == Phase::Failed && now.last_crash.is_none();
+    now.started.max(now.last_crash.as_ref().map(|crash| crash.at)).max(Some(placed)).filter(|_| !is_untimed)
 }
 
 /// Returns the event for a crash that no change of phase shows, because the instance was restarted between two reports.

@@ -43,6 +43,8 @@ pub const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// The delay after a failed `accept`. That happens when file descriptors run out, and the delay lets other connections close.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// The shortest time between two warnings that a listener cannot accept connections.
+const ACCEPT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A connection's permit, one of [`CONNECTIONS_MAX`]. It is released when the last clone is dropped.
 pub(crate) type ConnectionPermit = Arc<OwnedSemaphorePermit>;
@@ -138,7 +140,17 @@ where
 {
     let limit = connection_limit();
     let places = Arc::new(Semaphore::new(limit as usize));
+    let mut quiet_until = base::env::timer();
+    let mut warn = |why: &str| {
+        if base::env::timer() >= quiet_until {
+            tracing::warn!(why, limit, "cannot accept a connection");
+            quiet_until = base::env::timer() + ACCEPT_WARNING_INTERVAL;
+        }
+    };
     loop {
+        if places.available_permits() == 0 {
+            warn("the limit of connections is reached: raise the limit of open files");
+        }
         let accepted = async {
             let place = Arc::clone(&places).acquire_owned().await.map_err(io::Error::other)?;
             Ok((next().await?, Arc::new(place)))
@@ -150,7 +162,7 @@ where
         match accepted {
             Ok((connection, place)) => scope.graceful_job(SHUTDOWN_GRACE, handle(connection, place)),
             Err(error) => {
-                tracing::debug!(%error, "cannot accept a connection");
+                warn(&error.to_string());
                 sleep(ACCEPT_PAUSE).await;
             }
         }

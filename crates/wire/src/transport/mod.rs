@@ -65,8 +65,11 @@ pub(crate) async fn connect_unix(path: &Path) -> io::Result<Connection> {
 
 /// Whether the kernel at an address answers a TCP connection, even with a refusal. The caller limits how long it waits.
 pub async fn probe(address: SocketAddr) -> bool {
-    let failure = connect(address).await.err();
-    failure.is_none_or(|error| matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset))
+    connect(address).await.err().is_none_or(|error| {
+        // This machine's own lack of resources must not count against the other one.
+        let is_local = matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOBUFS));
+        is_local || matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset)
+    })
 }
 
 /// Whether an interface of this machine has the address.

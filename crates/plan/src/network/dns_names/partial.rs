@@ -3,7 +3,7 @@
 use super::{index::ChangedNames, instance_name};
 use api::{
     ClusterState, Name,
-    assignment::{NameTable, sections::NAMES},
+    assignment::{NameTable, Route, sections::NAMES},
     plan::WorkloadId,
 };
 use std::{collections::BTreeSet, net::Ipv4Addr};
@@ -13,9 +13,10 @@ const MAX_COPIED_NAMES: usize = 2_000_000;
 /// The maximum number of names and addresses that one server may ask for.
 const MAX_REQUESTED: usize = 4_096;
 
-/// Whether the cluster is too large for every server to have all names.
-pub(crate) fn is_too_large(state: &ClusterState) -> bool {
-    state.index().count().saturating_mul(state.servers.len()) > MAX_COPIED_NAMES
+/// Whether the cluster is too large for every server to have all names. Once it `was`, it must shrink to half the size, so
+/// that a cluster near the limit does not send and withdraw all names again and again.
+pub(crate) fn is_too_large(state: &ClusterState, was: bool) -> bool {
+    state.index().count().saturating_mul(state.servers.len()) > if was { MAX_COPIED_NAMES / 2 } else { MAX_COPIED_NAMES }
 }
 
 /// Returns the part of `all` that a server has asked for in its report, with the names of `stacks`.
@@ -42,6 +43,14 @@ pub(crate) fn select(state: &ClusterState, all: &NameTable, server: &Name, stack
         let listed = table.names.values().chain(table.stacks.values().flat_map(|names| names.values())).flatten();
         table.lease_servers = listed.filter_map(|address| Some((*address, all.lease_servers.get(address)?.clone()))).collect();
     }
+    table
+}
+
+/// Adds the servers of the routes' backends in additional networks, which an agent polls while the manager is down.
+pub(crate) fn with_backends(mut table: NameTable, all: &NameTable, routes: &[Route]) -> NameTable {
+    let backends =
+        routes.iter().filter(|_| !all.lease_servers.is_empty()).flat_map(|route| &route.targets).map(|one| one.address);
+    table.lease_servers.extend(backends.filter_map(|at| Some((*at.ip(), all.lease_servers.get(at.ip())?.clone()))));
     table
 }
 

@@ -7,7 +7,7 @@ use super::{
 use crate::{network::dns_names::partial, resource::network::segment::segments, storage, traffic, workload::projected_files};
 use api::{
     ClusterState, Name,
-    assignment::{AssignedSection, Assignment, NameTable, delta::AssignmentDelta, holders},
+    assignment::{AssignedSection, Assignment, NameTable, Route, delta::AssignmentDelta, holders},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -127,6 +127,7 @@ impl ServerFeed {
         let (state, server, templates) = (tables.state(), &self.server, self.pods.templates());
         let spec = state.servers.get(server)?;
         let kept = self.frame.as_ref().filter(|_| !self.stale.networks);
+        let routes = tables.routes.on(state, server, &self.pods.publishers);
         Some(Assignment {
             generation: 0,
             server: server.clone(),
@@ -139,16 +140,21 @@ impl ServerFeed {
             shared: storage::shared::assigned_sources(state),
             keyring: state.keyring.keys.clone(),
             templates,
-            names: self.names(tables),
-            routes: tables.routes.on(state, server, &self.pods.publishers),
+            names: self.names(tables, &routes),
+            routes,
             sections: sections(state, server),
         })
     }
 
-    fn names(&self, tables: &ClusterTables) -> Arc<NameTable> {
+    fn names(&self, tables: &ClusterTables, routes: &[Route]) -> Arc<NameTable> {
+        let all = tables.names.table();
         match tables.names_on_demand && self.asks_for_names {
-            true => Arc::new(partial::select(tables.state(), tables.names.table(), &self.server, &self.pods.stacks)),
-            false => Arc::clone(tables.names.table()),
+            true => Arc::new(partial::with_backends(
+                partial::select(tables.state(), all, &self.server, &self.pods.stacks),
+                all,
+                routes,
+            )),
+            false => Arc::clone(all),
         }
     }
 }

@@ -67,7 +67,8 @@ impl ClusterTables {
 
     /// Makes the tables describe another state.
     pub fn update(&mut self, state: &ClusterState) -> Impact {
-        self.update_with(state, partial::is_too_large)
+        let was = self.names_on_demand;
+        self.update_with(state, |state| partial::is_too_large(state, was))
     }
 
     /// Like [`Self::update`], with the rule for when names are sent on demand.

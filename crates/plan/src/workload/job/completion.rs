@@ -5,7 +5,7 @@
 
 use super::{Draft, Groups};
 use crate::{
-    planner::cluster_view::{ClusterView, ObservedState},
+    planner::cluster_view::{ClusterView, ObservedState, runs_to_completion},
     workload::template::{is_completed, template_of},
 };
 use api::plan::{Completed, JobPlan, Wanted};
@@ -16,9 +16,9 @@ impl Draft<'_> {
     /// a revision that is no longer in the job's history.
     pub(super) fn record_completions(&mut self, view: &ClusterView<'_>, groups: &Groups) {
         let (spec, now) = (self.spec, view.now.max(self.spec.created));
-        for one in
-            self.plan.placements.iter().filter(|one| one.wanted == Wanted::Run && view.observe(one) == ObservedState::Completed)
-        {
+        let finite =
+            self.plan.placements.iter().filter(|one| one.wanted == Wanted::Run && runs_to_completion(spec, one.revision));
+        for one in finite.filter(|one| view.observe(one) == ObservedState::Completed) {
             if !is_completed(&self.plan, one.slot, one.revision) && !self.is_on_trial(view, groups, one) {
                 let at = self.plan.completed.partition_point(|done| done.slot <= one.slot);
                 self.plan.completed.insert(at, Completed { slot: one.slot, revision: one.revision, at: now });

@@ -12,12 +12,14 @@ mod rollout;
 mod slot;
 mod stop_first;
 mod task;
+mod waiting;
 
 pub(crate) use group::Groups;
 pub(crate) use moves::move_obstacle;
 pub(crate) use place::{count_slots, explain_unplaced, explain_waiting, place, scheduling_request};
 pub(crate) use rollout::{failure_message, healthy_deadline};
 pub(crate) use slot::eviction_reason;
+pub(crate) use waiting::abridge_waiting;
 
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
@@ -225,12 +227,15 @@ impl<'a> Draft<'a> {
         let former = &mut self.failed_servers;
         let mut wake = None;
         self.plan.placements.retain(|placement| {
-            let retry = failures.get(&placement.slot).filter(|_| placement.wanted != Wanted::Run);
+            if placement.wanted == Wanted::Run {
+                return view.server(&placement.server).is_some();
+            }
+            let retry = failures.get(&placement.slot);
             if let (Some(_), Some(server)) = (retry, view.index(&placement.server)) {
                 former.entry(placement.slot).or_default().push(server);
             }
             let absent = view.observe(placement) == ObservedState::Absent;
-            if absent && placement.wanted != Wanted::Run && view.may_be_in_transit(placement) {
+            if absent && view.may_be_in_transit(placement) {
                 wake = Some(placement.placed.after(crate::planner::cluster_view::REPORT_GRACE));
             }
             // A failed instance keeps its placement until the slot is retried. The placement keeps the capacity reserved, and

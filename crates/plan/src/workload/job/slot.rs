@@ -11,7 +11,6 @@ use api::{
     plan::{Placement, Wanted},
     spec::JobSpec,
 };
-use std::collections::HashSet;
 
 /// An instance that should be running, on a server that is not lost.
 pub(super) struct LiveInstance {
@@ -113,7 +112,7 @@ struct Evaluation<'a, 'f> {
     groups: &'a Groups,
     slots: SlotSummary,
     /// The positions in the plan of the instances to keep.
-    retained: HashSet<usize>,
+    retained: Vec<usize>,
 }
 
 impl Draft<'_> {
@@ -122,12 +121,12 @@ impl Draft<'_> {
         let mut order: Vec<usize> = (0..self.plan.placements.len()).collect();
         order.retain(|at| self.plan.placements[*at].wanted == Wanted::Run);
         order.sort_by_key(|at| (self.plan.placements[*at].slot, self.plan.placements[*at].id));
-        let mut judging = Evaluation { view, groups, slots: SlotSummary::default(), retained: HashSet::new() };
+        let mut judging = Evaluation { view, groups, slots: SlotSummary::default(), retained: Vec::new() };
         let mut rest = order.as_slice();
         let wanted = self.wanted.clone();
         for slot in wanted.iter() {
-            rest = &rest[rest.partition_point(|at| self.plan.placements[*at].slot < slot)..];
-            let length = rest.partition_point(|at| self.plan.placements[*at].slot <= slot);
+            rest = &rest[rest.iter().take_while(|at| self.plan.placements[**at].slot < slot).count()..];
+            let length = rest.iter().take_while(|at| self.plan.placements[**at].slot == slot).count();
             let (own, others) = rest.split_at(length);
             rest = others;
             self.evaluate_slot(&mut judging, slot, own);
@@ -142,10 +141,8 @@ impl Draft<'_> {
             slots.serving += 1;
             return retained.extend(own.iter().copied().filter(|at| self.should_keep_completed(view, groups, *at)));
         }
-        let lost = own.iter().copied().filter(|at| view.observe(&self.plan.placements[*at]) == ObservedState::Lost);
-        let lost: Vec<usize> = lost.collect();
-        let live: Vec<LiveInstance> =
-            own.iter().filter(|at| !lost.contains(at)).map(|at| self.live_instance(view, groups, *at)).collect();
+        let mut live: Vec<LiveInstance> = own.iter().map(|at| self.live_instance(view, groups, *at)).collect();
+        let lost: Vec<usize> = live.extract_if(.., |one| one.observed == ObservedState::Lost).map(|one| one.at).collect();
         let (verdict, kept) = evaluate(&live, self.upgrade_phase());
         retained.extend(kept.iter().map(|one| one.at));
         slots.outdated += u32::try_from(kept.iter().filter(|one| !one.current).count()).unwrap_or(u32::MAX);
@@ -199,10 +196,12 @@ impl Draft<'_> {
         }
     }
 
-    fn retire_others(&mut self, view: &ClusterView<'_>, stay: &HashSet<usize>) {
+    fn retire_others(&mut self, view: &ClusterView<'_>, retained: &[usize]) {
+        let mut stays = vec![false; self.plan.placements.len()];
+        retained.iter().for_each(|at| stays[*at] = true);
         let placements = std::mem::take(&mut self.plan.placements);
         let kept = placements.into_iter().enumerate().filter_map(|(at, mut placement)| {
-            if placement.wanted == Wanted::Run && !stay.contains(&at) {
+            if placement.wanted == Wanted::Run && !stays[at] {
                 placement.wanted = view.retire(&placement)?;
             }
             Some(placement)

@@ -57,9 +57,9 @@ impl Assignments {
             loop {
                 let mut dispatcher = own.dispatcher.lock().await;
                 let cached = updates.borrow_and_update().clone();
-                let ((), took) = pacing::compute(&cached.state, || dispatcher.advance(&cached, &own.agents));
+                let ((), cost) = pacing::compute(&cached.state, || dispatcher.advance(&cached, &own.agents));
                 drop((dispatcher, cached));
-                pacing::pause_after(took).await;
+                cost.pause().await;
                 updates.changed().await.map_err(|error| error.to_string())?;
             }
         });

@@ -3,7 +3,7 @@
 use super::{Assignments, Subscriber};
 use api::{Name, assignment::delta::AssignmentUpdate};
 use futures_util::{Stream, stream};
-use plan::{ClusterTables, Refreshed, ServerFeed, planner::liveness::START_GRACE};
+use plan::{ClusterTables, Refreshed, ServerFeed, planner::liveness::report_grace};
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 use tokio::{
     sync::Notify,
@@ -14,7 +14,7 @@ use tokio::{
 /// assignments.
 const DEBOUNCE: Duration = Duration::from_millis(5);
 /// An assignment that the server has not acknowledged after this time, for any reason, is sent again with a new generation
-/// number.
+/// number. Every 100 servers add a second, so that repetitions do not add to a burst.
 const RESEND_UNACKNOWLEDGED: Duration = Duration::from_secs(3);
 /// The interval at which an acknowledged assignment is repeated. TCP keepalive detects a dead connection long before that
 /// (`wire::connection::tcp`).
@@ -68,7 +68,8 @@ impl Session {
                 self.wake.notified().await;
             }
         };
-        let _ = timeout(START_GRACE.duration(), informed).await;
+        let grace = report_grace(self.all.cluster.state().servers.len());
+        let _ = timeout(grace.duration(), informed).await;
     }
 
     async fn is_informed(&self) -> bool {
@@ -81,13 +82,14 @@ impl Session {
     /// Breaks with the next item and the time after which it is repeated, or with `None` if the server was removed.
     fn poll(&self, feed: &mut ServerFeed, tables: &ClusterTables) -> ControlFlow<Option<(AssignmentUpdate, Duration)>> {
         let next_generation = || self.all.cluster.leader().generation();
+        let patience = RESEND_UNACKNOWLEDGED + Duration::from_secs(tables.state().servers.len() as u64 / 100);
         let (delta, repeat_after) = match feed.refresh(tables, next_generation) {
             Refreshed::Removed => return ControlFlow::Break(None),
-            Refreshed::First => (None, RESEND_UNACKNOWLEDGED),
-            Refreshed::Changed(delta) => (Some(delta), RESEND_UNACKNOWLEDGED),
+            Refreshed::First => (None, patience),
+            Refreshed::Changed(delta) => (Some(delta), patience),
             Refreshed::Unchanged if self.due.is_some_and(|due| base::env::timer() < due) => return ControlFlow::Continue(()),
             Refreshed::Unchanged if self.acknowledged() < feed.generation() => {
-                (feed.renumber(next_generation()).map(Box::new), RESEND_UNACKNOWLEDGED)
+                (feed.renumber(next_generation()).map(Box::new), patience)
             }
             Refreshed::Unchanged => (feed.renumber(feed.generation()).map(Box::new), RESEND_ACKNOWLEDGED),
         };

@@ -16,6 +16,7 @@ mod missing_names;
 mod networks;
 mod objects;
 mod projected_files;
+mod reconnects;
 mod scaling;
 mod servers;
 mod services;

@@ -1,0 +1,46 @@
+//! Keeps the stored explanations of a job's waiting slots from changing all at once.
+//!
+//! An explanation has figures, such as the largest free memory, that any change to the cluster can alter.
+
+use api::plan::Waiting;
+use std::collections::HashMap;
+
+/// The number of slots that store the same explanation. They fit into the 64 KiB that one change may write.
+const MAX_REPEATED: usize = 1_000;
+const AS_ABOVE: &str = "waits for the same reason as the instances before it";
+
+/// Replaces further repetitions of an explanation with a constant text.
+pub(crate) fn abridge_waiting(waiting: &mut [Waiting]) {
+    if waiting.len() <= MAX_REPEATED {
+        return;
+    }
+    let mut seen: HashMap<Vec<String>, usize> = HashMap::new();
+    for one in waiting.iter_mut().filter(|one| !one.paused) {
+        match seen.get_mut(&one.reasons) {
+            Some(&mut MAX_REPEATED) => one.reasons = vec![AS_ABOVE.to_owned()],
+            Some(count) => *count += 1,
+            None => drop(seen.insert(one.reasons.clone(), 1)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::plan::JobPlan;
+
+    #[test]
+    fn a_new_explanation_for_all_slots_changes_less_than_64_kib() {
+        let [old, new] = ["11G", "12G"].map(|free| {
+            let reason =
+                |slot| if slot == 5_000 { "its own".to_owned() } else { format!("not enough memory (largest free: {free})") };
+            let mut waiting: Vec<_> =
+                (1..=100_000).map(|slot| Waiting { slot, reasons: vec![reason(slot)], after: None, paused: false }).collect();
+            abridge_waiting(&mut waiting);
+            JobPlan { waiting, ..JobPlan::default() }
+        });
+        assert!(serde_json::to_vec(&new.changed_pieces(&old)).unwrap().len() < 64 * 1024);
+        assert!(new.waiting[999].reasons[0].contains("12G"));
+        assert_eq!([1_000, 4_999].map(|at| new.waiting[at].reasons[0].as_str()), [AS_ABOVE, "its own"]);
+    }
+}
