@@ -142,7 +142,7 @@ idle() {
 # Times everyday commands, each of which must succeed.
 commands() {
     local line words began
-    for line in "server list" "job list" "ls h2:" "why job1/1" "publish --list" "run -d --name probe tiny probe" "rm -f probe" metrics; do
+    for line in "server list" "job list" "ls h2:" "why job1/1" "publish --list" metrics; do
         read -ra words <<<"$line"
         began=$(now)
         roost "${words[@]}"

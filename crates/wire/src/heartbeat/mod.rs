@@ -33,7 +33,7 @@ const COUNTER_LEN: usize = 8;
 /// The size of a datagram with the longest possible server name, in bytes.
 const DATAGRAM_MAX: usize = MAGIC.len() + COUNTER_LEN + api::primitives::name::NAME_MAX + TAG_LEN;
 
-/// The HMAC key that authenticates the heartbeats of one session between an agent and its manager.
+/// The HMAC key that authenticates the heartbeats of one agent process.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key([u8; 32]);
 

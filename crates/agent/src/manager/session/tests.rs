@@ -49,6 +49,10 @@ struct FakeManager {
 
 #[derive(Default)]
 struct Received {
+    /// The heartbeat key of each stream of deltas.
+    keys: Vec<http::HeaderValue>,
+    /// How many of the next report updates fail.
+    failing_updates: usize,
     facts: Vec<ServerFacts>,
     generations: Vec<u64>,
     reports: Vec<Report>,
@@ -133,13 +137,24 @@ async fn hello(
     Ok(Json(answer))
 }
 
-async fn assignment_updates(State(manager): ManagerState) -> Result<axum::response::Response, wire::server::ApiError> {
+async fn assignment_updates(
+    State(manager): ManagerState,
+    headers: HeaderMap,
+) -> Result<axum::response::Response, wire::server::ApiError> {
+    manager.received.lock().unwrap().keys.push(headers[HEADER].clone());
     let items = manager.streams.lock().unwrap().as_mut().and_then(Vec::pop).ok_or_else(|| Error::not_allowed("unknown route"))?;
     Ok(wire::server::ndjson(stream::iter(items).chain(stream::pending())))
 }
 
-async fn report_update(State(manager): ManagerState, Json(update): Json<ReportUpdate>) -> Json<ReportReceipt> {
+async fn report_update(
+    State(manager): ManagerState,
+    Json(update): Json<ReportUpdate>,
+) -> Result<Json<ReportReceipt>, wire::server::ApiError> {
     let mut received = manager.received.lock().unwrap();
+    if received.failing_updates > 0 {
+        received.failing_updates -= 1;
+        return Err(Error::unreachable("overloaded").into());
+    }
     received.full_updates += usize::from(matches!(update.content, ReportContent::Full(_)));
     let report = match update.content {
         ReportContent::Full(report) => Some(*report),
@@ -148,7 +163,7 @@ async fn report_update(State(manager): ManagerState, Json(update): Json<ReportUp
     let needs_full = report.is_none();
     received.reports.extend(report);
     manager.wake.wake();
-    Json(ReportReceipt { needs_full })
+    Ok(Json(ReportReceipt { needs_full }))
 }
 
 async fn assignment(
@@ -364,4 +379,21 @@ async fn a_gap_starts_a_new_session_and_a_refused_route_removes_no_pod() {
     office.wait_until("the full copy", |heard| heard.reports.last().filter(|report| report.generation == 4).map(drop)).await;
     agent.stop();
     manager.stop();
+}
+
+#[tokio::test]
+async fn a_failed_report_is_repeated_and_a_new_session_keeps_the_heartbeat_key() {
+    for (failures, sessions) in [(2, 1), (3, 2)] {
+        let (bed, office) = (TestBed::new(), FakeManager::new().await);
+        let stream = || vec![AssignmentUpdate::Full(assignment_with(1, |_| ()).into())];
+        *office.streams.lock().unwrap() = Some(vec![stream(), stream()]);
+        office.received.lock().unwrap().failing_updates = failures;
+        let (address, manager) = office.serve(ANY_PORT.parse().unwrap()).await;
+        let agent = start_agent(&bed, &office, address, false);
+        office.wait_for_phase(Phase::Running).await;
+        let keys = office.received.lock().unwrap().keys.clone();
+        assert_eq!(keys, vec![keys[0].clone(); sessions]);
+        agent.stop();
+        manager.stop();
+    }
 }
