@@ -22,7 +22,7 @@ use tokio::signal::unix::{SignalKind, signal};
 const WORKER_THREADS: usize = 2;
 /// The stack size of each thread, enough to copy the deepest directory tree. It is smaller than a huge page, so only the part in
 /// use takes memory.
-const STACK_SIZE: usize = 1536 * 1024;
+const STACK_SIZE: usize = 1984 * 1024;
 /// The maximum number of blocking threads. It exceeds the sum of all limits on blocking work (pod stops, archives, uploads,
 /// images), so that one kind cannot starve another. Threads exist only while they are needed.
 const MAX_BLOCKING_THREADS: usize = 512;
