@@ -11,7 +11,7 @@ use crate::{
     pod::{
         Pod,
         action::{Action, ActionResult},
-        steps::Step,
+        steps::{Step, is_withdrawal_late},
     },
     volumes,
 };
@@ -264,8 +264,9 @@ impl State {
             self.pods.get_mut(&id)?.on_step_succeeded(step);
             return None;
         }
-        // The quiet time of a drain begins only when no new requests are sent to the pod.
-        let is_withdrawn = self.desired(id).is_none_or(|told| told.pod.withdrawn != Some(false));
+        // The last count before a pause in counting must not start the quiet time.
+        let drain = self.desired(id).zip(self.pods.get(&id)?.drain_progress(now));
+        let pauses = drain.is_some_and(|(told, drain)| is_withdrawal_late(told, drain.elapsed));
         let pod = self.pods.get_mut(&id)?;
         pod.on_step_succeeded(step);
         match done {
@@ -282,7 +283,7 @@ impl State {
             ActionResult::Frozen(frozen) => pod.set_frozen(frozen),
             ActionResult::Limited(limits) => pod.record.limits = Some(limits),
             ActionResult::Delivered(versions) => pod.record.given = Some(versions),
-            ActionResult::Connections(count) => pod.record_connections(count.filter(|_| is_withdrawn), now),
+            ActionResult::Connections(count) => pod.record_connections(count.filter(|_| !pauses), now),
             ActionResult::RecordOnly => (pod.record.halted, pod.record.failed) = (true, None),
             ActionResult::Failed(failure) => pod.record.failed = Some(failure),
             ActionResult::Removed => {

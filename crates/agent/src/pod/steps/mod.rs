@@ -26,6 +26,8 @@ use std::time::Duration;
 pub const DRAIN_MIN: Duration = Duration::from_millis(1_500);
 /// How long a draining pod must have no connections before it is stopped.
 pub const DRAIN_QUIET: Duration = Duration::from_millis(300);
+/// The time within which an instance is withdrawn from DNS and routes, unless the cluster is busy.
+const USUAL_WITHDRAWAL: Duration = Duration::from_secs(3);
 /// How often a draining pod's connections are counted.
 pub const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum grace period for a job's instance that was replaced while its server was lost. Its clients already use the
@@ -162,6 +164,11 @@ fn stop_step(observed: &Observed<'_>, grace: Span) -> Step {
     if observed.run == Some(PodState::Frozen) { Step::Freeze(false) } else { Step::Stop(grace) }
 }
 
+/// Whether a pod still gets new requests so long into its drain that its connections are not counted until that ends.
+pub fn is_withdrawal_late(told: Desired<'_>, elapsed: Duration) -> bool {
+    told.pod.withdrawn == Some(false) && elapsed >= USUAL_WITHDRAWAL
+}
+
 fn drain_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
     match observed.run {
         Some(PodState::Running) => {}
@@ -173,7 +180,9 @@ fn drain_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
     match observed.drain {
         None => Step::CountConnections,
         Some(drain) if drain.elapsed >= most => Step::Stop(told.grace()),
-        Some(drain) if told.pod.withdrawn == Some(false) => Step::Wait(most - drain.elapsed),
+        Some(drain) if is_withdrawal_late(told, drain.elapsed.saturating_sub(drain.since_count)) => {
+            Step::Wait(most - drain.elapsed)
+        }
         // On a busy server the last count can be seconds old, and a request may have arrived since.
         Some(drain) if drain.since_count >= DRAIN_POLL_INTERVAL => Step::CountConnections,
         Some(drain) if is_withdrawn(drain) && drain.quiet >= DRAIN_QUIET => Step::Stop(told.grace()),
