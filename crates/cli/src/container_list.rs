@@ -5,7 +5,7 @@
 use api::{Name, path};
 use std::{collections::BTreeSet, fmt::Display};
 
-/// The longest query of names. It stays well below the limit on a request's headers.
+/// The most bytes of job and container names in one URL. It is well below the limit on a request's headers.
 const MAX_QUERY_BYTES: usize = 8_192;
 
 /// Returns the path of the containers that belong to no job.

@@ -64,7 +64,7 @@ async fn start(server: &Server, image: &[u8], census: &Census, process: &Scope) 
     Ok(())
 }
 
-/// Stands in for a DNS server whose client looks up [`NAME`], and counts the server once it has an answer.
+/// Returns a fake DNS server that asks the manager for [`NAME`]. When the name arrives, it adds 1 to `resolving` in the census.
 fn look_up(demand: Arc<NameDemand>, census: Census) -> impl Fn(&Assignment) {
     let counted = Once::new();
     move |assignment| {

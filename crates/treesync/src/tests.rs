@@ -183,3 +183,14 @@ fn a_sender_cannot_reach_outside_the_tree() {
         assert_eq!(fs::read(top.path().join("outside")).unwrap(), b"kept");
     }
 }
+
+#[test]
+fn each_entry_of_a_large_directory_gets_its_own_metadata() {
+    let top = tempfile::tempdir().unwrap();
+    (0..601).for_each(|size| fs::write(top.path().join(format!("{size:03}")), vec![1; size]).unwrap());
+    let directory = crate::entry::Directory::open(top.path(), 0).unwrap();
+    let listed = directory.entries().unwrap();
+    fs::remove_file(top.path().join("400")).unwrap();
+    let sizes: Vec<_> = crate::entry::stat_all(&listed).into_iter().map(|stat| stat.ok().map(|stat| stat.len())).collect();
+    assert_eq!(sizes, (0..601).map(|size| (size != 400).then_some(size)).collect::<Vec<_>>());
+}

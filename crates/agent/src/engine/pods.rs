@@ -13,7 +13,8 @@ use std::{
 #[derive(Default)]
 pub struct Pods {
     all: BTreeMap<InstanceId, Pod>,
-    /// The pods that may have changed or been removed since the last report, and those that can change without being accessed.
+    /// The pods whose entries the next report computes again: those that were changed or removed since the last report, and
+    /// those whose entries also depend on a timer, a volume or a service check.
     unsettled: BTreeSet<InstanceId>,
     version: u64,
 }

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 const MAX_REPEATED: usize = 1_000;
 const AS_ABOVE: &str = "waits for the same reason as the instances before it";
 
-/// Replaces further repetitions of an explanation with a constant text.
+/// Once [`MAX_REPEATED`] slots give the same reason for waiting, replaces it in later slots with a text that refers to them.
 pub(crate) fn abridge_waiting(waiting: &mut [Waiting]) {
     if waiting.len() <= MAX_REPEATED {
         return;

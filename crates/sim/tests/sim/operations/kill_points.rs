@@ -79,24 +79,28 @@ impl Case {
                     cluster.wait_until(async || self.follow(cluster, &id).await).await.unwrap()
                 });
                 let ended = ended.await.unwrap_or_else(|_| panic!("the operation has not ended: {:?}", commits.borrow().last()));
-                // The runs of one process are not identical, so this one may have needed fewer commits than the undisturbed one.
-                let is_due = kill.is_some_and(|(nth, _)| commits.borrow().len() as u64 >= nth);
-                assert!(!(cluster.store.cancel_kill() && is_due), "the manager was not killed");
+                let was_spared = cluster.store.cancel_kill();
                 assert_eq!(self.list(cluster).await.difference(&earlier).collect::<Vec<_>>(), [&ended.id]);
                 os::note(format_args!("the operation has ended: {ended:?}"));
-                outcome.get_or_init(|| commits.take());
+                outcome.get_or_init(|| (commits.take(), was_spared));
                 check(cluster, &ended).await;
             });
             outcome.into_inner().unwrap()
         };
-        let commits = run(None);
+        let (commits, _) = run(None);
         let undo = commits.iter().position(|commit| commit.step.as_ref().is_some_and(|step| step.is_undoing));
         let first = undo.filter(|_| !self.kills_from_the_start).unwrap_or(0);
         let last = commits.iter().rposition(|commit| commit.step.is_some()).unwrap() + 1;
         let mut spared: BTreeSet<_> = commits[first..].iter().filter_map(|commit| commit.step.clone()).collect();
         for nth in first + 1..=last + 1 {
             for &point in self.points {
-                let takeovers = run(Some((nth as u64, point))).into_iter().filter(|commit| commit.is_takeover);
+                let (mut made, mut was_spared) = run(Some((nth as u64, point)));
+                // Runs in one process can differ by a commit. A shorter one is repeated, with the kill at its own last commit.
+                if was_spared && nth > last && made.len() == last {
+                    (made, was_spared) = run(Some((last as u64, point)));
+                }
+                assert!(!was_spared, "the operation ended before the kill");
+                let takeovers = made.into_iter().filter(|commit| commit.is_takeover);
                 spared = &spared - &takeovers.filter_map(|commit| commit.step).collect();
             }
         }
