@@ -163,8 +163,8 @@ pub async fn fetch_rows(client: &Client, server: Option<&Name>) -> Result<Vec<Ro
 
 /// Fetches the containers that a query selects, and joins them with their usage statistics.
 pub async fn fetch_selected(client: &Client, query: &str) -> Result<Vec<Row>> {
-    let containers: Vec<ContainerView> = client.get(&format!("{}?{query}", path::CONTAINERS)).await?;
-    let stats: Vec<StatsView> = client.get(&format!("{}?{query}", path::STATS)).await.unwrap_or_default();
+    let containers: Vec<ContainerView> = client.get_list(&format!("{}?{query}", path::CONTAINERS)).await?;
+    let stats: Vec<StatsView> = client.get_list(&format!("{}?{query}", path::STATS)).await.unwrap_or_default();
     let stats: BTreeMap<_, _> = stats.into_iter().map(|stat| ((stat.name.clone(), stat.server.clone()), stat)).collect();
     let now = Timestamp(base::env::now_millis());
     let row = |container: ContainerView| {

@@ -70,9 +70,6 @@ async fn list(
         cluster.wait_for_reports().await;
     }
     let selection = Selection { standalone: scope.standalone, ..Selection::of(scope.of.as_deref(), query.server.clone()) };
-    if query.limit.is_none() && query.q.is_none() && query.state.is_none() {
-        selection.check_size(&cluster.state())?;
-    }
     Ok(list_response(&cluster, query, move |cached| selection.list(&cached.state), |cached, one| one.view(&cached.state)))
 }
 

@@ -43,7 +43,7 @@ pub struct StatsQuery {
 
 async fn stats(State(instances): State<Instances>, Query(query): Query<StatsQuery>) -> JsonResult<Vec<StatsView>> {
     let selection = service::containers::Selection::of(query.of.as_deref(), query.server);
-    Ok(Json(instances.stats(&selection, query.names.as_deref().map(|names| names.split(',').collect()), query.since).await?))
+    Ok(Json(instances.stats(&selection, query.names.as_deref().map(|names| names.split(',').collect()), query.since).await))
 }
 
 async fn check(State(instances): State<Instances>, Query(ends): Query<PathCheckQuery>) -> JsonResult<Vec<PathCheckView>> {

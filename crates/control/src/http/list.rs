@@ -5,10 +5,7 @@ use api::{
     Error, Name, Result,
     view::{ContainerView, InstanceState, JobView},
 };
-use axum::{
-    Json,
-    response::{IntoResponse, Response},
-};
+use axum::response::{IntoResponse, Response};
 use cluster::{CachedState, Cluster};
 use futures_util::stream;
 use schemars::JsonSchema;
@@ -16,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use service::updates::{Interest, Updates};
 use std::{collections::BTreeMap, time::Duration};
-use wire::server::ApiError;
+use wire::server::{ApiError, json_array};
 
 /// The response header with the total number of rows, regardless of the limit.
 pub const TOTAL_HEADER: &str = "x-total-count";
@@ -145,15 +142,21 @@ impl ListQuery {
 
     /// Returns the requested rows, and how many there would be without a limit. `all` must be sorted. Rows are built only as far
     /// as needed.
-    fn page<K, T: Row>(&self, mut all: Vec<(String, K)>, row: impl Fn(&K) -> Option<T>) -> (Vec<T>, usize) {
+    fn page<K, T: Row, F>(&self, mut all: Vec<(String, K)>, row: F) -> (impl Iterator<Item = T> + use<K, T, F>, usize)
+    where
+        F: Fn(&K) -> Option<T>,
+    {
         if let Some(after) = &self.after {
             all.retain(|(name, _)| sort_key(name) > sort_key(after));
         }
-        let most = self.limit.unwrap_or(usize::MAX);
-        let rows = all.iter().filter_map(|(_, key)| row(key));
-        if !self.filters_or_sorts() {
-            return (rows.take(most).collect(), all.len());
-        }
+        let (length, mut rows) = (all.len(), all.into_iter().filter_map(move |(_, key)| row(&key)));
+        // Filtering and sorting use up `rows`, so only one half of the chain has any.
+        let selected = self.filters_or_sorts().then(|| self.filter_and_sort(&mut rows));
+        let total = selected.as_ref().map_or(length, Vec::len);
+        (selected.into_iter().flatten().chain(rows).take(self.limit.unwrap_or(usize::MAX)), total)
+    }
+
+    fn filter_and_sort<T: Row>(&self, rows: impl Iterator<Item = T>) -> Vec<T> {
         let mut rows: Vec<T> = rows.filter(|row| self.matches_filters(row)).collect();
         let by = self.sort.as_deref().unwrap_or_default();
         match by.trim_start_matches('-') {
@@ -164,15 +167,13 @@ impl ListQuery {
         if by.starts_with('-') {
             rows.reverse();
         }
-        let total = rows.len();
-        rows.truncate(most);
-        (rows, total)
+        rows
     }
 }
 
 /// Responds to a list query, once or as a stream. `all` returns every item with its name, in order, and `row` builds the row for
 /// one item.
-pub fn list_response<K, T: Row>(
+pub fn list_response<K: Send + 'static, T: Row>(
     cluster: &Cluster,
     query: ListQuery,
     all: impl Fn(&CachedState) -> Vec<(String, K)> + Send + 'static,
@@ -181,16 +182,14 @@ pub fn list_response<K, T: Row>(
     if let Err(error) = query.check() {
         return ApiError(error).into_response();
     }
-    let (watched, changes) = (query.watch, query.changes);
-    let look = move |cached: &CachedState| query.page(all(cached), |key| row(cached, key));
-    match (watched, changes) {
-        (false, _) => {
-            let (rows, total) = look(&cluster.cached());
-            ([(TOTAL_HEADER, total.to_string())], Json(rows)).into_response()
-        }
-        (true, false) => watch_only(cluster, T::INTEREST, move |cached| Some(look(cached).0)),
-        (true, true) => stream_changes(cluster, move |cached| look(cached).0),
+    if !query.watch {
+        let cached = cluster.cached();
+        let (rows, total) = query.page(all(&cached), move |key| row(&cached, key));
+        return ([(TOTAL_HEADER, total.to_string())], json_array(rows)).into_response();
     }
+    let changes = query.changes;
+    let look = move |cached: &CachedState| query.page(all(cached), |key| row(cached, key)).0.collect::<Vec<T>>();
+    if changes { stream_changes(cluster, look) } else { watch_only(cluster, T::INTEREST, move |cached| Some(look(cached))) }
 }
 
 /// One line of a watch that sends only differences.
@@ -286,7 +285,7 @@ mod tests {
             made.set(made.get() + 1);
             Some(row.clone())
         });
-        (page.iter().map(|row| row.name).collect::<Vec<_>>().join(" "), total, made.get())
+        (page.map(|row| row.name).collect::<Vec<_>>().join(" "), total, made.get())
     }
 
     #[test]

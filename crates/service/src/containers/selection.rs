@@ -2,14 +2,11 @@
 
 use crate::view;
 use api::{
-    ClusterState, Error, Name, Result,
+    ClusterState, Name,
     plan::{JobPlan, Owner, Placement},
     view::ContainerView,
 };
 use std::collections::BTreeSet;
-
-/// The most rows that a list without a limit may have. More would exceed the size of response that clients accept.
-const MAX_ROWS: usize = 50_000;
 
 /// Identifies a container or instance, so that it can be listed without building its view.
 pub enum ContainerRef {
@@ -71,16 +68,6 @@ impl Selection {
         lone.chain(instances).collect()
     }
 
-    /// Refuses a selection that is too large for one response.
-    pub fn check_size(&self, state: &ClusterState) -> Result<()> {
-        let count = self.containers(state).len() + self.jobs(state).iter().map(|(_, plan)| plan.placements.len()).sum::<usize>();
-        if self.server.is_some() || count <= MAX_ROWS {
-            return Ok(());
-        }
-        let error = Error::usage(format!("there are {count} containers and instances, and one list can have {MAX_ROWS}"));
-        Err(error.hint("list a part: roost ls <server>:, or roost job show <job>; in the API, use limit and after"))
-    }
-
     fn containers<'a>(&'a self, state: &'a ClusterState) -> BTreeSet<&'a Name> {
         let exists = |name: &&Name| {
             state.containers.contains_key(*name) || state.container_plans.get(*name).is_some_and(|plan| plan.placement.is_some())
@@ -106,16 +93,13 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn a_list_that_is_too_long_is_refused_and_its_parts_are_not() {
+    async fn a_long_list_is_complete_and_its_parts_can_be_selected() {
         let (mut state, name) = (cluster::sample::cluster().await.state(), |text: &str| text.parse::<Name>().unwrap());
         let plan = Arc::make_mut(state.job_plans.get_mut("web").unwrap());
         let on = |slot: u32| Placement { slot, server: name(if slot == 7 { "s9" } else { "s1" }), ..plan.placements[0].clone() };
         plan.placements = (1..=50_001).map(on).collect();
-        assert!(Selection::default().check_size(&state).unwrap_err().message.ends_with("one list can have 50000"));
-        let names = |selection: Selection| {
-            selection.check_size(&state).unwrap();
-            selection.list(&state).into_iter().map(|(name, _)| name).collect::<Vec<_>>()
-        };
+        let names = |selection: Selection| selection.list(&state).into_iter().map(|(name, _)| name).collect::<Vec<_>>();
+        assert!(names(Selection::default()).contains(&"web/50001".to_owned()));
         let lone = names(Selection { standalone: true, ..Selection::default() });
         assert!(lone.iter().all(|name| !name.contains('/')));
         let of = |text: &str| Selection { workloads: Some([name(text), name("unknown")].into()), ..Selection::default() };

@@ -3,14 +3,18 @@
 use super::Instances;
 use crate::{containers::Selection, view};
 use api::{
-    ClusterState, InstanceId, Name, Result, Timestamp,
+    ClusterState, InstanceId, Name, Timestamp,
     cluster::server::Liveness,
     path,
     plan::{Owner, Placement, Wanted},
     report::InstanceUse,
     view::StatsView,
 };
+use futures_util::{StreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// How many agents are asked at once. Thousands of simultaneous TLS handshakes would time out.
+const MAX_CONCURRENT_CALLS: usize = 128;
 
 /// The usage of each instance, by server.
 type UsageByServer = BTreeMap<Name, BTreeMap<InstanceId, InstanceUse>>;
@@ -18,23 +22,15 @@ type UsageByServer = BTreeMap<Name, BTreeMap<InstanceId, InstanceUse>>;
 impl Instances {
     /// Returns the usage of the selected instances, or of the named ones among them.
     /// With `since`, the rows include the samples since that time.
-    pub async fn stats(
-        &self,
-        selection: &Selection,
-        names: Option<BTreeSet<&str>>,
-        since: Option<Timestamp>,
-    ) -> Result<Vec<StatsView>> {
+    pub async fn stats(&self, selection: &Selection, names: Option<BTreeSet<&str>>, since: Option<Timestamp>) -> Vec<StatsView> {
         let state = self.cluster.state();
-        if names.is_none() {
-            selection.check_size(&state)?;
-        }
         let asked = |(owner, placement): &(Owner<'_>, &Placement)| {
             names.as_ref().is_none_or(|names| names.contains(owner.instance_name(placement).as_str()))
         };
         let placements: Vec<_> = selection.placements(&state).filter(asked).collect();
         let servers = placements.iter().map(|(_, placement)| &placement.server).collect();
         let answers = self.fetch_usage(&state, servers, since).await;
-        Ok(rows(&state, &placements, answers, Timestamp(base::env::now_millis())))
+        rows(&state, &placements, answers, Timestamp(base::env::now_millis()))
     }
 
     async fn fetch_usage(&self, state: &ClusterState, servers: BTreeSet<&Name>, since: Option<Timestamp>) -> UsageByServer {
@@ -44,7 +40,8 @@ impl Instances {
             let agent = self.agents.of(state, server).ok()?;
             Some((server.clone(), agent.get(&path).await.ok()?))
         });
-        futures_util::future::join_all(asked).await.into_iter().flatten().collect()
+        let answers = stream::iter(Vec::from_iter(asked)).buffer_unordered(MAX_CONCURRENT_CALLS);
+        answers.collect::<Vec<_>>().await.into_iter().flatten().collect()
     }
 }
 

@@ -8,16 +8,21 @@ use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Uri, header};
 use std::{fmt, path::PathBuf};
 
+/// The maximum size of a response that is read into memory, in bytes.
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
+
 /// A request's method and path, as shown in error messages.
 #[derive(Clone)]
 pub(crate) struct Call {
     pub method: Method,
     pub path: String,
+    /// The most bytes of the response that are read into memory.
+    pub max_response: usize,
 }
 
 impl Call {
     pub fn new(method: Method, path: &str) -> Self {
-        Self { method, path: path.to_owned() }
+        Self { method, path: path.to_owned(), max_response: MAX_RESPONSE_BYTES }
     }
 
     fn uri(&self) -> Result<Uri> {

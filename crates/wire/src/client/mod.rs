@@ -35,6 +35,8 @@ pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 /// The size of each chunk of a streamed request body, in bytes.
 const CHUNK_BYTES: usize = 64 * 1024;
+/// The maximum size of a list of instances, in bytes. It allows 2 KiB for each of a million instances.
+const MAX_LIST_BYTES: usize = 2 << 30;
 /// The longest time that a restarting agent needs to listen again. Half a second is typical.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -131,6 +133,11 @@ impl Client {
     /// Sends a `GET` request and decodes the JSON response.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         self.request_json(&Call::new(Method::GET, path), Bytes::new()).await
+    }
+
+    /// Like [`Client::get`], for a list that has a row for each instance of the cluster.
+    pub async fn get_list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>> {
+        self.request_json(&Call { max_response: MAX_LIST_BYTES, ..Call::new(Method::GET, path) }, Bytes::new()).await
     }
 
     /// Sends a JSON body and decodes the JSON response. `()` stands for an empty body in either direction.

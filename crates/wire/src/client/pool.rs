@@ -28,8 +28,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long after a successful request its connection may be reused for a stream. It is short because a stream cannot be retried
 /// if the connection is stale.
 const STREAM_REUSE_WINDOW: Duration = Duration::from_millis(100);
-/// The maximum size of a response that is read into memory, in bytes.
-pub(crate) const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) type Sender = SendRequest<Body>;
 
@@ -133,13 +131,13 @@ impl Pool {
     }
 }
 
-/// Reads a whole response of at most [`MAX_RESPONSE_BYTES`].
+/// Reads a whole response up to the call's limit.
 pub(crate) async fn collect(call: &Call, endpoint: &Endpoint, answer: Response<Incoming>) -> Result<(StatusCode, Bytes)> {
     let status = answer.status();
-    match Limited::new(answer.into_body(), MAX_RESPONSE_BYTES).collect().await {
+    match Limited::new(answer.into_body(), call.max_response).collect().await {
         Ok(body) => Ok((status, body.to_bytes())),
         Err(error) if error.is::<LengthLimitError>() => {
-            Err(Error::failed(format!("the answer to {call} is longer than {} MiB", MAX_RESPONSE_BYTES >> 20)))
+            Err(Error::failed(format!("the answer to {call} is longer than {} MiB", call.max_response >> 20)))
         }
         Err(error) => Err(match error.downcast_ref::<hyper::Error>() {
             Some(error) => endpoint.connection_error(call, error),

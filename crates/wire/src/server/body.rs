@@ -21,6 +21,8 @@ use tokio::sync::mpsc;
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of NDJSON lines in one chunk.
 const MAX_BATCH_LINES: usize = 256;
+/// The maximum number of rows in one chunk of a JSON array.
+const MAX_BATCH_ROWS: usize = 1000;
 const NDJSON: HeaderValue = HeaderValue::from_static("application/x-ndjson");
 
 /// An error as an HTTP response. The status follows from its kind, and the body is the error in JSON.
@@ -118,6 +120,25 @@ pub fn receiver_stream<T>(receiver: mpsc::Receiver<T>) -> impl Stream<Item = T> 
     futures_util::stream::unfold(receiver, |mut receiver| async { receiver.recv().await.map(|value| (value, receiver)) })
 }
 
+/// Returns a response with one JSON array. The rows of a long array are built and encoded only as fast as the client reads them.
+pub fn json_array<T: Serialize + Send + 'static>(rows: impl Iterator<Item = T> + Send + 'static) -> Response {
+    let mut rows = rows.fuse();
+    let first: Vec<T> = rows.by_ref().take(MAX_BATCH_ROWS).collect();
+    if first.len() < MAX_BATCH_ROWS {
+        return axum::Json(first).into_response();
+    }
+    let chunks =
+        futures_util::stream::iter(first.into_iter().chain(rows).enumerate()).chunks(MAX_BATCH_ROWS).then(|rows| async {
+            tokio::task::yield_now().await;
+            rows.into_iter().try_fold(Vec::new(), |mut chunk, (index, row)| {
+                chunk.push(if index == 0 { b'[' } else { b',' });
+                serde_json::to_writer(&mut chunk, &row).map(|()| chunk)
+            })
+        });
+    let body = axum::body::Body::from_stream(chunks.chain(futures_util::stream::iter([Ok(b"]".to_vec())])));
+    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
 /// Returns a response that streams each value as one line of JSON.
 pub fn ndjson<T: Serialize + Send + 'static>(stream: impl Stream<Item = T> + Send + 'static) -> Response {
     batched_response(stream.map(|value| line(&value)))
@@ -152,4 +173,24 @@ fn line<T: Serialize>(value: &T) -> Result<Bytes, serde_json::Error> {
     let mut line = serde_json::to_vec(value)?;
     line.push(b'\n');
     Ok(line.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_array_of_any_length_is_valid_json() {
+        for length in [0, 1, 999, 1000, 1001, 60_000] {
+            let bytes = json_array(0..length).into_body().collect().await.unwrap().to_bytes();
+            assert_eq!(serde_json::from_slice::<Vec<u32>>(&bytes).unwrap(), Vec::from_iter(0..length));
+        }
+    }
+
+    #[tokio::test]
+    async fn rows_that_the_client_has_not_read_are_not_built() {
+        let rows = (0..100_000).inspect(|row| assert!(*row <= MAX_BATCH_ROWS));
+        let first = json_array(rows).into_body().frame().await.unwrap().unwrap().into_data().unwrap();
+        assert!(first.starts_with(b"[0,1,"));
+    }
 }

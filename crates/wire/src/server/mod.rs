@@ -8,7 +8,7 @@ mod unix_socket;
 mod upgrade;
 
 pub use crate::{connection::io::Upgraded, transport::Listener};
-pub use body::{ApiError, Body, RegistryError, ndjson, ndjson_results, receiver_stream};
+pub use body::{ApiError, Body, RegistryError, json_array, ndjson, ndjson_results, receiver_stream};
 pub use breaker::Breaker;
 pub use certificate::Certificate;
 pub use tunnel::tunnel;

@@ -89,9 +89,9 @@ fn cpu_seconds(row: &Row) -> String {
 
 /// Fetches the statistics twice, [`CPU_WINDOW`] apart, and computes CPU usage from the difference.
 async fn measure(client: &Client, query: &str) -> Result<Vec<Row>> {
-    let before: Vec<StatsView> = client.get(&format!("{}?{query}", path::STATS)).await?;
+    let before: Vec<StatsView> = client.get_list(&format!("{}?{query}", path::STATS)).await?;
     tokio::time::sleep(CPU_WINDOW).await;
-    let after: Vec<StatsView> = client.get(&format!("{}?{query}", path::STATS)).await?;
+    let after: Vec<StatsView> = client.get_list(&format!("{}?{query}", path::STATS)).await?;
     let before: BTreeMap<_, _> = before.into_iter().map(|stat| ((stat.name.clone(), stat.server.clone()), stat)).collect();
     let row = |now: StatsView| {
         let earlier = before.get(&(now.name.clone(), now.server.clone()));
@@ -104,7 +104,7 @@ async fn measure(client: &Client, query: &str) -> Result<Vec<Row>> {
 /// Returns rows with zero usage for the containers that are not running. Unplaced containers are omitted, because they have no
 /// server.
 async fn stopped_rows(client: &Client, query: &str, running: &[Row]) -> Result<Vec<Row>> {
-    let mut all: Vec<ContainerView> = client.get(&format!("{}?{query}", path::CONTAINERS)).await?;
+    let mut all: Vec<ContainerView> = client.get_list(&format!("{}?{query}", path::CONTAINERS)).await?;
     all.retain(|container| !running.iter().any(|row| row.now.name == container.name));
     let at = Timestamp(base::env::now_millis());
     let row = |container: ContainerView| {

@@ -12,7 +12,7 @@ pub async fn containers(client: &Client, arguments: &[String]) -> Result<Vec<Str
             Some((server, _)) => format!("{}?{}", path::CONTAINERS, container_list::server_query(server.parse().ok().as_ref())),
             None => container_list::of([argument]),
         };
-        let all: Vec<ContainerView> = client.get(&list).await?;
+        let all: Vec<ContainerView> = client.get_list(&list).await?;
         let before = names.len();
         names.extend(all.iter().filter(|container| is_selected(container, argument)).map(|container| container.name.clone()));
         if names.len() > before {
