@@ -101,6 +101,8 @@ pub const MANAGER_PORT: u16 = 7443;
 pub const AGENT_PORT: u16 = 7444;
 /// The TCP port of the cluster's registry. It uses TLS on the manager's address, and plain HTTP on the loopback address.
 pub const REGISTRY_PORT: u16 = 7445;
+/// The TCP port on which the members of a replicated store reach each other.
+pub const STORE_PORT: u16 = 7447;
 /// The port of a discovery endpoint's HTTP API, which is the same as Consul's.
 pub const CONSUL_PORT: u16 = 8500;
 /// The directory of the socket through which a server's discovery endpoints reach the manager.
@@ -126,6 +128,10 @@ pub const WHOAMI: &str = "/v1/whoami";
 pub const JOIN: &str = "/v1/join";
 pub const TOKENS: &str = "/v1/tokens";
 pub const SERVERS: &str = "/v1/servers";
+/// The state of the managers and the store (`GET`).
+pub const CLUSTER_STATUS: &str = "/v1/cluster/status";
+/// Frees the unused space of a replicated store, and clears its alarms (`POST`).
+pub const CLUSTER_REPAIR: &str = "/v1/cluster/repair";
 pub const CONTAINERS: &str = "/v1/containers";
 pub const JOBS: &str = "/v1/jobs";
 /// The merged logs of jobs, on the manager and on each agent.
@@ -170,6 +176,16 @@ pub const APPLIED: &str = "/v1/settled";
 pub const AGENT_HOLDERS: &str = "/v1/agent/holders";
 /// Returns the keys with which an agent decrypts secrets.
 pub const AGENT_KEY: &str = "/v1/agent/key";
+/// Returns a [`crate::cluster::managers::Leadership`]. Every manager answers this itself.
+pub const AGENT_LEADER: &str = "/v1/agent/leader";
+/// The agent's path for its server's member of the store: `GET` shows it, `PUT` sets it up, and `DELETE` retires it.
+pub const MEMBER: &str = "/v1/member";
+/// The agent's path that checks whether its server can be a member (`POST`). The body says whether to install etcd.
+pub const MEMBER_CHECK: &str = "/v1/member/check";
+/// The agent's path that compacts and defragments its server's member (`POST`).
+pub const MEMBER_REPAIR: &str = "/v1/member/repair";
+/// The agent's path that returns its current [`crate::report::Report`], for a manager without a quorum (`GET`).
+pub const REPORT: &str = "/v1/report";
 /// Renews an agent's certificate.
 pub const AGENT_RENEW: &str = "/v1/agent/renew";
 /// Streams each new version of a server's desired state (its assignment) to its agent.

@@ -52,6 +52,13 @@ pub enum StoreError {
         /// The message of the underlying error.
         cause: String,
     },
+    /// A replicated store has no quorum, or its member on this server does not answer. A commit that fails this way may have been
+    /// written, or may be written later.
+    #[error("the store is unavailable: {0}")]
+    Unavailable(String),
+    /// A replicated store has reached its quota. As with [`Self::Unavailable`], the commit's outcome is unknown.
+    #[error("the store is full")]
+    Full,
     /// The store was closed, or its writer thread has exited. It must be reopened.
     #[error("the store is closed")]
     Closed,

@@ -18,12 +18,14 @@ pub mod conformance;
 pub mod embedded;
 mod error;
 pub mod memory;
+mod replica;
 mod revision;
 mod watch;
 
 pub use commit::{Commit, Entry, Guard, MAX_COMMIT_BYTES, MAX_GUARDS, MAX_KEY, MAX_VALUE, MAX_WRITES, Write};
 pub use error::{Result, StoreError};
 pub use futures_util::future::BoxFuture;
+pub use replica::{Member, MemberChange, Replica, ReplicaStatus};
 pub use revision::{KeyState, Revision};
 pub use watch::{Event, Watch};
 

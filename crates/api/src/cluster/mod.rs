@@ -6,6 +6,7 @@ pub mod event;
 pub mod index;
 pub mod install;
 pub mod keyring;
+pub mod managers;
 pub mod server;
 pub mod state;
 pub mod store_key;

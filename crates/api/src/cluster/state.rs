@@ -40,6 +40,8 @@ pub struct ClusterState {
     /// The cluster-wide settings. `None` before the first start.
     pub cluster: Option<Arc<ClusterSpec>>,
     pub servers: OrdMap<Name, Arc<ServerSpec>>,
+    /// The requested managers and witnesses.
+    pub membership: Arc<super::managers::Membership>,
     pub jobs: OrdMap<Name, Arc<JobSpec>>,
     /// Standalone containers, which belong to no job.
     pub containers: OrdMap<Name, Arc<ContainerSpec>>,

@@ -15,6 +15,14 @@ pub const NEXT_SERVER: &str = "next/server";
 /// The key of the `Leader` record, which names the manager that may commit plans. Every commit by the leader is conditional on
 /// this key's revision (fencing).
 pub const LEADER: &str = "leader";
+/// The key that the leader of a replicated store keeps rewriting, to show the other managers that it works.
+pub const LEADER_HEARTBEAT: &str = "leader-heartbeat";
+/// The key of the [`crate::cluster::managers::Membership`].
+pub const MEMBERSHIP: &str = "membership";
+/// In a replicated store, the key of the keys of secrets. They are encrypted with a key that only managers have.
+pub const SHARED_KEYS: &str = "shared-keys";
+/// In a replicated store, batches of the latest events.
+pub const EVENTS: &str = "event/";
 /// [`crate::cluster::server::ServerSpec`] by name.
 pub const SERVERS: &str = "server/";
 /// [`crate::spec::JobSpec`] by name.

@@ -1,0 +1,28 @@
+//! Runs a manager and a member of the replicated store on this server.
+
+use api::cluster::managers::host::{HostCheck, HostMember, MemberSetup, Retirement};
+use std::pin::Pin;
+
+/// The result of a call. Unlike other drivers, this one mostly waits for other processes, so it is asynchronous.
+pub type Answer<'a, T> = Pin<Box<dyn Future<Output = api::Result<T>> + Send + 'a>>;
+
+/// Starts and stops this server's manager and etcd. Every method is idempotent.
+pub trait MemberHost: Send + Sync {
+    /// Checks whether the server can be a member. With `install`, it first installs etcd if that is missing.
+    fn check(&self, install: bool) -> Answer<'_, HostCheck>;
+
+    /// Returns the member that the server is set up as.
+    fn member(&self) -> Answer<'_, Option<HostMember>>;
+
+    /// Stores the setup durably, and starts or restarts the processes whose part of it has changed. It does not wait for them.
+    fn set_up(&self, setup: MemberSetup) -> Answer<'_, ()>;
+
+    /// Stops the manager and etcd, and deletes the keys of the certificate authorities.
+    fn retire(&self, retirement: Retirement) -> Answer<'_, ()>;
+
+    /// Compacts and defragments the member, and clears its alarm about space.
+    fn repair(&self) -> Answer<'_, ()>;
+
+    /// Whether the server is set up to run a manager, which then owns the API socket.
+    fn runs_manager(&self) -> bool;
+}
