@@ -4,10 +4,12 @@
 mod piece;
 mod reason;
 mod split;
+mod wait_reason;
 
 pub use piece::{PlanPiece, SLOTS_PER_PIECE};
 pub use reason::{PlacementReason, ReplacementCause, ServerChoice};
 pub use split::PlanPieces;
+pub use wait_reason::{DependencyState, Exclusion, Shortage, WaitReason, WaitReasons};
 
 use crate::{
     primitives::{
@@ -256,7 +258,8 @@ pub struct Waiting {
     /// The slot number, counted from 1.
     pub slot: u32,
     /// The reasons with server counts, such as `3 servers: not enough memory (largest free: 11.2G on s3)`.
-    pub reasons: Vec<String>,
+    #[schemars(with = "Vec<String>")]
+    pub reasons: WaitReasons,
     /// The container or job that this replica depends on and is waiting for. If set, the replica is not waiting for a server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Name>,

@@ -3,7 +3,9 @@
 //! A piece has rows without field names. Repeated values are stored once and referred to by position, and ids and times are
 //! differences from the row before.
 
-use super::{Completed, Home, JobPlan, Lease, Placement, PlacementReason, SlotFailures, Waiting, Wanted};
+use super::{
+    Completed, Home, JobPlan, Lease, Placement, PlacementReason, SlotFailures, WaitReason, WaitReasons, Waiting, Wanted,
+};
 use crate::{InstanceId, Name, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +34,7 @@ struct Rows {
     /// The placement's position, the position in `names` of the network, the interface number and the address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     leases: Vec<(usize, usize, u8, u32)>,
-    /// The slot, the positions in `texts` of its reasons, the position in `names` of its dependency, and whether it is paused.
+    /// The slot, the positions in `waits` of its reasons, the position in `names` of its dependency, and whether it is paused.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     waiting: Vec<(u32, Vec<usize>, Option<usize>, bool)>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -45,8 +47,8 @@ struct Rows {
     reasons: Vec<PlacementReason>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     names: Vec<Name>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    texts: Vec<String>,
+    #[serde(rename = "texts", skip_serializing_if = "Vec::is_empty")]
+    waits: Vec<WaitReason>,
 }
 
 /// The difference of the id, the slot, the server, the address, the revision, the position in [`WANTED`], the difference of the
@@ -87,7 +89,7 @@ impl From<&JobPlan> for Rows {
             }
         }
         for Waiting { slot, reasons, after, paused } in &plan.waiting {
-            let reasons = reasons.iter().map(|text| intern(&mut rows.texts, text)).collect();
+            let reasons = reasons.iter().map(|reason| intern(&mut rows.waits, reason)).collect();
             rows.waiting.push((*slot, reasons, after.as_ref().map(|name| intern(&mut rows.names, name)), *paused));
         }
         rows
@@ -115,10 +117,39 @@ impl TryFrom<Rows> for PlanPiece {
             plan.placements.get_mut(row).ok_or(BAD_POSITION)?.leases.push(lease);
         }
         for (slot, reasons, after, paused) in rows.waiting {
-            let reasons = reasons.into_iter().map(|text| look_up(&rows.texts, text)).collect::<Result<_, _>>()?;
+            let reasons = WaitReasons(reasons.into_iter().map(|at| look_up(&rows.waits, at)).collect::<Result<_, _>>()?);
             let after = after.map(|name| look_up(&rows.names, name)).transpose()?;
             plan.waiting.push(Waiting { slot, reasons, after, paused });
         }
         Ok(Self(plan))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn waiting_reasons_are_stored_as_values_or_older_text_and_shown_as_sentences() {
+        let memory = json!({"memory": {"free": 1024, "on": "s3", "asked": 2048, "standalone": false}});
+        let stored = json!({"waiting": [[7, [0, 1, 2, 3, 4], null, false]], "texts": [
+            {"excluded": {"servers": 3, "first": true, "why": memory}},
+            {"excluded": {"servers": 1, "first": false, "why": "draining"}},
+            {"dependency": ["db", "not_healthy"]},
+            "no_servers",
+            "1 server: full",
+        ]});
+        let shown = json!({"slot": 7, "reasons": [
+            "3 servers: not enough memory (largest free: 1K on s3; each instance asks for 2K)",
+            "1: draining",
+            "it comes after db, which is not healthy yet",
+            "the cluster has no servers",
+            "1 server: full",
+        ]});
+        let piece: PlanPiece = from_value(stored.clone()).unwrap();
+        assert_eq!(json!(piece), stored);
+        assert_eq!(json!(piece.0.waiting[0]), shown);
+        assert_eq!(json!(from_value::<Waiting>(shown.clone()).unwrap()), shown);
     }
 }

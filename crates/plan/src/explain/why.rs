@@ -136,6 +136,7 @@ fn explain_waiting_slot(view: &ClusterView<'_>, job @ Job { spec, plan }: Job<'_
         return explain_dependency(view, display, after, facts);
     }
     let PlacementFailure { reasons, fix } = placement_failure(view, job, slot);
+    let reasons = reasons.lines();
     if let Some(home) = plan.homes.iter().find(|home| home.slot == slot).filter(|home| !view.is_up(&home.server)) {
         let server = &home.server;
         let fix = match crate::storage::volume::local(view.state, template).find(|name| view.state.volumes.contains_key(*name)) {
@@ -345,14 +346,14 @@ fn explain_container(view: &ClusterView<'_>, spec: &ContainerSpec, one: Option<&
         let PlacementFailure { reasons, fix } = match one {
             Some(old) => {
                 let reason = format!("its predecessor of the same name is still being removed on {}", old.server);
-                PlacementFailure { reasons: vec![reason], fix: None }
+                PlacementFailure { reasons: vec![reason].into(), fix: None }
             }
             None => container::explain_unplaced(view, &build_fleet(view, &Pending::default(), 0), spec),
         };
         if reasons.is_empty() {
             return Explanation { answer: format!("{name} is about to be placed"), facts: Vec::new(), fix: None };
         }
-        return Explanation { answer: format!("{name} is waiting: {}", summary(&reasons)), fix, facts: reasons };
+        return Explanation { answer: format!("{name} is waiting: {}", summary(&reasons)), fix, facts: reasons.lines() };
     };
     let mut why = explain_placed(view, name.as_str(), one);
     let moved = view.server(&one.server).is_some_and(|server| server.spec.draining || server.liveness == Liveness::Lost);

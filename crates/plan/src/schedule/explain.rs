@@ -6,8 +6,12 @@ use super::{
     filter::{Reason, fit},
 };
 use crate::schedule::fleet::Unschedulable;
-use api::{Bytes, Cpu, spec::PortRange};
-use std::collections::BTreeSet;
+use api::{
+    Bytes, Cpu,
+    plan::{Exclusion, Shortage, WaitReason, WaitReasons},
+    spec::PortRange,
+};
+use std::{collections::BTreeSet, net::Ipv4Addr};
 
 /// The maximum number of port owners that a message about a port conflict lists.
 const OWNERS_MAX: usize = 3;
@@ -24,8 +28,7 @@ pub(crate) const ADD_SERVER: &str = "add a server: roost server add <name> <addr
 /// An explanation of why an instance fits on no server.
 #[derive(Clone, Default)]
 pub(crate) struct PlacementFailure {
-    /// One line for each reason, as shown to the user.
-    pub reasons: Vec<String>,
+    pub reasons: WaitReasons,
     /// Advice on what the user can do to get the instance placed.
     pub fix: Option<String>,
 }
@@ -35,21 +38,16 @@ pub(crate) struct PlacementFailure {
 /// not counted.
 pub(crate) fn explain(view: SchedulingContext<'_, '_>, slot: &Slot) -> PlacementFailure {
     if view.fleet.hosts.is_empty() {
-        return PlacementFailure { reasons: vec!["the cluster has no servers".to_owned()], fix: Some(ADD_SERVER.to_owned()) };
+        return PlacementFailure { reasons: WaitReason::NoServers.into(), fix: Some(ADD_SERVER.to_owned()) };
     }
     let mut counts = rejections(view, slot);
     counts.sort_by_key(|count| std::cmp::Reverse(count.servers.len()));
     let mut lines = Vec::new();
     for count in &counts {
-        let number = count.servers.len();
-        let unit = match (lines.is_empty(), number) {
-            (true, 1) => " server",
-            (true, _) => " servers",
-            (false, _) => "",
-        };
-        lines.push(format!("{number}{unit}: {}", describe(view, count)));
+        let first = lines.is_empty();
+        lines.push(WaitReason::Excluded { servers: count.servers.len(), first, why: exclusion(view, count) });
     }
-    PlacementFailure { fix: (!lines.is_empty()).then(|| suggest_fix(view, &counts)), reasons: lines }
+    PlacementFailure { fix: (!lines.is_empty()).then(|| suggest_fix(view, &counts)), reasons: WaitReasons(lines) }
 }
 
 /// Returns the advice that is likely to get the instance placed soonest.
@@ -78,8 +76,8 @@ fn suggest_fix(view: SchedulingContext<'_, '_>, counts: &[Rejection<'_>]) -> Str
 }
 
 /// Joins the lines from [`explain`] into one clause.
-pub(crate) fn summary(lines: &[String]) -> String {
-    lines.join("; ")
+pub(crate) fn summary(lines: &[impl ToString]) -> String {
+    lines.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
 fn rejections<'v>(view: SchedulingContext<'v, '_>, slot: &Slot) -> Vec<Rejection<'v>> {
@@ -96,59 +94,54 @@ fn rejections<'v>(view: SchedulingContext<'v, '_>, slot: &Slot) -> Vec<Rejection
     counts
 }
 
-fn describe(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> String {
-    let hosts = &view.fleet.hosts;
+fn exclusion(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> Exclusion {
+    let name_of = |server: usize| view.fleet.hosts[server].spec.name.clone();
+    let address = view.request.address.unwrap_or(Ipv4Addr::UNSPECIFIED);
     match count.reason {
-        Reason::Unschedulable(Unschedulable::Lost) => "lost".to_owned(),
-        Reason::Unschedulable(Unschedulable::Away) => "agent away".to_owned(),
-        Reason::Unschedulable(Unschedulable::Unknown) => "no report yet".to_owned(),
-        Reason::Unschedulable(Unschedulable::Draining) => "draining".to_owned(),
-        Reason::NotListed => "not among the servers asked for".to_owned(),
+        Reason::Unschedulable(Unschedulable::Lost) => Exclusion::Lost,
+        Reason::Unschedulable(Unschedulable::Away) => Exclusion::AgentAway,
+        Reason::Unschedulable(Unschedulable::Unknown) => Exclusion::NoReport,
+        Reason::Unschedulable(Unschedulable::Draining) => Exclusion::Draining,
+        Reason::NotListed => Exclusion::NotListed,
         Reason::Platform(unmet, own) => unmet.mismatch(own),
-        Reason::Volume(affinity) => affinity.to_string(),
+        Reason::Volume(affinity) => Exclusion::Volumes { names: vec![affinity.volume.to_owned()], on: affinity.servers.clone() },
         Reason::Data(home) => {
-            let volumes = &view.request.volumes;
-            let (noun, verb) = if volumes.len() == 1 { ("volume", "is") } else { ("volumes", "are") };
-            format!("{noun} {} {verb} on {}", Vec::from_iter(volumes.iter().copied()).join(", "), hosts[home].spec.name)
+            let names = view.request.volumes.iter().copied().map(str::to_owned).collect();
+            Exclusion::Volumes { names, on: vec![name_of(home)] }
         }
-        Reason::Label(key, value) => format!("without label {key}={value}"),
+        Reason::Label(key, value) => Exclusion::Label { key: key.to_owned(), value: value.to_owned() },
         Reason::Group(anchor) => {
             let group = view.request.rules.group.as_ref().map_or("", |group| group.as_str());
-            format!("group {group} is on {}", hosts[anchor].spec.name)
+            Exclusion::Group { name: group.to_owned(), on: name_of(anchor) }
         }
-        Reason::Avoid(enemy) => format!("{enemy} is there, which {} must avoid", view.request.name),
-        Reason::PerServer(most) => format!("at most {most} per server"),
+        Reason::Avoid(other) => Exclusion::Avoided { other: other.clone(), by: view.request.name.clone() },
+        Reason::PerServer(most) => Exclusion::PerServer(most),
         Reason::Port(ports) => taken_port(view, &count.servers, ports),
-        Reason::AddressOutside => format!("address {} is not one of its subnet's", asked_address(view)),
-        Reason::AddressTaken => format!("address {} is taken", asked_address(view)),
-        Reason::NoAddress => "no address free".to_owned(),
-        Reason::Memory | Reason::Cpu => describe_shortage(view, count),
+        Reason::AddressOutside => Exclusion::AddressOutside(address),
+        Reason::AddressTaken => Exclusion::AddressTaken(address),
+        Reason::NoAddress => Exclusion::NoAddress,
+        Reason::Memory | Reason::Cpu => shortage(view, count),
     }
 }
 
-fn asked_address(view: SchedulingContext<'_, '_>) -> String {
-    view.request.address.map_or_else(String::new, |address| address.to_string())
-}
-
-fn taken_port(view: SchedulingContext<'_, '_>, servers: &[usize], ports: PortRange) -> String {
+fn taken_port(view: SchedulingContext<'_, '_>, servers: &[usize], ports: PortRange) -> Exclusion {
     let owners: BTreeSet<&str> = servers.iter().filter_map(|server| view.fleet.port_owner(*server, ports)).collect();
-    let owners: Vec<&str> = owners.into_iter().take(OWNERS_MAX).collect();
-    format!("{} taken by {}", ports.describe(), owners.join(", "))
+    let owners = owners.into_iter().take(OWNERS_MAX).map(str::to_owned).collect();
+    Exclusion::Ports { first: ports.first, last: ports.last, protocol: ports.protocol, owners }
 }
 
-fn describe_shortage(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> String {
-    let hosts = &view.fleet.hosts;
-    let who = if view.request.standalone { "it asks" } else { "each instance asks" };
+fn shortage(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> Exclusion {
+    let (hosts, standalone) = (&view.fleet.hosts, view.request.standalone);
     // Ties go to the first server, so that the same state always produces the same text.
     let largest = |free: &dyn Fn(usize) -> u64| {
         count.servers.iter().copied().min_by_key(|server| std::cmp::Reverse(free(*server))).unwrap_or(count.servers[0])
     };
     if count.reason == Reason::Memory {
         let server = largest(&|server| hosts[server].memory_free());
-        let (free, name) = (Bytes(hosts[server].memory_free()), &hosts[server].spec.name);
-        return format!("not enough memory (largest free: {free} on {name}; {who} for {})", Bytes(view.request.resources.memory));
+        let (free, on) = (Bytes(hosts[server].memory_free()), hosts[server].spec.name.clone());
+        return Exclusion::Memory(Shortage { free, on, asked: Bytes(view.request.resources.memory), standalone });
     }
     let server = largest(&|server| u64::from(hosts[server].cpu_free()));
-    let (free, name) = (Cpu(hosts[server].cpu_free()), &hosts[server].spec.name);
-    format!("not enough cpu (largest free: {free} on {name}; {who} for {})", Cpu(view.request.resources.cpu))
+    let (free, on) = (Cpu(hosts[server].cpu_free()), hosts[server].spec.name.clone());
+    Exclusion::Cpu(Shortage { free, on, asked: Cpu(view.request.resources.cpu), standalone })
 }

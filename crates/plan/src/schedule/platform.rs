@@ -4,6 +4,7 @@ use api::{
     ClusterState, Error, Name, Result,
     cluster::server::ServerSpec,
     image::{ImageRecord, Platform, normalise},
+    plan::Exclusion,
     spec::{ImageRef, PodTemplate},
 };
 
@@ -21,9 +22,9 @@ impl Requirement {
         server.is_none_or(|server| server.can_run(&self.platform))
     }
 
-    /// Returns the message that the image cannot run on a server with the platform `server`.
-    pub fn mismatch(&self, server: &Platform) -> String {
-        format!("image {} is for {}, not for {server}", self.image, self.platform)
+    /// Returns the reason why the image cannot run on a server with the platform `server`.
+    pub fn mismatch(&self, server: &Platform) -> Exclusion {
+        Exclusion::Platform { image: self.image.clone(), needed: self.platform.to_string(), found: server.to_string() }
     }
 
     /// Returns advice on how to get an image that runs on this server.

@@ -85,7 +85,7 @@ impl<'a> Draft<'a> {
     fn apply_start_order(&mut self, view: &ClusterView<'_>) {
         let Some(spec) = self.spec.filter(|_| self.needs_placement()) else { return };
         if let Some(after) = start_order::unmet_dependency(view, &spec.template) {
-            (self.awaits_dependency, self.plan.waiting) = (true, vec![start_order::waiting_reason(view, after)]);
+            (self.awaits_dependency, self.plan.waiting) = (true, vec![start_order::waiting_reason(view, after).to_string()]);
         }
     }
 
@@ -133,7 +133,7 @@ impl<'a> Draft<'a> {
     /// Records why the container could not be placed. Call it after all placement is done.
     pub fn explain(&mut self, view: &ClusterView<'_>, fleet: &Fleet<'_>) {
         if let Some(spec) = self.spec.filter(|_| self.needs_placement()) {
-            self.plan.waiting = explain_unplaced(view, fleet, spec).reasons;
+            self.plan.waiting = explain_unplaced(view, fleet, spec).reasons.lines();
         }
     }
 
@@ -197,10 +197,10 @@ pub(crate) fn explain_unplaced(view: &ClusterView<'_>, fleet: &Fleet<'_>, spec: 
         (Some(server), _) if view.index(server).is_none() => {
             let promotion = format!("use its replica: roost db promote {}", spec.name);
             let fix = crate::resource::db::has_replica(view.state, &spec.name).then_some(promotion);
-            return PlacementFailure { reasons: vec![format!("no server {server}")], fix };
+            return PlacementFailure { reasons: vec![format!("no server {server}")].into(), fix };
         }
         (None, Some(address)) if allowed_servers(view, spec).is_some_and(|servers| servers.is_empty()) => {
-            return PlacementFailure { reasons: vec![format!("address {address} is in no server's subnet")], fix: None };
+            return PlacementFailure { reasons: vec![format!("address {address} is in no server's subnet")].into(), fix: None };
         }
         _ => {}
     }

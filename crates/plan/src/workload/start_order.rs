@@ -10,7 +10,7 @@ use crate::{
 };
 use api::{
     ClusterState, Name,
-    plan::{JobPlan, Placement, Wanted},
+    plan::{DependencyState, JobPlan, Placement, WaitReason, Wanted},
     report::{InstanceReport, Phase},
     spec::{Condition, JobSpec, PodTemplate, Restart, StartDependency},
 };
@@ -58,14 +58,16 @@ fn failed_together<'s>(state: &'s ClusterState, dependant: &JobSpec, after: &Sta
 }
 
 /// Explains why an instance is waiting for this dependency.
-pub(crate) fn waiting_reason(view: &ClusterView<'_>, after: &StartDependency) -> String {
-    let name = &after.name;
-    match dead_end(view.state, after) {
-        Some(why) => format!("it comes after {name}, which {}", why.lines().next().unwrap_or_default()),
-        None if !exists(view.state, name) => format!("it comes after {name}, which is not there"),
-        None if is_met(view, after) => format!("it comes after {name}, whose upgrade has not succeeded yet"),
-        None => after.reason("it"),
-    }
+pub(crate) fn waiting_reason(view: &ClusterView<'_>, after: &StartDependency) -> WaitReason {
+    let state = match (dead_end(view.state, after), after.is) {
+        (Some(why), _) => DependencyState::Stuck(why.lines().next().unwrap_or_default().to_owned()),
+        _ if !exists(view.state, &after.name) => DependencyState::Missing,
+        _ if is_met(view, after) => DependencyState::Upgrading,
+        (None, Condition::Started) => DependencyState::NotStarted,
+        (None, Condition::Healthy) => DependencyState::NotHealthy,
+        (None, Condition::Completed) => DependencyState::NotCompleted,
+    };
+    WaitReason::Dependency(after.name.clone(), state)
 }
 
 fn exists(state: &ClusterState, name: &Name) -> bool {

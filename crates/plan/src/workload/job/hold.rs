@@ -21,7 +21,8 @@ impl Draft<'_> {
         }
         let Some(from) = self.previous_target() else { return };
         let awaited = start_order::awaited_by_revision(view, self.spec);
-        self.plan.hold = awaited.map(|after| Hold { revision, from, reason: start_order::waiting_reason(view, after) });
+        self.plan.hold =
+            awaited.map(|after| Hold { revision, from, reason: start_order::waiting_reason(view, after).to_string() });
     }
 
     /// Returns the revision that a held job runs. It changes if the job's previous upgrade fails during the hold.

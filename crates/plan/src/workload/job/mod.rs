@@ -33,7 +33,7 @@ use crate::{
 use api::{
     Name, Span, Timestamp,
     cluster::event::EventReason,
-    plan::{JobPlan, SlotFailures, Waiting, Wanted, retry_delay},
+    plan::{JobPlan, SlotFailures, WaitReason, Waiting, Wanted, retry_delay},
     spec::JobSpec,
 };
 use std::collections::{HashMap, HashSet};
@@ -343,12 +343,11 @@ impl<'a> Draft<'a> {
             Some(after) => (after.name.clone(), start_order::waiting_reason(view, after)),
             None => {
                 let Some(name) = is_first.then(|| start_order::stopping_predecessor(view, template)).flatten() else { return };
-                let reason = format!("the deleted job {name} is still stopping, and uses the same data");
-                (name, reason)
+                (name.clone(), WaitReason::Predecessor(name))
             }
         };
         for need in self.needs.extract_if(.., |need| matches!(need.cause, Cause::New | Cause::Failed | Cause::Lost(_))) {
-            let reasons = vec![reason.clone()];
+            let reasons = reason.clone().into();
             self.plan.waiting.push(Waiting { slot: need.slot, reasons, after: Some(after.clone()), paused: false });
             self.slots.paused += 1;
         }
@@ -371,14 +370,7 @@ pub(crate) fn retry_at(failures: &SlotFailures) -> Timestamp {
 }
 
 pub(crate) fn backoff_status(failures: &SlotFailures) -> Waiting {
-    let times = if failures.count == 1 { "once".to_owned() } else { format!("{} times in a row", failures.count) };
-    let pause = retry_delay(failures.count);
-    Waiting {
-        slot: failures.slot,
-        reasons: vec![format!("failed {times}: tried again after a pause of {pause}")],
-        after: None,
-        paused: true,
-    }
+    Waiting { slot: failures.slot, reasons: WaitReason::BackOff(failures.count).into(), after: None, paused: true }
 }
 
 /// Whether the job needs no change, so that planning can skip it. It is safe to return `false` when in doubt, because

@@ -2,22 +2,21 @@
 //!
 //! An explanation has figures, such as the largest free memory, that any change to the cluster can alter.
 
-use api::plan::Waiting;
+use api::plan::{WaitReason, WaitReasons, Waiting};
 use std::collections::HashMap;
 
 /// The number of slots that store the same explanation. They fit into the 64 KiB that one change may write.
 const MAX_REPEATED: usize = 1_000;
-const AS_ABOVE: &str = "waits for the same reason as the instances before it";
 
-/// Once [`MAX_REPEATED`] slots give the same reason for waiting, replaces it in later slots with a text that refers to them.
+/// Once [`MAX_REPEATED`] slots give the same reason for waiting, replaces it in later slots with one that refers to them.
 pub(crate) fn abridge_waiting(waiting: &mut [Waiting]) {
     if waiting.len() <= MAX_REPEATED {
         return;
     }
-    let mut seen: HashMap<Vec<String>, usize> = HashMap::new();
+    let mut seen: HashMap<WaitReasons, usize> = HashMap::new();
     for one in waiting.iter_mut().filter(|one| !one.paused) {
         match seen.get_mut(&one.reasons) {
-            Some(&mut MAX_REPEATED) => one.reasons = vec![AS_ABOVE.to_owned()],
+            Some(&mut MAX_REPEATED) => one.reasons = WaitReason::AsAbove.into(),
             Some(count) => *count += 1,
             None => drop(seen.insert(one.reasons.clone(), 1)),
         }
@@ -34,13 +33,15 @@ mod tests {
         let [old, new] = ["11G", "12G"].map(|free| {
             let reason =
                 |slot| if slot == 5_000 { "its own".to_owned() } else { format!("not enough memory (largest free: {free})") };
-            let mut waiting: Vec<_> =
-                (1..=100_000).map(|slot| Waiting { slot, reasons: vec![reason(slot)], after: None, paused: false }).collect();
+            let mut waiting: Vec<_> = (1..=100_000)
+                .map(|slot| Waiting { slot, reasons: vec![reason(slot)].into(), after: None, paused: false })
+                .collect();
             abridge_waiting(&mut waiting);
             JobPlan { waiting, ..JobPlan::default() }
         });
         assert!(serde_json::to_vec(&new.changed_pieces(&old)).unwrap().len() < 64 * 1024);
-        assert!(new.waiting[999].reasons[0].contains("12G"));
-        assert_eq!([1_000, 4_999].map(|at| new.waiting[at].reasons[0].as_str()), [AS_ABOVE, "its own"]);
+        assert!(new.waiting[999].reasons[0].to_string().contains("12G"));
+        assert_eq!(new.waiting[1_000].reasons[0], WaitReason::AsAbove);
+        assert_eq!(new.waiting[4_999].reasons.lines(), ["its own"]);
     }
 }
