@@ -10,6 +10,7 @@ mod ipv6;
 mod key_rotation;
 mod lan;
 mod many_networks;
+mod names_on_demand;
 mod nat;
 mod port_ranges;
 mod rules;

@@ -3,6 +3,8 @@
 mod body;
 mod breaker;
 mod certificate;
+#[cfg(test)]
+mod tests;
 mod tunnel;
 mod unix_socket;
 mod upgrade;
