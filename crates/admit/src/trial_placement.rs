@@ -70,7 +70,7 @@ fn check_placed(state: &ClusterState, proposal: &Proposal, name: &Name, now: Tim
     if let Some(first) = placeless.first() {
         let count = state.jobs.get(name).map_or(0, |spec| spec.count);
         let error = Error::not_placed(format!("cannot place {} of {count} instances of {name}", placeless.len()));
-        return Err(with_reasons(error, &first.reasons, fix(Some(first.slot))));
+        return Err(with_reasons(error, &first.reasons.lines(), fix(Some(first.slot))));
     }
     let lone = proposal.containers.iter().find(|(container, _)| container == name).and_then(|(_, plan)| plan.as_ref());
     if let Some(plan) = lone

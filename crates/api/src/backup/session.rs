@@ -37,6 +37,8 @@ pub enum Task {
     /// Returns the repository's snapshots.
     List,
     /// Copies directory trees, which may still be in use, into the scratch directory. Each key is the destination of one tree.
+    /// Returns `true` if copying took little longer than listing the old copies. A [`Task::CatchUp`] before the writers are frozen
+    /// would then not shorten the freeze, but the one during the freeze is still needed.
     Copy(BTreeMap<String, PathBuf>),
     /// Copies the changes made since the `Copy` task.
     CatchUp,

@@ -72,7 +72,7 @@ impl JobView {
     pub fn progress(&self) -> (u32, String) {
         let rollout = self.newest_rollout();
         let awaited = self.waiting.iter().find(|waiting| waiting.after.is_some()).and_then(|waiting| waiting.reasons.first());
-        if let Some(reason) = self.hold.as_ref().map(|hold| &hold.reason).or(awaited) {
+        if let Some(reason) = self.hold.as_ref().map(|hold| hold.reason.clone()).or_else(|| awaited.map(ToString::to_string)) {
             return (0, format!("waiting: {reason}"));
         }
         if self.awaits_servers {
@@ -126,7 +126,7 @@ fn placement_error(view: &JobView) -> Option<Error> {
     }
     let (name, count, first) = (&view.spec.name, view.spec.count, view.waiting.iter().find(|waiting| waiting.is_unplaced())?);
     let error = Error::not_placed(format!("cannot place {} of {count} instances of {name}", view.unplaced_count()));
-    Some(Error { details: first.reasons.clone(), ..error }.hint(format!("see: roost why {name}/{}", first.slot)))
+    Some(Error { details: first.reasons.lines(), ..error }.hint(format!("see: roost why {name}/{}", first.slot)))
 }
 
 /// Builds the error for a job that waits for a dependency which will not meet its condition by itself.

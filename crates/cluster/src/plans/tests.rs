@@ -31,7 +31,7 @@ fn placement(id: u32, slot: u32) -> Placement {
 fn full_plan(slots: impl Iterator<Item = u32>) -> JobPlan {
     let mut plan = JobPlan::default();
     for slot in slots {
-        let (at, reasons) = (Timestamp(slot.into()), vec!["no room ".repeat(50), format!("reason {}", slot % 2)]);
+        let (at, reasons) = (Timestamp(slot.into()), vec!["no room ".repeat(50), format!("reason {}", slot % 2)].into());
         let leases = vec![Lease { network: name("blue"), number: 1, address: slot.into() }];
         plan.placements.extend([placement(slot, slot), Placement { leases, ..placement(900_000 - slot, slot) }]);
         plan.waiting.push(Waiting { slot, reasons, after: (slot % 3 == 1).then(|| name("db")), paused: slot % 2 == 1 });

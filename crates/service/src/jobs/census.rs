@@ -130,7 +130,7 @@ mod tests {
         for slot in 1..=200 {
             let (id, has) = (InstanceId(u64::from(1000 - slot)), |bit: u32| troubles & (1 << bit) != 0 && slot % 9 == bit);
             if has(0) || has(1) {
-                plan.waiting.push(Waiting { slot, reasons: vec![format!("reason {slot}")], after: None, paused: has(1) });
+                plan.waiting.push(Waiting { slot, reasons: vec![format!("reason {slot}")].into(), after: None, paused: has(1) });
                 continue;
             }
             let (wanted, server) = (if has(2) { Wanted::Drain } else { Wanted::Run }, if has(3) { "s2" } else { "s1" });
