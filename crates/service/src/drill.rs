@@ -8,6 +8,7 @@ use api::{
 };
 use base::supervise::Scope;
 use cluster::{Cluster, clock};
+use std::sync::Arc;
 
 /// The service for drills. Cheap to clone.
 #[derive(Clone)]
@@ -50,7 +51,12 @@ impl Drill {
     /// Returns the state once the servers have reported. Before that, nothing would appear to run.
     async fn state(&self) -> ClusterState {
         self.cluster.wait_for_reports().await;
-        self.cluster.state()
+        let mut state = self.cluster.state();
+        // A prediction counts every member as a voter. Of two members only the leader votes, and the other is a standby.
+        if state.membership.members.len() == 2 {
+            Arc::make_mut(&mut state.membership).members.retain(|name, _| name == self.cluster.server());
+        }
+        state
     }
 }
 

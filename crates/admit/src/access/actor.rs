@@ -4,7 +4,10 @@ use super::table::{Permit, Verb};
 use crate::image;
 use api::{
     ClusterState, Error, Name, Result,
-    cluster::access::{ApiGrant, Role},
+    cluster::{
+        access::{ApiGrant, Role},
+        server::Liveness,
+    },
     spec::{JobSpec, OnChange, PodTemplate, Probe},
     view::{ServiceView, UpgradeRequest},
 };
@@ -71,12 +74,13 @@ impl Actor {
     }
 
     /// Returns the server that the caller's command runs on. For a remote client this is the manager's server, as with a remote
-    /// Docker daemon.
+    /// Docker daemon. Of several managers it is the first that is not lost, so that the choice does not change with the leader.
     pub fn server(&self, state: &ClusterState) -> Option<Name> {
         match &self.caller {
             Caller::Server(name) => Some(name.clone()),
             Caller::Root | Caller::Token(_) => {
-                state.servers.values().find(|server| server.manager).map(|server| server.name.clone())
+                let managers = state.managers().into_iter().map(|server| &server.name);
+                managers.min_by_key(|name| state.liveness(name) == Liveness::Lost).cloned()
             }
             Caller::User(_) | Caller::System(_) => None,
         }

@@ -125,6 +125,18 @@ impl Forward {
 }
 
 impl ClusterState {
+    /// Returns the servers that run a manager, in order of their numbers.
+    pub fn managers(&self) -> Vec<&ServerSpec> {
+        let mut managers: Vec<&ServerSpec> = self.servers.values().filter(|server| server.manager).map(AsRef::as_ref).collect();
+        managers.sort_by_key(|server| server.number);
+        managers
+    }
+
+    /// Whether another server may have led this cluster, so that the leader's server may lack what that one received.
+    pub fn has_had_other_managers(&self) -> bool {
+        *self.membership != super::managers::Membership::default()
+    }
+
     /// Returns the index of this state's placements. Its cost depends on what has changed since [`Self::refresh_index`].
     pub fn index(&self) -> PlacementIndex {
         let mut index = self.last_index.clone();

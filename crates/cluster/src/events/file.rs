@@ -27,6 +27,19 @@ pub fn read(path: &Path, limit: usize) -> VecDeque<Event> {
     events
 }
 
+/// Deletes both files.
+pub fn remove(path: &Path) -> io::Result<()> {
+    [rotated_path(path), path.to_owned()].into_iter().filter(|file| file.exists()).try_for_each(fs::remove_file)
+}
+
+/// Flushes both files to the disk.
+pub fn sync(path: &Path) -> io::Result<()> {
+    [rotated_path(path), path.to_owned()]
+        .into_iter()
+        .filter(|file| file.exists())
+        .try_for_each(|file| File::open(file)?.sync_all())
+}
+
 fn rotated_path(path: &Path) -> PathBuf {
     path.with_extension("1")
 }

@@ -1,7 +1,8 @@
 //! The event log for users. Events are written to a file beside the store, so that they outlive this process, and the latest are
-//! also held in memory. Events are never an input to a decision.
+//! also held in memory. Events are never an input to a decision. With several managers, they are also in the store.
 
 mod file;
+pub(crate) mod replication;
 
 use admit::Actor;
 use api::{
@@ -24,13 +25,25 @@ const MAX_EVENTS: usize = 10_000;
 const CACHED_EVENTS: usize = 500;
 /// The delay before a failed write to the event file is retried.
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long a reader waits for the latest events to reach a replicated store. After that, it gets the earlier ones only.
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cluster's event log, ordered from oldest to newest.
 pub struct Events {
     path: PathBuf,
     latest: Mutex<Latest>,
     last: watch::Sender<u64>,
-    inherited_until: Timestamp,
+    /// The sequence number of the last event in a replicated store, or `u64::MAX` with an embedded one. Readers get no later
+    /// event, because the next leader could give its number to another.
+    stored: watch::Sender<u64>,
+}
+
+/// The store entry of some consecutive events.
+struct Batch {
+    key: String,
+    /// The sequence number of the last event.
+    last: u64,
+    bytes: usize,
 }
 
 /// The recent events that are held in memory.
@@ -39,6 +52,13 @@ struct Latest {
     events: VecDeque<Event>,
     /// The sequence number of the last event in the file.
     written: u64,
+    /// Events in the file with a lower sequence number than this are not part of the log.
+    file_start: u64,
+    inherited_until: Timestamp,
+    /// The batches that were in the store when this manager started, oldest first.
+    inherited_batches: VecDeque<Batch>,
+    /// Whether new events are discarded, because this manager does not lead.
+    is_read_only: bool,
 }
 
 impl Latest {
@@ -66,13 +86,14 @@ impl Events {
     pub fn open(path: &Path) -> Self {
         let events = file::read(path, CACHED_EVENTS);
         let inherited_until = events.back().map(|event| event.at).unwrap_or_default();
-        let latest = Latest { written: events.back().map_or(0, |event| event.sequence), events };
-        Self { path: path.to_owned(), last: watch::Sender::new(latest.written), latest: Mutex::new(latest), inherited_until }
+        let written = events.back().map_or(0, |event| event.sequence);
+        let latest = Mutex::new(Latest { events, written, inherited_until, ..Latest::default() });
+        Self { path: path.to_owned(), latest, last: watch::Sender::new(written), stored: watch::Sender::new(u64::MAX) }
     }
 
     /// Returns the time of the last event that was recorded before this manager started.
-    pub const fn inherited_until(&self) -> Timestamp {
-        self.inherited_until
+    pub fn inherited_until(&self) -> Timestamp {
+        self.latest().inherited_until
     }
 
     fn latest(&self) -> MutexGuard<'_, Latest> {
@@ -84,7 +105,7 @@ impl Events {
         let mut written = self.latest().written;
         let mut file = file::Writer::new(self.path.clone());
         loop {
-            self.wait(written).await;
+            self.wait_until_recorded(written).await;
             let fresh = self.latest().after(written);
             let last = fresh.last().map_or(written, |event| event.sequence);
             let (back, result) = Scope::blocking(move || {
@@ -114,6 +135,9 @@ impl Events {
         let (noun, name, at) = (object.kind, object.name.clone(), Timestamp(base::env::now_millis()));
         tracing::info!(?noun, name, message, %actor, "event");
         let mut latest = self.latest();
+        if latest.is_read_only {
+            return;
+        }
         let (sequence, actor) = (latest.last() + 1, Some(actor.to_string()));
         latest.events.push_back(Event { sequence, at, noun, name, message, reason, object: Some(object), actor });
         latest.trim();
@@ -127,23 +151,42 @@ impl Events {
 
     /// Returns the events after this sequence number, oldest first.
     pub async fn after(&self, sequence: u64) -> Vec<Event> {
-        let (first, latest) = {
+        let last = self.last();
+        let _ = tokio::time::timeout(STORE_TIMEOUT, self.wait_until_stored(last)).await;
+        let stored = *self.stored.borrow();
+        let mut events = self.recorded_after(sequence).await;
+        events.retain(|event| event.sequence <= stored);
+        events
+    }
+
+    /// Like [`Self::after`], including the events that a replicated store does not have yet.
+    async fn recorded_after(&self, sequence: u64) -> Vec<Event> {
+        let (first, file_start, latest) = {
             let latest = self.latest();
-            (latest.events.front().map_or(0, |event| event.sequence), latest.after(sequence))
+            (latest.events.front().map_or(0, |event| event.sequence), latest.file_start, latest.after(sequence))
         };
-        if first <= sequence + 1 {
+        if first <= sequence.saturating_add(1).max(file_start) {
             return latest;
         }
         let path = self.path.clone();
         // Events are written to the file before they leave memory, so the older ones are read from there.
         let mut events = Scope::blocking(move || file::read(&path, MAX_EVENTS)).await.unwrap_or_default();
-        events.retain(|event| event.sequence > sequence && event.sequence < first);
+        events.retain(|event| event.sequence > sequence && (file_start..first).contains(&event.sequence));
         let excess = (events.len() + latest.len()).saturating_sub(MAX_EVENTS);
         events.into_iter().skip(excess).chain(latest).collect()
     }
 
     /// Waits for an event after this sequence number.
     pub async fn wait(&self, sequence: u64) {
+        self.wait_until_recorded(sequence).await;
+        self.wait_until_stored(sequence.saturating_add(1)).await;
+    }
+
+    async fn wait_until_stored(&self, sequence: u64) {
+        let _ = self.stored.subscribe().wait_for(|stored| *stored >= sequence).await;
+    }
+
+    async fn wait_until_recorded(&self, sequence: u64) {
         let _ = self.last.subscribe().wait_for(|last| *last > sequence).await;
     }
 }

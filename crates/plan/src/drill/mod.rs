@@ -26,9 +26,11 @@ pub fn predict(state: &ClusterState, server: &Name, now: Timestamp, failover: Fa
     let mut effects = Vec::new();
     if rehearsal.loses_manager() {
         let reason = "nothing is replaced, failed over or changed without it; instances on other servers keep running";
-        effects.push(
-            Effect::outage(MANAGER, server, reason).fix("back the cluster up, so that it can be restored on another machine"),
-        );
+        let fix = match state.managers().len() {
+            0 | 1 => "back the cluster up, so that it can be restored on another machine",
+            _ => "keep three managers running, or two and a witness: see roost cluster status",
+        };
+        effects.push(Effect::outage(MANAGER, server, reason).fix(fix));
     }
     effects.extend(workloads::effects(&rehearsal, &fates));
     effects.extend(data::effects(&rehearsal));

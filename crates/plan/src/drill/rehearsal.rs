@@ -10,7 +10,7 @@ use crate::{
 };
 use api::{
     ClusterState, InstanceId, Name, Result, Timestamp,
-    cluster::server::Liveness,
+    cluster::{managers::MemberRole, server::Liveness},
     drill::LossCause,
     plan::{Placement, Wanted},
     report::{Health, InstanceReport, Phase},
@@ -67,8 +67,14 @@ impl<'a> Rehearsal<'a> {
         rehearsal
     }
 
+    /// Whether no manager can lead after the loss, because none is left or the members of the store have no majority.
     pub fn loses_manager(&self) -> bool {
-        self.before.servers.get(self.server).is_some_and(|spec| spec.manager)
+        let members = &self.before.membership.members;
+        if members.is_empty() {
+            return self.before.servers.get(self.server).is_some_and(|spec| spec.manager);
+        }
+        let left: Vec<MemberRole> = members.iter().filter(|(name, _)| self.survives(name)).map(|(_, role)| *role).collect();
+        members.contains_key(self.server) && (left.len() * 2 <= members.len() || !left.contains(&MemberRole::Manager))
     }
 
     /// Whether a server is in the cluster and still up after the loss.

@@ -17,6 +17,7 @@ pub(super) fn blocker(state: &ClusterState, server: &Name) -> Option<String> {
     let is_manager = state.servers.get(server).is_some_and(|spec| spec.manager);
     let manager = is_manager.then(|| "it is a manager".to_owned());
     manager
+        .or_else(|| state.membership.members.get(server).map(|role| format!("it is a {role}")))
         .or_else(|| lone_container(state, server))
         .or_else(|| data_on(state, server))
         .or_else(|| only_image(state, server))

@@ -2,7 +2,7 @@
 
 use api::{
     ClusterState,
-    cluster::server::ServerSpec,
+    cluster::server::{Liveness, ServerSpec},
     network::{
         dataplane::tunnel_address,
         mesh::{Mesh, Nat, Relay},
@@ -23,10 +23,11 @@ pub struct Origin {
 }
 
 /// Returns the NAT settings of a server whose source address is rewritten on the way to the manager. Returns `None` for a
-/// manager, and for a server that is not behind NAT.
+/// manager or a witness, and for a server that is not behind NAT.
 pub fn detect_nat(state: &ClusterState, server: &ServerSpec, origin: Origin) -> Option<Nat> {
     let is_encrypted = state.cluster.as_ref().is_some_and(|cluster| cluster.network == NetworkType::Wireguard);
-    (origin.sent != origin.seen && !server.manager).then(|| Nat {
+    let is_member = server.manager || state.membership.members.contains_key(&server.name);
+    (origin.sent != origin.seen && !is_member).then(|| Nat {
         inside: (!origin.has_address).then_some(origin.sent),
         tunnel: is_encrypted.then(|| tunnel_address(server.number).into()),
     })
@@ -45,10 +46,12 @@ impl MeshMembers {
     pub fn new(state: &ClusterState) -> Self {
         let is_unusual =
             |server: &&Arc<ServerSpec>| server.mesh.nat.is_some() || !server.accepts_inbound() || server.mesh.rotation.is_some();
+        // A change of the relay affects every assignment, so it is left out while no server needs it.
+        let needed = relay(state).filter(|_| state.servers.values().any(|server| !server.accepts_inbound()));
         Self {
             fingerprints: Arc::new(state.servers.values().map(|server| server.key_fingerprint.clone()).collect()),
             unusual: state.servers.values().filter(is_unusual).cloned().collect(),
-            relay: relay(state).and_then(|server| Some(Relay { address: server.address, key: server.facts.wireguard? })),
+            relay: needed.and_then(|server| Some(Relay { address: server.address, key: server.facts.wireguard? })),
         }
     }
 
@@ -75,8 +78,10 @@ pub(crate) fn is_relay(state: &ClusterState, server: &ServerSpec) -> bool {
 }
 
 /// Returns the server that relays packets between servers behind NAT. A manager is preferred, because every server is known to
-/// reach it.
+/// reach it, and among managers one that is not lost.
 fn relay(state: &ClusterState) -> Option<&ServerSpec> {
     let reachable = state.servers.values().filter(|server| server.accepts_inbound() && server.facts.wireguard.is_some());
-    reachable.min_by_key(|server| (!server.manager, server.number)).map(AsRef::as_ref)
+    reachable
+        .min_by_key(|server| (!server.manager, server.manager && state.liveness(&server.name) == Liveness::Lost, server.number))
+        .map(AsRef::as_ref)
 }

@@ -4,6 +4,7 @@ use super::simulation::{World, name, world};
 use crate::fleets::{Action, Decision, Listing, Memory, could_make_room, decide, failure_after};
 use api::{
     Bytes, Cpu, Span, Timestamp,
+    cluster::managers::MemberRole,
     image::{ImageConfig, ImageRecord},
     resource::{
         Fleet, Kind, Record,
@@ -238,6 +239,8 @@ fn data_lone_containers_tasks_and_managers_keep_their_server() {
     let volume = Volume { name: "v".into(), holder: Some(name("s1")), copies: [(name("f-a"), None)].into(), ..Volume::default() };
     bed.world.state.volumes.insert("v".into(), Arc::new(volume));
     assert_stays(&bed.held_for("1d"), "f-a", "a replica of volume v");
+    Arc::make_mut(&mut bed.world.state.membership).members.insert(name("f-a"), MemberRole::Witness);
+    assert_stays(&bed.held_for("1d"), "f-a", "it is a witness");
     Arc::make_mut(bed.world.state.servers.get_mut("f-a").unwrap()).manager = true;
     assert_stays(&bed.held_for("1d"), "f-a", "it is a manager");
 }

@@ -11,6 +11,7 @@ mod platforms;
 mod proxy_instances;
 mod random_histories;
 mod scheduler_properties;
+mod several_managers;
 mod simulation;
 mod traffic;
 mod workload;

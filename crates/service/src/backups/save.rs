@@ -87,7 +87,7 @@ pub(super) async fn export_store(Backups { cluster, authority, .. }: &Backups) -
     // A key rotation may add or delete an encryption key while the store is read.
     let keys = || cluster.keys().export(&cluster.keys().ids());
     let (before, mut entries) = (keys(), cluster.read("").await?);
-    entries.retain(|entry| !is_operation(&entry.key));
+    entries.retain(|entry| !is_operation(&entry.key) && !is_for_other_managers(&entry.key));
     let text = |entry: cluster::Entry| String::from_utf8(entry.value.into()).map(|value| (entry.key, value));
     let store =
         entries.into_iter().map(text).collect::<Result<_, _>>().map_err(|_| Error::failed("a stored value is not JSON"))?;
@@ -97,6 +97,11 @@ pub(super) async fn export_store(Backups { cluster, authority, .. }: &Backups) -
         authority: authority.certificate_pem().to_owned(),
         authority_key: authority.key_pem(),
     })
+}
+
+/// Whether a store key exists only to pass something to the other managers. A backup has its own copy of the keys, and no events.
+fn is_for_other_managers(key: &str) -> bool {
+    key == store_key::LEADER_HEARTBEAT || key == store_key::SHARED_KEYS || key.starts_with(store_key::EVENTS)
 }
 
 /// Whether a store key holds an operation or its metadata. A recovered cluster could not continue that work.

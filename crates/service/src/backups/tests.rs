@@ -124,3 +124,12 @@ async fn a_cluster_backup_has_no_operations() {
     let saved = save::export_store(&manager.backups).await.unwrap().store;
     assert!(saved.contains_key("meta/backup/data") && saved.keys().all(|key| !key.contains(&id)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_backup_has_no_events_and_no_heartbeat() {
+    let (manager, keys) = (Manager::new().await, ["event/1", store_key::LEADER_HEARTBEAT]);
+    let writes = keys.map(|key| cluster::Write::Put { key: key.to_owned(), value: "[]".into() });
+    manager.cluster.write_bookkeeping(writes.into(), None).await.unwrap();
+    let saved = save::export_store(&manager.backups).await.unwrap().store;
+    assert!(keys.iter().all(|key| !saved.contains_key(*key)));
+}

@@ -84,6 +84,7 @@ impl Commits {
             txn.put(&image)
         });
         stored.await?;
+        self.images.wait_for_second_copies(std::slice::from_ref(&image)).await;
         Ok(image)
     }
 

@@ -6,8 +6,10 @@ use cluster::{Cluster, MAX_COMMIT_BYTES, MAX_WRITES, Write, codec::encode};
 use discovery::{Batch, Change, Command, Entry, IndexedAnswer, Outcome, State};
 use std::collections::BTreeSet;
 
-/// The maximum total size of the values in one commit. This is half of the store's limit, because keys count too.
+/// The maximum total size of the keys and values in one commit.
 const BYTES_MAX: usize = MAX_COMMIT_BYTES / 2;
+/// Like [`BYTES_MAX`], for a replicated store. That takes 8 MiB, including its own overhead for each write.
+const REPLICATED_BYTES_MAX: usize = 6 << 20;
 
 /// The discovery state and the changes accumulated while one batch of commands is applied.
 pub struct Round {
@@ -61,7 +63,8 @@ impl Round {
 
     /// Writes the changes of this batch of commands to the store, in one commit unless they exceed the store's limits.
     pub async fn write(&self, cluster: &Cluster, before: &State) -> Result<()> {
-        for writes in split_into_commits(self.writes(before)?) {
+        let limit = if cluster.replication().is_some() { REPLICATED_BYTES_MAX } else { BYTES_MAX };
+        for writes in split_into_commits(self.writes(before)?, limit) {
             cluster.write_bookkeeping(writes, None).await?;
         }
         Ok(())
@@ -91,13 +94,16 @@ impl Round {
 }
 
 /// Splits writes into as few commits as the store's limits allow. Returns none if there is nothing to write.
-fn split_into_commits(writes: Vec<Write>) -> Vec<Vec<Write>> {
+fn split_into_commits(writes: Vec<Write>, limit: usize) -> Vec<Vec<Write>> {
     let mut packs: Vec<Vec<Write>> = Vec::new();
     let mut bytes = 0;
     for write in writes {
-        let size = if let Write::Put { value, .. } = &write { value.len() } else { 0 };
+        let size = match &write {
+            Write::Put { key, value } => key.len() + value.len(),
+            Write::Delete { key } => key.len(),
+        };
         match packs.last_mut() {
-            Some(pack) if pack.len() < MAX_WRITES && bytes + size <= BYTES_MAX => pack.push(write),
+            Some(pack) if pack.len() < MAX_WRITES && bytes + size <= limit => pack.push(write),
             _ => {
                 packs.push(vec![write]);
                 bytes = 0;
@@ -106,4 +112,16 @@ fn split_into_commits(writes: Vec<Write>) -> Vec<Vec<Write>> {
         bytes += size;
     }
     packs
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_and_values_count_towards_the_size_of_a_commit() {
+        let (put, delete) = (Write::Put { key: "ab".to_owned(), value: "cde".into() }, Write::Delete { key: "f".to_owned() });
+        let commits = split_into_commits(vec![put.clone(), put, delete], 10);
+        assert_eq!(commits.iter().map(Vec::len).collect::<Vec<_>>(), [2, 1]);
+    }
 }

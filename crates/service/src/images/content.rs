@@ -1,7 +1,7 @@
 //! Decides which image content is still needed, and removes single pieces of content that are not.
 
 use super::Images;
-use api::{path, spec::PodTemplate};
+use api::{Name, cluster::server::Liveness, path, spec::PodTemplate};
 use cluster::CachedState;
 use futures_util::future::join_all;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -42,12 +42,14 @@ impl Images {
             return;
         }
         let (state, path) = (&cached.state, &format!("{}/{digest}", path::IMAGES));
-        // Always include the manager's server, which stores the manifests that are not runnable images. Agents do not report
+        // Always include the managers' servers, which store the manifests that are not runnable images. Agents do not report
         // those.
-        let holders = state
-            .reports
-            .iter()
-            .filter(|(server, report)| *server == self.cluster.server() || report.images.iter().any(|held| held == digest));
+        let is_manager = |server: &Name| {
+            let is_alive = state.liveness(server) == Liveness::Alive;
+            server == self.cluster.server() || is_alive && state.servers.get(server).is_some_and(|spec| spec.manager)
+        };
+        let holders =
+            state.reports.iter().filter(|(server, report)| is_manager(server) || report.images.iter().any(|held| held == digest));
         let agent = |server| Some(self.agents.of(state, server).ok()?.with_timeout(SWEEP_TIMEOUT));
         let removals = holders.filter_map(|(server, _)| Some((server, agent(server)?)));
         let removals = removals.map(|(server, agent)| async move {

@@ -27,7 +27,7 @@ impl Images {
         let (insecure, connection) = (request.insecure || way.insecure, way.connection());
         let record = admit::image::find(&cached.state, &request.image)?;
         let server = self.holder(&cached.state, record);
-        let request = PushRequest { image: record.target().to_owned(), insecure, connection, ..request };
+        let request = PushRequest { image: readable_digest(&cached.state, record).to_owned(), insecure, connection, ..request };
         let lines: Lines<ImageProgress> = self.start_on_agent(&cached.state, &server, "push", &request).await?;
         Ok(stream::unfold(lines, |mut lines| async move { lines.next().await.map(|line| (line, lines)) }))
     }
@@ -50,7 +50,7 @@ impl Images {
             ArchiveFormat::Oci => "oci",
             ArchiveFormat::DockerArchive => "docker-archive",
         };
-        let (digest, name) = (path::segment(record.target()), path::segment(&record.name));
+        let (digest, name) = (path::segment(readable_digest(&state, record)), path::segment(&record.name));
         let path = format!("{}/{digest}/export?name={name}&format={format}", path::IMAGES);
         Ok(ExportSource { agent: self.agents.of(&state, &server)?, server, path })
     }
@@ -67,4 +67,10 @@ impl Images {
         // Fall back to the manager's server: it does not report an image that was just pushed until the image is unpacked.
         state.reports.keys().find(alive).unwrap_or(own).clone()
     }
+}
+
+/// Returns the digest by which an image is read from its holder. The index of a pulled image is only on the server that pulled it,
+/// which may be that of an earlier leader.
+fn readable_digest<'a>(state: &ClusterState, record: &'a ImageRecord) -> &'a str {
+    if record.pulled.is_some() && state.has_had_other_managers() { record.digest.as_str() } else { record.target() }
 }

@@ -201,6 +201,7 @@ impl Images {
             match line? {
                 ImageProgress::Loaded { images } => {
                     self.cluster.transact(actor, false, |txn| images.iter().try_for_each(|image| txn.put(image))).await?;
+                    self.wait_for_second_copies(&images).await;
                     return Ok(ImageProgress::Loaded { images });
                 }
                 ImageProgress::Failed { error } => return Err(error),

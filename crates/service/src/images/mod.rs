@@ -13,6 +13,7 @@ mod prune;
 mod task;
 
 pub use content::PruneBlocker;
+pub use copy::SECOND_COPY_TIMEOUT;
 pub use export::ExportSource;
 pub use follow::follow_fetch;
 pub use incoming::{is_temporary, with_registry_settings};

@@ -26,6 +26,7 @@ impl Images {
     /// Stores an image record, which gives the content a name.
     pub async fn store_record(&self, actor: &Actor, image: ImageRecord) -> Result<ImageRecord> {
         self.cluster.transact(actor, false, |txn| txn.put(&image)).await?;
+        self.wait_for_second_copies(std::slice::from_ref(&image)).await;
         Ok(image)
     }
 

@@ -39,6 +39,8 @@ impl Metrics {
             TargetGroup { targets: vec![address.clone()], labels: labels.into() }
         };
         let agents = state.servers.keys().map(|name| group("agent", name, &format!("servers/{name}")));
-        Ok([group("manager", self.cluster.server(), "cluster")].into_iter().chain(agents).collect())
+        // The label must not follow the leader, because every takeover would start new series and reset their alerts.
+        let manager = state.managers().into_iter().next().map_or(self.cluster.server(), |server| &server.name);
+        Ok([group("manager", manager, "cluster")].into_iter().chain(agents).collect())
     }
 }

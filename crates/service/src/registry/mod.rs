@@ -1,14 +1,17 @@
 //! The rules and records of the built-in registry, which serves the cluster's images, and the settings for external registries.
 //!
 //! Names, tags and manifests are records in the cluster's store. Content is in the content store of the manager's server, and the
-//! adapter for the OCI distribution protocol forwards it to the agents that this module chooses.
+//! adapter for the OCI distribution protocol forwards it to the agents that this module chooses. With several managers,
+//! pushed content is copied to the server of each.
 
 mod access;
+mod copies;
 mod manifests;
 mod repositories;
 mod settings;
 
 pub use access::{Action, RegistryCaller};
+pub use copies::ManifestCopy;
 pub use manifests::{PushedManifest, referenced_digests};
 pub use settings::RegistryChange;
 
@@ -26,9 +29,6 @@ use cluster::Cluster;
 use std::sync::Arc;
 use wire::{client::Client, identity::Authority};
 
-/// The maximum number of servers that are asked for one blob.
-const SERVERS_MAX: usize = 16;
-
 /// The service for the built-in registry. Cheap to clone.
 #[derive(Clone)]
 pub struct Registry {
@@ -41,6 +41,7 @@ pub struct Registry {
 }
 
 /// A server that may have a blob.
+#[derive(Clone)]
 pub struct BlobSource {
     pub agent: Client,
     /// Whether this is the manager's server, whose content store backs the registry.
@@ -53,20 +54,19 @@ impl Registry {
         self.agents.of(&self.cluster.state(), self.cluster.server()).map_err(registry_error)
     }
 
-    /// Returns the servers that may have a blob: the manager's server first, then those that have images.
-    pub fn blob_sources(&self) -> Vec<BlobSource> {
-        let (state, own) = (self.cluster.state(), self.cluster.server());
-        let others = state.reports.iter().filter(|(name, report)| *name != own && !report.images.is_empty());
-        let servers = std::iter::once(own).chain(others.map(|(name, _)| name)).take(SERVERS_MAX);
-        servers.filter_map(|name| Some(BlobSource { agent: self.agents.of(&state, name).ok()?, is_own: name == own })).collect()
+    /// Returns the servers that may have a blob of a repository, starting with this manager's.
+    pub fn blob_sources(&self, repository: &str) -> Vec<BlobSource> {
+        let (cached, own) = (self.cluster.cached(), self.cluster.server());
+        let (state, servers) = (&cached.state, copies::source_servers(&cached, own, repository).into_iter());
+        servers.filter_map(|name| Some(BlobSource { agent: self.agents.of(state, name).ok()?, is_own: name == own })).collect()
     }
 
     /// Returns the servers that are asked when a caller reads a blob or tests whether it exists.
     ///
     /// For a test by a client that may push, only the manager's server counts. That client skips the upload if the blob exists,
     /// and a pushed manifest needs its content on this server.
-    pub fn blob_sources_for(&self, caller: &RegistryCaller, action: Action) -> Vec<BlobSource> {
-        let mut sources = self.blob_sources();
+    pub fn blob_sources_for(&self, caller: &RegistryCaller, repository: &str, action: Action) -> Vec<BlobSource> {
+        let mut sources = self.blob_sources(repository);
         sources.retain(|source| source.is_own || action != Action::Test || !caller.may_push());
         sources
     }

@@ -51,6 +51,15 @@ impl Registry {
         found.ok_or_else(|| OciError::new(Code::ManifestUnknown, format!("repository {name} {why} {shown}")))
     }
 
+    /// Returns the digest of the image that a pull chose from an index, if the reference is the tag of such an image. Only the
+    /// server that pulled it has the index.
+    pub fn pulled_platform(&self, name: &str, reference: &Reference) -> Option<String> {
+        let Reference::Tag(tag) = reference else { return None };
+        let state = self.cluster.state();
+        let record = state.images.get(&format!("{name}:{tag}"))?;
+        (record.pulled.is_some() && record.index.is_some()).then(|| record.digest.clone())
+    }
+
     /// Returns the media type with which a manifest was pushed to a repository.
     pub fn pushed_media_type(&self, name: &str, digest: &str) -> Option<String> {
         self.cluster.cached().manifests.get(&format!("{name}@{digest}")).map(|record| record.held.media_type.clone())

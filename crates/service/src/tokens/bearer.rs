@@ -4,7 +4,7 @@ use super::NewToken;
 use api::{
     Error, Result, Span, Timestamp,
     cluster::{
-        access::{ApiGrant, ApiToken, Link, Role, TOKEN_PREFIX},
+        access::{ApiAddress, ApiGrant, ApiToken, Link, Role, TOKEN_PREFIX},
         store_key,
     },
     image::registry::is_repository,
@@ -26,7 +26,7 @@ const LIST_MAX: usize = 8;
 const DESCRIPTION_MAX: usize = 100;
 
 /// Generates an API token.
-pub(super) fn grant(request: &ApiGrant, valid: Option<Span>, manager: SocketAddr, authority: String) -> Result<NewToken> {
+pub(super) fn grant(request: &ApiGrant, valid: Option<Span>, managers: &[SocketAddr], authority: String) -> Result<NewToken> {
     let valid = valid.unwrap_or(DEFAULT_LIFETIME);
     if valid.0 == 0 || valid > MAX_LIFETIME {
         return Err(Error::usage(format!("a token cannot last {valid}: use more than 0 and at most {MAX_LIFETIME}")));
@@ -35,7 +35,7 @@ pub(super) fn grant(request: &ApiGrant, valid: Option<Span>, manager: SocketAddr
     let record = BearerRecord { grant: admit(request.clone())?, expires, last_used: None };
     let secret = format!("{TOKEN_PREFIX}{}", hex::encode(base::env::random_bytes::<32>()));
     let mut addresses = request.addresses.clone();
-    addresses.extend(Some(manager.into()).filter(|own| !request.addresses.contains(own)));
+    addresses.extend(managers.iter().copied().map(ApiAddress::from).filter(|own| !request.addresses.contains(own)));
     let link = Link { token: secret.clone(), addresses, authority }.reveal();
     let hash = hash(&secret);
     let api = Some(ApiToken { grant: record.grant.clone(), last_used: None, link: Some(link) });

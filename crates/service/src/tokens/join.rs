@@ -20,7 +20,7 @@ fn view(hash: &str, record: &JoinRecord, token: Option<String>) -> Token {
 }
 
 /// Generates a join token.
-pub(super) fn grant(grant: &Grant, address: SocketAddr, authority: String) -> Result<NewToken> {
+pub(super) fn grant(grant: &Grant, address: SocketAddr, others: Vec<SocketAddr>, authority: String) -> Result<NewToken> {
     let uses_left = grant.uses.unwrap_or(1);
     if uses_left == 0 || uses_left > USES_MAX {
         return Err(Error::usage(format!("a token for {uses_left} servers cannot be made: use 1 to {USES_MAX}")));
@@ -29,7 +29,7 @@ pub(super) fn grant(grant: &Grant, address: SocketAddr, authority: String) -> Re
     let expires = Timestamp(base::env::now_millis()).after(grant.valid.unwrap_or(DEFAULT_LIFETIME));
     let record = JoinRecord { expires, uses_left };
     let hash = hash(&secret);
-    let view = view(&hash, &record, Some(JoinToken { address, authority, secret }.to_string()));
+    let view = view(&hash, &record, Some(JoinToken { address, authority, secret, others, manager: false }.to_string()));
     Ok(NewToken { view, key: format!("{}{hash}", store_key::TOKENS), record: encode(&record)? })
 }
 

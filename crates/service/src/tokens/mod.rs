@@ -18,7 +18,7 @@ use bytes::Bytes;
 use cluster::{CachedState, Cluster};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 use usage::{Bearer, TokenUsage};
 use wire::identity::Authority;
 
@@ -116,11 +116,16 @@ impl Tokens {
 
     fn generate(&self, grant: &Grant) -> Result<NewToken> {
         let (address, authority) = (crate::agents::manager_address(&self.cluster, self.port)?, self.authority.fingerprint());
+        let state = self.cluster.state();
+        let others = state.managers().into_iter().filter(|server| server.name != *self.cluster.server());
+        let others: Vec<SocketAddr> = others.map(|server| SocketAddr::new(server.address, self.port)).collect();
         match (&grant.api, grant.registry) {
-            (Some(asked), None) if grant.uses.is_none() => bearer::grant(asked, grant.valid, address, authority),
+            (Some(asked), None) if grant.uses.is_none() => {
+                bearer::grant(asked, grant.valid, &[vec![address], others].concat(), authority)
+            }
             (Some(_), _) => Err(Error::usage("an API token takes neither uses nor registry: its role says what it may do")),
             (None, Some(access)) => registry::grant(access, grant.valid),
-            (None, None) => join::grant(grant, address, authority),
+            (None, None) => join::grant(grant, address, others, authority),
         }
     }
 }
@@ -152,6 +157,19 @@ fn find(cached: &CachedState, id: &str) -> Result<String> {
 mod tests {
     use super::*;
     use crate::Services;
+
+    #[tokio::test]
+    async fn tokens_list_all_managers_and_the_leader_first() {
+        let tokens = Services::sample().await.tokens;
+        let join =
+            || tokens.generate(&Grant::default()).unwrap().view.token.unwrap().parse::<wire::join_token::JoinToken>().unwrap();
+        assert!(join().others.is_empty());
+        tokens.cluster.cache().update(|cached| Arc::make_mut(cached.state.servers.get_mut("s2").unwrap()).manager = true);
+        assert_eq!(format!("{} {:?}", join().address, join().others), "192.0.2.1:7443 [[2001:db8::2]:7443]");
+        let grant: Grant = serde_json::from_value(serde_json::json!({"api": {"role": "admin"}})).unwrap();
+        let link = tokens.generate(&grant).unwrap().view.api.unwrap().link.unwrap();
+        assert!(link.contains("@192.0.2.1:7443,[2001:db8::2]:7443/"));
+    }
 
     /// A user or a script may use a token as soon as it is printed.
     #[tokio::test]

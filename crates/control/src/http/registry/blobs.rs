@@ -49,11 +49,11 @@ pub async fn has_local_blob(registry: &Registry, digest: &str) -> Result<bool, O
 }
 
 /// Reads a blob of at most `limit` bytes and verifies its digest. Returns `None` if no server has it.
-pub async fn read_small(registry: &Registry, digest: &str, limit: usize) -> Result<Option<Vec<u8>>, OciError> {
+pub async fn read_small(sources: &[BlobSource], digest: &str, limit: usize) -> Result<Option<Vec<u8>>, OciError> {
     let path = format!("{BLOBS}/{}", segment(digest));
     let mut last = None;
-    for BlobSource { agent, .. } in registry.blob_sources() {
-        let answer: Response<Body> = match forward(&agent, request(Method::GET, &path)?, &path).await {
+    for BlobSource { agent, .. } in sources {
+        let answer: Response<Body> = match forward(agent, request(Method::GET, &path)?, &path).await {
             Ok(answer) if answer.status().is_success() => answer,
             Ok(_) => continue,
             Err(refusal) => {

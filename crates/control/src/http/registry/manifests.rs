@@ -1,6 +1,6 @@
 //! Serves and receives the registry's manifests.
 
-use super::{DIGEST, Reply, blobs, location_response, route::Reference};
+use super::{DIGEST, Reply, blobs, copies, location_response, route::Reference};
 use api::{
     image::registry::{Code, HeldManifest, MANIFEST_MAX, OciError},
     path,
@@ -29,9 +29,16 @@ pub struct Location<'a> {
 
 /// Handles `GET` and `HEAD` of a manifest.
 pub async fn get(registry: &Registry, name: &str, reference: &Reference, method: &Method) -> Reply {
-    let digest = registry.find_manifest(name, reference)?;
+    let (mut digest, sources) = (registry.find_manifest(name, reference)?, registry.blob_sources(name));
+    let mut found = blobs::read_small(&sources, &digest, MANIFEST_MAX).await;
+    if !matches!(found, Ok(Some(_)))
+        && let Some(platform) = registry.pulled_platform(name, reference)
+    {
+        found = blobs::read_small(&sources, &platform, MANIFEST_MAX).await;
+        digest = platform;
+    }
     let gone = || OciError::new(Code::ManifestUnknown, format!("no server that can be reached has the manifest {digest}"));
-    let bytes = blobs::read_small(registry, &digest, MANIFEST_MAX).await?.ok_or_else(gone)?;
+    let bytes = found?.ok_or_else(gone)?;
     let says = serde_json::from_slice::<serde_json::Value>(&bytes).ok();
     let says = says.and_then(|manifest| manifest["mediaType"].as_str().map(str::to_owned));
     let recorded = registry.pushed_media_type(name, &digest);
@@ -72,6 +79,7 @@ pub async fn put(
         return Ok(answer);
     }
     let pushed = PushedManifest { held: parse_agent_response(answer).await?, content };
+    copies::make_second_copy(registry, name, &pushed.held).await;
     registry.record_manifest(&caller.actor, name, reference, &pushed).await?;
     let held = pushed.held;
     let shown = match reference {

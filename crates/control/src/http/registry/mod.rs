@@ -5,9 +5,14 @@
 //! with the cluster's CA at the server's address, and plain HTTP on loopback only.
 
 mod blobs;
+mod copies;
+mod follower;
 mod lists;
 mod manifests;
+mod ports;
 mod uploads;
+
+pub use follower::relay;
 
 use super::{ApiState, JsonResult, query::DryRun, upstream_response};
 use admit::Actor;
@@ -53,21 +58,11 @@ pub fn routes() -> Router<ApiState> {
 /// without the registry.
 pub async fn serve(registry: &Registry, scope: &Scope, certificate: Certificate) {
     let router = Router::new().fallback(handle).with_state(registry.clone());
-    match wire::server::bind(Registry::LOOPBACK).await {
-        Ok(listener) => {
-            let plain = wire::server::serve_plain_on(router.clone(), listener, scope.clone());
-            scope.component("registry on loopback", async move { plain.await.map_err(|error| error.to_string()) });
-        }
-        Err(error) => tracing::error!(%error, "the registry is not served on loopback"),
-    }
+    scope.component("copies of manifests", copies::run(registry.clone()));
+    ports::serve_loopback(router.clone(), scope).await;
     let Ok(address) = registry.address() else { return };
-    match wire::server::bind(address).await {
-        Ok(listener) => {
-            let tls = wire::server::serve_tls_with(router, listener, certificate, scope.clone());
-            scope.component("registry over TLS", async move { tls.await.map_err(|error| error.to_string()) });
-        }
-        Err(error) => tracing::error!(%error, "the registry is not served to others"),
-    }
+    ports::listen(address, scope, move |listener, scope| wire::server::serve_tls_with(router, listener, certificate, scope))
+        .await;
 }
 
 async fn show(State(registry): State<Registry>) -> JsonResult<RegistryView> {
@@ -153,8 +148,8 @@ async fn serve_one(registry: &Registry, caller: &RegistryCaller, asked: Registry
             Ok(StatusCode::ACCEPTED.into_response())
         }
         (RegistryRoute::Blob { digest, .. }, _) if !registry.may_use_blob(caller, &digest) => Err(unknown_blob(&digest).into()),
-        (RegistryRoute::Blob { digest, .. }, "GET" | "HEAD") => {
-            blobs::get(registry.blob_sources_for(caller, action_of(&method)), &digest, request).await
+        (RegistryRoute::Blob { name, digest }, "GET" | "HEAD") => {
+            blobs::get(registry.blob_sources_for(caller, &name, action_of(&method)), &digest, request).await
         }
         (RegistryRoute::Blob { digest, .. }, "DELETE") => blobs::delete(registry, &digest, request).await,
         (RegistryRoute::Uploads { name }, "POST") => uploads::start(registry, caller, &name, request).await,
