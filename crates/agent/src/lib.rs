@@ -30,31 +30,32 @@ pub use engine::runtime_events::{ChangedReceiver, change_channel};
 pub use files::archive::worker as cp_worker;
 pub use files::projected_writer::mount_projected_tmpfs;
 pub use manager::certificate_renewal::OnRenewed;
-pub use network::address_change::{OnManagerMoved, is_local_address};
+pub use manager::leader::OnManagerMoved;
+pub use network::address_change::is_local_address;
 
 use api::{assignment::Assignment, cluster::server::ServerFacts, primitives::name::Name};
 use base::supervise::Scope;
 use driver::{Builder, Content, Images, LinkKeys, Network, Ports, Reach, Runtime, runtime::Inspect};
 use engine::{Engine, context::EngineConfig};
+use manager::leader::{ManagerLocation, Search};
 use std::{
     net::{IpAddr, SocketAddr},
     path::PathBuf,
     sync::Arc,
 };
-use tokio::sync::watch;
-use wire::{client::Client, identity::Identity};
+use wire::identity::Identity;
 
 /// The agent's configuration.
 #[derive(Clone)]
 pub struct Options {
     /// The name of the server that the agent runs on.
     pub server: Name,
-    /// The manager's address.
+    /// The address of the manager that the agent tries first.
     pub manager: SocketAddr,
     /// The server's configured address, which is watched for changes. `None` if the server is behind a router, so that the
     /// address is not local and never changes.
     pub address: Option<IpAddr>,
-    /// Called when the manager's address has changed.
+    /// Called when the agent has found the leader at a new address on another server.
     pub follow: OnManagerMoved,
     /// The server's certificate and key.
     pub identity: Identity,
@@ -78,6 +79,8 @@ pub struct Options {
     /// Whether to stop and remove all pods and delete the saved assignment when the manager reports that this server is not a
     /// cluster member.
     pub forget_on_refusal: bool,
+    /// Runs a manager and a member of the store on this server. Without it, the server cannot be promoted.
+    pub member_host: Option<Arc<dyn driver::MemberHost>>,
 }
 
 /// The drivers through which the agent acts on the server.
@@ -133,35 +136,36 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
     std::fs::create_dir_all(&run_dir).map_err(|source| AgentError::Directory { path: run_dir, source })?;
     let projected_dir = options.run_dir.join(files::projected_writer::PROJECTED_DIR);
     let listener = wire::server::bind(options.listen).await?;
+    let manager = Arc::new(ManagerLocation::new(options.server.clone(), options.identity.clone(), options.manager)?);
+    let member = http_api::member::Member::new(options.member_host.clone());
     let setup = EngineConfig {
         server: options.server.clone(),
         state_dir: options.state_dir.clone(),
         projected_dir,
         pod_work: Arc::clone(&options.pod_work),
         drivers,
-        sources: images::peer_blobs::sources(&options, tokio::runtime::Handle::current()),
+        sources: images::peer_blobs::sources(&options, Arc::clone(&manager), tokio::runtime::Handle::current()),
         secrets: files::keyring::load(&options.state_dir),
         scope: scope.clone(),
     };
     let engine = Engine::start(setup, sections::built_in(), changed).await?;
-    let manager = Arc::new(network::address_change::ManagerLocation::new(options.manager, Arc::clone(&options.follow)));
-    let router = http_api::router(&engine).layer(axum::Extension(Arc::clone(&manager)));
+    if let Some(stored) = &engine.0.lock().assignment {
+        manager.learn(stored);
+    }
+    scope.component("leader search", Search::new(Arc::clone(&manager), Arc::clone(&options.follow), scope.clone()).run());
+    let router = http_api::router(&engine).layer(axum::Extension(Arc::clone(&manager))).layer(axum::Extension(member));
     let router = router.layer(axum::Extension(http_api::metrics::Expiry(options.identity.expires()?)));
-    let grantors = volumes::leases::LeaseClient {
-        manager: Client::tls(options.manager, &options.identity)?,
-        identity: options.identity.clone(),
-    };
+    let grantors = volumes::leases::LeaseClient { manager: Arc::clone(&manager), identity: options.identity.clone() };
     scope.component("leases", grantors.clone().run(Arc::clone(&engine.0)));
     let router = router.layer(axum::Extension(grantors));
     let serve = wire::server::serve_tls_on(router, listener, options.identity.clone(), scope.clone());
     scope.component("agent's API", async move { serve.await.map_err(|error| error.message) });
-    start_tunnel(&options, &scope);
-    let contact = start_outage_components(&options, &engine, &scope);
+    start_tunnel(&options, Arc::clone(&manager), &scope);
+    let contact = start_outage_components(&options, &engine, Arc::clone(&manager), &scope);
     if let Some(path) = options.discovery_socket.clone() {
-        let client = Client::tls(options.manager, &options.identity)?;
-        scope.component("endpoints' socket", manager::discovery_proxy::serve(client, path, scope.clone()));
+        scope.component("endpoints' socket", manager::discovery_proxy::serve(Arc::clone(&manager), path, scope.clone()));
     }
-    scope.component("certificate", manager::certificate_renewal::run(options.clone()));
+    scope.component("certificate", manager::certificate_renewal::run(options.clone(), Arc::clone(&manager)));
     let callback =
         manager::callback::Callback { api: (std::net::Ipv4Addr::LOCALHOST, options.listen.port()).into(), scope: scope.clone() };
     let session = manager::session::Session { options, engine, manager, contact, callback };
@@ -172,12 +176,17 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
 
 /// Starts the components that work without a manager: backend health checks, and the local socket for commands on this server's
 /// containers.
-fn start_outage_components(options: &Options, engine: &Engine, scope: &Scope) -> Arc<manager::outage::Contact> {
+fn start_outage_components(
+    options: &Options,
+    engine: &Engine,
+    location: Arc<ManagerLocation>,
+    scope: &Scope,
+) -> Arc<manager::outage::Contact> {
     let contact = Arc::new(manager::outage::Contact::new());
     let watched = Arc::clone(&contact);
     engine.0.drivers.name_demand.set_outage_check(move || watched.silence() >= manager::outage::SILENCE_THRESHOLD);
     scope.component("outage", manager::outage::run(Arc::clone(&engine.0), Arc::clone(&contact), options.identity.clone()));
-    let router = http_api::local_socket::router(engine, Arc::clone(&contact), options.manager);
+    let router = http_api::local_socket::router(engine, Arc::clone(&contact), location);
     let (path, own) = (options.run_dir.join(wire::client::outage::SOCKET), scope.clone());
     scope.component(
         "local socket",
@@ -186,11 +195,10 @@ fn start_outage_components(options: &Options, engine: &Engine, scope: &Scope) ->
     contact
 }
 
-fn start_tunnel(options: &Options, scope: &Scope) {
+fn start_tunnel(options: &Options, manager: Arc<ManagerLocation>, scope: &Scope) {
     let Some(path) = options.tunnel_socket.clone() else { return };
-    let (manager, identity, own) = (options.manager, options.identity.clone(), scope.clone());
+    let (identity, own) = (options.identity.clone(), scope.clone());
     scope.component("root's socket", async move {
-        let (_keep, manager) = watch::channel(manager);
-        wire::server::tunnel(&path, manager, identity, own).await.map_err(|error| error.message)
+        wire::server::tunnel(&path, move || manager.route(), identity, own).await.map_err(|error| error.message)
     });
 }

@@ -3,6 +3,9 @@
 //! A token is `roost-1-` followed by these fields in base32: the address family (4 or 6), the address, the port, the length and
 //! bytes of the CA's fingerprint, the secret, and a checksum. The checksum is the first four bytes of the SHA-256 of the other
 //! fields. It distinguishes a damaged token from a rejected one.
+//!
+//! A token with further addresses or for a manager has these fields in front: the byte 1, a byte of flags, and the family, address
+//! and port of each further manager, ended by the byte 0.
 
 use api::{Error, Result};
 use base::env;
@@ -14,9 +17,13 @@ use std::{
 };
 
 const PREFIX: &str = "roost-1-";
+/// The first byte of a token that has flags and further addresses. It is not an address family.
+const EXTENDED: u8 = 1;
+const END_OF_ADDRESSES: u8 = 0;
+const MANAGER_FLAG: u8 = 1;
 const CHECKSUM_LEN: usize = 4;
 const FINGERPRINT_LEN: usize = 32;
-/// The maximum length of a token's text. A real one has about 130 characters.
+/// The maximum length of a token's text. A real one has 130 to 350 characters.
 const TEXT_MAX: usize = 1024;
 /// The base32 alphabet of RFC 4648, section 6, in lower case. No two characters look alike, and a terminal selects the encoded
 /// text as one word.
@@ -31,6 +38,10 @@ pub struct JoinToken {
     pub authority: String,
     /// The secret that authorises the join. The manager stores only its hash.
     pub secret: String,
+    /// The addresses of the other managers.
+    pub others: Vec<SocketAddr>,
+    /// Whether the server is to become a manager once it has joined. This grants nothing, as every server is an administrator.
+    pub manager: bool,
 }
 
 /// Generates a token secret: 160 random bits in base32.
@@ -47,17 +58,12 @@ impl fmt::Debug for JoinToken {
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut bytes = Vec::new();
-        match self.address.ip() {
-            IpAddr::V4(ip) => {
-                bytes.push(4);
-                bytes.extend(ip.octets());
-            }
-            IpAddr::V6(ip) => {
-                bytes.push(6);
-                bytes.extend(ip.octets());
-            }
+        if self.manager || !self.others.is_empty() {
+            bytes.extend([EXTENDED, if self.manager { MANAGER_FLAG } else { 0 }]);
+            self.others.iter().for_each(|other| write_address(&mut bytes, *other));
+            bytes.push(END_OF_ADDRESSES);
         }
-        bytes.extend(self.address.port().to_be_bytes());
+        write_address(&mut bytes, self.address);
         let fingerprint = hex::decode(&self.authority).unwrap_or_default();
         bytes.push(u8::try_from(fingerprint.len()).unwrap_or(0));
         bytes.extend(fingerprint);
@@ -85,19 +91,46 @@ impl FromStr for JoinToken {
     }
 }
 
-fn parse(payload: &[u8]) -> Option<JoinToken> {
-    let (family, rest) = payload.split_first()?;
+fn write_address(bytes: &mut Vec<u8>, address: SocketAddr) {
+    match address.ip() {
+        IpAddr::V4(ip) => {
+            bytes.push(4);
+            bytes.extend(ip.octets());
+        }
+        IpAddr::V6(ip) => {
+            bytes.push(6);
+            bytes.extend(ip.octets());
+        }
+    }
+    bytes.extend(address.port().to_be_bytes());
+}
+
+/// Reads an address, and advances `bytes` past it.
+fn take_address(bytes: &mut &[u8]) -> Option<SocketAddr> {
+    let (family, rest) = bytes.split_first()?;
     let (ip, rest) = match family {
         4 => rest.split_first_chunk::<4>().map(|(ip, rest)| (IpAddr::from(*ip), rest))?,
         6 => rest.split_first_chunk::<16>().map(|(ip, rest)| (IpAddr::from(*ip), rest))?,
         _ => return None,
     };
     let (port, rest) = rest.split_first_chunk::<2>()?;
-    let (length, rest) = rest.split_first()?;
+    *bytes = rest;
+    Some(SocketAddr::new(ip, u16::from_be_bytes(*port)))
+}
+
+fn parse(mut payload: &[u8]) -> Option<JoinToken> {
+    let (mut others, mut manager) = (Vec::new(), false);
+    if let [EXTENDED, flags, rest @ ..] = payload {
+        (manager, payload) = (flags & MANAGER_FLAG != 0, rest);
+        others.extend(std::iter::from_fn(|| take_address(&mut payload)));
+        payload = payload.strip_prefix(&[END_OF_ADDRESSES])?;
+    }
+    let address = take_address(&mut payload)?;
+    let (length, rest) = payload.split_first()?;
     let (fingerprint, secret) =
         rest.split_first_chunk::<FINGERPRINT_LEN>().filter(|_| usize::from(*length) == FINGERPRINT_LEN)?;
     let secret = String::from_utf8(secret.to_vec()).ok().filter(|secret| !secret.is_empty())?;
-    Some(JoinToken { address: SocketAddr::new(ip, u16::from_be_bytes(*port)), authority: hex::encode(fingerprint), secret })
+    Some(JoinToken { address, authority: hex::encode(fingerprint), secret, others, manager })
 }
 
 fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_LEN] {
@@ -136,7 +169,13 @@ mod tests {
     use proptest::prelude::*;
 
     fn token() -> JoinToken {
-        JoinToken { address: ([10, 0, 0, 1], 7443).into(), authority: "ab".repeat(32), secret: secret() }
+        JoinToken {
+            address: ([10, 0, 0, 1], 7443).into(),
+            authority: "ab".repeat(32),
+            secret: secret(),
+            others: Vec::new(),
+            manager: false,
+        }
     }
 
     #[test]
@@ -147,6 +186,13 @@ mod tests {
         assert_eq!(secret().len(), 32);
         assert_ne!(secret(), secret());
         assert!(!format!("{:?}", token()).contains(&token().secret));
+    }
+
+    #[test]
+    fn a_token_with_one_address_has_the_released_format() {
+        let bytes = decode(token().to_string().strip_prefix(PREFIX).unwrap()).unwrap();
+        assert_eq!(bytes[..9], [4, 10, 0, 0, 1, 0x1d, 0x13, 32, 0xab]);
+        assert_eq!(bytes.len(), 8 + FINGERPRINT_LEN + 32 + CHECKSUM_LEN);
     }
 
     #[test]
@@ -178,9 +224,15 @@ mod tests {
     proptest! {
         #[test]
         fn tokens_round_trip(ip: IpAddr, port: u16, authority: [u8; 32], secret in ".{1,100}") {
-            let token = JoinToken { address: SocketAddr::new(ip, port), authority: hex::encode(authority), secret };
+            let token = JoinToken { address: SocketAddr::new(ip, port), authority: hex::encode(authority), secret, ..token() };
             prop_assert_eq!(token.to_string().parse::<JoinToken>().unwrap(), token.clone());
             prop_assert_eq!(format!(" {token}\n").parse::<JoinToken>().unwrap(), token);
+        }
+
+        #[test]
+        fn other_managers_and_the_role_round_trip(ips in prop::collection::vec(any::<IpAddr>(), 0..7), manager: bool) {
+            let token = JoinToken { others: ips.into_iter().map(|ip| SocketAddr::new(ip, 7443)).collect(), manager, ..token() };
+            prop_assert_eq!(token.to_string().parse::<JoinToken>().unwrap(), token);
         }
 
         #[test]

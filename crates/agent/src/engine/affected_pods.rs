@@ -23,6 +23,7 @@ pub fn between(old: &Assignment, new: &Assignment) -> Option<BTreeSet<InstanceId
         names: _,
         routes: _,
         sections: _,
+        managers: _,
     } = new;
     let addressing = |network: &NetworkAssignment| (network.subnet, network.range, network.ipv6);
     if addressing(network) != addressing(&old.network)

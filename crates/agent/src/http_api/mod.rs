@@ -11,6 +11,7 @@ mod job_logs;
 mod load;
 pub mod local_socket;
 mod logs_and_stats;
+pub mod member;
 pub mod metrics;
 mod previous_logs;
 mod reachability;
@@ -22,14 +23,18 @@ mod volumes;
 
 use crate::{
     engine::{Engine, context::AgentContext},
-    manager::outage::{self, withheld_backends::Status},
-    network::address_change::ManagerLocation,
+    manager::{
+        leader::ManagerLocation,
+        outage::{self, withheld_backends::Status},
+    },
     pod::exec,
 };
 use api::{
+    cluster::managers::ManagerAddress,
     error::Error,
-    path::{BLOBS, INSTANCES, LOGS, MANAGER, MANIFESTS, PORTS, PREVIOUS_LOGS, REACH, STATS, UPLOADS},
+    path::{BLOBS, INSTANCES, LOGS, MANAGER, MANIFESTS, PORTS, PREVIOUS_LOGS, REACH, REPORT, STATS, UPLOADS},
     primitives::name::{InstanceId, Name},
+    report::Report,
     stream::CALLER_HEADER,
 };
 use axum::{
@@ -83,6 +88,7 @@ pub fn router(engine: &Engine) -> Router {
         .route(api::volume::shared_storage::CHECK_PATH, post(shared_storage::check))
         .route(REACH, post(reachability::attempt))
         .route(MANAGER, post(manager_moved))
+        .route(REPORT, get(report))
         .route(outage::STATUS_PATH, post(status))
         .route(&format!("{BLOBS}/{{digest}}"), get(images::blobs::blob).delete(images::blobs::discard))
         .route(UPLOADS, post(images::blobs::start_upload))
@@ -95,12 +101,14 @@ pub fn router(engine: &Engine) -> Router {
         )
         .route(MANIFESTS, post(images::blobs::put_manifest))
         .merge(volumes::routes())
+        .merge(member::routes())
         .merge(image_routes())
         .fallback(|request: Request| async move {
             ApiError(Error::not_found(format!("agents have no {} {}", request.method(), request.uri().path())))
         })
         // Bodies here are archives and images, so there is no size limit. JSON bodies are limited by `wire::server::Body`.
         .layer(DefaultBodyLimit::disable())
+        .layer(Extension(engine.clone()))
         .layer(axum::middleware::from_fn_with_state(Arc::clone(&engine.0), servers_only))
         .with_state(Arc::clone(&engine.0))
 }
@@ -133,18 +141,20 @@ async fn servers_only(State(ctx): AppState, who: Principal, request: Request, ne
     }
 }
 
-/// Handles `POST /v1/manager`, by which a manager announces its address. If the address is new and this agent has no connection
-/// to a manager, the agent saves the address and exits. The next agent process connects to it.
+/// Handles `POST /v1/manager`, by which a leader announces its address.
 async fn manager_moved(
-    State(ctx): AppState,
     Extension(manager): Extension<Arc<ManagerLocation>>,
+    who: Principal,
     Body(address): Body<SocketAddr>,
 ) -> Result<Json<()>, ApiError> {
-    if manager.handle_announcement(address)? {
-        tracing::warn!(%address, "the manager has moved: this process restarts");
-        ctx.scope.stop();
-    }
+    let Principal::Server { name, .. } = who else { return Err(Error::not_allowed("only a manager may announce itself").into()) };
+    manager.handle_announcement(&ManagerAddress { server: name, address })?;
     Ok(Json(()))
+}
+
+/// Handles `GET /v1/report`. The session computes its deltas from the last report that it sent itself, so this does not affect them.
+async fn report(Extension(engine): Extension<Engine>) -> Json<Report> {
+    Json(engine.report())
 }
 
 /// Handles `POST /v1/status`: returns which instances on this server are ready. Other agents call this during a manager outage,

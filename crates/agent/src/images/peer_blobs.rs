@@ -2,7 +2,7 @@
 //! hold it, so no server has to be notified when an image arrives elsewhere. If the manager is unreachable or lists no holder,
 //! all servers are tried.
 
-use crate::{Options, engine::context::BlobSourceFactory};
+use crate::{Options, engine::context::BlobSourceFactory, manager::leader::ManagerLocation};
 use api::{
     assignment::NetworkAssignment,
     path::{AGENT_HOLDERS, AGENT_PORT, BLOBS, segment},
@@ -36,15 +36,13 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a function that creates a blob source from the latest assignment.
-pub fn sources(options: &Options, handle: Handle) -> BlobSourceFactory {
-    let (identity, address) = (options.identity.clone(), options.manager.ip());
+pub fn sources(options: &Options, manager: Arc<ManagerLocation>, handle: Handle) -> BlobSourceFactory {
+    let identity = options.identity.clone();
     let port = if options.listen.port() == 0 { AGENT_PORT } else { options.listen.port() };
-    let manager = Client::tls(options.manager, &identity).map(|client| client.with_timeout(HOLDERS_TIMEOUT));
     Arc::new(move |assignment| {
         Arc::new(Peers {
-            manager: manager.clone().ok(),
+            manager: Arc::clone(&manager),
             network: assignment.network.clone(),
-            manager_address: address,
             port,
             holders: Mutex::default(),
             identity: identity.clone(),
@@ -88,10 +86,9 @@ fn candidates<'a>(peers: &'a [Peer], holders: &[Name]) -> Vec<&'a Peer> {
 }
 
 struct Peers {
-    manager: Option<Client>,
+    manager: Arc<ManagerLocation>,
     /// The servers are listed from this only when a blob is fetched, because most sources are never used.
     network: NetworkAssignment,
-    manager_address: IpAddr,
     port: u16,
     /// A cache of the servers that have each image, as reported by the manager.
     holders: Mutex<BTreeMap<String, Arc<[Name]>>>,
@@ -102,7 +99,7 @@ struct Peers {
 impl BlobSource for Peers {
     fn open(&self, image: &str, digest: &str) -> driver::Result<Box<dyn Read + Send>> {
         let mut answers = Vec::new();
-        for peer in candidates(&peers(&self.network, self.manager_address), &self.holders(image)) {
+        for peer in candidates(&peers(&self.network, self.manager.link().address.ip()), &self.holders(image)) {
             match block_on(&self.handle, self.download(peer, digest)) {
                 Ok(stream) => return Ok(Box::new(BlockingReader { stream, handle: self.handle.clone() })),
                 Err(why) => answers.push(format!("{}: {why}", peer.name.as_ref().map_or("the manager", Name::as_str))),
@@ -123,8 +120,8 @@ impl Peers {
         let known = self.holders.lock().ignore_poison().get(image).cloned();
         known.unwrap_or_else(|| {
             let path = format!("{AGENT_HOLDERS}/{}", segment(image));
-            let asked = self.manager.as_ref().map(|manager| block_on(&self.handle, manager.get::<Vec<Name>>(&path)));
-            let holders: Arc<[Name]> = asked.and_then(Result::ok).unwrap_or_default().into();
+            let manager = self.manager.link().client.with_timeout(HOLDERS_TIMEOUT);
+            let holders: Arc<[Name]> = block_on(&self.handle, manager.get::<Vec<Name>>(&path)).unwrap_or_default().into();
             self.holders.lock().ignore_poison().insert(image.to_owned(), Arc::clone(&holders));
             holders
         })
@@ -132,10 +129,10 @@ impl Peers {
 
     async fn download(&self, peer: &Peer, digest: &str) -> Result<Pin<Box<dyn AsyncRead + Send>>, String> {
         let address = SocketAddr::new(peer.ip, self.port);
-        let client = match (&peer.name, &self.manager) {
-            (Some(name), Some(manager)) if peer.relayed => manager.relayed_to(address, &self.identity, name),
-            (Some(name), _) => Client::tls_to(address, &self.identity, name),
-            (None, _) => Client::tls(address, &self.identity),
+        let client = match &peer.name {
+            Some(name) if peer.relayed => self.manager.link().client.relayed_to(address, &self.identity, name),
+            Some(name) => Client::tls_to(address, &self.identity, name),
+            None => Client::tls(address, &self.identity),
         };
         let client = client.map_err(|error| error.message)?;
         let path = format!("{BLOBS}/{}", segment(digest));

@@ -1,10 +1,10 @@
 //! Renews the server's certificate long before it expires, keeping the same private key.
 
-use crate::Options;
+use crate::{Options, manager::leader::ManagerLocation};
 use api::{Result, Span, Timestamp, path::AGENT_RENEW};
 use http::Method;
 use std::{sync::Arc, time::Duration};
-use wire::{authority::signing_request_for, client::Client, identity::Identity};
+use wire::{authority::signing_request_for, identity::Identity};
 
 /// The certificate is renewed when it has less than this left. Four months allow for a server that is switched off for a season,
 /// or a manager that is down for weeks.
@@ -21,12 +21,12 @@ pub type OnRenewed = Arc<dyn Fn(&Identity) -> Result<()> + Send + Sync>;
 
 /// Checks the certificate periodically. After a renewal it returns an error, so that the process restarts with the new
 /// certificate.
-pub async fn run(options: Options) -> std::result::Result<(), String> {
+pub async fn run(options: Options, manager: Arc<ManagerLocation>) -> std::result::Result<(), String> {
     loop {
         let now = Timestamp(base::env::now_millis());
         let pause = match is_due(&options.identity, now) {
             Ok(false) => CHECK_INTERVAL,
-            Ok(true) => match renew(&options).await {
+            Ok(true) => match renew(&options, &manager).await {
                 Ok(()) => return Err("this server has a new certificate, and restarts to use it".to_owned()),
                 Err(error) => {
                     tracing::warn!(%error, "this server's certificate expires soon and could not be renewed yet");
@@ -43,8 +43,8 @@ fn is_due(identity: &Identity, now: Timestamp) -> Result<bool> {
     Ok(now.after(RENEW_BEFORE_EXPIRY) >= identity.expires()?)
 }
 
-async fn renew(options: &Options) -> Result<()> {
-    let client = Client::tls(options.manager, &options.identity)?.with_timeout(REQUEST_TIMEOUT);
+async fn renew(options: &Options, manager: &ManagerLocation) -> Result<()> {
+    let client = manager.link().client.with_timeout(REQUEST_TIMEOUT);
     let certificate: String = client.send(Method::POST, AGENT_RENEW, &signing_request_for(&options.identity.key)?).await?;
     (options.renewed)(&Identity { certificate, ..options.identity.clone() })
 }

@@ -1,5 +1,6 @@
 //! The socket through which service discovery endpoints on this server reach the manager. Only discovery requests are forwarded.
 
+use crate::manager::leader::ManagerLocation;
 use api::{path::DISCOVERY, spec::limits::REQUEST_BODY};
 use axum::{
     Router,
@@ -9,11 +10,11 @@ use axum::{
 use base::supervise::Scope;
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use std::{fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::PathBuf};
-use wire::{client::Client, server::ApiError};
+use std::{fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::PathBuf, sync::Arc};
+use wire::server::ApiError;
 
 /// Serves the discovery socket until the scope stops.
-pub async fn serve(manager: Client, path: PathBuf, scope: Scope) -> Result<(), String> {
+pub async fn serve(manager: Arc<ManagerLocation>, path: PathBuf, scope: Scope) -> Result<(), String> {
     if let Some(folder) = path.parent() {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
         made.map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
@@ -23,12 +24,12 @@ pub async fn serve(manager: Client, path: PathBuf, scope: Scope) -> Result<(), S
     wire::server::serve_unix(router, &path, scope).await.map_err(|error| error.message)
 }
 
-async fn forward(State(manager): State<Client>, request: Request) -> Result<axum::response::Response, ApiError> {
-    manager.forward(request).await.map_err(ApiError::from)
+async fn forward(State(manager): State<Arc<ManagerLocation>>, request: Request) -> Result<axum::response::Response, ApiError> {
+    manager.link().client.forward(request).await.map_err(ApiError::from)
 }
 
 /// Relays discovery commands to the manager. They are often small and frequent, so they share connections: a new handshake takes
 /// longer than the request.
-async fn submit(State(manager): State<Client>, commands: Bytes) -> Result<(StatusCode, Bytes), ApiError> {
-    manager.relay(Method::POST, DISCOVERY, commands).await.map_err(ApiError::from)
+async fn submit(State(manager): State<Arc<ManagerLocation>>, commands: Bytes) -> Result<(StatusCode, Bytes), ApiError> {
+    manager.link().client.relay(Method::POST, DISCOVERY, commands).await.map_err(ApiError::from)
 }

@@ -3,5 +3,6 @@
 pub mod callback;
 pub mod certificate_renewal;
 pub mod discovery_proxy;
+pub mod leader;
 pub mod outage;
 pub mod session;

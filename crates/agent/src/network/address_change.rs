@@ -1,49 +1,6 @@
-//! Handles address changes of this server and of the manager. A server's address changes when a laptop joins another network or a
-//! DHCP lease ends. A manager whose address has changed announces the new one to the other servers.
+//! Detects changes of this server's address, which happen when a laptop joins another network or a DHCP lease ends.
 
-use api::{Error, Result};
-use std::{
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
-
-/// A callback that stores the manager's new address for the next agent process.
-pub type OnManagerMoved = Arc<dyn Fn(SocketAddr) -> Result<()> + Send + Sync>;
-
-/// The manager's address that this process uses, and whether a session with the manager is open.
-pub struct ManagerLocation {
-    address: SocketAddr,
-    connected: AtomicBool,
-    follow: OnManagerMoved,
-}
-
-impl ManagerLocation {
-    /// Creates the value for a manager at `address`, initially not connected.
-    pub const fn new(address: SocketAddr, follow: OnManagerMoved) -> Self {
-        Self { address, connected: AtomicBool::new(false), follow }
-    }
-
-    /// Records whether a session with the manager is open.
-    pub fn set_connected(&self, connected: bool) {
-        self.connected.store(connected, Ordering::Relaxed);
-    }
-
-    /// Handles a manager's announcement of its address, and returns whether this process must restart to connect there. A new
-    /// address is rejected while the session at the old address is open, because the announcement may come from a copy of the
-    /// manager.
-    pub fn handle_announcement(&self, from: SocketAddr) -> Result<bool> {
-        if from == self.address {
-            return Ok(false);
-        }
-        if self.connected.load(Ordering::Relaxed) {
-            return Err(Error::conflict(format!("this server has a manager at {}", self.address)));
-        }
-        (self.follow)(from).map(|()| true)
-    }
-}
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// An external address for route lookups, from the range reserved for documentation (RFC 5737). Nothing is sent to it.
 const ROUTE_LOOKUP_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
@@ -72,24 +29,6 @@ pub fn source_address(other: SocketAddr) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_new_manager_address_is_accepted_only_when_disconnected() {
-        let followed = Arc::new(AtomicBool::new(false));
-        let noted = Arc::clone(&followed);
-        let follow = Arc::new(move |_| {
-            noted.store(true, Ordering::Relaxed);
-            Ok(())
-        });
-        let (here, there) = ((Ipv4Addr::LOCALHOST, 1).into(), (Ipv4Addr::LOCALHOST, 2).into());
-        let manager = ManagerLocation::new(here, follow);
-        assert!(!manager.handle_announcement(here).unwrap());
-        manager.set_connected(true);
-        assert_eq!(manager.handle_announcement(there).unwrap_err().kind, api::Kind::Conflict);
-        assert!(!followed.load(Ordering::Relaxed));
-        manager.set_connected(false);
-        assert!(manager.handle_announcement(there).unwrap() && followed.load(Ordering::Relaxed));
-    }
 
     #[test]
     fn an_address_is_kept_for_as_long_as_it_is_there() {

@@ -73,6 +73,7 @@ pub fn assignment(generation: u64) -> Assignment {
         names: Arc::new(NameTable::default()),
         routes: Arc::new(Vec::new()),
         sections: BTreeMap::new(),
+        managers: Arc::default(),
     }
 }
 

@@ -5,6 +5,7 @@
 
 use crate::{
     engine::{context::AgentContext, state::State},
+    manager::leader::ManagerLocation,
     volumes::gate,
 };
 use api::{
@@ -30,11 +31,11 @@ pub fn directory(ctx: &AgentContext) -> PathBuf {
     ctx.projected_dir.with_file_name("leases")
 }
 
-/// Renews volume leases. It has a client for the manager, and the TLS identity for calling the servers that have copies of a
+/// Renews volume leases. It has the manager's location, and the TLS identity for calling the servers that have copies of a
 /// volume.
 #[derive(Clone)]
 pub struct LeaseClient {
-    pub manager: Client,
+    pub manager: Arc<ManagerLocation>,
     pub identity: Identity,
 }
 
@@ -48,11 +49,14 @@ impl LeaseClient {
                 wakes.changed().await.map_err(|error| error.to_string())?;
                 continue;
             };
+            // A new leader is asked at once. If the former one's server has a copy, nothing else can renew the lease.
+            let replaced = self.manager.link().replaced;
             // Wait up to one and a half renewal periods for a busy manager, which still leaves time to ask the servers that have
             // copies of the volume.
-            let renewed = self.renew(&ctx, held, period.duration() * 3 / 2).await;
+            let renewal = self.renew(&ctx, held, period.duration() * 3 / 2);
+            let Some(renewed) = replaced.run_until_cancelled(renewal).await else { continue };
             ctx.set_problem("leases", renewed.err().map(|error| format!("cannot write the lease of a volume: {error}")));
-            let _ = timeout_at(began + period.duration(), wakes.changed()).await;
+            let _ = timeout_at(began + period.duration(), replaced.run_until_cancelled(wakes.changed())).await;
         }
     }
 
@@ -66,9 +70,13 @@ impl LeaseClient {
         held.retain(|name, _| ctx.lock().gate.volume_mut(name).failure.is_none());
         let epochs: Epochs = held.iter().map(|(name, volume)| (name.clone(), volume.epoch)).collect();
         let sent = SentAt::now();
-        if let Some(granted) = request_renewal(&self.manager, path::AGENT_LEASES, &epochs, time_limit).await {
+        if let Some(granted) = request_renewal(&self.manager.link().client, path::AGENT_LEASES, &epochs, time_limit).await {
             held.retain(|name, _| granted.contains_key(name));
             return extend_leases(ctx, &held, &sent);
+        }
+        if self.manager.has_several() {
+            // A server that has found a new leader promises nothing, so this one must not take longer to find it.
+            self.manager.search_now();
         }
         let servers: BTreeSet<Name> = held.values().flat_map(|volume| volume.copies.clone()).collect();
         let (sent, mut asked) = (SentAt::now(), Vec::new());
@@ -95,10 +103,8 @@ impl LeaseClient {
     /// server that is cut off and should stop.
     pub async fn promise(&self, ctx: &AgentContext, mut asked: Epochs) -> Epochs {
         let shortest = asked.keys().filter_map(|name| ctx.lock().volume(name)?.lease).min().unwrap_or_default();
-        if request_renewal(&self.manager, path::AGENT_LEASES, &Epochs::new(), lease::renewal_interval(shortest).duration() / 2)
-            .await
-            .is_some()
-        {
+        let time_limit = lease::renewal_interval(shortest).duration() / 2;
+        if request_renewal(&self.manager.link().client, path::AGENT_LEASES, &Epochs::new(), time_limit).await.is_some() {
             return Epochs::new();
         }
         let mut state = ctx.lock();

@@ -11,6 +11,7 @@ pub use peers::Peers;
 pub use sections::AssignedSection;
 
 use crate::{
+    cluster::managers::ManagerAddress,
     network::{
         ipv6::Prefix,
         mesh::Mesh,
@@ -34,6 +35,9 @@ use std::{
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
 };
+
+/// The number of low bits of a generation that count the assignments of one leader. The other bits are its epoch.
+const EPOCH_SHIFT: u32 = 40;
 
 /// The complete desired state of one server. An agent rejects an older generation, and different content under the same
 /// generation.
@@ -77,6 +81,16 @@ pub struct Assignment {
     /// of their own. An agent ignores a section that it does not know.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sections: BTreeMap<String, AssignedSection>,
+    /// The managers among which the agent looks for the leader. The list is empty in a cluster with one manager.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub managers: Arc<Vec<ManagerAddress>>,
+}
+
+impl Assignment {
+    /// Returns the epoch of the leader that sent this assignment.
+    pub const fn epoch(&self) -> u64 {
+        self.generation >> EPOCH_SHIFT
+    }
 }
 
 /// One version of the content of a projected file.

@@ -41,6 +41,8 @@ impl fmt::Display for Call {
 pub(crate) enum Endpoint {
     Unix(PathBuf),
     Tls(Remote),
+    /// TLS with the first of several managers that answers.
+    AnyOf(Remote, Vec<Remote>),
     /// TLS inside a stream that this function opens.
     Dialled(Remote, Box<dyn Fn() -> BoxFuture<'static, Result<Upgraded>> + Send + Sync>),
     Linked(LinkConnector),
@@ -52,6 +54,7 @@ impl Endpoint {
         match self {
             Self::Unix(path) => format!("roost at {}", path.display()),
             Self::Tls(remote) | Self::Dialled(remote, _) => format!("server at {}", remote.address),
+            Self::AnyOf(..) => "the manager".to_owned(),
             Self::Linked(linked) => format!("the manager at {}", linked.address()),
         }
     }
@@ -60,7 +63,7 @@ impl Endpoint {
     pub fn host(&self) -> HeaderValue {
         let host = match self {
             Self::Unix(_) => return HeaderValue::from_static("roost"),
-            Self::Tls(remote) | Self::Dialled(remote, _) => remote.address.to_string(),
+            Self::Tls(remote) | Self::AnyOf(remote, _) | Self::Dialled(remote, _) => remote.address.to_string(),
             Self::Linked(linked) => linked.address(),
         };
         HeaderValue::try_from(host).unwrap_or(HeaderValue::from_static("roost"))

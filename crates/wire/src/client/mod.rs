@@ -5,10 +5,12 @@ mod errors;
 mod link;
 pub mod outage;
 mod pool;
+mod route;
 mod streaming;
 mod verbs;
 
 pub use crate::connection::io::Upgraded;
+pub use route::Route;
 pub use streaming::{Download, LINE_MAX, Lines};
 
 use crate::{
@@ -25,9 +27,9 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use hyper::{body::Incoming, upgrade::OnUpgrade};
 use pool::Pool;
 use serde::{Serialize, de::DeserializeOwned};
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::io::AsyncRead;
-use tokio_util::io::ReaderStream;
+use tokio_util::{io::ReaderStream, sync::CancellationToken};
 
 /// The default timeout for a non-streaming request, including its whole response. It is longer than any operation that a request
 /// waits for, so only a hung peer reaches it. [`Client::with_timeout`] overrides it.
@@ -64,6 +66,19 @@ impl Client {
         Ok(Self::new(Endpoint::Tls(Remote::new(address, identity, None)?)))
     }
 
+    /// Like [`Client::tls`]. Once `closed` is cancelled, all requests and streams fail, including those in progress.
+    pub fn tls_until(address: SocketAddr, identity: &Identity, closed: CancellationToken) -> Result<Self> {
+        let mut pool = Pool::new(Endpoint::Tls(Remote::new(address, identity, None)?));
+        pool.closed = Some(closed);
+        Ok(Self { pool: Arc::new(pool), timeout: RESPONSE_TIMEOUT })
+    }
+
+    /// Creates an mTLS client that accepts only servers whose keys have these fingerprints, or any server if there are none. A
+    /// deleted server's certificate stays valid until it expires.
+    pub fn tls_to_member(address: SocketAddr, identity: &Identity, keys: Arc<BTreeSet<String>>) -> Result<Self> {
+        Ok(Self::new(Endpoint::Tls(Remote::with_keys(address, identity, None, keys)?)))
+    }
+
     /// Creates an mTLS client that accepts only the server named `expect`.
     pub fn tls_to(address: SocketAddr, identity: &Identity, expect: &Name) -> Result<Self> {
         Ok(Self::new(Endpoint::Tls(Remote::new(address, identity, Some(expect.clone()))?)))
@@ -77,9 +92,11 @@ impl Client {
         Ok(Self::new(Endpoint::Tls(remote)))
     }
 
-    /// Creates a client for the manager in a join token, before this server has a certificate. It trusts only the token's CA.
+    /// Creates a client for the managers in a join token, before this server has a certificate. It trusts only the token's CA.
     pub fn join(token: &JoinToken) -> Result<Self> {
-        Ok(Self::new(Endpoint::Tls(Remote::pinned(token.address, &token.authority)?)))
+        let pinned = |address: &SocketAddr| Remote::pinned(*address, &token.authority);
+        let (first, others) = (pinned(&token.address)?, token.others.iter().map(pinned).collect::<Result<Vec<_>>>()?);
+        Ok(Self::new(if others.is_empty() { Endpoint::Tls(first) } else { Endpoint::AnyOf(first, others) }))
     }
 
     /// Creates a client for the manager in a connection link, which authenticates with the link's API token.
@@ -120,6 +137,16 @@ impl Client {
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
+    }
+
+    /// Returns the age of the data in the last response that this client or a clone got from a manager without a quorum.
+    pub fn stale_age(&self) -> Option<Duration> {
+        self.pool.notices().stale_age
+    }
+
+    /// Whether a response since the last call had the status 421, with which a manager tells an agent that it does not lead.
+    pub fn take_misdirected(&self) -> bool {
+        std::mem::take(&mut self.pool.notices().misdirected)
     }
 
     /// Checks that the manager answers. The next request uses the same connection, even if it is a stream, so the check costs one
@@ -254,6 +281,7 @@ impl Client {
     async fn stream(&self, call: &Call, request: Request<Body>) -> Result<Response<Incoming>> {
         let mut sender = self.pool.connect_for_stream().await?;
         let answer = sender.send_request(request).await.map_err(|e| self.pool.endpoint.connection_error(call, &e))?;
+        self.pool.record_notices(&answer);
         if answer.status().is_success() || answer.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(answer);
         }

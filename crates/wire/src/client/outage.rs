@@ -30,6 +30,14 @@ pub fn manager_down(server: Option<&Name>, address: &str) -> Error {
     ))
 }
 
+/// The error for a cluster with several managers, none of which answers.
+pub fn managers_down() -> Error {
+    Error::unreachable("none of the managers answers").hint(
+        "start their machines, or check the network and `systemctl status roost` there; \
+         if most of them are lost, run this on one that is left: roost cluster recover",
+    )
+}
+
 /// Turns a failure to reach the manager into the [`manager_down`] error, with the cause as a detail. Other errors, such as a
 /// refused certificate, are returned unchanged.
 pub(crate) fn explain(address: &str, cause: Error) -> Error {

@@ -1,11 +1,14 @@
 //! The connection pool for one server. A few idle connections are kept for small requests.
 
-use super::{
-    endpoint::{Call, Endpoint},
-    outage,
+use super::endpoint::{Call, Endpoint};
+use crate::{
+    connection::{
+        io::{Connection, connect_tls, connect_unix, handshake},
+        race::connect_any,
+    },
+    server::Breaker,
 };
-use crate::connection::io::{Connection, connect_tls, connect_unix, handshake};
-use api::{Error, Result};
+use api::{Error, Result, cluster::managers::STALE_HEADER};
 use axum::body::Body;
 use base::{env, supervise::Scope, sync::IgnorePoison as _};
 use bytes::Bytes;
@@ -20,6 +23,7 @@ use std::{
     sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
+use tokio_util::sync::CancellationToken;
 
 /// Idle connections kept for one server.
 const IDLE_MAX: usize = 4;
@@ -38,6 +42,17 @@ pub(crate) struct Pool {
     idle: Mutex<Vec<(Sender, Instant)>>,
     /// When [`Self::offer_to_stream`] last allowed a streaming request to reuse an idle connection.
     offered: Mutex<Option<Instant>>,
+    /// Aborts all connections when it is cancelled.
+    pub closed: Option<CancellationToken>,
+    notices: Mutex<Notices>,
+}
+
+/// What the responses so far have said about the manager that sent them.
+#[derive(Default)]
+pub(crate) struct Notices {
+    /// The value of the last [`STALE_HEADER`].
+    pub stale_age: Option<Duration>,
+    pub misdirected: bool,
 }
 
 /// A failed request, with whether it is safe to retry.
@@ -48,7 +63,25 @@ struct RequestFailure {
 
 impl Pool {
     pub fn new(endpoint: Endpoint) -> Self {
-        Self { endpoint, tasks: Scope::new(), idle: Mutex::default(), offered: Mutex::default() }
+        Self {
+            endpoint,
+            tasks: Scope::new(),
+            idle: Mutex::default(),
+            offered: Mutex::default(),
+            closed: None,
+            notices: Mutex::default(),
+        }
+    }
+
+    pub fn notices(&self) -> MutexGuard<'_, Notices> {
+        self.notices.lock().ignore_poison()
+    }
+
+    pub fn record_notices(&self, answer: &Response<Incoming>) {
+        let seconds = answer.headers().get(STALE_HEADER).and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+        let mut notices = self.notices();
+        notices.stale_age = seconds.map(Duration::from_secs).or(notices.stale_age);
+        notices.misdirected |= answer.status() == StatusCode::MISDIRECTED_REQUEST;
     }
 
     /// Lets a stream that starts immediately afterwards reuse an idle connection.
@@ -65,13 +98,31 @@ impl Pool {
         }
     }
 
-    /// Opens a new connection.
-    pub async fn connect(&self) -> Result<Sender> {
+    async fn dial(&self) -> Result<Connection> {
         let io: Connection = match &self.endpoint {
             Endpoint::Unix(path) => Box::new(connect_unix(path).await?),
             Endpoint::Tls(remote) => Box::new(connect_tls(remote).await?),
+            Endpoint::AnyOf(first, others) => connect_any(std::iter::once(first).chain(others).collect()).await?.1,
             Endpoint::Dialled(remote, dial) => Box::new(handshake(remote, dial().await?).await?),
-            Endpoint::Linked(linked) => linked.connect().await.map_err(|error| outage::explain(&linked.address(), error))?,
+            Endpoint::Linked(linked) => linked.connect().await.map_err(|error| linked.explain(error))?,
+        };
+        Ok(io)
+    }
+
+    async fn dial_until(&self, closed: &CancellationToken) -> Result<Connection> {
+        let io = closed.run_until_cancelled(self.dial()).await;
+        let io = io.ok_or_else(|| Error::unreachable(format!("{} is no longer in use", self.endpoint.name())))??;
+        let breaker = Breaker::default();
+        breaker.arm(closed);
+        Ok(Box::new(breaker.guard(io)))
+    }
+
+    /// Opens a new connection.
+    pub async fn connect(&self) -> Result<Sender> {
+        // Boxing keeps the handshake's state out of the future of every request.
+        let io = match &self.closed {
+            Some(closed) => Box::pin(self.dial_until(closed)).await?,
+            None => Box::pin(self.dial()).await?,
         };
         let opened = http1::handshake(TokioIo::new(io)).await;
         let (sender, connection) =
@@ -107,6 +158,7 @@ impl Pool {
             can_retry: idempotent || unsent.take_message().is_some(),
             error: self.endpoint.connection_error(call, unsent.error()),
         })?;
+        self.record_notices(&answer);
         let answer = collect(call, &self.endpoint, answer).await.map_err(broken)?;
         self.put_idle(sender);
         Ok(answer)

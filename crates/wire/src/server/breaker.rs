@@ -35,7 +35,7 @@ impl Breaker {
         *self.lock() = None;
     }
 
-    pub(super) fn guard(&self, io: Connection) -> Guarded {
+    pub(crate) fn guard(&self, io: Connection) -> Guarded {
         Guarded { io, breaker: self.clone() }
     }
 
@@ -50,7 +50,7 @@ impl Breaker {
 }
 
 /// A connection whose reads and writes fail once its [`Breaker`] has aborted it.
-pub(super) struct Guarded {
+pub(crate) struct Guarded {
     io: Connection,
     breaker: Breaker,
 }

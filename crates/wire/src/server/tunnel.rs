@@ -1,52 +1,66 @@
 //! The API socket on a server that is not a manager. It relays the bytes of each connection to the manager.
 
-use super::{accept, bind_unix};
+use super::{ConnectionPermit, UnixSocket, accept, bind_unix};
 use crate::{
-    client::outage,
+    client::{Route, outage},
     connection::{
-        io::{Connection, connect_tls, copy_duplex, linger},
+        io::{Connection, copy_duplex, linger},
+        race::connect_any,
         tls::Remote,
     },
     identity::Identity,
 };
-use api::{Error, Result};
+use api::{Error, Kind, Result};
 use base::supervise::Scope;
-use std::{net::SocketAddr, path::Path, sync::Arc};
+use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    sync::watch,
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 /// The maximum number of request header bytes to read before responding with an error.
 const HEAD_MAX: usize = 64 * 1024;
+/// How long the manager of a server that has just been demoted may take to release the socket.
+const BIND_TIMEOUT: Duration = Duration::from_secs(60);
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Relays connections from a root-only socket to the manager's current address, until the scope stops. The manager sees this
-/// server as the caller ([`crate::identity::Principal::Server`]). If the manager is unreachable, the response is 503 with the
-/// reason.
-pub async fn tunnel(path: &Path, manager: watch::Receiver<SocketAddr>, identity: Identity, scope: Scope) -> Result<()> {
-    let socket = bind_unix(path).await?;
+/// Relays each connection from a root-only socket to the first manager of the current route that answers, until the scope stops.
+/// The manager sees this server as the caller ([`crate::identity::Principal::Server`]). If no manager is reachable, the response
+/// is 503 with the reason.
+pub async fn tunnel(path: &Path, route: impl Fn() -> Route + Send + Sync, identity: Identity, scope: Scope) -> Result<()> {
+    let socket = bind_when_released(path).await?;
     let identity = Arc::new(identity);
-    accept(
-        || socket.accept(),
-        &scope,
-        |caller, place| {
-            let (address, identity) = (*manager.borrow(), Arc::clone(&identity));
-            async move {
-                relay(caller, address, &identity).await;
-                drop(place);
-            }
-        },
-    )
-    .await
+    accept(|| socket.accept(), &scope, |caller, place| relay(caller, route(), Arc::clone(&identity), place)).await
 }
 
-async fn relay(caller: Connection, manager: SocketAddr, identity: &Identity) {
-    let connected = async { connect_tls(&Remote::new(manager, identity, None)?).await };
-    match connected.await {
-        Ok(onward) => copy_duplex(caller, onward).await,
-        Err(error) => respond_with_error(caller, &outage::explain(&manager.to_string(), error)).await,
+async fn bind_when_released(path: &Path) -> Result<UnixSocket> {
+    let began = base::env::timer();
+    loop {
+        match bind_unix(path).await {
+            Err(error) if error.kind == Kind::Conflict && began.elapsed() < BIND_TIMEOUT => {}
+            bound => return bound,
+        }
+        sleep(BIND_RETRY_INTERVAL).await;
     }
+}
+
+async fn relay(caller: Connection, route: Route, identity: Arc<Identity>, _permit: ConnectionPermit) {
+    match connect(&route.addresses, &identity).await {
+        Ok((address, onward)) => {
+            // A follower passes requests on to the next leader, so a connection to one stays open.
+            let replaced = route.replaced.filter(|_| route.addresses.first() == Some(&address)).unwrap_or_default();
+            replaced.run_until_cancelled(copy_duplex(caller, onward)).await;
+        }
+        Err(error) => respond_with_error(caller, &error).await,
+    }
+}
+
+async fn connect(addresses: &[SocketAddr], identity: &Identity) -> Result<(SocketAddr, Connection)> {
+    let remotes = addresses.iter().map(|address| Remote::new(*address, identity, None)).collect::<Result<Vec<_>>>()?;
+    connect_any(remotes.iter().collect()).await.map_err(|error| match addresses {
+        [only] => outage::explain(&only.to_string(), error),
+        _ => Error { details: error.details, ..outage::managers_down() },
+    })
 }
 
 /// Responds to any request with the error. It first reads the request's headers, because an unsolicited response would be a

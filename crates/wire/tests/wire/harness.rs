@@ -59,7 +59,13 @@ impl Cluster {
     }
 
     pub fn token(&self) -> JoinToken {
-        JoinToken { address: self.address, authority: self.authority.fingerprint(), secret: "sesame".to_owned() }
+        JoinToken {
+            address: self.address,
+            authority: self.authority.fingerprint(),
+            secret: "sesame".to_owned(),
+            others: Vec::new(),
+            manager: false,
+        }
     }
 }
 
@@ -98,6 +104,7 @@ pub fn router(scope: Scope) -> Router {
         .route("/echo", post(async |Body(value): Body<Value>| Json(value)))
         .route("/count", post(async |Body(value): Body<Count>| Json(value.count + 1)))
         .route("/taken", post(async || ApiError(Error::conflict("the name web is taken").hint("use another"))))
+        .route("/stale", get(async || ([(api::cluster::managers::STALE_HEADER, "42")], Json(1))))
         .route("/empty", post(async || ()))
         .route("/slow", get(async || tokio::time::sleep(Duration::from_millis(300)).await))
         .route("/hang", get(async || std::future::pending::<()>().await))

@@ -5,6 +5,7 @@
 mod harness;
 mod identity;
 mod limits;
+mod managers;
 mod streams;
 mod tunnel;
 mod unix_socket;

@@ -1,25 +1,38 @@
 //! Tests of the API socket on a server that is not a manager, which relays to the manager.
 
-use crate::harness::{Cluster, check_echo, loopback};
+use crate::harness::{Cluster, check_echo, loopback, serve_unix};
 use api::Kind;
 use base::supervise::Scope;
 use http::Method;
 use serde_json::{Value, json};
 use std::{net::SocketAddr, path::Path, time::Duration};
 use tokio::sync::watch;
-use wire::{client::Client, server};
+use tokio_util::sync::CancellationToken;
+use wire::{
+    client::{Client, Route},
+    server,
+};
 
 async fn start_tunnel(path: &Path, cluster: &Cluster, manager: SocketAddr) -> (Scope, watch::Sender<SocketAddr>) {
-    let (scope, (sender, receiver)) = (Scope::new(), watch::channel(manager));
+    let (sender, receiver) = watch::channel(manager);
+    (start_routed(path, cluster, move || Route { addresses: vec![*receiver.borrow()], replaced: None }).await, sender)
+}
+
+async fn start_routed(path: &Path, cluster: &Cluster, route: impl Fn() -> Route + Send + Sync + 'static) -> Scope {
+    let scope = Scope::new();
     let (socket, identity, stop) = (path.to_owned(), cluster.server("s5"), scope.clone());
-    scope.component("tunnel", async move { server::tunnel(&socket, receiver, identity, stop).await.map_err(|e| e.to_string()) });
+    scope.component("tunnel", async move { server::tunnel(&socket, route, identity, stop).await.map_err(|e| e.to_string()) });
+    wait_for_socket(path).await;
+    scope
+}
+
+async fn wait_for_socket(path: &Path) {
     for _ in 0..200 {
         if path.exists() {
             break;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    (scope, sender)
 }
 
 #[tokio::test]
@@ -63,5 +76,37 @@ async fn follows_the_manager_and_reports_an_outage() {
     }
     manager.send(cluster.address).unwrap();
     assert_eq!(client.get::<String>("/who").await.unwrap(), "server s5");
+    scope.stop();
+}
+
+#[tokio::test]
+async fn passes_over_a_silent_leader_and_names_the_recovery_when_no_manager_answers() {
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), Cluster::new().await);
+    let (path, silent) = (dir.path().join("api.sock"), server::bind(loopback()).await.unwrap());
+    let (addresses, replaced) = ([silent.local_addr().unwrap(), cluster.address], CancellationToken::new());
+    // The end of the leader's term does not affect a connection to another manager.
+    replaced.cancel();
+    let route = move || Route { addresses: addresses.to_vec(), replaced: Some(replaced.clone()) };
+    let scope = start_routed(&path, &cluster, route).await;
+    assert_eq!(Client::unix(&path).with_timeout(Duration::from_secs(3)).get::<String>("/who").await.unwrap(), "server s5");
+    drop(silent);
+    cluster.scope.stop();
+    cluster.scope.clone().join().await.unwrap();
+    let error = Client::unix(&path).get::<String>("/who").await.unwrap_err();
+    assert!(error.hint.is_some_and(|hint| hint.contains("roost cluster recover")));
+    scope.stop();
+}
+
+#[tokio::test]
+async fn takes_the_socket_over_when_the_manager_releases_it() {
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), Cluster::new().await);
+    let path = dir.path().join("api.sock");
+    let manager = serve_unix(&path).await;
+    let (scope, _route) = start_tunnel(&path, &cluster, cluster.address).await;
+    assert_ne!(Client::unix(&path).get::<String>("/who").await.unwrap(), "server s5");
+    manager.stop();
+    manager.join().await.unwrap();
+    wait_for_socket(&path).await;
+    assert_eq!(Client::unix(&path).get::<String>("/who").await.unwrap(), "server s5");
     scope.stop();
 }

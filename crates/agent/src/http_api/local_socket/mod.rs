@@ -8,7 +8,7 @@ mod view;
 use super::{ApiQuery, Caller, Instance, exec_session, logs_and_stats, previous_logs};
 use crate::{
     engine::{Engine, context::AgentContext},
-    manager::outage::Contact,
+    manager::{leader::ManagerLocation, outage::Contact},
 };
 use api::{
     error::{Error, Result},
@@ -28,7 +28,7 @@ use axum::{
     response::Response,
     routing::{get, post},
 };
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use wire::{
     client::outage::{self, Outage},
     server::ApiError,
@@ -42,13 +42,13 @@ const OUTAGE_AFTER: Duration = Duration::from_secs(3);
 struct LocalState {
     ctx: Arc<AgentContext>,
     contact: Arc<Contact>,
-    manager: SocketAddr,
+    manager: Arc<ManagerLocation>,
 }
 
 type ApiResult<T> = Result<T, ApiError>;
 
 /// Builds the local socket's router. Any other request fails with the error that the manager is down.
-pub fn router(engine: &Engine, contact: Arc<Contact>, manager: SocketAddr) -> Router {
+pub fn router(engine: &Engine, contact: Arc<Contact>, manager: Arc<ManagerLocation>) -> Router {
     let one = format!("{CONTAINERS}/{{target}}");
     let refuse = |State(local): State<LocalState>| async move { ApiError(local.manager_down()) };
     Router::new()
@@ -68,15 +68,18 @@ pub fn router(engine: &Engine, contact: Arc<Contact>, manager: SocketAddr) -> Ro
 impl LocalState {
     fn manager_down(&self) -> Error {
         let (own, assignment) = (&self.ctx.server, self.ctx.lock().assignment.clone());
-        let error = if self.manager.ip().is_loopback() {
+        let address = self.manager.link().address;
+        let error = if self.manager.has_several() {
+            outage::managers_down()
+        } else if address.ip().is_loopback() {
             let hint = format!("read {}/log/manager.log, then restart it: systemctl restart roost", api::path::STATE_DIR);
             outage::manager_down(Some(own), "this server").hint(hint)
         } else {
             let peer = assignment
                 .iter()
                 .flat_map(|assignment| assignment.network.peers.iter())
-                .find(|peer| peer.underlay == self.manager.ip());
-            outage::manager_down(peer.map(|peer| &peer.name), &self.manager.to_string())
+                .find(|peer| peer.underlay == address.ip());
+            outage::manager_down(peer.map(|peer| &peer.name), &address.to_string())
         };
         error.detail(format!("containers keep running; ls, ps, logs and exec work for those of this server, {own}"))
     }
@@ -118,7 +121,8 @@ impl LocalState {
 }
 
 async fn outage_status(State(local): State<LocalState>) -> Json<Option<Outage>> {
-    let is_down = local.contact.silence() >= OUTAGE_AFTER;
+    // A manager without a quorum still shows the whole cluster, and explains why it cannot change it.
+    let is_down = local.contact.silence() >= OUTAGE_AFTER && !local.manager.has_fallback();
     Json(is_down.then(|| Outage { server: local.ctx.server.clone(), error: local.manager_down() }))
 }
 

@@ -26,7 +26,7 @@ async fn blobs_for_other_servers_and_a_pull_from_a_server_that_has_it() {
 
     // Now test the client side: a server that lacks the image fetches it from this one.
     let options = empty_server_options(&api, api.address, api.address);
-    let source = crate::images::peer_blobs::sources(&options, tokio::runtime::Handle::current())(&testing::assignment(1));
+    let source = blob_sources(&options)(&testing::assignment(1));
     let fetched = base::supervise::Scope::blocking(move || {
         let mut fetched = Vec::new();
         source.open(testing::DIGEST, testing::DIGEST).unwrap().read_to_end(&mut fetched).unwrap();
@@ -35,6 +35,11 @@ async fn blobs_for_other_servers_and_a_pull_from_a_server_that_has_it() {
     let (fetched, error) = fetched.await.unwrap();
     assert_eq!(fetched, content);
     assert!(error.retryable && error.message.contains("sha256:00 is not here"), "{error}");
+}
+
+fn blob_sources(options: &crate::Options) -> crate::engine::context::BlobSourceFactory {
+    let manager = ManagerLocation::new(options.server.clone(), options.identity.clone(), options.manager).unwrap();
+    crate::images::peer_blobs::sources(options, Arc::new(manager), tokio::runtime::Handle::current())
 }
 
 /// Returns the options of an agent on server `s9`, which has no images.
@@ -54,6 +59,7 @@ fn empty_server_options(api: &ApiFixture, manager: SocketAddr, listen: SocketAdd
         tunnel_socket: None,
         discovery_socket: None,
         forget_on_refusal: false,
+        member_host: None,
     }
 }
 
@@ -90,10 +96,7 @@ async fn blobs_are_requested_only_from_the_holders_that_the_manager_lists() {
     (assignment.network.number, assignment.network.underlay) = (9, at(9).ip());
     assignment.network.peers =
         (1..=3).map(|n| api::assignment::Peer { underlay: at(n).ip(), ..testing::peer(n.into()) }).collect();
-    let source = crate::images::peer_blobs::sources(
-        &empty_server_options(&api, manager, at(9)),
-        tokio::runtime::Handle::current(),
-    )(&assignment);
+    let source = blob_sources(&empty_server_options(&api, manager, at(9)))(&assignment);
     let counts = move || [&managers, &strangers, &formers].map(|count| count.load(Ordering::Relaxed));
     let tried = base::supervise::Scope::blocking(move || {
         let mut fetched = Vec::new();

@@ -137,7 +137,13 @@ async fn read_output(stream: impl tokio::io::AsyncRead + Unpin) -> (String, Stri
 async fn only_servers_of_the_cluster_may_call_the_api() {
     let api = ApiFixture::new().await;
     let user = Client::tls(api.address, &identity(&api.authority, &Subject::User(testing::name("alice")))).unwrap();
-    let token = JoinToken { address: api.address, authority: api.authority.fingerprint(), secret: "x".to_owned() };
+    let token = JoinToken {
+        address: api.address,
+        authority: api.authority.fingerprint(),
+        secret: "x".to_owned(),
+        others: Vec::new(),
+        manager: false,
+    };
     for client in [user, Client::join(&token).unwrap()] {
         let error = client.get::<IgnoredAny>(STATS).await.unwrap_err();
         assert_eq!(error.kind, Kind::NotAllowed, "{error}");
@@ -364,4 +370,12 @@ async fn stats_report_the_usage_of_running_instances() {
     assert_eq!(get("").await.samples, []);
     let with = get("?since=2000").await;
     assert_eq!((with.now.pids, with.samples[0].at.0, with.samples[0].memory.0), (1, 2_000, 5));
+}
+
+#[tokio::test]
+async fn every_request_for_the_report_gets_all_instances() {
+    let api = ApiFixture::new().await;
+    for _ in 0..2 {
+        assert_eq!(api.client.get::<Report>(REPORT).await.unwrap().instances[&POD_ID].phase, Phase::Running);
+    }
 }

@@ -13,7 +13,7 @@ pub use peer_polling::{STATUS_PATH, StatusRequest};
 
 use crate::{
     engine::{context::AgentContext, state::State},
-    manager::outage::withheld_backends::{Status, Withheld, scoped_name},
+    manager::outage::withheld_backends::{Backends, Status, Withheld, scoped_name},
     pod::desired::Desired,
 };
 use api::{
@@ -50,15 +50,15 @@ pub async fn run(ctx: Arc<AgentContext>, contact: Arc<Contact>, identity: Identi
         ctx.lock().peers.clear();
         tokio::select! {
             () = peer_polling::run(&ctx, &assignment, &identity) => {}
-            () = decide(&ctx, &contact, assignment.generation) => {}
+            () = decide(&ctx, &contact, Backends::of(&assignment)) => {}
         }
     }
 }
 
 /// Periodically removes and restores backends according to the other servers' responses. Returns once the manager is back and no
 /// backend is left out, or when the assignment changes during the outage, so that polling can restart.
-async fn decide(ctx: &Arc<AgentContext>, contact: &Contact, generation: u64) {
-    let mut last_silent = base::env::timer();
+async fn decide(ctx: &Arc<AgentContext>, contact: &Contact, mut backends: Backends) {
+    let (generation, mut last_silent) = (backends.generation, base::env::timer());
     loop {
         sleep(DECISION_PERIOD).await;
         let (now, is_silent) = (base::env::timer(), contact.silence() >= SILENCE_THRESHOLD);
@@ -68,7 +68,10 @@ async fn decide(ctx: &Arc<AgentContext>, contact: &Contact, generation: u64) {
         let (next, is_outdated) = {
             let state = ctx.lock();
             let (Some(assignment), Some(own)) = (&state.assignment, own_status(&state)) else { return };
-            let mut next = state.withheld.next(assignment, &own, &state.peers, base::env::timer());
+            if backends.generation != assignment.generation {
+                backends = Backends::of(assignment);
+            }
+            let mut next = state.withheld.next(&backends, &own, &state.peers, base::env::timer());
             if !is_silent {
                 next.limit_to(&state.withheld);
             }

@@ -8,8 +8,12 @@ mod server_lists;
 use crate::{
     Options,
     engine::Engine,
-    manager::{callback::Callback, outage::Contact},
-    network::address_change::{self, ManagerLocation},
+    manager::{
+        callback::Callback,
+        leader::{ManagerLink, ManagerLocation},
+        outage::Contact,
+    },
+    network::address_change,
 };
 use api::{
     assignment::Assignment,
@@ -20,7 +24,11 @@ use api::{
 };
 use base::backoff::Backoff;
 use http::Method;
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 use wire::{
     client::Client,
     heartbeat::{Key, Sender},
@@ -40,7 +48,7 @@ const REJECTION_GRACE: Duration = Duration::from_secs(3);
 
 /// The agent's connection to the manager, and the state that outlives reconnects.
 pub struct Session {
-    /// The agent's options, including the manager's address and this server's identity.
+    /// The agent's options, including this server's identity.
     pub options: Options,
     /// The engine that applies assignments and produces reports.
     pub engine: Engine,
@@ -53,20 +61,46 @@ pub struct Session {
 }
 
 /// The heartbeats outlive sessions, so that an API failure does not make the server look lost. So does their key: a slow manager
-/// may register the key of a session that the agent has already given up.
+/// may register the key of a session that the agent has already given up. Each manager gets its own key, so that
+/// heartbeats for one cannot be replayed to another.
 struct Heartbeat {
+    manager: SocketAddr,
     key: Key,
     sender: Option<Sender>,
 }
 
+impl Heartbeat {
+    fn new(manager: SocketAddr) -> Self {
+        Self { manager, key: Key::random(), sender: None }
+    }
+}
+
 impl Session {
-    /// Runs sessions in a loop, and reconnects with backoff whenever one ends.
+    /// Runs sessions with each leader in turn. A new leader ends a session, an attempt at one or a backoff immediately.
     pub async fn run(self) -> std::result::Result<(), String> {
-        let client = Client::tls(self.options.manager, &self.options.identity)
-            .map_err(|error| error.message)?
-            .with_timeout(REQUEST_TIMEOUT);
+        let mut heartbeat = Heartbeat::new(self.options.manager);
+        loop {
+            let link = self.manager.link();
+            if link.address != heartbeat.manager {
+                heartbeat = Heartbeat::new(link.address);
+            }
+            tokio::select! {
+                biased;
+                () = link.replaced.cancelled() => self.record_end(),
+                failed = self.run_with(&link, &mut heartbeat) => return failed,
+            }
+        }
+    }
+
+    fn record_end(&self) {
+        self.manager.set_connected(false);
+        self.contact.session_ended();
+    }
+
+    /// Runs sessions with one manager in a loop, and reconnects with backoff whenever one ends.
+    async fn run_with(&self, link: &ManagerLink, heartbeat: &mut Heartbeat) -> std::result::Result<(), String> {
+        let client = link.client.clone().with_timeout(REQUEST_TIMEOUT);
         let mut backoff = Backoff::new(RECONNECT_BACKOFF.0, RECONNECT_BACKOFF.1);
-        let mut heartbeat = Heartbeat { key: Key::random(), sender: None };
         let (mut refused, mut last_error) = (None, String::new());
         loop {
             let begun = base::env::timer();
@@ -76,12 +110,15 @@ impl Session {
                     // The server is a member. If another request is refused, such as one for a route that the manager does not
                     // know, the pods must stay.
                     refused = None;
-                    self.run_once(&client, &mut heartbeat, address, hello.is_some_and(|hello| hello.deltas)).await
+                    self.run_once(&client, heartbeat, address, hello.is_some_and(|hello| hello.deltas)).await
                 }
                 Err(error) => Err(error),
             };
-            self.manager.set_connected(false);
-            self.contact.session_ended();
+            self.record_end();
+            // A server that has just joined, or was off while the cluster grew, learns only in this way that there are other managers.
+            if client.take_misdirected() && !self.manager.has_several() {
+                self.manager.search_now();
+            }
             let now = base::env::timer();
             if error.message != last_error {
                 tracing::warn!(%error, "session with the manager ended");
@@ -89,7 +126,7 @@ impl Session {
             }
             // A single rejection may be a transient error of a manager that has just started.
             let since = *refused.get_or_insert(now);
-            if error.kind != Kind::NotAllowed {
+            if error.kind != Kind::NotAllowed || !self.manager.is_refusal_binding(link.address).await {
                 refused = None;
             } else if self.options.forget_on_refusal && now.saturating_duration_since(since) >= REJECTION_GRACE {
                 self.engine.clear_assignment().await?;
@@ -97,7 +134,7 @@ impl Session {
             if now.saturating_duration_since(begun) >= STABLE_SESSION_TIME {
                 backoff.reset();
             }
-            tokio::time::sleep(backoff.next_delay()).await;
+            tokio::time::sleep(backoff.next_delay() + self.manager.stagger()).await;
         }
     }
 
@@ -113,14 +150,24 @@ impl Session {
         let lines =
             tokio::time::timeout(REQUEST_TIMEOUT, assignments::open(client, self.engine.generation(), &key, deltas)).await;
         let lines = lines.map_err(|_| Error::unreachable("the manager did not open the stream of assignments in time"))??;
-        let contact = Arc::clone(&self.contact);
+        let (contact, location, manager) = (Arc::clone(&self.contact), Arc::clone(&self.manager), heartbeat.manager);
         heartbeat.sender.get_or_insert_with(|| {
-            Sender::with_acks(self.options.server.clone(), self.options.manager, key, move || contact.acknowledged())
+            Sender::with_acks(self.options.server.clone(), manager, key, move || {
+                contact.acknowledged();
+                location.acknowledged();
+            })
         });
         self.manager.set_connected(true);
-        tracing::info!(manager = %self.options.manager, "session with the manager");
+        tracing::info!(%manager, "session with the manager");
         let (outbound_only, needed) = tokio::sync::watch::channel(false);
         let on_assignment = |assignment: &Assignment| {
+            if !self.manager.learn(assignment) {
+                // The engine rejects the assignments of a former leader, so this session must not keep the agent from the present one.
+                self.manager.set_connected(false);
+                if self.manager.has_several() {
+                    return;
+                }
+            }
             // An outage lasts until the first assignment, which a restarted manager may hold back for a minute.
             self.contact.renew();
             let is_closed = assignment.network.mesh.outbound_only.contains(&self.options.server);
@@ -137,14 +184,14 @@ impl Session {
     /// Sends this server's addresses, resources and capabilities to the manager. The WireGuard key is read each time, because it
     /// is rotated while the agent runs.
     async fn send_hello(&self, client: &Client, address: Option<IpAddr>) -> Result<Option<HelloResponse>> {
-        let places = [("address", address), ("source", address_change::source_address(self.options.manager))];
+        let places = [("address", address), ("source", address_change::source_address(self.manager.link().address))];
         let query: Vec<String> = places.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?))).collect();
         let facts = ServerFacts { wireguard: self.engine.link_key().await, ..self.options.facts.clone() };
         client.send(Method::POST, &format!("{AGENT_HELLO}?{}", query.join("&")), &facts).await
     }
 
     fn address(&self) -> Option<IpAddr> {
-        address_change::current_address(self.options.address?, self.options.manager)
+        address_change::current_address(self.options.address?, self.manager.link().address)
     }
 
     /// Waits until this server's address differs from `advertised`. Returns the error that ends the session, so that the next

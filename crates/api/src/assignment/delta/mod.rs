@@ -8,6 +8,7 @@ pub use crate::patch::Gap;
 use super::{AssignedSection, Assignment, NameTable, NetworkAssignment, PodAssignment, ProjectedContent, Route};
 use crate::{
     InstanceId, Name,
+    cluster::managers::ManagerAddress,
     network::segment::Segment,
     patch::{Patchable, patch_fields, replace_whole},
     spec::PodTemplate,
@@ -87,7 +88,7 @@ impl AssignmentDelta {
 }
 
 patch_fields!(Assignment => AssignmentPatch {
-    replaced { server: Name, replaced: bool, keyring: Vec<String> }
+    replaced { server: Name, replaced: bool, keyring: Vec<String>, managers: Arc<Vec<ManagerAddress>> }
     patched {
         network: NetworkAssignment,
         networks: BTreeMap<Name, Segment>,

@@ -75,7 +75,7 @@ fn pod(restarts: usize) -> PodAssignment {
 }
 
 /// The number of parts that [`set`] can change.
-const PARTS: u8 = 15;
+const PARTS: u8 = 16;
 
 /// Gives one part of an assignment a value that is derived from `key` and `list`.
 fn set(assignment: &mut Assignment, part: u8, key: u32, list: &[u32]) {
@@ -99,6 +99,9 @@ fn set(assignment: &mut Assignment, part: u8, key: u32, list: &[u32]) {
         11 => assignment.pods = list.iter().enumerate().map(|(at, id)| (InstanceId((*id).into()), pod(at))).collect(),
         12 => assignment.sections.entry(key.to_string()).or_default().desired = json!(list.first()),
         13 => network.mesh.relay = list.first().map(|one| parse(json!({"address": address(*one), "key": PublicKey([1; 32])}))),
+        14 => {
+            assignment.managers = parse(list.iter().map(|one| json!({"server": name(*one), "address": "192.0.2.1:1"})).collect())
+        }
         _ => (assignment.generation, assignment.replaced, assignment.keyring) = (key.into(), key == 0, texts.collect()),
     }
 }

@@ -143,6 +143,7 @@ impl ServerFeed {
             names: self.names(tables, &routes),
             routes,
             sections: sections(state, server),
+            managers: Arc::clone(&tables.membership.managers),
         })
     }
 

@@ -4,7 +4,8 @@ use crate::{network::mesh::MeshMembers, planner::cluster_view::ClusterView, reso
 use api::{
     ClusterState,
     assignment::{NetworkAssignment, Peer, Peers},
-    cluster::server::ServerSpec,
+    cluster::{managers::ManagerAddress, server::ServerSpec},
+    path::MANAGER_PORT,
 };
 use std::sync::Arc;
 
@@ -13,6 +14,8 @@ use std::sync::Arc;
 pub(super) struct Membership {
     peers: Arc<Vec<Peer>>,
     mesh: MeshMembers,
+    /// The managers, if there are several.
+    pub managers: Arc<Vec<ManagerAddress>>,
 }
 
 impl Membership {
@@ -24,7 +27,7 @@ impl Membership {
             subnet: server.subnet,
             key: server.facts.wireguard,
         });
-        Self { peers: Arc::new(peers.collect()), mesh: MeshMembers::new(view.state) }
+        Self { peers: Arc::new(peers.collect()), mesh: MeshMembers::new(view.state), managers: Arc::new(managers(view.state)) }
     }
 
     /// Returns a server's configuration in the cluster network, or `None` before the cluster's start.
@@ -44,4 +47,11 @@ impl Membership {
             speaker: default_bgp::speaker(state, own),
         })
     }
+}
+
+fn managers(state: &ClusterState) -> Vec<ManagerAddress> {
+    let specs = state.servers.values().filter(|server| server.manager);
+    let all: Vec<_> =
+        specs.map(|spec| ManagerAddress { server: spec.name.clone(), address: (spec.address, MANAGER_PORT).into() }).collect();
+    if all.len() > 1 { all } else { Vec::new() }
 }

@@ -82,3 +82,17 @@ async fn a_server_without_a_stream_has_not_applied_a_later_change() {
     cluster.cache().update(|cached| cached.state.containers.clear());
     assert!(agents.wait_until_applied().await.contains(&server));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_managers_are_listed_only_while_there_are_several() {
+    let Services { cluster, assignments, .. } = started().await;
+    let [first, second] = ["s1", "s2"].map(|name| Name::parse("server", name).unwrap());
+    let mut stream = whole(&assignments, first);
+    let single = stream.next().await.unwrap();
+    assert_eq!(single.epoch(), cluster.leader().epoch());
+    assert!(serde_json::to_value(&single).unwrap().get("managers").is_none());
+    for (is_manager, listed) in [(true, 2), (false, 0)] {
+        cluster.cache().update(|cached| Arc::make_mut(cached.state.servers.get_mut(&second).unwrap()).manager = is_manager);
+        assert_eq!(stream.next().await.unwrap().managers.len(), listed);
+    }
+}

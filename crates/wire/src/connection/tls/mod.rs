@@ -18,7 +18,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use sha2::{Digest as _, Sha256};
-use std::{error::Error as StdError, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, error::Error as StdError, io, net::SocketAddr, sync::Arc, time::Duration};
 
 /// The address and TLS settings of a server to connect to.
 pub(crate) struct Remote {
@@ -38,8 +38,18 @@ struct ClientCertificate {
 impl Remote {
     /// Connects with a client certificate and accepts any server of the cluster, or only the server `expect` if it is set.
     pub fn new(address: SocketAddr, identity: &Identity, expect: Option<Name>) -> Result<Self> {
+        Self::with_keys(address, identity, expect, Arc::default())
+    }
+
+    /// Like [`Self::new`], and the fingerprint of the server's key must be among `keys`, unless that set is empty.
+    pub fn with_keys(
+        address: SocketAddr,
+        identity: &Identity,
+        expect: Option<Name>,
+        keys: Arc<BTreeSet<String>>,
+    ) -> Result<Self> {
         let trust = Trust::Authority(roots(identity.authority_der()?)?);
-        let config = client(Verifier { trust, expect })?
+        let config = client(Verifier { trust, expect, keys })?
             .with_client_auth_cert(vec![identity.certificate_der()?], identity.key_der()?)
             .map_err(|e| Error::failed(format!("certificate and key do not fit: {e}")))?;
         let own = ClientCertificate { principal: identity.principal()?, expires: identity.expires()? };
@@ -48,7 +58,8 @@ impl Remote {
 
     /// Connects without a client certificate, and accepts a server whose CA has this fingerprint.
     pub fn pinned(address: SocketAddr, fingerprint: &str) -> Result<Self> {
-        let config = client(Verifier { trust: Trust::Fingerprint(fingerprint.to_owned()), expect: None })?.with_no_client_auth();
+        let trust = Trust::Fingerprint(fingerprint.to_owned());
+        let config = client(Verifier { trust, expect: None, keys: Arc::default() })?.with_no_client_auth();
         Ok(Self { address, config: without_resumption(config), own: None, retry_for: Duration::ZERO })
     }
 
@@ -136,6 +147,8 @@ impl TimeProvider for Clock {
 struct Verifier {
     trust: Trust,
     expect: Option<Name>,
+    /// The fingerprints of the accepted keys. If there are none, any key is accepted.
+    keys: Arc<BTreeSet<String>>,
 }
 
 #[derive(Debug)]
@@ -169,6 +182,9 @@ impl Verifier {
     fn check_name(&self, leaf: &CertificateDer<'_>) -> Result<(), rustls::Error> {
         let principal = Principal::from_certificate(leaf).map_err(|_| CertificateError::ApplicationVerificationFailure)?;
         match (&principal, &self.expect) {
+            (Principal::Server { fingerprint, .. }, _) if !self.keys.is_empty() && !self.keys.contains(fingerprint) => {
+                Err(CertificateError::Revoked.into())
+            }
             (Principal::Server { .. }, None) => Ok(()),
             (Principal::Server { name, .. }, Some(expected)) if name == expected => Ok(()),
             (_, Some(expected)) => {
@@ -248,6 +264,7 @@ fn explain_certificate(why: &CertificateError, remote: &Remote) -> Error {
             Error::not_allowed(format!("server at {address} does not belong to the cluster that the token is for"))
                 .hint("make a new token on the cluster's manager: roost token create")
         }
+        CertificateError::Revoked => Error::unreachable(format!("server at {address} is not a known member of this cluster")),
         CertificateError::Other(OtherError(other)) if other.is::<WrongServer>() => {
             Error::unreachable(format!("server at {address} is another one: {other}"))
         }

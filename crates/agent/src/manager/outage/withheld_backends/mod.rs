@@ -123,7 +123,7 @@ pub fn locate(assignment: &Assignment) -> BTreeMap<BackendKey, BackendLocation<'
     let (network, table) = (&assignment.network, &assignment.names);
     let has_names = !(table.names.is_empty() && table.hosts.is_empty() && table.domains.is_empty() && table.stacks.is_empty());
     if !has_names && assignment.routes.is_empty() {
-        // This runs four times a second during an outage, and the indexes below have an entry for every server.
+        // The indexes below have an entry for every server.
         return BTreeMap::new();
     }
     let peers = network.peers.iter().map(|peer| (&peer.name, peer.underlay, peer.subnet));
@@ -166,6 +166,31 @@ pub fn locate(assignment: &Assignment) -> BTreeMap<BackendKey, BackendLocation<'
     located
 }
 
+/// The result of [`locate`], kept for as long as the assignment stays the same.
+pub struct Backends {
+    /// The generation of the assignment.
+    pub generation: u64,
+    all: Vec<LocatedBackend>,
+}
+
+struct LocatedBackend {
+    key: BackendKey,
+    /// The backend's server, unless it is this one.
+    peer: Option<Name>,
+    is_instance: bool,
+}
+
+impl Backends {
+    pub fn of(assignment: &Assignment) -> Self {
+        let all = locate(assignment).into_iter().map(|(key, BackendLocation { server, is_instance })| LocatedBackend {
+            key,
+            peer: (*server != assignment.server).then(|| server.clone()),
+            is_instance,
+        });
+        Self { generation: assignment.generation, all: all.collect() }
+    }
+}
+
 /// The backends that this server has removed from its routes and DNS answers during a manager outage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -181,23 +206,26 @@ pub struct Withheld {
 
 impl Withheld {
     /// Computes which backends to remove next, from the current set, this server's own status and the other servers' responses.
-    pub fn next(&self, assignment: &Assignment, own: &Status, peers: &BTreeMap<Name, PeerRecord>, now: Instant) -> Self {
+    pub fn next(&self, backends: &Backends, own: &Status, peers: &BTreeMap<Name, PeerRecord>, now: Instant) -> Self {
         let mut next = Self::default();
-        for (key, BackendLocation { server, is_instance }) in locate(assignment) {
-            let of_peer = peers.get(server).map_or(Evidence::Undecided, |record| record.evidence(now));
-            let (stopped, unreachable) = match if *server == assignment.server { Evidence::Status(own) } else { of_peer } {
+        for LocatedBackend { key, peer, is_instance } in &backends.all {
+            let of_peer = |server: &Name| peers.get(server).map_or(Evidence::Undecided, |record| record.evidence(now));
+            let (stopped, unreachable) = match peer.as_ref().map_or(Evidence::Status(own), of_peer) {
                 Evidence::Status(status) => {
                     let is_stopped_name = key.1.as_ref().is_some_and(|name| status.stopped_host_names.contains(name));
-                    (is_stopped_name || status.unready.contains(&key.0) || is_instance && !status.serving.contains(&key.0), false)
+                    (
+                        is_stopped_name || status.unready.contains(&key.0) || *is_instance && !status.serving.contains(&key.0),
+                        false,
+                    )
                 }
-                Evidence::MachineOnly => (self.stopped.contains(&key), false),
-                Evidence::Silent => (self.stopped.contains(&key), true),
-                Evidence::Undecided => (self.stopped.contains(&key), self.unreachable.contains(&key)),
+                Evidence::MachineOnly => (self.stopped.contains(key), false),
+                Evidence::Silent => (self.stopped.contains(key), true),
+                Evidence::Undecided => (self.stopped.contains(key), self.unreachable.contains(key)),
             };
             if stopped {
-                next.stopped.insert(key);
+                next.stopped.insert(key.clone());
             } else if unreachable {
-                next.unreachable.insert(key);
+                next.unreachable.insert(key.clone());
             }
         }
         let needed = if self.isolated { ISOLATION_ENDS_AFTER } else { Duration::ZERO };

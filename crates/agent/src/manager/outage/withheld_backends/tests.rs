@@ -60,7 +60,7 @@ impl Fixture {
 
     /// Recomputes which backends are removed, and returns the numbers of the servers that each of the two ports routes to.
     fn ports(&mut self) -> [Vec<u8>; 2] {
-        self.withheld = self.withheld.next(&self.assignment, &self.own, &self.peers, self.now);
+        self.withheld = self.withheld.next(&Backends::of(&self.assignment), &self.own, &self.peers, self.now);
         let mut routes = self.assignment.routes.to_vec();
         self.withheld.filter_routes(&mut routes);
         [0, 1].map(|at| routes[at].targets.iter().map(|target| target.address.ip().octets()[2]).collect())

@@ -1,5 +1,7 @@
 //! Tests of a complete agent with fake drivers against a minimal manager on loopback.
 
+mod takeover;
+
 use super::*;
 use crate::testing::{
     self,
@@ -7,8 +9,8 @@ use crate::testing::{
 };
 use api::{
     assignment::delta::{AssignmentDelta, AssignmentUpdate},
-    cluster::server::ServerFacts,
-    path::{AGENT_ASSIGNMENT, AGENT_ASSIGNMENT_UPDATES, AGENT_REPORT, AGENT_REPORT_UPDATES},
+    cluster::{managers::Leadership, server::ServerFacts},
+    path::{AGENT_ASSIGNMENT, AGENT_ASSIGNMENT_UPDATES, AGENT_LEADER, AGENT_REPORT, AGENT_REPORT_UPDATES},
     report::{
         Phase, Report,
         delta::{ReportContent, ReportReceipt, ReportUpdate},
@@ -45,11 +47,13 @@ struct FakeManager {
     /// The items of each coming stream of updates, last stream first. Further streams are refused. If this is `None`, the manager
     /// speaks only the released protocol.
     streams: Mutex<Option<Vec<Vec<AssignmentUpdate>>>>,
+    /// The answer to the question whether this manager leads. If this is `None`, the manager does not know the question.
+    leadership: Mutex<Option<Leadership>>,
 }
 
 #[derive(Default)]
 struct Received {
-    /// The heartbeat key of each stream of deltas.
+    /// The heartbeat key of each stream of assignments.
     keys: Vec<http::HeaderValue>,
     /// How many of the next report updates fail.
     failing_updates: usize,
@@ -58,14 +62,21 @@ struct Received {
     reports: Vec<Report>,
     /// How many of the report updates were full copies.
     full_updates: usize,
+    /// How often the manager was asked whether it leads.
+    questions: usize,
 }
 
 type ManagerState = State<Arc<FakeManager>>;
 
 impl FakeManager {
     async fn new() -> Arc<Self> {
+        Self::with_authority(Authority::create("test").unwrap()).await
+    }
+
+    async fn with_authority(authority: Authority) -> Arc<Self> {
         Arc::new(Self {
-            authority: Authority::create("test").unwrap(),
+            authority,
+            leadership: Mutex::default(),
             assignment: watch::Sender::new(None),
             received: Mutex::default(),
             wake: base::supervise::Signal::new(),
@@ -79,6 +90,7 @@ impl FakeManager {
     async fn serve(self: &Arc<Self>, address: SocketAddr) -> (SocketAddr, Scope) {
         let router = Router::new()
             .route(AGENT_HELLO, post(hello))
+            .route(AGENT_LEADER, get(leadership))
             .route(AGENT_ASSIGNMENT, get(assignment))
             .route(AGENT_REPORT, post(report))
             .route(AGENT_ASSIGNMENT_UPDATES, get(assignment_updates))
@@ -119,14 +131,24 @@ impl FakeManager {
     }
 }
 
+async fn leadership(State(manager): ManagerState) -> Result<Json<Leadership>, wire::server::ApiError> {
+    manager.received.lock().unwrap().questions += 1;
+    manager.wake.wake();
+    let answer = manager.leadership.lock().unwrap().clone();
+    Ok(Json(answer.ok_or_else(|| Error::not_found("unknown route"))?))
+}
+
 async fn hello(
     State(manager): ManagerState,
     who: Principal,
     Json(facts): Json<ServerFacts>,
-) -> axum::response::Result<Json<serde_json::Value>, wire::server::ApiError> {
+) -> Result<(http::StatusCode, Json<serde_json::Value>), wire::server::ApiError> {
     assert!(matches!(who, Principal::Server { name, .. } if name == testing::name("s1")));
     if manager.refuse.load(std::sync::atomic::Ordering::Relaxed) {
         return Err(Error::not_allowed("server s1 is not in this cluster").into());
+    }
+    if manager.leadership.lock().unwrap().as_ref().is_some_and(|own| own.epoch.is_none()) {
+        return Ok((http::StatusCode::MISDIRECTED_REQUEST, Json(serde_json::json!(Error::unreachable("not the leader")))));
     }
     manager.received.lock().unwrap().facts.push(facts);
     manager.wake.wake();
@@ -134,7 +156,7 @@ async fn hello(
     if manager.streams.lock().unwrap().is_some() {
         answer["deltas"] = true.into();
     }
-    Ok(Json(answer))
+    Ok((http::StatusCode::OK, Json(answer)))
 }
 
 async fn assignment_updates(
@@ -173,6 +195,7 @@ async fn assignment(
 ) -> axum::response::Response {
     let key = Key::from_hex(headers[HEADER].to_str().unwrap()).unwrap();
     manager.beats.set_key(&testing::name("s1"), key);
+    manager.received.lock().unwrap().keys.push(headers[HEADER].clone());
     manager.received.lock().unwrap().generations.push(query["generation"]);
     let receiver = manager.assignment.subscribe();
     let lines = futures_util::stream::unfold((receiver, true), |(mut receiver, first)| async move {
@@ -194,17 +217,16 @@ async fn report(State(manager): ManagerState, Json(report): Json<Report>) {
     manager.wake.wake();
 }
 
-/// Starts an agent on the test bed. Stopping the returned scope stops the agent.
-fn start_agent(bed: &TestBed, office: &FakeManager, manager: SocketAddr, forget: bool) -> Scope {
-    let scope = Scope::new();
-    let (callback, changed) = crate::change_channel();
-    bed.runtime.set_changed(callback);
+fn agent_options(bed: &TestBed, office: &FakeManager, manager: SocketAddr, forget: bool) -> Options {
     let identity = office.authority.issue(&Subject::Server(testing::name("s1")), Duration::from_secs(3600), &[]).unwrap();
-    let options = Options {
+    let saved = bed.directory.path().join("leader");
+    Options {
         server: testing::name("s1"),
         manager,
         address: None,
-        follow: std::sync::Arc::new(|_| Ok(())),
+        follow: Arc::new(move |leader: SocketAddr| {
+            std::fs::write(&saved, leader.to_string()).map_err(|e| Error::failed(e.to_string()))
+        }),
         identity,
         renewed: std::sync::Arc::new(|_| Ok(())),
         state_dir: bed.directory.path().to_owned(),
@@ -215,7 +237,16 @@ fn start_agent(bed: &TestBed, office: &FakeManager, manager: SocketAddr, forget:
         tunnel_socket: Some(bed.directory.path().join("api.sock")),
         discovery_socket: None,
         forget_on_refusal: forget,
-    };
+        member_host: None,
+    }
+}
+
+/// Starts an agent on the test bed. Stopping the returned scope stops the agent.
+fn start_agent(bed: &TestBed, office: &FakeManager, manager: SocketAddr, forget: bool) -> Scope {
+    let scope = Scope::new();
+    let (callback, changed) = crate::change_channel();
+    bed.runtime.set_changed(callback);
+    let options = agent_options(bed, office, manager, forget);
     let (drivers, own) = (bed.drivers(), scope.clone());
     scope.component("agent", async move { crate::run(options, drivers, changed, own).await.map_err(|e| e.to_string()) });
     scope
