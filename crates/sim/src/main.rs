@@ -1,6 +1,7 @@
 //! The program behind `make sim`. `roost-sim SEED` prints the trace of one seed, and `roost-sim FIRST..END` runs a range of seeds
-//! on all processors and lists those that fail.
+//! on all processors and lists those that fail. A second argument gives the number of managers, which is 1 by default.
 
+use api::cluster::managers::MAX_MEMBERS;
 use base::stdio;
 use std::{
     io,
@@ -19,9 +20,11 @@ const SEED_TIMEOUT_SECONDS: u32 = 1_200;
 fn main() -> ExitCode {
     let argument = std::env::args().nth(1).unwrap_or_default();
     let range = argument.split_once("..").and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
-    let passed = match (argument.parse(), range) {
-        (Ok(seed), _) => run_one(seed),
-        (_, Some(range)) => run_many(range),
+    let managers = std::env::args().nth(2).map_or(Some(1), |text| text.parse::<u8>().ok());
+    let passed = match (argument.parse(), range, managers.filter(|count| (1..=MAX_MEMBERS).contains(&usize::from(*count)))) {
+        (_, _, None) => Err(io::Error::other(format!("give a number of managers from 1 to {MAX_MEMBERS}"))),
+        (Ok(seed), _, Some(managers)) => run_one(seed, managers),
+        (_, Some(range), Some(managers)) => run_many(range, managers),
         _ => Err(io::Error::other("give a seed such as 7, or a range of seeds such as 0..500")),
     };
     match passed.inspect_err(|error| stdio::note(&format!("roost-sim: {error}"))) {
@@ -31,13 +34,13 @@ fn main() -> ExitCode {
     }
 }
 
-fn run_one(seed: u64) -> io::Result<bool> {
+fn run_one(seed: u64, managers: u8) -> io::Result<bool> {
     // SAFETY: the calls only set a limit and a timer, whose signals end the program.
     unsafe {
         libc::setrlimit(libc::RLIMIT_CPU, &libc::rlimit { rlim_cur: SEED_CPU_SECONDS, rlim_max: SEED_CPU_SECONDS });
         libc::alarm(SEED_TIMEOUT_SECONDS);
     }
-    let trace = sim::scenario::run(seed)?;
+    let trace = sim::scenario::run(seed, managers)?;
     // SAFETY: the call only cancels the timer, so that a pager may take its time.
     unsafe { libc::alarm(0) };
     let verdict = trace.failures.first().map_or("passed", |failure| failure.trim_start());
@@ -51,11 +54,11 @@ fn run_one(seed: u64) -> io::Result<bool> {
 }
 
 /// Runs each seed in a process of its own, so that it behaves exactly as it does when it is replayed.
-fn run_many(seeds: Range<u64>) -> io::Result<bool> {
+fn run_many(seeds: Range<u64>, managers: u8) -> io::Result<bool> {
     let (program, next, failed) = (std::env::current_exe()?, AtomicU64::new(seeds.start), AtomicU64::new(0));
     let work = || -> io::Result<()> {
         while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| seeds.contains(seed)) {
-            let output = Command::new(&program).arg(seed.to_string()).output()?;
+            let output = Command::new(&program).args([seed.to_string(), managers.to_string()]).output()?;
             if !output.status.success() {
                 failed.fetch_add(1, Ordering::Relaxed);
                 let verdict = String::from_utf8_lossy(&output.stdout).lines().next_back().map(str::to_owned);
@@ -71,7 +74,7 @@ fn run_many(seeds: Range<u64>) -> io::Result<bool> {
     })?;
     let failed = failed.into_inner();
     stdio::print(&format!(
-        "{failed} of {} seeds failed; replay one with: make sim SEED=<seed>\n",
+        "{failed} of {} seeds failed; replay one with: make sim SEED=<seed> MANAGERS={managers}\n",
         seeds.end.saturating_sub(seeds.start)
     ))?;
     Ok(failed == 0)

@@ -26,6 +26,7 @@ use std::{
     cell::{Cell, OnceCell, RefCell},
     collections::BTreeSet,
     rc::{Rc, Weak},
+    sync::Arc,
     time::Duration,
 };
 use tokio::{sync::oneshot, time::sleep};
@@ -184,7 +185,8 @@ impl Cloud {
             if machine.is_deleted.get() {
                 return;
             }
-            match joining::present(&token, Hardware { name: name.clone(), number, facts: facts.clone() }, false).await {
+            let hardware = Hardware { name: name.clone(), number, facts: facts.clone(), providers: Arc::new(CloudApi) };
+            match joining::present(&token, hardware, false).await {
                 Ok((server, subnet)) if !machine.is_deleted.get() => {
                     self.programs.add_host(server.host(subnet));
                     return machine.server.get_or_init(|| server).power_on();

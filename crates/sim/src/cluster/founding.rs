@@ -2,19 +2,17 @@
 
 use super::{
     cloud::CloudApi,
-    daemon::Main,
     joining::present,
-    server::{self, Hardware, Layout, MANAGER_NUMBER, Server},
+    server::{self, Hardware, MANAGER_NUMBER, Server},
     store::DurableStore,
 };
-use api::{Error, Kind, Name, Result, Timestamp, cluster::server::ServerSpec, path, spec::ClusterSpec, view::Token};
+use api::{Error, Name, Result, Timestamp, cluster::server::ServerSpec, path, spec::ClusterSpec, view::Token};
 use http::Method;
 use serde_json::json;
-use std::{net::Ipv4Addr, rc::Rc, sync::Arc, time::Duration};
+use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 use wire::{
     client::Client,
-    encryption::Keys,
-    identity::{Authority, Identity, Subject},
+    identity::{Authority, Subject},
 };
 
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -64,36 +62,19 @@ pub async fn first_server(store: &Rc<DurableStore>) -> Result<Server> {
         mesh: Default::default(),
     };
     control::bootstrap::create_cluster(&*store.open(), &cluster, &server).await?;
-    std::fs::create_dir_all(Layout::of(&name).state()).map_err(failed)?;
-    let main = manager_main(name.clone(), identity.clone(), authority, Rc::clone(store));
-    Ok(Server::new(Hardware { name, number: MANAGER_NUMBER, facts: server::facts() }, identity, Some(main)))
+    let first = Server::new(hardware(MANAGER_NUMBER)?, identity, SocketAddr::new(address, path::MANAGER_PORT));
+    std::fs::create_dir_all(first.layout.state()).map_err(failed)?;
+    first.role.own_store(store, authority);
+    Ok(first)
 }
 
-fn manager_main(server: Name, identity: Identity, authority: Authority, store: Rc<DurableStore>) -> Main {
-    Box::new(move |scope| {
-        let layout = Layout::of(&server);
-        let options = Keys::load(&layout.state().join("secrets.key")).map(|secrets| control::Options {
-            server: server.clone(),
-            identity: identity.clone(),
-            authority: authority.clone(),
-            listen: (Ipv4Addr::UNSPECIFIED, path::MANAGER_PORT).into(),
-            socket: layout.socket(),
-            secrets,
-            events: layout.state().join("events"),
-            store_file: layout.state().join("store"),
-            providers: Arc::new(CloudApi),
-        });
-        let store = store.open();
-        Box::pin(async move {
-            let ended = control::run(options.map_err(|error| error.message)?, store, scope).await;
-            ended.map_err(|error| Error::from_chain(Kind::Failed, "the control plane ended", &error).details.join(": "))
-        })
-    })
+/// Returns the machine of the server `s<number>`.
+pub(super) fn hardware(number: u8) -> Result<Hardware> {
+    Ok(Hardware { name: server_name(number)?, number, facts: server::facts(), providers: Arc::new(CloudApi) })
 }
 
 /// Joins a new server to the cluster that `root` is a client of.
 pub async fn join(root: &Client, number: u8) -> Result<Server> {
     let token: Token = root.send(Method::POST, path::TOKENS, &json!({ "uses": 1 })).await?;
-    let hardware = Hardware { name: server_name(number)?, number, facts: server::facts() };
-    Ok(present(&token.token.unwrap_or_default(), hardware, true).await?.0)
+    Ok(present(&token.token.unwrap_or_default(), hardware(number)?, true).await?.0)
 }

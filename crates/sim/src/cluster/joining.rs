@@ -17,6 +17,7 @@ use wire::{
 /// the machine asks for the subnet that has its number.
 pub(super) async fn present(token: &str, hardware: Hardware, picks_subnet: bool) -> Result<(Server, [u8; 3])> {
     let (token, (csr, key), number) = (token.parse::<JoinToken>()?, identity::signing_request()?, hardware.number);
+    let manager = token.address;
     let request = JoinRequest {
         secret: token.secret.clone(),
         name: hardware.name.clone(),
@@ -35,5 +36,5 @@ pub(super) async fn present(token: &str, hardware: Hardware, picks_subnet: bool)
         joiner.run(async move { Client::join(&token)?.send(Method::POST, path::JOIN, &request).await }).await?;
     let [a, b, c, _] = answer.server.subnet.network().octets();
     let identity = Identity { certificate: answer.certificate, key, authority: answer.authority };
-    Ok((Server::new(Hardware { name: answer.server.name, ..hardware }, identity, None), [a, b, c]))
+    Ok((Server::new(Hardware { name: answer.server.name, ..hardware }, identity, manager), [a, b, c]))
 }

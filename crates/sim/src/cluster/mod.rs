@@ -5,8 +5,13 @@
 
 mod cloud;
 mod daemon;
+mod etcd;
 mod founding;
+mod handle;
+mod host;
 mod joining;
+mod layout;
+mod managers;
 mod ownership;
 mod programs;
 mod server;
@@ -15,8 +20,11 @@ mod store;
 pub use self::store::{DurableStore, KillPoint};
 pub use cloud::{Cloud, CloudFaults, CloudMachine};
 pub use daemon::Daemon;
+pub use etcd::Etcd;
+pub use host::RoleHost;
+pub use layout::Layout;
 pub use programs::BROKEN_VARIABLE;
-pub use server::{Fakes, Layout, Server};
+pub use server::{Fakes, Server};
 
 use crate::os::{self, network};
 use api::{
@@ -39,12 +47,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a condition may take to become true. It is simulated time, so a generous limit costs little.
 const WAIT_LIMIT: Duration = Duration::from_secs(180);
 
-/// A cluster whose servers are named `s1`, `s2` and so on. The manager runs on `s1`.
+/// A cluster whose servers are named `s1`, `s2` and so on. The first manager runs on `s1`.
 pub struct Cluster {
     pub servers: Vec<Server>,
+    /// The manager on `s1`.
     pub manager: Rc<Daemon>,
     pub store: Rc<DurableStore>,
-    /// A client of the API with the rights of root on the manager's server.
+    /// A client of the API with the rights of root on `s1`.
     pub root: Client,
     /// The provider of every fleet. Its machines are not among `servers`.
     pub cloud: Rc<Cloud>,
@@ -57,7 +66,7 @@ impl Cluster {
         let (store, claims) = (Rc::new(DurableStore::default()), RefCell::new(ownership::Claims::default()));
         store.observe(Box::new(move |store, keys| claims.borrow_mut().update(store, keys)));
         let first = founding::first_server(&store).await?;
-        let manager = first.manager.clone().ok_or_else(|| Error::failed("the first server has no manager"))?;
+        let manager = Rc::clone(&first.manager);
         let (root, programs) = (Client::unix(first.layout.socket()), Programs::start(&store));
         let cloud = Cloud::start(&store, &programs);
         let mut cluster = Self { servers: Vec::new(), manager, store, root, cloud, programs: Rc::clone(&programs) };
@@ -85,6 +94,11 @@ impl Cluster {
     /// Joins the server `s<number>`, which must not be one of [`Self::servers`]. Its agent is never started.
     pub async fn join_silent_server(&self, number: u8) -> Result<()> {
         founding::join(&self.root, number).await.map(drop)
+    }
+
+    /// Joins a machine as `s<number>` with a token. Returns its server, which is switched off and not among [`Self::servers`].
+    pub async fn join_with_token(&self, token: &str, number: u8) -> Result<Server> {
+        Ok(joining::present(token, founding::hardware(number)?, true).await?.0)
     }
 
     /// Returns the server `s<number>`.

@@ -2,6 +2,9 @@
 
 use super::{
     daemon::{Daemon, Main},
+    handle::Handle,
+    host::{RoleHost, Settings},
+    layout::Layout,
     programs::Host,
 };
 use crate::{
@@ -17,21 +20,22 @@ use api::{
     spec::ContainerKind,
     volume::Driver,
 };
+use control::provider::Providers;
 use driver::{
     Network as _,
     fake::{FakeBuilder, FakeImages, FakeInspect, FakeNetwork, FakePorts, FakeRuntime},
 };
 use std::{
     fs,
-    net::Ipv4Addr,
-    path::{Path, PathBuf},
+    net::{Ipv4Addr, SocketAddr},
+    path::Path,
     rc::Rc,
     sync::Arc,
 };
 use tokio::sync::watch;
 use wire::identity::Identity;
 
-/// The number of the server that runs the manager.
+/// The number of the server that runs the first manager.
 pub const MANAGER_NUMBER: u8 = 1;
 
 /// Returns the address of the server with this number, from the range for documentation.
@@ -106,45 +110,14 @@ impl Fakes {
     }
 }
 
-/// The directories of one server.
-#[derive(Clone)]
-pub struct Layout(PathBuf);
-
-impl Layout {
-    pub(super) fn of(server: &Name) -> Self {
-        Self(os::directory().join(server.as_str()))
-    }
-
-    /// Returns the directory that survives a power cut.
-    pub fn state(&self) -> PathBuf {
-        self.0.join("lib")
-    }
-
-    /// Returns the directory that a power cut empties.
-    pub fn run(&self) -> PathBuf {
-        self.0.join("run")
-    }
-
-    /// Returns the path of root's API socket.
-    pub fn socket(&self) -> PathBuf {
-        self.run().join("api.sock")
-    }
-
-    pub fn volumes(&self) -> PathBuf {
-        self.agent().join(driver::volume::VOLUMES_DIR)
-    }
-
-    fn agent(&self) -> PathBuf {
-        self.state().join("agent")
-    }
-}
-
 /// What a server is before it joins.
 pub(super) struct Hardware {
     pub name: Name,
     /// The last byte of the server's address.
     pub number: u8,
     pub facts: ServerFacts,
+    /// The providers of fleets, for a manager on this server.
+    pub providers: Arc<dyn Providers>,
 }
 
 /// One server of the cluster.
@@ -154,22 +127,29 @@ pub struct Server {
     pub fakes: Fakes,
     pub layout: Layout,
     pub agent: Rc<Daemon>,
-    /// The manager, if it runs on this server.
-    pub(super) manager: Option<Rc<Daemon>>,
+    /// The manager, which runs only while the server has that role.
+    pub manager: Rc<Daemon>,
+    pub role: Rc<RoleHost>,
 }
 
 impl Server {
-    /// Creates a server that is switched off.
-    pub(super) fn new(Hardware { name, number, facts }: Hardware, identity: Identity, manager: Option<Main>) -> Self {
+    /// Creates an ordinary server that is switched off. Its agent first tries the manager at `manager`.
+    pub(super) fn new(Hardware { name, number, facts, providers }: Hardware, identity: Identity, manager: SocketAddr) -> Self {
         let (machine, layout) = (Machine::new(address(number)), Layout::of(&name));
         let fakes = Fakes::new(&layout.state());
-        let manager_ip = if manager.is_some() { Ipv4Addr::LOCALHOST } else { address(MANAGER_NUMBER) };
+        let process = if number == MANAGER_NUMBER { "manager".to_owned() } else { format!("{name} manager") };
+        let settings = Settings { name: name.clone(), machine: Rc::clone(&machine), identity: identity.clone(), providers };
+        let role = RoleHost::new(settings, process, manager);
+        let host = Handle::new(Rc::downgrade(&role));
         let options = agent::Options {
             server: name.clone(),
-            manager: (manager_ip, MANAGER_PORT).into(),
+            manager,
             address: Some(machine.address.into()),
-            // The manager never moves, and no run lasts as long as a certificate.
-            follow: Arc::new(|_| Ok(())),
+            follow: Arc::new(move |address| {
+                host.get().into_iter().for_each(|host| host.followed.set(address));
+                Ok(())
+            }),
+            // No run lasts as long as a certificate.
             renewed: Arc::new(|_| Ok(())),
             identity,
             state_dir: layout.agent(),
@@ -177,13 +157,13 @@ impl Server {
             listen: (Ipv4Addr::UNSPECIFIED, AGENT_PORT).into(),
             pod_work: tokio::sync::Semaphore::new(4).into(),
             facts,
-            tunnel_socket: manager.is_none().then(|| layout.socket()),
+            tunnel_socket: Some(layout.socket()),
             discovery_socket: None,
             forget_on_refusal: true,
+            member_host: Some(Arc::new(Handle::new(Rc::downgrade(&role)))),
         };
-        let agent = Daemon::new(format!("{name} agent"), &machine, agent_main(options, fakes.clone()));
-        let manager = manager.map(|main| Daemon::new("manager".to_owned(), &machine, main));
-        Self { name, machine, fakes, layout, agent, manager }
+        let agent = Daemon::new(format!("{name} agent"), &machine, agent_main(options, fakes.clone(), Rc::clone(&role)));
+        Self { name, machine, fakes, layout, agent, manager: Rc::clone(&role.manager), role }
     }
 
     /// Returns the server as a host of pods, whose addresses begin with `subnet`.
@@ -191,15 +171,18 @@ impl Server {
         Host { machine: Rc::clone(&self.machine), runtime: self.fakes.runtime.clone(), volumes: self.layout.volumes(), subnet }
     }
 
-    fn daemons(&self) -> impl Iterator<Item = &Rc<Daemon>> {
-        self.manager.iter().chain([&self.agent])
+    /// Gives the server the address that ends in `number`, as a DHCP server may.
+    pub fn change_address(&self, number: u8) {
+        os::note(format_args!("{} has the address {} now", self.name, address(number)));
+        network::set_address(self.machine.address, address(number));
     }
 
     /// Cuts the power. Processes, pods and connections end without notice, and the ledger may lose what was not flushed.
     pub fn power_off(&self) {
         os::note(format_args!("{} loses power", self.name));
         network::set_powered(self.machine.address, false);
-        self.daemons().for_each(|daemon| daemon.stop());
+        self.role.stop();
+        self.agent.stop();
         let runtime = &self.fakes.runtime;
         runtime.pods().into_keys().filter(|id| runtime.pid(*id).is_some()).for_each(|id| runtime.simulate_exit(id, None));
         self.fakes.network.clear().ok();
@@ -216,15 +199,22 @@ impl Server {
             self.machine.boot();
             network::set_powered(self.machine.address, true);
         }
-        self.daemons().for_each(Daemon::start);
+        self.role.start();
+        self.agent.start();
     }
 }
 
-fn agent_main(options: agent::Options, fakes: Fakes) -> Main {
+fn agent_main(options: agent::Options, fakes: Fakes, role: Rc<RoleHost>) -> Main {
     Box::new(move |scope| {
+        let options = match role.runs_manager() {
+            true => {
+                agent::Options { manager: (Ipv4Addr::LOCALHOST, MANAGER_PORT).into(), tunnel_socket: None, ..options.clone() }
+            }
+            false => agent::Options { manager: role.followed.get(), ..options.clone() },
+        };
         let (callback, changed) = agent::change_channel();
         fakes.runtime.set_changed(callback);
-        let running = agent::run(options.clone(), fakes.drivers(), changed, scope);
+        let running = agent::run(options, fakes.drivers(), changed, scope);
         Box::pin(async move { running.await.map_err(|error| error.to_string()) })
     })
 }

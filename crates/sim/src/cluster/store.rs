@@ -1,13 +1,14 @@
 //! The manager's store on a simulated disk. A commit takes time to flush, is lost if the manager dies before that, and fails
-//! while the disk is full.
+//! while the disk is full. With several managers, the same store is the log that the members of etcd share.
 
 use crate::os::{self, Process};
 use api::{cluster::store_key, plan::JobPlan};
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use serde::de::DeserializeOwned;
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     rc::Rc,
     sync::Arc,
 };
@@ -16,6 +17,9 @@ use tokio::{
     sync::{mpsc, oneshot},
     time::sleep,
 };
+
+/// How far the revisions of a recovered store are above those of the store that it replaces.
+const REVISION_GAP: usize = 1_000;
 
 /// The moment of a commit at which the manager is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +37,9 @@ type Queued = (Commit, oneshot::Sender<store::Result<Revision>>);
 /// The flushed content of the store, which outlives the managers that use it.
 #[derive(Default)]
 pub struct DurableStore {
-    memory: Arc<Memory>,
+    memory: RefCell<Arc<Memory>>,
+    /// The writes of each revision, from which the members of etcd update their copies.
+    log: RefCell<Vec<Vec<Write>>>,
     /// A copy of the entries that can be read without waiting.
     entries: RefCell<BTreeMap<String, Bytes>>,
     commits: Cell<u64>,
@@ -62,7 +68,12 @@ impl DurableStore {
         self.entries.borrow().keys().filter(|key| key.starts_with(prefix)).cloned().collect()
     }
 
-    /// Returns the number of commits so far.
+    /// Returns all entries.
+    pub async fn dump(&self) -> store::Result<Vec<Entry>> {
+        Ok(self.memory().read("").await?.1)
+    }
+
+    /// Returns the number of commits so far, without the leader's heartbeats.
     pub fn commits(&self) -> u64 {
         self.commits.get()
     }
@@ -83,9 +94,9 @@ impl DurableStore {
 
     /// Writes a commit at once, as a program other than the manager would.
     pub async fn write(&self, commit: Commit) -> store::Result<Revision> {
-        let writes = commit.writes.clone();
-        let revision = self.memory.commit(commit).await?;
-        self.commits.set(self.commits() + 1);
+        let (writes, is_heartbeat, memory) = (commit.writes.clone(), is_heartbeat(&commit), self.memory());
+        let revision = memory.commit(commit).await?;
+        self.log.borrow_mut().push(writes.clone());
         let (mut keys, mut line) = (Vec::new(), format!("commit {revision}:"));
         for write in writes {
             let (sign, key) = match write {
@@ -101,9 +112,42 @@ impl DurableStore {
             line.extend([" ", sign, &key]);
             keys.push(key);
         }
-        os::note(line);
-        self.observers.borrow().iter().for_each(|observer| observer(self, &keys));
+        if !is_heartbeat {
+            self.commits.set(self.commits() + 1);
+            os::note(line);
+            self.observers.borrow().iter().for_each(|observer| observer(self, &keys));
+        }
         Ok(revision)
+    }
+
+    pub(super) fn memory(&self) -> Arc<Memory> {
+        Arc::clone(&self.memory.borrow())
+    }
+
+    /// Brings a copy up to date that has the first `applied` commits. Returns the number that it has afterwards.
+    pub(super) fn replay(&self, copy: &Memory, applied: usize) -> usize {
+        let log = self.log.borrow();
+        for writes in log.iter().skip(applied) {
+            if !matches!(copy.commit(Commit { guards: Vec::new(), writes: writes.clone() }).now_or_never(), Some(Ok(_))) {
+                os::fail("a commit cannot be applied to a copy of the store");
+            }
+        }
+        log.len()
+    }
+
+    /// Replaces the content, as a recovery does. Returns the former content as a separate store without observers.
+    pub(super) async fn replace(&self, entries: Vec<Entry>) -> store::Result<Rc<Self>> {
+        let former = Self::default();
+        former.memory.swap(&self.memory);
+        former.log.swap(&self.log);
+        former.entries.swap(&self.entries);
+        self.log.replace(vec![Vec::new(); former.log.borrow().len() + REVISION_GAP]);
+        self.replay(&self.memory(), 0);
+        // The deletions tell the observers which keys are gone.
+        let kept: BTreeSet<_> = entries.iter().map(|entry| entry.key.clone()).collect();
+        let commit = former.keys("").into_iter().filter(|key| !kept.contains(key)).fold(Commit::new(), Commit::delete);
+        self.write(entries.into_iter().fold(commit, |commit, entry| commit.put(entry.key, entry.value))).await?;
+        Ok(Rc::new(former))
     }
 
     /// Opens the store for the running process, and starts its writer.
@@ -111,7 +155,7 @@ impl DurableStore {
         let (queue, queued) = mpsc::unbounded_channel();
         let process = os::current();
         process.spawn(Rc::clone(self).write_queued(Rc::clone(&process), queued));
-        Arc::new(Opened { memory: Arc::clone(&self.memory), queue })
+        Arc::new(Opened { memory: self.memory(), queue })
     }
 
     /// Flushes the queued commits in batches, as the embedded store's writer does.
@@ -129,17 +173,22 @@ impl DurableStore {
                 return process.kill();
             }
             for (commit, reply) in batch.drain(..) {
-                self.check_leader_guard(&commit);
-                if self.kills(&process, self.commits(), KillPoint::Before) {
-                    return;
-                }
-                let result = self.write(commit).await;
-                if result.is_ok() && self.kills(&process, self.commits() - 1, KillPoint::After) {
-                    return;
-                }
+                let Some(result) = self.write_for(&process, commit).await else { return };
                 drop(reply.send(result));
             }
         }
+    }
+
+    /// Checks and writes a manager's commit. Returns `None` if the manager is killed at this commit.
+    pub(super) async fn write_for(&self, manager: &Process, commit: Commit) -> Option<store::Result<Revision>> {
+        self.check_leader_guard(&commit);
+        let is_counted = !is_heartbeat(&commit);
+        if is_counted && self.kills(manager, self.commits(), KillPoint::Before) {
+            return None;
+        }
+        let result = self.write(commit).await;
+        let is_killed = is_counted && result.is_ok() && self.kills(manager, self.commits() - 1, KillPoint::After);
+        (!is_killed).then_some(result)
     }
 
     fn kills(&self, process: &Process, commit: u64, point: KillPoint) -> bool {
@@ -161,6 +210,10 @@ impl DurableStore {
             os::fail(format!("the commit of {keys:?} has no leader guard"));
         }
     }
+}
+
+pub(super) fn is_heartbeat(commit: &Commit) -> bool {
+    matches!(commit.writes.as_slice(), [Write::Put { key, .. }] if key == store_key::LEADER_HEARTBEAT)
 }
 
 /// One process's handle to the store.

@@ -16,19 +16,21 @@ const BOOT_MILLIS: u64 = 5_000;
 
 /// A machine with one network address.
 pub struct Machine {
+    /// The first address, which identifies the machine even after [`super::network::set_address`].
     pub address: Ipv4Addr,
     /// How far the wall clock is ahead of the true time, in milliseconds.
     skew: Cell<i64>,
     booted: Cell<Duration>,
     disk_full: Cell<bool>,
+    flush_time: Cell<Duration>,
     /// The content that each file had when it was last flushed.
     synced: RefCell<BTreeMap<PathBuf, Vec<u8>>>,
 }
 
 impl Machine {
     pub fn new(address: Ipv4Addr) -> Rc<Self> {
-        let booted = Cell::new(elapsed());
-        Rc::new(Self { address, skew: Cell::new(0), booted, disk_full: Cell::new(false), synced: RefCell::default() })
+        let (booted, flush_time) = (Cell::new(elapsed()), Cell::new(Duration::from_millis(1)));
+        Rc::new(Self { address, skew: Cell::new(0), booted, disk_full: Cell::new(false), flush_time, synced: RefCell::default() })
     }
 
     /// Returns the wall-clock time in milliseconds since the Unix epoch.
@@ -58,6 +60,15 @@ impl Machine {
 
     pub fn is_disk_full(&self) -> bool {
         self.disk_full.get()
+    }
+
+    /// Sets how long the disk takes to flush a write of etcd or of its preflight.
+    pub fn set_flush_time(&self, time: Duration) {
+        self.flush_time.set(time);
+    }
+
+    pub fn flush_time(&self) -> Duration {
+        self.flush_time.get()
     }
 
     pub(super) fn record_sync(&self, path: &Path) {

@@ -3,7 +3,10 @@
 use crate::cluster::Cluster;
 use api::{
     Error, InstanceId, Name, Result,
-    cluster::store_key,
+    cluster::{
+        managers::{MemberRole, status::ClusterStatus},
+        store_key,
+    },
     operation::{self, OperationView},
     path,
     plan::{ContainerPlan, Placement, PlanPiece, RolloutState, Wanted},
@@ -35,6 +38,18 @@ pub async fn check(cluster: &Cluster) -> Result<()> {
         require(details.ready, || format!("volume {name} is not ready: {:?}", details.problems))?;
     }
     check_pods(cluster)
+}
+
+/// Fails unless all managers follow one leader, every member works, and no other server runs a manager.
+pub async fn check_managers(cluster: &Cluster) -> Result<()> {
+    for number in cluster.managers() {
+        let status: ClusterStatus = cluster.client(number).get(path::CLUSTER_STATUS).await?;
+        let is_settled = status.leader.as_ref() == Some(&cluster.server(cluster.leader()).name)
+            && status.has_reached(&cluster.server(number).name, Some(MemberRole::Manager))
+            && status.members.iter().all(|member| status.has_reached(&member.server, Some(member.role)));
+        require(is_settled, || format!("the managers are not at rest, according to s{number}: {status:?}"))?;
+    }
+    Ok(())
 }
 
 fn check_job(job: &JobView) -> Result<()> {

@@ -28,19 +28,20 @@ const LARGE_PERCENT: u64 = 5;
 /// How long after the faults an upgrade to a broken version has to be rolled back, before the workload replaces that version.
 const ROLLBACK_TIME: Duration = Duration::from_secs(40);
 
-/// Runs the scenario of one seed. The run has passed if the trace has no failures.
+/// Runs the scenario of one seed, on a cluster with this many managers. The run has passed if the trace has no failures.
 ///
 /// Only the first run in a program can be repeated exactly, because Tokio mixes a global counter into its random choices.
-pub fn run(seed: u64) -> io::Result<Trace> {
-    let ((), trace) = os::simulate(seed, async || play(seed).await.unwrap_or_else(|error| os::fail(error.message)))?;
+pub fn run(seed: u64, managers: u8) -> io::Result<Trace> {
+    let ((), trace) = os::simulate(seed, async || play(seed, managers).await.unwrap_or_else(|error| os::fail(error.message)))?;
     Ok(trace)
 }
 
-async fn play(seed: u64) -> api::Result<()> {
+async fn play(seed: u64, managers: u8) -> api::Result<()> {
     // Separate streams keep the faults of a seed the same when the workload changes, and the other way round.
     let seeds = Random::new(!seed);
     let (requests, faults) = (Random::new(seeds.bits()), Random::new(seeds.bits()));
-    let cluster = Cluster::start(seeds.within(2..=3) as u8).await?;
+    let servers = managers.max(2) + seeds.within(0..=1) as u8;
+    let cluster = Cluster::start_with_managers(servers, managers).await?;
     let size = if seeds.chance(LARGE_PERCENT) { LARGE } else { SMALL };
     tokio::join!(
         workload::run(&cluster, &requests, seeds.within(size.requests), size.period),
@@ -52,12 +53,18 @@ async fn play(seed: u64) -> api::Result<()> {
         if os::elapsed() >= repairs_from {
             workload::repair_broken_jobs(&cluster).await?;
         }
+        if managers > 1 {
+            convergence::check_managers(&cluster).await?;
+        }
         convergence::check(&cluster).await
     });
     match converged.await {
         Ok(()) => cluster.check_volume_data(),
         Err(_) if os::has_failed() => {}
         Err(error) => os::fail(format!("the cluster does not converge: {}", error.message)),
+    }
+    if managers > 1 && os::has_failed() {
+        cluster.note_status().await;
     }
     Ok(())
 }

@@ -33,6 +33,38 @@ fn five_hundred_seeds_keep_the_invariants_and_converge() {
     assert!(passed && output.starts_with("0 of 500 seeds failed"), "{output}");
 }
 
+/// Runs `short` seeds with several managers, or 200 with `ROOST_LONG`.
+fn run_with_managers(managers: &str, short: u32) {
+    let count = if lab::is_long() { 200 } else { short };
+    let (passed, output) = run(Command::new(PROGRAM).arg(format!("0..{count}")).arg(managers));
+    assert!(passed && output.starts_with(&format!("0 of {count} seeds failed")), "{output}");
+}
+
+#[test]
+fn seeds_with_three_managers_keep_the_invariants_and_converge() {
+    run_with_managers("3", 5);
+}
+
+#[test]
+fn seeds_with_five_managers_keep_the_invariants_and_converge() {
+    run_with_managers("5", 2);
+}
+
+#[test]
+fn the_same_seed_gives_the_same_trace_with_several_managers() {
+    let [(_, first), (_, second)] = [(); 2].map(|()| run(Command::new(PROGRAM).args(["7", "3"])));
+    assert_eq!(first.lines().zip(second.lines()).find(|(a, b)| a != b), None);
+    assert!(first.contains("the member of s3 has started") && !first.contains(": leader-heartbeat\n"), "{first}");
+}
+
+#[test]
+fn a_bad_number_of_managers_is_refused() {
+    for managers in ["0", "8", "many"] {
+        let (passed, output) = run(Command::new(PROGRAM).args(["1", managers]));
+        assert!(!passed && output.contains("give a number of managers from 1 to 7"), "{output}");
+    }
+}
+
 #[test]
 fn a_bad_seed_is_refused() {
     let (passed, output) = simulate("many");

@@ -1,6 +1,6 @@
 //! Simulated UDP sockets. Datagrams may be lost, repeated and reordered.
 
-use super::{latency, quality, resolve, unreachable_since};
+use super::{address_of, latency, quality, resolve, unreachable_since};
 use crate::os::{choose, current};
 use base::{env, sync::IgnorePoison as _};
 use std::{
@@ -81,7 +81,7 @@ impl Datagrams for Socket {
         for _ in 0..copies(from, *to.ip()).min(MAX_QUEUED - inbox.queue.len()) {
             let arrival = env::timer() + latency(from, *to.ip());
             let place = inbox.queue.partition_point(|(earlier, ..)| *earlier <= arrival);
-            inbox.queue.insert(place, (arrival, self.address.into(), datagram.to_vec()));
+            inbox.queue.insert(place, (arrival, (address_of(from), self.address.port()).into(), datagram.to_vec()));
             inbox.reader.take().into_iter().for_each(Waker::wake);
         }
         Ok(datagram.len())

@@ -1,7 +1,7 @@
 //! Listening sockets, and the opening of connections to them.
 
 use super::{
-    guest, is_machine, resolve, stream_latency,
+    address_of, guest, is_machine, resolve, stream_latency,
     streams::{self, Owner, Stream},
     unreachable_since,
 };
@@ -108,7 +108,11 @@ pub async fn connect(address: Address) -> io::Result<Connection> {
     let loopback = target.ip().is_loopback().then(|| find(&loopback_key(ip, target))).flatten();
     let listener = loopback.or_else(|| find(&Address::Tcp((ip, target.port()).into())));
     let (server, backlog) = listener.ok_or(ErrorKind::ConnectionRefused)?;
-    hand_over([client, server], &backlog, if target.ip().is_loopback() { Ipv4Addr::LOCALHOST } else { client.machine })
+    hand_over(
+        [client, server],
+        &backlog,
+        if target.ip().is_loopback() { Ipv4Addr::LOCALHOST } else { address_of(client.machine) },
+    )
 }
 
 /// Waits for the answer to a connection's first packet. Nothing answers at an address without a machine.

@@ -24,6 +24,8 @@ use wire::transport::{
 
 /// The delay that one lost packet adds to a TCP connection, which is Linux's minimum retransmission timeout.
 const RETRANSMISSION_DELAY: Duration = Duration::from_millis(200);
+/// An address that no machine has.
+const UNUSED_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 0);
 
 /// What a connection to an address that is not a machine's own finds there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +56,8 @@ struct Topology {
     machines: BTreeMap<Ipv4Addr, Option<Instant>>,
     /// The pairs of machines that cannot reach each other, the lower address first, with the time at which that began.
     cuts: BTreeMap<(Ipv4Addr, Ipv4Addr), Instant>,
+    /// The present addresses of the machines whose address has changed.
+    moved: BTreeMap<Ipv4Addr, Ipv4Addr>,
     quality: Quality,
     guests: Option<GuestLookup>,
 }
@@ -74,6 +78,27 @@ pub fn set_powered(machine: Ipv4Addr, powered: bool) {
 
 pub(crate) fn is_powered(machine: Ipv4Addr) -> bool {
     TOPOLOGY.with_borrow(|topology| topology.machines.get(&machine) == Some(&None))
+}
+
+/// Gives a machine an address that no machine has had, and resets its connections. Nothing answers at its first address any more,
+/// but that still identifies the machine in the functions of this module.
+pub fn set_address(machine: Ipv4Addr, address: Ipv4Addr) {
+    TOPOLOGY.with_borrow_mut(|topology| topology.moved.insert(machine, address));
+    reset_connections(machine, 100);
+}
+
+/// Returns a machine's present address.
+pub fn address_of(machine: Ipv4Addr) -> Ipv4Addr {
+    TOPOLOGY.with_borrow(|topology| topology.moved.get(&machine).copied().unwrap_or(machine))
+}
+
+/// Returns the first address of the machine that has `address` now.
+fn machine_at(address: Ipv4Addr) -> Ipv4Addr {
+    TOPOLOGY.with_borrow(|topology| match topology.moved.iter().find(|(_, present)| **present == address) {
+        Some((machine, _)) => *machine,
+        None if topology.moved.contains_key(&address) => UNUSED_ADDRESS,
+        None => address,
+    })
 }
 
 /// Stops or restores all traffic between two machines.
@@ -107,7 +132,7 @@ pub(super) fn close_sockets(process: u32) {
 }
 
 /// Returns the time since which two machines have been unable to reach each other.
-fn unreachable_since(a: Ipv4Addr, b: Ipv4Addr) -> Option<Instant> {
+pub(crate) fn unreachable_since(a: Ipv4Addr, b: Ipv4Addr) -> Option<Instant> {
     TOPOLOGY.with_borrow(|topology| {
         let off = |machine| topology.machines.get(&machine).copied().flatten();
         [off(a), off(b), topology.cuts.get(&(a.min(b), a.max(b))).copied()].into_iter().flatten().min().filter(|_| a != b)
@@ -124,7 +149,7 @@ fn latency(from: Ipv4Addr, to: Ipv4Addr) -> Duration {
 }
 
 /// Returns the time that data on a connection takes, including a retransmission.
-fn stream_latency(from: Ipv4Addr, to: Ipv4Addr) -> Duration {
+pub(crate) fn stream_latency(from: Ipv4Addr, to: Ipv4Addr) -> Duration {
     let lost = from != to && choose(|random| random.chance(quality().lost_percent));
     latency(from, to) + if lost { RETRANSMISSION_DELAY } else { Duration::ZERO }
 }
@@ -133,7 +158,7 @@ fn stream_latency(from: Ipv4Addr, to: Ipv4Addr) -> Duration {
 fn resolve(ip: IpAddr) -> io::Result<Ipv4Addr> {
     match ip {
         _ if ip.is_loopback() || ip.is_unspecified() => Ok(current().machine.address),
-        IpAddr::V4(ip) => Ok(ip),
+        IpAddr::V4(ip) => Ok(machine_at(ip)),
         IpAddr::V6(_) => Err(io::ErrorKind::NetworkUnreachable.into()),
     }
 }
@@ -162,6 +187,6 @@ impl Network for Simulated {
     }
 
     fn own_address(&self) -> IpAddr {
-        current().machine.address.into()
+        address_of(current().machine.address).into()
     }
 }

@@ -1,7 +1,7 @@
 //! Tests that kill the manager at every commit of an operation, which must then finish or be undone.
 
 mod app_install;
-mod fixtures;
+pub mod fixtures;
 pub mod kill_points;
 mod launch;
 mod prune;

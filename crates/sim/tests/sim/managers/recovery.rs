@@ -1,0 +1,137 @@
+//! Rebuilds the control plane from one survivor, or from a backup.
+
+use super::fixtures::*;
+use api::{
+    InstanceId, Kind, Span,
+    backup::contents::ManagerState,
+    cluster::{managers::status::StoreKind, server::ServerSpec, store_key},
+};
+use control::recover::{RecoveredStore, ServerContents};
+use serde_json::Value;
+use sim::{Cluster, os};
+use store::{Entry, Store as _, embedded::Embedded};
+
+fn next_instance(cluster: &Cluster) -> InstanceId {
+    InstanceId(cluster.store.get(store_key::NEXT_INSTANCE).unwrap())
+}
+
+/// Waits until all other members have been retired, and their servers follow `survivor`.
+async fn wait_for_only_manager(cluster: &Cluster, survivor: usize) {
+    cluster.wait_until(async || require(cluster.managers() == [survivor], "the old managers are retired")).await.unwrap();
+    converge_all(cluster).await;
+    for number in 1..=cluster.servers.len() {
+        wait_for_agent(cluster, number).await;
+        assert!(cluster.server(number).role.etcd().is_none(), "s{number}");
+    }
+    assert_eq!(cluster.status().await.unwrap().store, StoreKind::Embedded);
+}
+
+#[test]
+fn the_old_majority_is_retired_after_a_recovery_from_the_oldest_copy() {
+    sim::test_with_managers(4, 3, async |cluster| {
+        add_job(cluster, "web", 2).await;
+        write(cluster, 1, "app", "old").await.unwrap();
+        let (token, [leader, follower, survivor]) = (join_token(cluster).await, roles(cluster));
+        cluster.set_isolated(survivor, true);
+        wait_for_write(cluster, leader).await;
+        write(cluster, leader, "app", "lost").await.unwrap();
+        cluster.client(leader).post::<_, Value>("/v1/jobs/web/scale", &serde_json::json!({ "count": 5 })).await.unwrap();
+        cluster.advance(3 * SECOND).await;
+        let (used, old_epoch, old) = (next_instance(cluster), cluster.epoch(), etcd(cluster));
+        [leader, follower].into_iter().for_each(|number| cluster.server(number).power_off());
+        cluster.set_isolated(survivor, false);
+
+        let began = os::elapsed();
+        cluster.recover(survivor).await.unwrap();
+        assert!(next_instance(cluster) > used && cluster.epoch() > old_epoch);
+        wait_for_write(cluster, 4).await;
+        assert!(os::elapsed() - began < 60 * SECOND);
+        assert_refused(cluster.join_with_token(&token, 9).await.map(drop), Kind::NotAllowed, "the join token");
+
+        // The old majority first returns without seeing the survivor, and elects a leader of its own.
+        for number in [leader, follower] {
+            cluster.set_cut(number, survivor, true);
+            cluster.server(number).power_on();
+        }
+        let has_leader = async || {
+            require(old.store().get::<Value>(store_key::LEADER).unwrap()["epoch"] != old_epoch, "the old majority has a leader")
+        };
+        cluster.wait_until(has_leader).await.unwrap();
+        cluster.advance(10 * SECOND).await;
+        assert_eq!(agent_epoch(cluster, 4).await, cluster.epoch());
+        assert_eq!(read(cluster, 4, "app").await.unwrap(), "old");
+        os::network::heal();
+        wait_for_only_manager(cluster, survivor).await;
+        assert_eq!(read(cluster, leader, "app").await.unwrap(), "old");
+    });
+}
+
+#[test]
+fn a_standby_takes_over_only_by_a_recovery() {
+    sim::test_with_managers(2, 2, async |cluster| {
+        add_job(cluster, "web", 2).await;
+        write(cluster, 2, "app", "kept").await.unwrap();
+        cluster.server(1).power_off();
+        cluster.advance(8 * SECOND).await;
+        assert_read_only(cluster, 2).await;
+        cluster.recover(2).await.unwrap();
+        wait_for_write(cluster, 2).await;
+        cluster.server(1).power_on();
+        wait_for_only_manager(cluster, 2).await;
+        assert_eq!(read(cluster, 1, "app").await.unwrap(), "kept");
+    });
+}
+
+/// Returns the manager's part of a cluster backup.
+async fn back_up(cluster: &Cluster) -> ManagerState {
+    let role = &cluster.server(cluster.leader()).role;
+    let (keys, authority, entries) = (role.keys().unwrap(), role.authority().unwrap(), cluster.store.dump().await.unwrap());
+    ManagerState {
+        store: entries.into_iter().map(|entry| (entry.key, String::from_utf8(entry.value.into()).unwrap())).collect(),
+        keys: keys.export(&keys.ids()),
+        authority: authority.certificate_pem().to_owned(),
+        authority_key: authority.key_pem(),
+    }
+}
+
+/// Returns the store that `roost restore` writes for `s1`. The embedded store has a real thread, so this runs outside the simulation.
+fn restored_entries(backup: &ManagerState, age: Span) -> Vec<Entry> {
+    let file = os::directory().join("restored");
+    let restore = || {
+        let mut recovered = RecoveredStore::read(backup).unwrap();
+        let (manager, images) = (ServerSpec::clone(&recovered.state.servers["s1"]), recovered.state.images.clone());
+        recovered.adapt(&manager, &ServerContents::default(), false).unwrap();
+        // This backup has no images, but the servers still do.
+        recovered.state.images = images;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            recovered.write(&file, age).await.unwrap();
+            Embedded::open(&file).unwrap().read("").await.unwrap().1
+        })
+    };
+    std::thread::scope(|scope| scope.spawn(restore).join().unwrap())
+}
+
+#[test]
+fn a_restored_backup_has_counters_above_those_of_the_agents() {
+    sim::test_with_managers(4, 3, async |cluster| {
+        add_job(cluster, "web", 4).await;
+        let (backup, saved) = (back_up(cluster).await, pods(cluster).remove(3));
+        add_job(cluster, "later", 4).await;
+        let former = cluster.leader();
+        cluster.server(former).manager.stop();
+        wait_for_takeover(cluster, former).await;
+        wait_for_agent(cluster, 4).await;
+        let (used, epoch) = (next_instance(cluster), cluster.epoch());
+        (1..=3).for_each(|number| cluster.server(number).power_off());
+
+        let entries = restored_entries(&backup, Span::seconds(7 * 24 * 3600));
+        cluster.replace_store(1, entries, cluster.server(1).role.authority().unwrap()).await.unwrap();
+        assert!(next_instance(cluster) > used && cluster.epoch() > epoch);
+        wait_for_write(cluster, 4).await;
+        (2..=3).for_each(|number| cluster.server(number).power_on());
+        // This also requires that the instances that the backup does not know have been stopped.
+        wait_for_only_manager(cluster, 1).await;
+        assert!(!saved.is_empty() && saved.iter().all(|(id, pid)| pods(cluster)[3].get(id) == Some(pid)));
+    });
+}
