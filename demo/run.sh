@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# The main job, on a cluster of three servers made of namespaces on this machine: an image from Debian's packages, a job of six
-# instances, names, a published port, an upgrade under load, a lost server. Every command is shown as it is typed, and what it
+# The main job, on a cluster of three managers made of namespaces on this machine: an image from Debian's packages, a job of six
+# instances, names, a published port, an upgrade under load, a lost leader. Every command is shown as it is typed, and what it
 # says; what it says is checked. Leaves nothing behind, also when it fails.
 #
-# ROOST=<path> uses that binary; `make demo` builds one and does so. Needs root, curl, dig and jq.
+# ROOST=<path> uses that binary; `make demo` builds one and does so. Needs root, etcd, curl, dig and jq.
 set -euo pipefail
 
 ROOST=$(realpath "${ROOST:-$(dirname "$0")/../target/x86_64-unknown-linux-gnu/release/roost}")
@@ -71,13 +71,14 @@ page() { inside outside -- curl --silent --show-error --max-time 5 "http://10.20
 
 start_cluster() {
     local before
-    title "A cluster of three servers"
+    title "A cluster of three servers, all of them managers"
     roost sandbox down --name "$SANDBOX" >/dev/null 2>&1 || true
     before=$(traces)
     [[ -z $before ]] || fail "something of an earlier demo is still there: $before"
-    run roost sandbox up --name "$SANDBOX" --servers 3
+    run roost sandbox up --name "$SANDBOX" --servers 3 --managers 3
     (($(traces | wc -l) > 4)) || fail "the sandbox is not where it is looked for"
     run roost server list
+    run roost cluster status
 }
 
 make_image() {
@@ -167,19 +168,36 @@ upgrade() {
 only() {
     roost job show web -o json | jq -e --argjson n "$1" '.running == $n and (.instances | length) == $n' >/dev/null
 }
+# healed <lost server>
 healed() {
-    roost job show web -o json | jq -e '[.instances[] | select(.server != "s2" and .health == "healthy")] | length == 6' >/dev/null
+    roost job show web -o json 2>/dev/null |
+        jq --arg lost "$1" '[.instances[] | select(.server != $lost and .health == "healthy")] | length == 6' | grep -qx true
 }
+# status_is <condition for jq>
+status_is() { roost cluster status -o json 2>/dev/null | jq "$1" | grep -qx true; }
 
-lose_server() {
-    local killed
-    title "A server is lost"
+lose_leader() {
+    local killed leader other
+    title "The leader's server is lost"
+    leader=$(roost cluster status -o json | jq -er .leader)
+    other=$((${leader#s} % 3 + 1))
+    ROOST_SOCKET=/var/lib/roost-sandbox/$SANDBOX/s$other/run/roost/api.sock
+    saw "$leader leads; the next commands go to s$other"
     killed=$EPOCHREALTIME
-    run roost sandbox kill --name "$SANDBOX" s2
-    await 30 "six healthy instances on the servers that are left" healed
+    run roost sandbox kill --name "$SANDBOX" "$leader"
+    await 30 "a new leader" status_is ".leader != null and .leader != \"$leader\""
+    saw "another manager leads $(since "$killed") s after the kill"
+    await 30 "six healthy instances on the servers that are left" healed "$leader"
     saw "6 of 6 healthy again $(since "$killed") s after the kill"
+    run roost cluster status
     run roost job show web
     run roost events | tail -n 5
+    page "$other"
+
+    title "It returns, and the cluster can lose a manager again"
+    run roost sandbox start --name "$SANDBOX" "$leader"
+    await 30 "three working managers" status_is '.tolerated_failures == 1'
+    run roost cluster status
 }
 
 remove_all() {
@@ -198,6 +216,6 @@ add_job
 ask_names
 ask_port
 upgrade
-lose_server
+lose_leader
 remove_all
 printf '\nall done in %s s\n' "$(since "$began")"

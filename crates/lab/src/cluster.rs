@@ -312,13 +312,13 @@ impl Drop for Lab {
 }
 
 impl Lab {
-    /// Prints the last lines of each server's manager and agent logs, to help diagnose a failed test.
+    /// Prints the last lines of each server's manager, store and agent logs, to help diagnose a failed test.
     fn print_log_tails(&self) {
         for server in self.servers() {
-            for part in ["manager", "agent"] {
+            for part in ["manager", "store", "agent"] {
                 let text =
                     std::fs::read_to_string(self.server_dir(&server).join(format!("lib/log/{part}.log"))).unwrap_or_default();
-                let last: Vec<&str> = text.lines().rev().take(15).collect();
+                let last: Vec<&str> = text.lines().rev().take(25).collect();
                 last.iter().rev().for_each(|line| eprintln!("{server} {part}: {line}"));
             }
         }

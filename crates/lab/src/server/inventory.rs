@@ -1,7 +1,7 @@
 //! Lists a server's processes, network links, firewall rules, mounts and files, so that tests can detect what containers leave
 //! behind.
 
-use crate::Lab;
+use crate::{Lab, Process};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The interval between two listings of a server's resources. Each listing runs several programs.
@@ -32,8 +32,8 @@ impl Lab {
     /// Takes an inventory of a server, for comparison with an earlier or later one.
     #[track_caller]
     pub fn inventory(&self, server: &str) -> Inventory {
-        let others =
-            self.processes(server).into_iter().filter(|process| !ROOST_PROCESSES.iter().any(|word| process.is_roost(word)));
+        let is_own = |process: &Process| process.is_store() || ROOST_PROCESSES.iter().any(|word| process.is_roost(word));
+        let others = self.processes(server).into_iter().filter(|process| !is_own(process));
         let mut items: BTreeSet<String> =
             others.map(|process| format!("process {} {}", process.pid, process.argv.join(" "))).collect();
         let out = self.exec_on(server, &["/bin/sh", "-c", INVENTORY_SCRIPT]).run();

@@ -24,6 +24,11 @@ impl Process {
         own && self.argv.get(1).is_some_and(|first| first == word)
     }
 
+    /// Whether this is a member's etcd, or the `roost` process that is about to execute it.
+    pub fn is_store(&self) -> bool {
+        self.is_roost("store") || self.argv.first().is_some_and(|program| program.rsplit('/').next() == Some("etcd"))
+    }
+
     /// Whether the process is still running.
     pub fn is_alive(&self) -> bool {
         start_time(self.pid) == Some(self.start)

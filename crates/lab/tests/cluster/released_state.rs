@@ -18,7 +18,7 @@ fn unpack_fixture(lab: &Lab) -> String {
 
 /// Checks the image, writable layer, volumes, config and secret in the running containers.
 #[track_caller]
-fn assert_data_is_intact(lab: &Lab) {
+pub fn assert_data_is_intact(lab: &Lab) {
     let copy = lab.files().join("copy").display().to_string();
     for (path, text) in [
         ("one:/etc/image-file", "from-image\n"),
@@ -35,9 +35,8 @@ fn assert_data_is_intact(lab: &Lab) {
     eventually(START_TIMEOUT, "the containers run", || ["one", "web/1"].iter().all(|name| lab.container(name).pid.is_some()));
 }
 
-#[test]
-fn a_server_starts_on_the_state_of_format_1() {
-    let lab = &Lab::up(1);
+/// Restarts s1 on the fixture's state, and waits until its containers run.
+pub fn start_on_fixture(lab: &Lab) {
     let (folder, state) = (unpack_fixture(lab), lab.server_dir("s1").join("lib").display().to_string());
     lab.sandbox(&["kill", "s1"]).run().assert_code(0);
     let replace = r#"find "$1" -mindepth 1 -delete && cp -a "$0/state/." "$1""#;
@@ -46,6 +45,12 @@ fn a_server_starts_on_the_state_of_format_1() {
     crate::certificate::reissue(lab, "s1", "365");
     lab.sandbox(&["start", "s1"]).run().assert_code(0);
     assert_data_is_intact(lab);
+}
+
+#[test]
+fn a_server_starts_on_the_state_of_format_1() {
+    let lab = &Lab::up(1);
+    start_on_fixture(lab);
 
     // In the fixture, this passphrase was stored with a byte order mark and a trailing space.
     lab.command(&["secret", "key", "recover", "-"]).stdin("correct horse battery\n").run().assert_code(0);

@@ -48,6 +48,7 @@ pages! {
     errors: "docs/reference/errors.md", Start::Cluster(1);
     fleets: "docs/fleets.md", Start::Cluster(1);
     first_cluster: "docs/first-cluster.md", Start::Nothing;
+    high_availability: "docs/high-availability.md", Start::Cluster(3);
     #[ignore = "long: makes images from packages"]
     http: "docs/http.md", Start::Packaged(1, &["haproxy", "nginx"]);
     images: "docs/images.md", Start::Cluster(1);
@@ -67,6 +68,7 @@ pages! {
     secrets: "docs/secrets.md", Start::Cluster(1);
     servers: "docs/servers.md", Start::Cluster(2);
     stacks: "docs/stacks.md", Start::Cluster(1);
+    swarm: "docs/swarm.md", Start::Cluster(2);
     tasks: "docs/tasks.md", Start::Cluster(1);
     system_containers: "docs/system-containers.md", Start::Cluster(1);
     troubleshooting: "docs/troubleshooting.md", Start::Cluster(2);

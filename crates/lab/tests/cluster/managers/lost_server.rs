@@ -1,0 +1,108 @@
+//! Tests the loss of the leader's server during a rollout. Nothing that users have stored may depend on that server.
+
+use super::fixture::{Cluster, MANAGERS, TIMEOUT, others};
+use api::{cluster::access::Link, path, plan::RolloutState, report::Health, view::JobView};
+use lab::{Client, OUTSIDE, Output, RequestLoop, Requests, RootFs, command_line::words, eventually, eventually_some, is_long};
+use serde_json::Value;
+use std::{fs, net::SocketAddr, time::Duration};
+
+const EVENTS: &str = "events --filter secret=word -o json";
+const ENDPOINT: &str = "endpoint-serve --address 127.0.0.2 --node agent --clients 10.0.0.0/8";
+
+/// Runs a command outside the cluster, with the saved context.
+fn laptop(cluster: &Cluster, line: &str) -> Output {
+    let command = cluster.lab.command_on(OUTSIDE, &words(line)).env("ROOST_CONTEXT", "");
+    command.env("XDG_CONFIG_HOME", cluster.lab.files().to_str().unwrap()).run()
+}
+
+/// Saves an administrator's context and the CA's certificate. Returns the token.
+fn add_context(cluster: &Cluster) -> String {
+    let link = cluster.ok("s1", "token create --role admin --link");
+    laptop(cluster, &format!("context add {}", link.text())).assert_code(0);
+    fs::write(cluster.lab.files().join("ca.crt"), cluster.ok("s1", "context ca").stdout).unwrap();
+    link.text().parse::<Link>().unwrap().token
+}
+
+/// Pushes the image `team/page:<tag>` to the registry's port on a manager. Its file `/tag` has the tag.
+fn push(cluster: &Cluster, manager: &str, token: &str, tag: &str) {
+    RootFs::tiny().file("tag", tag).write(&cluster.lab.files().join("page.tar"));
+    let files = cluster.lab.files().display();
+    let copy = format!("skopeo --insecure-policy copy --dest-cert-dir {files} --dest-creds token:{token}");
+    let target = format!("docker://{}:{}/team/page:{tag}", cluster.lab.address(manager), path::REGISTRY_PORT);
+    cluster.exec(OUTSIDE, &format!("{copy} tarball:{files}/page.tar {target}")).assert_code(0);
+}
+
+/// Repeats a request to the discovery endpoint on `server` until it succeeds.
+#[track_caller]
+fn consul(cluster: &Cluster, server: &str, flags: &str, route: &str) -> Value {
+    let curl = format!("curl -sf --noproxy * --max-time 10 {flags} http://127.0.0.2:8500/v1/{route}");
+    eventually_some(TIMEOUT, route, || serde_json::from_str(&cluster.exec(server, &curl).stdout).ok())
+}
+
+fn start_load(cluster: &Cluster, servers: &[&str]) -> RequestLoop {
+    let targets: Vec<SocketAddr> = servers.iter().map(|server| (cluster.lab.address(server), 8090).into()).collect();
+    Requests::start_with(&cluster.lab.netns(OUTSIDE), move |attempt| {
+        std::thread::sleep(Duration::from_millis(10));
+        let target = targets[attempt as usize % targets.len()];
+        Client::get(target).map(Some).map_err(|error| format!("{target}: {error}"))
+    })
+}
+
+/// Powers the leader's server off during a rollout under load, and waits for the end of the rollout. Returns that server.
+fn kill_during_rollout(cluster: &Cluster) -> &'static str {
+    let early_load = start_load(cluster, &MANAGERS);
+    let dead = cluster.leader(&MANAGERS);
+    let living = others(dead);
+    let site = || cluster.get::<JobView>(living[0], "/v1/jobs/site");
+    let upgrade = words("job upgrade site --monitor 0 --detach -- /bin/sh -c");
+    cluster.lab.ok(&[&upgrade[..], &["sleep 1; exec httpd -f -p 80 -h /www"]].concat());
+    eventually(TIMEOUT, "the rollout has begun", || site().instances.iter().any(|one| one.revision == 2));
+    assert!(site().healthy < 6, "the rollout has ended already");
+    let killed = base::env::instant();
+    cluster.sandbox("kill", dead);
+
+    let strict_load = is_long().then(|| {
+        std::thread::sleep(Duration::from_secs(5).saturating_sub(killed.elapsed()));
+        start_load(cluster, &living)
+    });
+    eventually(TIMEOUT, "the rollout ends on the other servers", || {
+        let job = site();
+        let healthy = job.instances.iter().filter(|one| one.revision == 2 && one.health == Some(Health::Healthy));
+        healthy.filter(|one| one.server.as_ref().is_some_and(|server| server.as_str() != dead)).count() == 6
+            && job.rollout.is_none_or(|rollout| rollout.state == RolloutState::Done)
+    });
+    drop(early_load);
+    let load = strict_load.unwrap_or_else(|| start_load(cluster, &living));
+    std::thread::sleep(Duration::from_secs(1));
+    load.stop().assert_none_lost(2);
+    dead
+}
+
+#[test]
+fn a_rollout_secrets_events_images_contexts_and_sessions_outlive_the_leaders_server() {
+    let cluster = &Cluster::up(3);
+    cluster.lab.command(&words("secret add word")).stdin("sesame").run().assert_code(0);
+    let (token, follower) = (add_context(cluster), others(cluster.leader(&MANAGERS))[0]);
+    push(cluster, follower, &token, "before");
+    // One of two endpoints survives, whichever manager leads at the kill.
+    let _endpoints = ["s2", "s3"].map(|server| cluster.lab.command_on(server, &words(ENDPOINT)).start());
+    let session = consul(cluster, "s2", r#"-X PUT -d {"TTL":"600s"}"#, "session/create");
+    let session = session["ID"].as_str().unwrap();
+    assert_eq!(consul(cluster, "s2", "-X PUT -d held", &format!("kv/lock?acquire={session}")), Value::Bool(true));
+    let events = cluster.ok("s1", EVENTS).stdout;
+    assert!(!events.is_empty());
+    cluster.add_site("6 -s spread");
+
+    let living = others(kill_during_rollout(cluster));
+    cluster.wait_until_tolerates(living[0], 0);
+    assert_eq!(laptop(cluster, EVENTS).assert_code(0).stdout, events);
+    assert_eq!(consul(cluster, living[1], "-X PUT", &format!("session/renew/{session}"))[0]["ID"], session);
+    assert_eq!(consul(cluster, living[1], "", "kv/lock")[0]["Session"], session);
+    push(cluster, living[1], &token, "after");
+    cluster.lab.command_on(living[0], &words("secret add other")).stdin("-new-").run().assert_code(0);
+    for tag in ["before", "after"] {
+        let run = format!("run --rm --pull never --secret word --secret other team/page:{tag}");
+        let out = laptop(cluster, &format!("{run} /bin/cat /run/secrets/word /run/secrets/other /tag")).assert_code(0);
+        assert_eq!(out.stdout, format!("sesame-new-{tag}"));
+    }
+}

@@ -1,0 +1,15 @@
+//! Tests clusters with several managers, on real etcd.
+//!
+//! A busy machine can cause an election at any time, so the tests ask for the leader before each fault. They check durations only
+//! in their long forms.
+
+mod failover;
+mod fixture;
+mod history;
+mod http;
+mod linearizability;
+mod lost_server;
+mod membership;
+mod quorum;
+mod store_access;
+mod writer;
