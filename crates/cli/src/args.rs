@@ -2,11 +2,14 @@
 
 use crate::{
     command::{
-        apps, autopilot, build, certificates, commit, compose, context, cp, diff_export, drill, events, exec_attach, get, hosts,
-        image, inspect, ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, rebalance, registry, run,
-        server, service, set, show, site, stack, start, stats, token, transfer, volume, wait,
+        apps, autopilot, build, certificates, cluster, commit, compose, context, cp, diff_export, drill, events, exec_attach,
+        get, hosts, image, inspect, ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, rebalance,
+        registry, run, server, service, set, show, site, stack, start, stats, swarm, token, transfer, volume, wait,
     },
-    parser::{flags::Global, lazy_subcommands::Deferred},
+    parser::{
+        flags::{Global, RoleArgs},
+        lazy_subcommands::Deferred,
+    },
     resource,
 };
 use api::{Name, primitives::quantity::Span, resource::NetworkType};
@@ -83,9 +86,18 @@ pub enum Command {
     /// List, import, tag and delete images
     #[command(subcommand)]
     Image(Deferred<image::ImageCommand>),
-    /// Add, list, drain and remove servers
+    /// Add, list, drain, promote and remove servers
     #[command(subcommand)]
     Server(Deferred<server::ServerCommand>),
+    /// Show the state of the managers, repair their store, or recover from a lost quorum
+    #[command(subcommand)]
+    Cluster(Deferred<cluster::ClusterCommand>),
+    /// Start, join or leave a cluster with Docker Swarm's commands
+    #[command(subcommand)]
+    Swarm(Deferred<swarm::cluster::SwarmCommand>),
+    /// List and change servers with Docker Swarm's commands
+    #[command(subcommand)]
+    Node(Deferred<swarm::node::NodeCommand>),
     Rebalance(rebalance::RebalanceArgs),
     Drill(drill::DrillArgs),
     Login(login::LoginArgs),
@@ -105,7 +117,7 @@ pub enum Command {
     /// Edit this machine's hosts file, to try sites without DNS
     #[command(subcommand)]
     Hosts(Deferred<hosts::Command>),
-    /// Register a container's services, so that clients find them by name
+    /// Register services for discovery, or run jobs with Docker Swarm's commands
     #[command(subcommand)]
     Service(Deferred<service::ServiceCommand>),
     /// Add health checks to registered services
@@ -153,6 +165,9 @@ pub enum HostCommand {
     },
     Join(JoinArgs),
     Restore(crate::command::backup::RecoveryArgs),
+    // This is typed as `cluster recover`.
+    #[command(skip)]
+    Recover(cluster::RecoverArgs),
     /// Remove this server from its cluster, and delete what Roost stored on it
     ///
     /// Example: roost leave -y
@@ -215,6 +230,9 @@ pub struct UpArgs {
     /// Also give containers in the default network IPv6 addresses
     #[arg(long)]
     pub ipv6: bool,
+    /// Whether to print a command that joins other servers afterwards, as `swarm init` does.
+    #[arg(skip)]
+    pub prints_join_command: bool,
 }
 
 /// The network types available for the cluster's default network.
@@ -261,6 +279,8 @@ pub struct JoinArgs {
     /// Set a server label, for use in placement constraints
     #[arg(long, value_name = "KEY=VALUE")]
     pub label: Vec<String>,
+    #[command(flatten)]
+    pub role: RoleArgs,
 }
 
 #[derive(Subcommand, Clone)]
@@ -272,6 +292,9 @@ pub enum SandboxVerb {
         /// Number of servers
         #[arg(long, short, default_value_t = 3)]
         servers: u16,
+        /// Number of the servers that are managers
+        #[arg(long, default_value_t = 1)]
+        managers: u16,
         /// How containers on different servers reach each other
         #[arg(long, value_enum, default_value = "vxlan", value_name = "TYPE")]
         network: DefaultNetworkType,

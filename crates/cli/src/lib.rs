@@ -29,7 +29,13 @@ pub use output::print;
 
 use args::{Cli, Command};
 use clap::{CommandFactory, FromArgMatches};
-use command::run::{CreateArgs, RunArgs};
+use command::{
+    cluster::ClusterCommand,
+    job::JobCommand,
+    run::{CreateArgs, RunArgs},
+    server::ServerCommand,
+};
+use parser::lazy_subcommands::Deferred;
 use std::{ffi::OsString, process::ExitCode};
 
 /// The result of parsing a command line.
@@ -53,13 +59,29 @@ pub struct ClientCommand {
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, ExitCode> {
     let args: Vec<OsString> = args.into_iter().collect();
     let other_tool_hint = parser::usage::other_tools::hint(&parser::flat_commands::typed_command(&args));
-    match parse_canonical(parser::flat_commands::rewrite(args)) {
-        Ok(Cli { command: Command::Host(host), global }) => check_host_command(host, &global).map_err(|error| fail(&error)),
-        Ok(Cli { command, global }) => {
-            Ok(Invocation::Client(ClientCommand { command: Box::new(command), global, other_tool_hint }))
-        }
-        Err(error) => Err(parser::usage::report(&error, other_tool_hint)),
+    let parsed = parse_canonical(parser::flat_commands::rewrite(args));
+    let Cli { command, global } = parsed.map_err(|error| parser::usage::report(&error, other_tool_hint))?;
+    match resolve_host_command(command).map_err(|error| fail(&error))? {
+        Command::Host(host) => check_host_command(host, &global).map_err(|error| fail(&error)),
+        command => Ok(Invocation::Client(ClientCommand { command: Box::new(command), global, other_tool_hint })),
     }
+}
+
+/// Turns the subcommands of `cluster` and `swarm` that act on this machine into host commands. Returns other commands unchanged.
+fn resolve_host_command(command: Command) -> api::Result<Command> {
+    let line = match &command {
+        Command::Cluster(Deferred(ClusterCommand::Recover(args))) => {
+            return Ok(Command::Host(HostCommand::Recover(args.clone())));
+        }
+        Command::Swarm(Deferred(swarm)) => swarm.host_line()?,
+        _ => None,
+    };
+    let Some(line) = line else { return Ok(command) };
+    let mut host = parse_generated(line)?;
+    if let Command::Host(HostCommand::Up(up)) = &mut host {
+        up.prints_join_command = true;
+    }
+    Ok(host)
 }
 
 /// Checks a command that acts on this machine against the selected context. Such commands ignore contexts, so a user working with
@@ -67,7 +89,8 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, Exi
 fn check_host_command(host: HostCommand, global: &parser::flags::Global) -> api::Result<Invocation> {
     let remote = client::connect::selected_context(global).ok().flatten().filter(|name| name.as_str() != client::contexts::LOCAL);
     let Some(name) = remote else { return Ok(Invocation::Host(host)) };
-    if global.context.is_some() || matches!(host, HostCommand::Down { .. } | HostCommand::Leave { .. }) {
+    if global.context.is_some() || matches!(host, HostCommand::Down { .. } | HostCommand::Leave { .. } | HostCommand::Recover(_))
+    {
         let error = api::Error::usage(format!("this command acts on this machine, not on context {name}"));
         return Err(error.hint("if you mean this machine, repeat it with --context local"));
     }
@@ -118,6 +141,22 @@ fn parse_create_args(words: Vec<String>) -> api::Result<CreateArgs> {
     match parse_generated(words)? {
         Command::Create(args) => Ok(args),
         _ => Err(api::Error::usage("expected the command roost create")),
+    }
+}
+
+/// Parses a generated `roost job` command line.
+fn parse_job_command(words: Vec<String>) -> api::Result<JobCommand> {
+    match parse_generated(words)? {
+        Command::Job(Deferred(command)) => Ok(command),
+        _ => Err(api::Error::usage("expected a command for jobs")),
+    }
+}
+
+/// Parses a generated `roost server` command line.
+fn parse_server_command(words: Vec<String>) -> api::Result<ServerCommand> {
+    match parse_generated(words)? {
+        Command::Server(Deferred(command)) => Ok(command),
+        _ => Err(api::Error::usage("expected a command for servers")),
     }
 }
 

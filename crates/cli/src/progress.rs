@@ -34,6 +34,15 @@ const UNREACHABLE_GRACE: Duration = Duration::from_secs(5);
 /// The delay before a progress line appears, so that it does not flicker for quick operations.
 const DISPLAY_DELAY: Duration = Duration::from_millis(300);
 
+tokio::task_local! {
+    static IS_HIDDEN: bool;
+}
+
+/// Runs `work`, without its progress lines if `is_hidden` is true.
+pub async fn hide_if<T>(is_hidden: bool, work: impl Future<Output = T>) -> T {
+    IS_HIDDEN.scope(is_hidden, work).await
+}
+
 /// A progress bar on standard error. It appears only on a terminal, and only after [`DISPLAY_DELAY`].
 pub struct ProgressLine {
     bar: ProgressBar,
@@ -44,6 +53,9 @@ pub struct ProgressLine {
 impl ProgressLine {
     pub fn new(name: &str) -> Self {
         let line = Self::hidden(name);
+        if IS_HIDDEN.try_with(|is_hidden| *is_hidden).unwrap_or(false) {
+            return line;
+        }
         let later = line.bar.clone();
         line.display_task.job(async move {
             tokio::time::sleep(DISPLAY_DELAY).await;
@@ -74,6 +86,11 @@ impl ProgressLine {
     /// Prints a message above the progress line.
     pub fn note(&self, line: &str) {
         self.bar.suspend(|| crate::output::message::note(line));
+    }
+
+    /// Calls `print` while the progress line is cleared.
+    pub fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
+        self.bar.suspend(print)
     }
 
     /// Clears the progress line, and returns the time since it was created.
@@ -157,11 +174,11 @@ where
         standing
     };
     let watched = async {
-        let heard = std::cell::Cell::new(base::env::timer());
+        let mut lost_at = None;
         loop {
-            match watch_once(client, path, &shown, &heard).await {
-                // The manager may be restarting. It resumes the change afterwards, so reconnect.
-                WatchOutcome::Disconnected(_) if heard.get().elapsed() < RECONNECT_TIMEOUT => {
+            match watch_once(client, path, &shown, &mut lost_at).await {
+                // The manager may be restarting, or another may be taking over. The change goes on afterwards, so reconnect.
+                WatchOutcome::Disconnected(_) if lost_at.get_or_insert_with(base::env::timer).elapsed() < RECONNECT_TIMEOUT => {
                     tokio::time::sleep(RECONNECT_INTERVAL).await
                 }
                 WatchOutcome::Disconnected(error) => return Err(error),
@@ -192,13 +209,13 @@ enum WatchOutcome<T> {
     Disconnected(Error),
 }
 
-/// Watches over one connection until the wait is over or the connection is lost. Records the time of each update in
-/// `last_update`.
+/// Watches over one connection until the wait is over or the connection is lost. Each update clears `lost_at`, the start of
+/// the current outage.
 async fn watch_once<T: serde::de::DeserializeOwned>(
     client: &Client,
     path: &str,
     evaluate: &impl Fn(&T) -> WaitState,
-    last_update: &std::cell::Cell<tokio::time::Instant>,
+    lost_at: &mut Option<tokio::time::Instant>,
 ) -> WatchOutcome<T> {
     let broken = |error: Error| {
         if error.kind == Kind::Unreachable { WatchOutcome::Disconnected(error) } else { WatchOutcome::Finished(Err(error)) }
@@ -221,7 +238,7 @@ async fn watch_once<T: serde::de::DeserializeOwned>(
             Ok(None) => return WatchOutcome::Finished(Ok(None)),
             Err(error) => return broken(error),
         };
-        last_update.set(base::env::timer());
+        *lost_at = None;
         match evaluate(&view) {
             WaitState::Reached => return WatchOutcome::Finished(Ok(Some(view))),
             WaitState::Failed(error) => return WatchOutcome::Finished(Err(error)),

@@ -1,7 +1,7 @@
 //! The entry point of the `roost` binary. It dispatches to the command-line client, the host commands and the internal processes.
 
 use cli::{HostCommand, Invocation, SandboxVerb};
-use daemon::{Join, Request, SandboxRequest, Up};
+use daemon::{Join, Recover, Request, SandboxRequest, Up};
 use std::{ffi::OsString, process::ExitCode};
 
 mod manpages;
@@ -16,15 +16,27 @@ fn main() -> ExitCode {
     if args.get(1).is_some_and(|word| word == "__complete") {
         return run_client(cli::complete(args[2..].to_vec()));
     }
+    run(args)
+}
+
+fn run(args: Vec<OsString>) -> ExitCode {
     match cli::parse(args) {
         Err(said) => said,
         Ok(Invocation::Client(command)) => run_client(cli::run(command)),
         Ok(Invocation::Host(HostCommand::Completion { shell })) => manpages::print_completion(&shell),
         Ok(Invocation::Host(HostCommand::Man { folder })) => manpages::write_man_pages(&folder),
-        Ok(Invocation::Host(command)) => match to_request(command).and_then(daemon::run) {
-            Ok(code) => ExitCode::from(code),
-            Err(error) => cli::fail(&error),
-        },
+        Ok(Invocation::Host(command)) => run_host(command),
+    }
+}
+
+fn run_host(command: HostCommand) -> ExitCode {
+    let prints_join_command = matches!(&command, HostCommand::Up(up) if up.prints_join_command);
+    match to_request(command).and_then(daemon::run) {
+        Ok(0) if prints_join_command => {
+            run(["roost", "--socket", api::path::SOCKET, "swarm", "join-token", "worker"].map(OsString::from).into())
+        }
+        Ok(code) => ExitCode::from(code),
+        Err(error) => cli::fail(&error),
     }
 }
 
@@ -44,6 +56,7 @@ fn run_client(command: impl Future<Output = ExitCode>) -> ExitCode {
 fn to_request(command: HostCommand) -> api::Result<Request> {
     Ok(match command {
         HostCommand::Restore(args) => Request::Restore(args.read()?),
+        HostCommand::Recover(args) => Request::Recover(Recover { confirm: args.confirm, dry_run: args.change.dry_run }),
         HostCommand::Up(up) => Request::Up(Up {
             detach: up.detach,
             advertise: up.advertise,
@@ -61,6 +74,7 @@ fn to_request(command: HostCommand) -> api::Result<Request> {
             advertise: join.advertise,
             subnet: join.subnet,
             labels: join.label,
+            role: join.role.requested(),
         }),
         HostCommand::Down { .. } => Request::Down,
         HostCommand::Leave { yes } => Request::Leave { with_volumes: yes },
@@ -71,8 +85,8 @@ fn to_request(command: HostCommand) -> api::Result<Request> {
 
 fn to_sandbox_request(verb: SandboxVerb) -> SandboxRequest {
     match verb {
-        SandboxVerb::Up { servers, network, ipv6, which } => {
-            SandboxRequest::Up { sandbox: which.sandbox, servers, network: network.kind(), ipv6 }
+        SandboxVerb::Up { servers, managers, network, ipv6, which } => {
+            SandboxRequest::Up { sandbox: which.sandbox, servers, managers, network: network.kind(), ipv6 }
         }
         SandboxVerb::Down(which) => SandboxRequest::Down { sandbox: which.sandbox },
         SandboxVerb::List { output } => SandboxRequest::List { json: output == "json" },

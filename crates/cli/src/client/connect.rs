@@ -9,12 +9,18 @@ use wire::client::Client;
 /// The environment variable with the path of the cluster's socket. An empty value counts as unset.
 const SOCKET_VARIABLE: &str = "ROOST_SOCKET";
 
-/// Creates the API client for the selected cluster.
+/// Returns the API client for the selected cluster. All calls of one command share it.
 pub fn client(global: &Global) -> Result<Client> {
-    match selected_context(global)?.as_ref().map(contexts::link).transpose()?.flatten() {
-        Some(link) => Client::from_link(link),
-        None => Ok(Client::unix(socket(global)?)),
-    }
+    let client = match selected_context(global)?.as_ref().map(contexts::link).transpose()?.flatten() {
+        Some(link) => Client::from_link(link)?,
+        None => Client::unix(socket(global)?),
+    };
+    Ok(global.client.get_or_init(|| client).clone())
+}
+
+/// Whether an error is the answer of a manager without a quorum, and not a failure to reach a manager.
+pub fn is_no_quorum(error: &Error) -> bool {
+    error.kind == Kind::Unreachable && error.message.starts_with("the cluster has no quorum")
 }
 
 /// Returns the selected context, if any. Flags take precedence over environment variables, and a socket over a context.

@@ -1,12 +1,17 @@
 //! Stores contexts (saved connections to clusters): one file per context with its link, which holds the cluster's addresses and a
-//! token, and one file that names the current context.
+//! token, and one file that names the current context. A context of a cluster with several managers has a second file with their
+//! addresses.
 //!
 //! Every change renames or removes one file, so concurrent commands need no lock, and reading works in a read-only directory.
 
-use api::{Error, Name, Result, cluster::access::Link};
+use api::{
+    Error, Name, Result,
+    cluster::access::{ApiAddress, Link},
+};
 use std::{
     env, fs,
     io::{self, ErrorKind, Write as _},
+    net::SocketAddr,
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
 };
@@ -69,7 +74,31 @@ pub fn link(name: &Name) -> Result<Option<Link>> {
         return Ok(None);
     }
     let damaged = |_| Error::failed(format!("the file of context {name} is damaged")).hint("add the context again");
-    read(name.as_str())?.ok_or_else(|| not_found_error(name))?.parse().map(Some).map_err(damaged)
+    let mut link = read(name.as_str())?.ok_or_else(|| not_found_error(name))?.parse::<Link>().map_err(damaged)?;
+    for address in managers(name).into_iter().map(ApiAddress::from) {
+        if !link.addresses.contains(&address) {
+            link.addresses.push(address);
+        }
+    }
+    Ok(Some(link))
+}
+
+fn managers_file(name: &Name) -> String {
+    format!(".{name}.managers")
+}
+
+fn managers(name: &Name) -> Vec<SocketAddr> {
+    let text = read(&managers_file(name)).ok().flatten().unwrap_or_default();
+    text.lines().filter_map(|line| line.parse().ok()).collect()
+}
+
+/// Saves the managers' addresses, which [`link`] puts after those that the user gave. A read-only directory is not an error.
+///
+/// A cluster with one manager lists none. The saved addresses are then kept, because that manager may be among them.
+pub fn save_managers(name: &Name, addresses: &[SocketAddr]) {
+    if !addresses.is_empty() && managers(name) != addresses {
+        let _ = write(&managers_file(name), &addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
+    }
 }
 
 /// Saves a context, or replaces it.
@@ -79,6 +108,7 @@ pub fn save(name: &Name, link: &Link) -> Result<()> {
 
 /// Removes a context. If it was the current one, no context is current afterwards.
 pub fn remove(name: &Name) -> Result<()> {
+    let _ = fs::remove_file(path(&managers_file(name))?);
     let is_current = read(CURRENT_FILE)?.is_some_and(|current| current.trim() == name.as_str());
     is_current.then_some(CURRENT_FILE).into_iter().chain([name.as_str()]).try_for_each(|file| {
         let path = path(file)?;

@@ -7,3 +7,4 @@ pub mod contexts;
 pub mod operation;
 pub mod operation_progress;
 pub mod registry_credentials;
+pub mod watch;

@@ -15,7 +15,7 @@ use api::{
     Error, Name, Result,
     cluster::access::{ApiAddress, Link},
     path,
-    view::Whoami,
+    view::{Version, Whoami},
 };
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -119,7 +119,9 @@ pub async fn run(global: &Global, command: ContextCommand) -> Result<u8> {
 async fn add(global: &Global, args: AddArgs) -> Result<u8> {
     let mut link = read_link(args.link).await?;
     link.addresses.splice(..0, args.addresses);
-    let me: Whoami = Client::from_link(link.clone())?.get(path::WHOAMI).await?;
+    let client = Client::from_link(link.clone())?;
+    let (me, version) = tokio::join!(client.get::<Whoami>(path::WHOAMI), client.get::<Version>(path::VERSION));
+    let me = me?;
     let is_named = args.name.is_some();
     let name = args.name.unwrap_or(me.cluster);
     let former = contexts::link(&name).ok().flatten();
@@ -134,6 +136,7 @@ async fn add(global: &Global, args: AddArgs) -> Result<u8> {
         return print_planned_action(&format!("save context {name} with the role {}", me.role));
     }
     contexts::save(&name, &link)?;
+    contexts::save_managers(&name, &version.map(|version| version.managers).unwrap_or_default());
     if contexts::current()?.is_none() {
         contexts::set_current(&name)?;
     }

@@ -1,6 +1,7 @@
 //! `roost ls`, which lists containers, and the small commands `roost version` and `roost metrics`.
 
 use crate::{
+    client::watch::Watch,
     container_list::server_query,
     output::{self, Column, Format, ListArgs, column, go_template::Template, or_dash, wide},
 };
@@ -13,7 +14,6 @@ use api::{
     view::{ContainerView, InstanceState, SizeView, StatsView, Version},
 };
 use clap::Args;
-use http::Method;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use wire::client::Client;
@@ -193,9 +193,8 @@ pub async fn ls(client: &Client, args: LsArgs) -> Result<()> {
         return output::list(fetch_rows(client, server.as_ref()).await?, COLUMNS, &args.list);
     }
     let watched = format!("{}?watch=true&changes=true&{}", path::CONTAINERS, server_query(server.as_ref()));
-    let mut lines = client.lines::<serde::de::IgnoredAny>(Method::GET, &watched, None, &[]).await?;
-    while let Some(line) = lines.next().await {
-        line?;
+    let mut lines = Watch::<serde::de::IgnoredAny>::open(client, watched).await?;
+    while lines.next_state().await?.is_some() {
         output::list(fetch_rows(client, server.as_ref()).await?, COLUMNS, &args.list)?;
         output::print("\n")?;
     }

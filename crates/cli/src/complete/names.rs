@@ -18,7 +18,8 @@ pub fn list_paths(command: &[&str], arg: &Arg) -> Option<Vec<String>> {
         _ if !arg.is_positional() => return list_path(id).map(|list| vec![list]),
         ([.., "add" | "create"], "name") | (["ls" | "ps"] | ["check", "publish"], _) => &[],
         (["show" | "why" | "inspect" | "stats" | "logs"], _) | (["publish" | "unpublish"], "target") => &[CONTAINERS, JOBS],
-        (["run" | "create"], "words") => &[IMAGES],
+        (["run" | "create"] | ["service", "create"], "words") => &[IMAGES],
+        (["service", "logs"], _) => &[JOBS],
         (["job", "add"], "base") => &[CONTAINERS, IMAGES],
         (["vip", "add"], "first" | "second") => &[SERVERS],
         (["rename" | "clone"], "from") | (_, "target" | "targets" | "container" | "instance") => &[CONTAINERS],
@@ -32,7 +33,7 @@ fn list_path(kind_name: &str) -> Option<String> {
     let list = match kind_name {
         "server" | "servers" => SERVERS,
         "image" | "images" => IMAGES,
-        "job" => JOBS,
+        "job" | "jobs" => JOBS,
         "volume" => VOLUMES,
         "stack" => api::stack::PATH,
         "token" => TOKENS,

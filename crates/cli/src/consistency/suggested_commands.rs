@@ -13,7 +13,8 @@ const PLACEHOLDER_VALUE: &str = "7";
 const TERMINATORS: &[&str] = &[", ", "; ", " or ", " and ", " is ", " && ", " | ", " > ", "  ", ")", "`", "\n", "\\n", "…"];
 
 /// Words after `roost ` that do not start a user command: the names of internal processes, and words of ordinary sentences.
-const NON_COMMAND_WORDS: &[&str] = &["shim", "daemon", "manager", "agent", "is", "running", "at", "authority", "sandbox:", "{}"];
+const NON_COMMAND_WORDS: &[&str] =
+    &["shim", "daemon", "manager", "agent", "store", "is", "running", "at", "authority", "sandbox:", "{}"];
 
 /// Extracts the commands from a text. Each starts at `roost ` and ends at the first terminator outside quotes.
 fn extract_commands(text: &str) -> Vec<String> {

@@ -1,14 +1,15 @@
 //! Chooses the client for a parsed command, and calls the command's function.
 
+mod background;
 mod outage;
 
 use crate::{
     args::Command,
     client::connect,
     command::{
-        apps, autopilot, build, certificates, commit, compose, context, cp, diff_export, drill, events, exec_attach, get, hosts,
-        image, inspect, ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, rebalance, registry, run,
-        server, service, set, show, site, stack, start, stats, token, transfer, volume, wait,
+        apps, autopilot, build, certificates, cluster, commit, compose, context, cp, diff_export, drill, events, exec_attach,
+        get, hosts, image, inspect, ip, job, lifecycle, login, logs, ls, object, operation, prune, ps, publish, rebalance,
+        registry, run, server, service, set, show, site, stack, start, stats, swarm, token, transfer, volume, wait,
     },
     parser::{flags::Global, lazy_subcommands::Deferred},
     resource,
@@ -18,6 +19,10 @@ use wire::client::Client;
 
 /// Runs a command and returns its exit code.
 pub async fn run(command: Command, global: &Global) -> Result<u8> {
+    background::run_with(global, Box::pin(connect_and_run(command, global))).await
+}
+
+async fn connect_and_run(command: Command, global: &Global) -> Result<u8> {
     // The app catalogue, Compose files, the schema of stacks, logins, the hosts file and contexts work without a cluster.
     let mut command = match command {
         Command::Apps(args) => return apps::run(global, args).await,
@@ -67,6 +72,9 @@ async fn run_on_cluster(client: &Client, command: Command) -> Result<u8> {
         Command::Unpublish(args) => publish::unpublish(client, args).await,
         Command::Image(Deferred(args)) => image::run(client, args).await,
         Command::Server(Deferred(args)) => server::run(client, args).await,
+        Command::Cluster(Deferred(args)) => cluster::run(client, args).await,
+        Command::Swarm(Deferred(args)) => swarm::cluster::run(client, args).await,
+        Command::Node(Deferred(args)) => Box::pin(swarm::node::run(client, args)).await,
         Command::Rebalance(args) => rebalance::run(client, args).await,
         Command::Drill(args) => drill::run(client, args).await,
         Command::Registry(Deferred(args)) => registry::run(client, args).await,

@@ -1,7 +1,7 @@
 //! Commands on a server whose manager is unreachable: `ls`, `ps`, `logs` and `exec` go to the server's agent, and others fail quickly.
 
-use crate::{args::Command, output::message};
-use api::{Error, Kind, Result, Target, path, view::ContainerView};
+use crate::{args::Command, client::connect, output::message};
+use api::{Error, Kind, Result, Target, cluster::managers::Leadership, path, view::ContainerView};
 use std::time::Duration;
 use tokio::{
     sync::Notify,
@@ -17,6 +17,8 @@ const HEAD_START: Duration = Duration::from_secs(1);
 /// The maximum time to wait for the manager or the agent. It exceeds the three seconds without contact after which an agent
 /// declares an outage.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long to wait for the manager before asking whether it holds the request for an election.
+const ELECTION_CHECK_DELAY: Duration = Duration::from_millis(250);
 /// The pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -57,9 +59,20 @@ async fn detect(manager: &Client, agent: &Client) -> Result<Option<Outage>> {
             sleep(RETRY_PAUSE).await;
         }
     };
+    // One of several managers answers this at once, also while it holds other requests and the agent has no leader.
+    let leadership = async {
+        sleep(ELECTION_CHECK_DELAY).await;
+        manager.get::<Leadership>(path::AGENT_LEADER).await
+    };
     tokio::select! {
         biased;
-        answered = wait_for_manager(manager, &failed) => answered.map(|()| None),
+        answered = wait_for_manager(manager, &failed) => match answered {
+            Err(error) if connect::is_no_quorum(&error) => {
+                Ok(agent.get::<Option<Outage>>(outage::PATH).await.ok().flatten().map(|outage| Outage { error, ..outage }))
+            }
+            other => other.map(|()| None),
+        },
+        Ok(_) = leadership => Ok(None),
         outage = declared => Ok(Some(outage)),
     }
 }
@@ -70,6 +83,7 @@ async fn wait_for_manager(manager: &Client, failed: &Notify) -> Result<()> {
     let (deadline, mut outcome) = (base::env::timer() + DECISION_TIMEOUT, Ok(()));
     while base::env::timer() < deadline {
         match timeout_at(deadline, manager.check()).await {
+            Ok(Err(error)) if connect::is_no_quorum(&error) => return Err(error),
             Ok(Err(error)) if error.kind == Kind::Unreachable => outcome = Err(error),
             // Any other error will recur in the command's own request, which reports it.
             Ok(_) => return Ok(()),

@@ -18,11 +18,13 @@ pub struct UnsupportedFlag {
     pub rejected: bool,
 }
 
-const fn ignored(name: &'static str, takes_value: bool, reason: &'static str) -> UnsupportedFlag {
+/// Defines a flag that is accepted with a note.
+pub const fn ignored(name: &'static str, takes_value: bool, reason: &'static str) -> UnsupportedFlag {
     UnsupportedFlag { name, takes_value, reason, rejected: false }
 }
 
-const fn rejected(name: &'static str, takes_value: bool, reason: &'static str) -> UnsupportedFlag {
+/// Defines a flag that is an error.
+pub const fn rejected(name: &'static str, takes_value: bool, reason: &'static str) -> UnsupportedFlag {
     UnsupportedFlag { name, takes_value, reason, rejected: true }
 }
 
@@ -109,7 +111,7 @@ impl<F: FlagSet> IgnoredFlags<F> {
 }
 
 fn short(flag: &UnsupportedFlag) -> Option<char> {
-    (flag.name == "link").then_some('l')
+    flag.name.chars().next().filter(|_| ["link", "tty", "force"].contains(&flag.name))
 }
 
 impl<F: FlagSet> Args for IgnoredFlags<F> {

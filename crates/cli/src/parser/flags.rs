@@ -1,8 +1,9 @@
 //! Flags that several commands share.
 
-use api::primitives::quantity::Span;
+use api::{cluster::managers::MemberRole, primitives::quantity::Span};
 use clap::Args;
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::OnceLock};
+use wire::client::Client;
 
 /// The flags that every command accepts.
 #[derive(Args, Clone)]
@@ -13,6 +14,9 @@ pub struct Global {
     /// Context to connect to, instead of ROOST_CONTEXT or the current one
     #[arg(long, global = true, value_name = "NAME", conflicts_with = "socket")]
     pub context: Option<api::Name>,
+    /// The client of the selected cluster, once the command has asked for it.
+    #[arg(skip)]
+    pub client: OnceLock<Client>,
 }
 
 /// The `--dry-run` flag, for changes that take effect immediately.
@@ -35,4 +39,22 @@ pub struct ChangeArgs {
     /// Only show what would change; the exit code is 0 for no change, 1 for an error, 2 for a change
     #[arg(long)]
     pub dry_run: bool,
+}
+
+/// The flags that promote a new server.
+#[derive(Args, Clone)]
+pub struct RoleArgs {
+    /// Make the server a manager once it has joined
+    #[arg(long)]
+    manager: bool,
+    /// Make the server a witness, which votes but runs no control plane, once it has joined
+    #[arg(long, conflicts_with = "manager")]
+    witness: bool,
+}
+
+impl RoleArgs {
+    /// Returns the requested role, or `None` for an ordinary server.
+    pub fn requested(&self) -> Option<MemberRole> {
+        if self.witness { Some(MemberRole::Witness) } else { self.manager.then_some(MemberRole::Manager) }
+    }
 }

@@ -19,7 +19,10 @@ pub const GROUPS: &[(&str, &[&str])] = &[
     ("Networks and discovery", &["publish", "unpublish", "port", "network", "rule", "ip", "service", "check", "endpoint"]),
     ("Data and configuration", &["db", "volume", "share", "pool", "backup", "restore", "config", "secret"]),
     ("Monitoring", &["ps", "inspect", "stats", "top", "events", "operation", "object", "metrics", "webhook"]),
-    ("Servers and access", &["server", "rebalance", "drill", "join", "leave", "down", "token", "context"]),
+    (
+        "Servers and access",
+        &["server", "cluster", "rebalance", "drill", "join", "leave", "down", "token", "context", "swarm", "node"],
+    ),
     ("Tools", &["sandbox", "doctor", "completion", "version"]),
 ];
 

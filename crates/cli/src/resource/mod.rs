@@ -8,7 +8,10 @@ pub(crate) mod shared_storage;
 pub mod versions;
 
 use crate::{
-    client::change::{Route, apply_change},
+    client::{
+        change::{Route, apply_change},
+        watch::Watch,
+    },
     output::{self, Column, Format, ListArgs, column, or_dash, wide},
     parser::{flags::DryRunArgs, lazy_subcommands::Deferred},
     progress::{self, WaitOptions},
@@ -19,7 +22,6 @@ use api::{
     view::ChangeSummary,
 };
 use clap::{Args, Subcommand};
-use http::Method;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::time::Duration;
 use wire::client::Client;
@@ -139,9 +141,9 @@ pub async fn print_list<T: Serialize + DeserializeOwned>(
         return output::list(client.get::<Vec<T>>(path).await?, columns, args);
     }
     let separator = if path.contains('?') { '&' } else { '?' };
-    let mut lines = client.lines::<Vec<T>>(Method::GET, &format!("{path}{separator}watch=true"), None, &[]).await?;
-    while let Some(all) = lines.next().await {
-        output::list(all?, columns, args)?;
+    let mut lines = Watch::<Vec<T>>::open(client, format!("{path}{separator}watch=true")).await?;
+    while let Some(all) = lines.next_state().await? {
+        output::list(all, columns, args)?;
         output::print("\n")?;
     }
     Ok(())

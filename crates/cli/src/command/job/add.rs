@@ -84,7 +84,7 @@ fn count_for_file(args: &AddArgs) -> Result<i64> {
 }
 
 /// Adds the default tag to a bare name, so that the manager does not take it for a container of that name.
-fn with_tag(image: &str) -> String {
+pub fn with_tag(image: &str) -> String {
     if image.contains([':', '/', '@']) { image.to_owned() } else { format!("{image}:latest") }
 }
 

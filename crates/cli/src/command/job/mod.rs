@@ -15,8 +15,9 @@ mod state;
 mod upgrade;
 mod wait;
 
+pub use add::with_tag;
 pub use args::JobCommand;
-pub use fetch::{whole_job, whole_jobs};
+pub use fetch::{brief_path, whole_job, whole_jobs};
 pub use runs::{TaskOptions, refuse_input, run_task};
 pub use state::{StateVerb, change_state};
 
@@ -32,7 +33,6 @@ use api::{
     view::{ChangeSummary, ContainerView, JobView, ScaleRequest, UpgradeRequest},
 };
 use args::{DeleteArgs, RollbackArgs, ScaleArgs, ShowArgs, StartEmptyArgs};
-use fetch::brief_path;
 use http::Method;
 use wait::{Awaited, WaitTarget, wait_and_report};
 use wire::client::Client;
@@ -107,7 +107,8 @@ fn job_path(name: &Name) -> String {
     format!("{}/{name}", path::JOBS)
 }
 
-const INSTANCE_COLUMNS: &[Column<ContainerView>] = &[
+/// The columns of a job's instances.
+pub const INSTANCE_COLUMNS: &[Column<ContainerView>] = &[
     column("NAME", |row| row.name.clone()),
     column("SERVER", |row| or_dash(row.server.as_ref())),
     column("ADDRESS", |row| or_dash(row.address)),

@@ -1,7 +1,10 @@
 //! `roost network keys` and `roost network rotate`: list and rotate the servers' WireGuard keys.
 
 use crate::{
-    client::change::{Route, apply_change},
+    client::{
+        change::{Route, apply_change},
+        watch::Watch,
+    },
     output::{self, Column, ListArgs, column, message, or_dash},
     parser::flags::ChangeArgs,
 };
@@ -12,7 +15,6 @@ use api::{
     view::ServerView,
 };
 use clap::Args;
-use http::Method;
 use wire::client::Client;
 
 /// Rotate the servers' WireGuard keys now, or set how often Roost rotates them
@@ -72,11 +74,11 @@ pub async fn rotate(client: &Client, args: RotateArgs) -> Result<u8> {
 }
 
 async fn wait_for_rotation(client: &Client, names: &[Name]) -> Result<()> {
-    let mut lists = client.lines::<Vec<ServerView>>(Method::GET, &format!("{}?watch=true", path::SERVERS), None, &[]).await?;
+    let mut lists = Watch::<Vec<ServerView>>::open(client, format!("{}?watch=true", path::SERVERS)).await?;
     let is_rotating =
         |view: &ServerView| view.spec.mesh.rotation.is_some() && (names.is_empty() || names.contains(&view.spec.name));
-    while let Some(views) = lists.next().await {
-        if !views?.iter().any(is_rotating) {
+    while let Some(views) = lists.next_state().await? {
+        if !views.iter().any(is_rotating) {
             return Ok(());
         }
     }

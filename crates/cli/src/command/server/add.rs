@@ -4,14 +4,17 @@ use super::{
     check::{self, Machine, MachineArgs},
     confirm::{self, ConfirmArgs},
     preflight::Step,
-    server_path,
+    role, server_path,
     software::{STEPS_SCRIPT, UNIT, sha256},
 };
 use crate::{
     client::change::{Route, apply_change},
     input::read_error,
     output::message,
-    parser::values::PairArg,
+    parser::{
+        flags::{ChangeArgs, RoleArgs},
+        values::PairArg,
+    },
     progress::ProgressLine,
 };
 use api::{
@@ -33,6 +36,8 @@ use wire::client::Client;
 const TOKEN_LIFETIME: Span = Span::seconds(15 * 60);
 /// The maximum time to wait for a new server's first report.
 const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The maximum time for a promotion, which may have to install etcd.
+const PROMOTION_TIMEOUT: Span = Span::seconds(10 * 60);
 /// The poll interval while waiting for the first report.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -53,6 +58,8 @@ pub struct AddArgs {
     #[arg(long, value_name = "KEY=VALUE")]
     label: Vec<PairArg>,
     #[command(flatten)]
+    role: RoleArgs,
+    #[command(flatten)]
     consent: ConfirmArgs,
 }
 
@@ -61,13 +68,22 @@ pub async fn run(client: &Client, args: AddArgs) -> Result<u8> {
     let machine = check::examine(client, &args.machine).await?;
     machine.report_findings(machine.survey.findings())?;
     let steps = machine.survey.steps();
-    let plan: Vec<_> = steps.iter().map(|step| machine.survey.describe(step)).collect();
+    let mut plan: Vec<_> = steps.iter().map(|step| machine.survey.describe(step)).collect();
+    let (name, wanted, dry_run) = (&args.machine.name, args.role.requested(), args.consent.change.dry_run);
+    plan.extend(wanted.map(|role| format!("make {name} a {role}, and install etcd where it is needed")));
     let installation = Installation { client, args: &args, machine };
-    match steps[..] {
-        [] if args.consent.change.dry_run => installation.set_labels().await,
+    let code = match steps[..] {
+        [] if dry_run => installation.set_labels().await,
         [] => installation.finish().await.map(|()| 0),
         _ => args.consent.confirm_and_run(&plan, installation.run_steps(&steps)).await,
+    }?;
+    // A dry run cannot check the promotion of a server that is not installed yet.
+    if wanted.is_none() || (dry_run && !steps.is_empty()) {
+        return Ok(code);
     }
+    let how = ChangeArgs { detach: false, timeout: PROMOTION_TIMEOUT, dry_run };
+    let promoted = role::change(client, std::slice::from_ref(name), wanted, &how).await?;
+    Ok(if promoted == 0 { code } else { promoted })
 }
 
 struct Installation<'a> {

@@ -1,4 +1,4 @@
-//! `roost server`: adds, lists, drains, changes and removes servers.
+//! `roost server`: adds, lists, drains, promotes, changes and removes servers.
 
 mod add;
 mod check;
@@ -10,13 +10,18 @@ mod facts;
 mod host_key;
 mod preflight;
 mod remote;
+mod role;
 mod software;
 mod ssh;
 
 pub use cloud_init::user_data;
+pub use role::{DemoteArgs, PromoteArgs};
 
 use crate::{
-    client::change::{Route, apply_change, send_dry_run},
+    client::{
+        change::{Route, apply_change, send_dry_run},
+        watch::Watch,
+    },
     output::{self, Column, Format, ListArgs, column, message, or_dash, wide},
     parser::{
         flags::{ChangeArgs, DryRunArgs},
@@ -27,7 +32,7 @@ use crate::{
 };
 use api::{
     Error, Name, Result,
-    cluster::server::Liveness,
+    cluster::{managers::MemberRole, server::Liveness},
     path,
     view::{ChangeSummary, ContainerView, ServerView},
 };
@@ -54,6 +59,8 @@ pub enum ServerCommand {
     ///
     /// Example: roost server undrain s2
     Undrain(DrainArgs),
+    Promote(PromoteArgs),
+    Demote(DemoteArgs),
     Set(SetArgs),
     SetSubnet(SetSubnetArgs),
     #[command(visible_alias = "rm")]
@@ -118,12 +125,20 @@ fn state(server: &ServerView) -> String {
     .to_owned()
 }
 
+const fn describe_role(server: &ServerView) -> &'static str {
+    match (server.spec.manager, server.witness) {
+        (true, _) => "manager",
+        (false, true) => "witness",
+        (false, false) => "server",
+    }
+}
+
 const COLUMNS: &[Column<ServerView>] = &[
     column("NAME", |server| server.spec.name.to_string()),
     column("STATE", state),
     column("ADDRESS", |server| server.spec.address.to_string()),
     column("SUBNET", |server| server.spec.subnet.to_string()),
-    column("ROLE", |server| if server.spec.manager { "manager" } else { "server" }.to_owned()),
+    column("ROLE", |server| describe_role(server).to_owned()),
     column("INSTANCES", |server| server.instances.to_string()),
     column("CORES", |server| server.spec.facts.cpu.to_string()),
     column("MEMORY", |server| format!("{} of {}", server.usage.memory, server.spec.facts.memory)),
@@ -154,6 +169,11 @@ pub async fn run(client: &Client, command: ServerCommand) -> Result<u8> {
         }
         ServerCommand::Drain(args) => drain(client, args).await,
         ServerCommand::Undrain(args) => undrain(client, args).await,
+        ServerCommand::Promote(args) => {
+            let wanted = if args.witness { MemberRole::Witness } else { MemberRole::Manager };
+            role::change(client, &args.servers, Some(wanted), &args.change).await
+        }
+        ServerCommand::Demote(args) => role::change(client, &args.servers, None, &args.change).await,
         ServerCommand::Set(args) => set(client, args).await,
         ServerCommand::SetSubnet(args) => set_subnet(client, args).await,
         ServerCommand::Add(args) => resumable(add::run(client, args)).await,
@@ -221,8 +241,8 @@ fn format_remaining(names: &[&str]) -> String {
 /// Waits until another client undrains the server, and returns the error with which the drain then ends.
 async fn wait_for_undrain(client: &Client, name: &Name) -> Result<Error> {
     let watch = format!("{}?watch=true", server_path(name));
-    let mut seen = client.lines::<ServerView>(Method::GET, &watch, None, &[]).await?;
-    while let Some(server) = seen.next().await.transpose()? {
+    let mut seen = Watch::<ServerView>::open(client, watch).await?;
+    while let Some(server) = seen.next_state().await? {
         if !server.spec.draining {
             return Ok(Error::conflict(format!("{name} takes instances again: it was undrained in the meantime")));
         }

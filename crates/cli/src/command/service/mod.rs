@@ -4,13 +4,14 @@ mod probe;
 
 use crate::{
     client::change::{Route, apply_change},
-    output::{self, Column, ListArgs, column, or_dash, wide},
+    command::swarm,
+    output::{self, Column, Format, ListArgs, column, message, or_dash, wide},
     parser::{flags::DryRunArgs, values::PortNumberArg},
 };
 use api::{
     Error, Name, Result, Span, path,
     spec::{HealthCheck, Offer, OfferChange, Probe},
-    view::{ExternalCheckOptions, PublishRequest, ServiceKind, ServiceView},
+    view::{ExternalCheckOptions, JobView, PublishRequest, ServiceKind, ServiceView},
 };
 use clap::{Args, Subcommand, ValueEnum};
 use probe::{RequestArgs, VerifyArgs, external_check_request, probe_from_args};
@@ -45,6 +46,8 @@ pub enum ServiceCommand {
         #[command(flatten)]
         change: DryRunArgs,
     },
+    #[command(flatten)]
+    Swarm(swarm::service::SwarmServiceCommand),
 }
 
 /// Register an external service, which does not run in a container, with all discovery endpoints
@@ -270,11 +273,26 @@ pub async fn run(client: &Client, command: ServiceCommand) -> Result<u8> {
         // Without a target, list both services and checks. With one, list only its services.
         ServiceCommand::List(args) => {
             let kind = args.target.is_some().then_some(ServiceKind::Service);
-            list(client, args, kind).await
+            let (target, is_table) = (args.target.clone(), args.list.output == Format::Table && !args.list.quiet);
+            let code = list(client, args, kind).await?;
+            if is_table {
+                mention_jobs(client, target.as_deref()).await;
+            }
+            Ok(code)
         }
+        ServiceCommand::Swarm(command) => Box::pin(swarm::service::run(client, command)).await,
         ServiceCommand::Delete { target, service, change: how } => {
             update_offers(client, &target, &OfferChange::WithdrawService(service), how).await
         }
+    }
+}
+
+/// Names the command that lists jobs, if a user of `docker service ls` would miss a job in the list.
+async fn mention_jobs(client: &Client, target: Option<&str>) {
+    let jobs: Vec<JobView> = client.get(&format!("{}?brief=true", path::JOBS)).await.unwrap_or_default();
+    let mut meant = jobs.iter().filter(|job| target.is_none_or(|name| job.spec.name.as_str() == name));
+    if meant.any(|job| job.spec.offers.services.is_empty()) {
+        message::note("these are the entries of service discovery; to list jobs, which Swarm calls services: roost job list");
     }
 }
 

@@ -16,16 +16,16 @@ enum Outcome {
 }
 
 const SWARM: &[(&str, Outcome)] = &[
-    ("service create --name web --replicas 3 -p 80:80 nginx", Refused("job add")),
+    ("service create --name web --replicas 3 -p 80:80 nginx", Works),
     ("service ls", Works),
-    ("service ps web", Refused("job show")),
+    ("service ps web", Works),
     ("service inspect --pretty web", Refused("job show")),
-    ("service scale web=5", Refused("job scale")),
-    ("service update --image nginx:2 web", Refused("job upgrade")),
-    ("service update --replicas=4 web", Refused("job scale")),
-    ("service update --rollback web", Refused("job rollback")),
-    ("service rollback web", Refused("job rollback")),
-    ("service logs -f web", Refused("logs")),
+    ("service scale web=5", Works),
+    ("service update --image nginx:2 web", Works),
+    ("service update --replicas=4 web", Works),
+    ("service update --rollback web", Works),
+    ("service rollback web", Works),
+    ("service logs -f web", Works),
     ("service rm web", Fails("job delete")),
     ("scale web=5", Refused("job scale")),
     ("stack deploy -c compose.yml shop", Works),
@@ -38,13 +38,13 @@ const SWARM: &[(&str, Outcome)] = &[
     ("compose up -d", Works),
     ("compose -f shop.yaml config", Works),
     ("compose ps", Works),
-    ("swarm init", Refused("up")),
-    ("swarm join-token worker", Refused("token create")),
-    ("swarm leave --force", Refused("leave")),
-    ("node ls", Refused("server list")),
+    ("swarm init", Works),
+    ("swarm join-token worker", Works),
+    ("swarm leave", Works),
+    ("node ls", Works),
     ("node inspect s1", Refused("server show")),
-    ("node update --availability drain s2", Refused("server drain")),
-    ("node update --label-add zone=a s2", Refused("server set")),
+    ("node update --availability drain s2", Works),
+    ("node update --label-add zone=a s2", Works),
     ("node rm s2", Refused("server delete")),
     ("secret create token token.txt", Works),
     ("config create site site.conf", Works),
@@ -168,9 +168,16 @@ fn commands_of_other_tools_work_or_name_the_right_command() {
 
 #[test]
 fn ordinary_commands_get_no_hint() {
-    for line in
-        ["run -d web nginx", "get wordpress", "job add nginx 3", "logs web", "run alpine -- x --image", "create c1 debian"]
-    {
+    for line in [
+        "run -d web nginx",
+        "get wordpress",
+        "job add nginx 3",
+        "logs web",
+        "run alpine -- x --image",
+        "create c1 debian",
+        "cluster status",
+        "node promote s2",
+    ] {
         assert_eq!(super::hint(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()), None, "{line}");
     }
 }

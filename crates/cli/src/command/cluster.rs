@@ -1,0 +1,111 @@
+//! `roost cluster`: shows the state of the managers, and repairs or recovers their store.
+
+use crate::{
+    client::change::{Route, send_dry_run},
+    output::{self, Column, Format, ListArgs, column, message, or_dash, wide},
+    parser::flags::DryRunArgs,
+};
+use api::{
+    Result,
+    cluster::managers::status::{ClusterStatus, MemberState, MemberView, StoreKind},
+    path,
+    view::ChangeSummary,
+};
+use clap::{Args, Subcommand};
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum ClusterCommand {
+    /// Show the managers and witnesses, and how many failures the cluster survives
+    ///
+    /// This also works without a quorum, and then still exits with 0.
+    ///
+    /// Example: roost cluster status
+    Status {
+        /// Output format
+        #[arg(short, long, value_parser = output::format_parser(&["table", "wide", "json", "yaml"]), default_value = "table")]
+        output: Format,
+    },
+    /// Free the unused space of the managers' store, so that a full store takes changes again
+    ///
+    /// Example: roost cluster repair
+    Repair(DryRunArgs),
+    Recover(RecoverArgs),
+}
+
+/// Make this manager the only one, after a majority of the managers is lost for good
+///
+/// Run this on one surviving manager. Changes that had not reached it are lost, and containers keep running. The other managers
+/// become ordinary servers if they return.
+///
+/// Example: roost cluster recover --confirm home
+#[derive(Args, Clone)]
+pub struct RecoverArgs {
+    /// Name of the cluster, as a confirmation (default: ask for it)
+    #[arg(long, value_name = "CLUSTER")]
+    pub confirm: Option<String>,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+const COLUMNS: &[Column<MemberView>] = &[
+    column("SERVER", |member| member.server.to_string()),
+    column("ADDRESS", |member| member.address.to_string()),
+    column("ROLE", |member| member.role.to_string()),
+    column("STATE", |member| describe_state(member.state).to_owned()),
+    column("STORE", |member| or_dash(member.store.as_ref().map(|store| format!("{} of {}", store.size, store.quota)))),
+    column("TERM", |member| or_dash(member.store.as_ref().map(|store| store.term))),
+    column("INDEX", |member| or_dash(member.store.as_ref().map(|store| store.index))),
+    wide("IN-USE", |member| or_dash(member.store.as_ref().map(|store| store.in_use))),
+    wide("ETCD", |member| or_dash(member.store.as_ref().map(|store| &store.version))),
+    wide("ALARMS", |member| or_dash(member.store.as_ref().map(|store| store.alarms.join(",")).filter(|all| !all.is_empty()))),
+];
+
+const fn describe_state(state: MemberState) -> &'static str {
+    match state {
+        MemberState::Leader => "leader",
+        MemberState::Follower => "follower",
+        MemberState::Standby => "standby",
+        MemberState::Joining => "joining",
+        MemberState::Leaving => "leaving",
+        MemberState::NoQuorum => "no quorum",
+        MemberState::Unreachable => "unreachable",
+    }
+}
+
+/// Runs a `roost cluster` subcommand.
+pub async fn run(client: &Client, command: ClusterCommand) -> Result<u8> {
+    match command {
+        ClusterCommand::Status { output } => print_status(client.get(path::CLUSTER_STATUS).await?, output).map(|()| 0),
+        ClusterCommand::Repair(change) if change.dry_run => send_dry_run(client, Route::post(path::CLUSTER_REPAIR), &()).await,
+        ClusterCommand::Repair(_) => {
+            let changed: ChangeSummary = client.post(path::CLUSTER_REPAIR, &()).await?;
+            changed.summary.iter().for_each(|line| message::done(line));
+            Ok(0)
+        }
+        ClusterCommand::Recover(_) => unreachable!("this is a host command"),
+    }
+}
+
+fn print_status(status: ClusterStatus, format: Format) -> Result<()> {
+    if matches!(format, Format::Json | Format::Yaml) {
+        return output::print_object(status, &[], format);
+    }
+    let mut lines = vec![format!("store: {}", if status.store == StoreKind::Etcd { "etcd" } else { "embedded" })];
+    lines.extend(status.pending.iter().map(|step| format!("in progress: {step}")));
+    lines.extend(status.failure.iter().map(|why| format!("the last promotion was withdrawn: {why}")));
+    lines.extend(describe_tolerance(&status));
+    output::list(status.members, COLUMNS, &ListArgs { output: format, ..ListArgs::default() })?;
+    output::print(&format!("\n{}\n", lines.join("\n")))
+}
+
+/// Returns a line that says how many failures the cluster survives, and one for each warning.
+pub fn describe_tolerance(status: &ClusterStatus) -> Vec<String> {
+    let first = match status.tolerated_failures {
+        _ if status.leader.is_none() => "the cluster has no leader, and takes no changes".to_owned(),
+        0 => "the cluster survives no failure of a manager".to_owned(),
+        1 => "the cluster survives 1 failure of a manager".to_owned(),
+        count => format!("the cluster survives {count} failures of managers"),
+    };
+    std::iter::once(first).chain(status.warnings.iter().map(|warning| format!("warning: {warning}"))).collect()
+}
