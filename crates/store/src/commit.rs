@@ -59,7 +59,7 @@ impl Guard {
     }
 
     /// Checks the guard against `found`, the revision at which the key was last changed, or 0 if it does not exist.
-    fn check(&self, found: Revision) -> Result<()> {
+    pub(crate) fn check(&self, found: Revision) -> Result<()> {
         let (expected, found) = (self.expected(), KeyState::from_revision(found));
         let holds = match expected {
             KeyState::Present => found != KeyState::Absent,

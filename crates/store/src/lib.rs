@@ -9,14 +9,18 @@
 //!
 //! * [`memory`]: not persistent, for tests and simulation.
 //! * [`embedded`]: a durable store in one file, for a single manager.
+//! * [`etcd`]: a replicated store, for several managers.
+//! * [`dump`]: a copy of a store, for moving between the two and for reading without a quorum.
 //!
 //! *Invariant:* the store handles only keys and bytes. Values are never interpreted and never logged.
 
 mod change_log;
 mod commit;
 pub mod conformance;
+pub mod dump;
 pub mod embedded;
 mod error;
+pub mod etcd;
 pub mod memory;
 mod replica;
 mod revision;
@@ -47,8 +51,8 @@ pub trait Store: Send + Sync {
 
     /// Applies all writes if all guards hold, and otherwise none. Returns the commit's revision once it is durable.
     ///
-    /// The outcome is unknown if the future is dropped early or fails with [`StoreError::Io`]. Concurrent commits may be applied
-    /// in any order.
+    /// The outcome is unknown if the future is dropped early or fails with [`StoreError::Io`], [`StoreError::Unavailable`] or
+    /// [`StoreError::Full`]. Concurrent commits may be applied in any order.
     fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<Revision>>;
 
     /// Watches the keys that start with `prefix` for changes after revision `from`. The first event is [`Event::StartOver`] if

@@ -5,7 +5,9 @@ use crate::{
     BoxFuture, Entry, Result, Revision, StoreError,
     change_log::{Change, ChangeLog, NextChange},
 };
-use std::sync::{Arc, Weak};
+use base::sync::IgnorePoison as _;
+use futures_util::{StreamExt as _, stream::BoxStream};
+use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::watch::Receiver;
 
 /// An event that a [`Watch`] delivers.
@@ -53,9 +55,41 @@ pub(crate) trait Source: Send + Sync {
     fn read_all(self: Arc<Self>, prefix: String) -> BoxFuture<'static, Result<(Revision, Vec<Entry>)>>;
 }
 
-/// A stream of changes, returned by [`crate::Store::watch`]. It has no queue of its own, so a watch that is not read costs
-/// nothing. If changes expire before it is read again, it delivers [`Event::StartOver`].
-pub struct Watch {
+/// A stream of changes, returned by [`crate::Store::watch`]. A watch that is not read does not delay the store. If changes expire
+/// before it is read again, it delivers [`Event::StartOver`].
+pub struct Watch(Feed);
+
+enum Feed {
+    Log(LogReader),
+    /// The mutex is never locked. It only makes the watch `Sync`.
+    Stream(Mutex<BoxStream<'static, Result<Event>>>),
+}
+
+impl Watch {
+    pub(crate) fn new(prefix: &str, delivered: Option<Revision>, log: &Arc<ChangeLog>, source: Weak<dyn Source>) -> Self {
+        Self(Feed::Log(LogReader { prefix: prefix.to_owned(), delivered, log: Arc::clone(log), updated: log.listen(), source }))
+    }
+
+    /// Creates a watch that delivers the events of a stream, which ends when the store is closed.
+    pub(crate) fn from_stream(events: BoxStream<'static, Result<Event>>) -> Self {
+        Self(Feed::Stream(Mutex::new(events)))
+    }
+
+    /// Waits for the next event. Fails with [`StoreError::Closed`] once the store is closed. It is cancel-safe: dropping the
+    /// future loses no event.
+    pub async fn next(&mut self) -> Result<Event> {
+        match &mut self.0 {
+            Feed::Log(reader) => reader.next().await,
+            Feed::Stream(events) => {
+                let events = events.get_mut().ignore_poison();
+                events.next().await.unwrap_or(Err(StoreError::Closed))
+            }
+        }
+    }
+}
+
+/// A watch's position in the log of a store in this process.
+struct LogReader {
     prefix: String,
     /// The revision up to which all changes have been delivered, or `None` if the next event must be [`Event::StartOver`].
     delivered: Option<Revision>,
@@ -65,14 +99,8 @@ pub struct Watch {
     source: Weak<dyn Source>,
 }
 
-impl Watch {
-    pub(crate) fn new(prefix: &str, delivered: Option<Revision>, log: &Arc<ChangeLog>, source: Weak<dyn Source>) -> Self {
-        Self { prefix: prefix.to_owned(), delivered, log: Arc::clone(log), updated: log.listen(), source }
-    }
-
-    /// Waits for the next event. Fails with [`StoreError::Closed`] once the store is closed. It is cancel-safe: dropping the
-    /// future loses no event.
-    pub async fn next(&mut self) -> Result<Event> {
+impl LogReader {
+    async fn next(&mut self) -> Result<Event> {
         loop {
             let Some(told) = self.delivered else { return self.start_over().await };
             self.updated.mark_unchanged();
