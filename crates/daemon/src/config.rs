@@ -1,8 +1,9 @@
 //! This server's configuration file, and the paths of its state and run directories.
 
-use api::{Error, Name, Result, path};
+use api::{Error, Name, Result, cluster::managers::MemberRole, path};
 use serde::{Deserialize, Serialize};
 use std::{
+    collections::BTreeMap,
     fs,
     io::Write as _,
     net::{IpAddr, SocketAddr},
@@ -13,7 +14,8 @@ use std::{
 /// The contents of `config.json`. The daemon, the manager and the agent each read it when they start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
-    /// The [`api::FORMAT_VERSION`] of the Roost version that wrote the file.
+    /// The [`api::FORMAT_VERSION`] of the Roost version that wrote the file. It is one higher on a member, because a version
+    /// that knows no members would start its manager on an empty store.
     pub format: u32,
     /// The name of this server.
     pub name: Name,
@@ -28,6 +30,35 @@ pub struct Config {
     pub control: SocketAddr,
     /// The cluster's DNS domain, in which containers have their names.
     pub domain: String,
+    /// This server's member of the replicated store. A manager without one uses the embedded store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<Member>,
+}
+
+/// A member of the replicated store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    /// The member's id in etcd.
+    pub id: u64,
+    /// The random name of the directories that hold the member's data and keys.
+    pub directory: String,
+    /// The address in the member's certificate.
+    pub address: IpAddr,
+    /// The members when this one was set up. etcd needs them only for its first start.
+    pub peers: BTreeMap<Name, IpAddr>,
+    /// The certificate of the store's CA, in PEM.
+    pub trusted: String,
+}
+
+impl Config {
+    /// Returns this server's role, given that it is a member.
+    pub const fn member_role(&self) -> MemberRole {
+        if self.manager { MemberRole::Manager } else { MemberRole::Witness }
+    }
+
+    fn current_format(&self) -> u32 {
+        api::FORMAT_VERSION + u32::from(self.member.is_some())
+    }
 }
 
 /// Returns a path below the state directory.
@@ -45,43 +76,93 @@ pub fn identity_path() -> PathBuf {
     state_path("identity")
 }
 
-fn file() -> PathBuf {
-    state_path("config.json")
-}
+const FILE: &str = "config.json";
 
 /// Loads the configuration. Returns `None` if this machine is not a server.
 pub fn load() -> Result<Option<Config>> {
-    let text = match fs::read(file()) {
+    read(&state_path(FILE))
+}
+
+fn read(file: &Path) -> Result<Option<Config>> {
+    let text = match fs::read(file) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(unreadable(&error)),
+        Err(error) => return Err(unreadable(file, &error)),
     };
-    let config: Config = serde_json::from_slice(&text).map_err(|error| unreadable(&error))?;
-    if config.format > api::FORMAT_VERSION {
-        return Err(
-            Error::failed(format!("{} was written by a newer Roost", file().display())).hint("install that version again")
-        );
+    let config: Config = serde_json::from_slice(&text).map_err(|error| unreadable(file, &error))?;
+    if config.format > config.current_format() {
+        return Err(Error::failed(format!("{} was written by a newer Roost", file.display())).hint("install that version again"));
     }
     Ok(Some(config))
 }
 
-fn unreadable(error: &dyn std::error::Error) -> Error {
-    Error::from_chain(api::Kind::Failed, format!("{} cannot be read", file().display()), error)
+fn unreadable(file: &Path, error: &dyn std::error::Error) -> Error {
+    Error::from_chain(api::Kind::Failed, format!("{} cannot be read", file.display()), error)
 }
 
 /// Loads the configuration, and fails if this machine is not a server.
 pub fn require() -> Result<Config> {
-    load()?.ok_or_else(|| Error::not_found("this machine is no server of a cluster").hint("roost up -d, or roost join <token>"))
+    load()?.ok_or_else(no_server)
 }
 
-/// Saves the configuration atomically.
+fn no_server() -> Error {
+    Error::not_found("this machine is no server of a cluster").hint("roost up -d, or roost join <token>")
+}
+
+/// Saves the configuration of a new server. Later changes go through [`Locked`].
 pub fn save(config: &Config) -> Result<()> {
-    let failed = |error: std::io::Error| Error::failed(format!("cannot write {}: {error}", file().display()));
-    let text = serde_json::to_vec_pretty(config).map_err(|error| Error::failed(error.to_string()))?;
     create_private_dir(Path::new(path::STATE_DIR))?;
-    let fresh = state_path("config.json.new");
+    write(&state_path(FILE), config)
+}
+
+fn write(file: &Path, config: &Config) -> Result<()> {
+    write_private(file, &serde_json::to_string_pretty(config).map_err(|error| Error::failed(error.to_string()))?)
+}
+
+/// The configuration, with a lock that keeps other threads and processes from changing it.
+pub struct Locked {
+    pub config: Config,
+    file: PathBuf,
+    _lock: fs::File,
+}
+
+impl Locked {
+    /// Waits for the lock of a state directory, and loads its configuration.
+    pub fn open(state: &Path) -> Result<Self> {
+        let lock = fs::File::open(state).and_then(|dir| dir.lock().map(|()| dir)).map_err(cannot("lock", state))?;
+        let file = state.join(FILE);
+        Ok(Self { config: read(&file)?.ok_or_else(no_server)?, file, _lock: lock })
+    }
+
+    /// Changes the configuration atomically and durably.
+    pub fn update(&mut self, change: impl FnOnce(&mut Config)) -> Result<()> {
+        let was_member = self.config.member.is_some();
+        change(&mut self.config);
+        if was_member != self.config.member.is_some() {
+            self.config.format = self.config.current_format();
+        }
+        write(&self.file, &self.config)
+    }
+}
+
+/// Replaces a file atomically and durably. Only root can read it.
+pub fn write_private(path: &Path, text: &str) -> Result<()> {
+    let mut fresh = path.as_os_str().to_owned();
+    fresh.push(".new");
     let opened = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&fresh);
-    opened.and_then(|mut file| file.write_all(&text)).and_then(|()| fs::rename(&fresh, file())).map_err(failed)
+    opened.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all())).map_err(cannot("write", path))?;
+    rename(Path::new(&fresh), path)
+}
+
+/// Renames a file or directory, and flushes the directory that now contains it.
+pub fn rename(from: &Path, to: &Path) -> Result<()> {
+    fs::rename(from, to).and_then(|()| to.parent().map_or(Ok(()), base::disk::sync)).map_err(cannot("write", to))
+}
+
+/// Returns a function that describes the failure of an action on a file.
+pub fn cannot(action: &str, path: &Path) -> impl Fn(std::io::Error) -> Error + use<> {
+    let what = format!("cannot {action} {}", path.display());
+    move |error| Error::failed(format!("{what}: {error}"))
 }
 
 /// Creates a directory if necessary, and restricts it to root (mode 0700).

@@ -4,10 +4,11 @@
 mod commands;
 mod config;
 mod machine;
+mod member;
 mod processes;
 mod providers;
 
-use api::{Error, Kind, Name, Result, Span, resource::NetworkType};
+use api::{Error, Kind, Name, Result, Span, cluster::managers::MemberRole, resource::NetworkType};
 use std::{ffi::OsString, io::Write as _, net::IpAddr, process::ExitCode};
 
 /// A command that acts on this machine directly instead of through the cluster's API.
@@ -20,6 +21,8 @@ pub enum Request {
     Join(Join),
     /// Restores a cluster from its backup.
     Restore(api::backup::Recovery),
+    /// Makes this manager the only one of a cluster that has lost its quorum.
+    Recover(Recover),
     /// Leaves the cluster.
     Leave {
         /// Whether to leave even if this server has volumes. Their data is deleted.
@@ -65,12 +68,22 @@ pub struct Join {
     pub subnet: Option<String>,
     /// The server's labels, each as `key=value`.
     pub labels: Vec<String>,
+    /// The role to which the server is promoted after it has joined. A manager's token implies [`MemberRole::Manager`].
+    pub role: Option<MemberRole>,
+}
+
+/// The options of `roost cluster recover`.
+pub struct Recover {
+    /// The cluster's name, as a confirmation. Without it, the command asks for the name on a terminal.
+    pub confirm: Option<String>,
+    /// Whether only to show what would be recovered.
+    pub dry_run: bool,
 }
 
 /// A subcommand of `roost sandbox`.
 pub enum SandboxRequest {
-    /// Starts a sandbox with this number of servers.
-    Up { sandbox: String, servers: u16, network: NetworkType, ipv6: bool },
+    /// Starts a sandbox with this number of servers, of which the first `managers` are managers.
+    Up { sandbox: String, servers: u16, managers: u16, network: NetworkType, ipv6: bool },
     /// Removes a sandbox.
     Down { sandbox: String },
     /// Lists all sandboxes, as a table or as JSON.
@@ -109,6 +122,10 @@ pub fn run(request: Request) -> Result<u8> {
             require_root()?;
             commands::restore::run(&request)
         }
+        Request::Recover(request) => {
+            require_root()?;
+            commands::recover::run(&request)
+        }
         Request::Down => {
             require_root()?;
             commands::down::run()
@@ -135,6 +152,7 @@ pub fn run_internal(args: &[OsString]) -> Option<ExitCode> {
         sandbox::PROVIDER_COMMAND => into_exit_code(providers::sandbox::answer(&rest)),
         "daemon" => into_exit_code(processes::daemon::run()),
         "manager" => into_exit_code(processes::manager::run()),
+        "store" => into_exit_code(processes::store::run()),
         "agent" => into_exit_code(processes::agent::run()),
         api::backup::session::WORKER => into_exit_code(backup::worker::run(rest.first()?.as_ref())),
         "wireguard" => net::wireguard::userspace::main(&rest),

@@ -69,7 +69,7 @@ pub struct Options {
     pub netns_dir: PathBuf,
     /// The path of the `nft` program, from the nftables package.
     pub nft: PathBuf,
-    /// The TCP ports of managers and agents, which pods may not reach on any server.
+    /// The TCP ports of managers, agents and the store, which pods may not reach on any server.
     pub control_ports: Vec<u16>,
     /// The minimum time between two checks of links and routes after another program has changed them. With zero, they are
     /// checked on every call of [`KernelNetwork::apply`], changed or not.
@@ -81,7 +81,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Returns the agent's defaults: `nft` from `PATH`, ports 7443 and 7444 closed to pods, and at most one recheck per second.
+    /// Returns the agent's defaults: `nft` from `PATH`, the control ports closed to pods, and at most one recheck per second.
     ///
     /// `run_dir` must be a directory that is empty after a reboot, such as `/run/roost`.
     pub fn new(run_dir: &Path, wireguard: wireguard::Options) -> Self {
@@ -89,7 +89,7 @@ impl Options {
             netns_dir: run_dir.join("netns"),
             bird_dir: run_dir.join("bird"),
             nft: "nft".into(),
-            control_ports: vec![7443, 7444],
+            control_ports: vec![api::path::MANAGER_PORT, api::path::AGENT_PORT, api::path::STORE_PORT],
             recheck_interval: Duration::from_secs(1),
             wireguard,
         }

@@ -158,7 +158,7 @@ fn a_build_network_allows_only_outbound_connections() {
             net.ensure(&dataplane(number, 2, vec![])).unwrap();
             net.ensure_pod(&pod(number, 2)).unwrap();
         });
-        lab.server(number).inside(move || [7443, 7444, 7500].map(|port| reply_with_peer(port, number)));
+        lab.server(number).inside(move || [7443, 7444, 7447, 7500].map(|port| reply_with_peer(port, number)));
     }
     lab.client().inside(|| reply_with_peer(80, 9));
     let before = lab.server(1).inside(lab::network_state);
@@ -170,7 +170,7 @@ fn a_build_network_allows_only_outbound_connections() {
     let (one, two, none) = (way(1, true), way(2, true), way(3, false));
     assert_eq!(says(&one, "10.200.0.100:80"), "9 10.200.0.1", "the world sees the server's address");
     assert_eq!(says(&two, "10.200.0.2:7500"), "2 10.200.0.1");
-    for closed in ["10.88.1.1:7443", "10.200.0.1:7444", "10.200.0.2:7443", "10.88.2.1:7444"] {
+    for closed in ["10.88.1.1:7443", "10.200.0.1:7444", "10.200.0.2:7443", "10.88.2.1:7444", "10.200.0.2:7447"] {
         assert!(!reaches(&one, closed), "a build reached {closed}");
     }
     assert!(!reaches(&none, "10.200.0.100:80"));
@@ -199,7 +199,7 @@ fn pods_do_not_reach_managers_and_agents_of_any_server() {
             net.ensure_pod(&pod(number, 2)).unwrap();
         });
         lab.server(number).inside(move || {
-            for port in [7443, 7444, 7500] {
+            for port in [7443, 7444, 7447, 7500] {
                 reply_with_peer(port, number);
             }
         });
@@ -211,7 +211,7 @@ fn pods_do_not_reach_managers_and_agents_of_any_server() {
         assert!(server.inside(|| connects(to, WAIT_TIMEOUT)));
     }
     for address in ["10.88.1.1", "10.200.0.1", "10.88.2.1", "10.88.2.0", "10.200.0.2", "127.0.0.1"] {
-        for port in [7443, 7444] {
+        for port in [7443, 7444, 7447] {
             assert!(
                 !server.pod(2, || connects(&format!("{address}:{port}"), CLOSED_PORT_TIMEOUT)),
                 "a pod reached {address}:{port}"

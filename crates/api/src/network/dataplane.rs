@@ -197,6 +197,9 @@ pub const VXLAN_PORT: u16 = 4789;
 /// TCP port of BGP (RFC 4271).
 pub const BGP_PORT: u16 = 179;
 /// The server ports that Roost itself uses, each with its purpose. Forwarding one to a pod would partition the cluster.
+///
+/// The store's port is not listed, because existing clusters may publish it. On a member, etcd holds it as any other program
+/// would, and a server on which it is taken cannot become a member.
 pub const RESERVED_PORTS: [(u16, Protocol, &str); 7] = [
     (MANAGER_PORT, Protocol::Tcp, "the cluster's API"),
     (MANAGER_PORT, Protocol::Udp, "the servers' heartbeats"),

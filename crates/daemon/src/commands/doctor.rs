@@ -1,6 +1,10 @@
 //! `roost doctor`: checks whether this machine has the kernel features and programs that Roost needs.
 
-use crate::{machine, processes::agent};
+use crate::{
+    config, machine,
+    member::{files::Files, program},
+    processes::agent,
+};
 use api::Result;
 
 /// The result of one check.
@@ -50,7 +54,25 @@ fn findings() -> Vec<Finding> {
         let fact = network.as_ref().err().map_or_else(|| "netlink answers".to_owned(), |error| error.details.join(", "));
         out.push(finding(network.is_ok(), true, "network", fact));
     }
+    out.extend(store_findings());
     out
+}
+
+/// Checks etcd, which only members need, and a member's copy of the store.
+fn store_findings() -> Vec<Finding> {
+    let member = config::load().ok().flatten().and_then(|config| config.member);
+    let (good, fact) = match program::version() {
+        Ok(Some(version)) => (true, format!("etcd {version} is installed")),
+        Ok(None) if member.is_some() => (false, "install the package etcd-server".to_owned()),
+        Ok(None) => (false, "a promotion installs the package etcd-server".to_owned()),
+        Err(error) => (false, error.message),
+    };
+    let copy = member.map(|member| {
+        let files = Files::default();
+        let good = files.may_start(&member).unwrap_or(false) && !files.is_damaged(&member);
+        finding(good, true, "store", if good { "this server has a copy" } else { "this server's copy is lost or damaged" })
+    });
+    std::iter::once(finding(good, copy.is_some(), "several managers", fact)).chain(copy).collect()
 }
 
 /// Runs the checks and prints the results. Returns exit code 1 if a required check fails.

@@ -1,7 +1,8 @@
 //! `roost down` and `roost leave`: stop Roost and remove its containers, network and files from this machine.
 
 use crate::{
-    config, print_progress,
+    config::{self, Config},
+    print_progress,
     processes::{agent, daemon},
 };
 use api::{Error, Result, path};
@@ -22,13 +23,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs `roost down`.
 pub fn run() -> Result<u8> {
-    let known = config::load()?.is_some();
+    let known = config::load()?;
     stop_daemon()?;
     remove_all()?;
-    if known {
+    if known.is_some() {
         print_progress("Roost is gone from this machine");
     } else {
         print_progress("nothing of Roost was on this machine");
+    }
+    if let Some(Config { name, member: Some(_), .. }) = known {
+        base::stdio::note(&format!("  the other managers count {name} as failed until you run: roost server demote {name}"));
     }
     Ok(0)
 }
@@ -36,6 +40,10 @@ pub fn run() -> Result<u8> {
 /// Runs `roost leave`: removes this server from the cluster, then does the same as `roost down`.
 pub fn leave(with_volumes: bool) -> Result<u8> {
     let config = config::require()?;
+    if config.member.is_some() {
+        return Err(Error::conflict(format!("{} is a {} of the cluster", config.name, config.member_role()))
+            .hint(format!("demote it first: roost server demote {}", config.name)));
+    }
     if config.manager {
         return Err(Error::conflict(format!("{} is the cluster's manager", config.name))
             .hint("end the whole cluster, on each server: roost down"));
@@ -49,7 +57,13 @@ pub fn leave(with_volumes: bool) -> Result<u8> {
     let asked = crate::commands::up::block_on(async {
         let client = Client::tls(config.control, &identity)?;
         let path = format!("{}/{}?force=true", path::SERVERS, config.name);
-        client.send::<(), api::view::ChangeSummary>(http::Method::DELETE, &path, &()).await
+        match client.delete::<(), api::view::ChangeSummary>(&path, &()).await {
+            // The agent, which serves the socket, may know another manager.
+            Err(error) if error.kind == api::Kind::Unreachable => {
+                Client::unix(path::SOCKET).delete(&path, &()).await.or(Err(error))
+            }
+            answer => answer,
+        }
     });
     match asked {
         // The server has already been removed from the cluster, so only the local clean-up remains.
@@ -70,7 +84,7 @@ fn volumes() -> Vec<String> {
     names
 }
 
-/// Stops the daemon, and with it the manager and the agent. Containers keep running until [`remove_all`].
+/// Stops the daemon, and with it the manager, the store and the agent. Containers keep running until [`remove_all`].
 fn stop_daemon() -> Result<()> {
     if Path::new("/run/systemd/system").exists() {
         let _ = Command::new("systemctl").args(["disable", "--now", "--quiet", "roost"]).status();

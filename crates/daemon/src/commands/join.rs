@@ -2,22 +2,24 @@
 
 use crate::{
     Join,
-    commands::up,
+    commands::{promotion, up},
     config::{self, Config},
     machine, print_progress,
 };
 use api::{
-    Error, Result, path,
+    Error, Name, Result,
+    cluster::managers::MemberRole,
+    path,
     view::{JoinRequest, JoinResponse, Version},
 };
-use std::path::Path;
+use std::{net::SocketAddr, path::Path};
 use wire::{
     client::Client,
     identity::{self, Identity},
     join_token::JoinToken,
 };
 
-/// Joins the cluster, starts the daemon and waits until this server is alive.
+/// Joins the cluster, starts the daemon and waits until this server is alive and has the requested role.
 pub fn run(request: Join) -> Result<u8> {
     if let Some(config) = config::load()? {
         return Err(Error::conflict(format!("this machine is server {} of a cluster already", config.name))
@@ -37,7 +39,20 @@ pub fn run(request: Join) -> Result<u8> {
         facts.memory,
         facts.os,
     ));
+    if let Some(role) = request.role.or(token.manager.then_some(MemberRole::Manager)) {
+        promote(&config.name, role)?;
+    }
     Ok(0)
+}
+
+fn promote(server: &Name, role: MemberRole) -> Result<()> {
+    let promoted = up::block_on(promotion::promote(&Client::unix(path::SOCKET), std::slice::from_ref(server), role));
+    let flag = if role == MemberRole::Witness { " --witness" } else { "" };
+    let retry = format!("{server} has joined, but is not a {role}; to try again: roost server promote {server}") + flag;
+    let warnings = promoted.map_err(|error| error.detail(retry))?;
+    print_progress(&format!("{server} is a {role}"));
+    warnings.iter().for_each(|warning| base::stdio::note(&format!("warning: {warning}")));
+    Ok(())
 }
 
 /// Parses the join token. `-` reads it from standard input, which keeps it out of the process list.
@@ -72,18 +87,35 @@ async fn join(request: &Join, token: &JoinToken) -> Result<(Config, ipnet::Ipv4N
     let identity = Identity { certificate: answer.certificate, key, authority: answer.authority };
     config::create_private_dir(Path::new(path::STATE_DIR))?;
     identity.save(&config::identity_path())?;
-    let version: Version = Client::tls(token.address, &identity)?.get(path::VERSION).await?;
+    let (control, version) = find_manager(token, &identity).await?;
     let config = Config {
         format: api::FORMAT_VERSION,
         name: answer.server.name,
         address: answer.server.address,
         translated: !::agent::is_local_address(answer.server.address),
         manager: false,
-        control: token.address,
+        control,
         domain: version.domain,
+        member: None,
     };
     config::save(&config)?;
     Ok((config, answer.server.subnet))
+}
+
+/// Returns the first of the token's managers that answers and has a quorum.
+async fn find_manager(token: &JoinToken, identity: &Identity) -> Result<(SocketAddr, Version)> {
+    let ask = |address: SocketAddr| {
+        Box::pin(async move {
+            let client = Client::tls(address, identity)?;
+            let version: Version = client.get(path::VERSION).await?;
+            match client.stale_age() {
+                None => Ok((address, version)),
+                Some(_) => Err(Error::unreachable(format!("the manager at {address} has no quorum"))),
+            }
+        })
+    };
+    let addresses = std::iter::once(token.address).chain(token.others.iter().copied());
+    futures_util::future::select_ok(addresses.map(ask)).await.map(|(first, _)| first)
 }
 
 fn parse_subnet(request: &Join) -> Result<Option<ipnet::Ipv4Net>> {

@@ -1,9 +1,17 @@
 //! `roost sandbox`: runs a cluster of several servers on this machine, using namespaces and this same binary.
 
-use crate::{SandboxRequest, commands::up::block_on, print_output, print_progress, processes::daemon};
+use crate::{
+    SandboxRequest,
+    commands::{promotion, up::block_on},
+    print_output, print_progress,
+    processes::daemon,
+};
 use api::{
-    Error, Result,
-    cluster::server::Liveness,
+    Error, Name, Result,
+    cluster::{
+        managers::{MAX_MEMBERS, MemberRole},
+        server::Liveness,
+    },
     path,
     resource::NetworkType,
     view::{ServerView, Token},
@@ -49,7 +57,9 @@ fn open_or_only(sandbox: &str) -> Result<Sandbox> {
 /// Runs a `roost sandbox` subcommand and returns the exit code.
 pub fn run(request: SandboxRequest) -> Result<u8> {
     match request {
-        SandboxRequest::Up { sandbox, servers, network, ipv6 } => up(&sandbox, servers, network, ipv6)?,
+        SandboxRequest::Up { sandbox, servers, managers, network, ipv6 } => {
+            up(&sandbox, Size { servers, managers }, network, ipv6)?
+        }
         SandboxRequest::Down { sandbox } => down(&sandbox)?,
         SandboxRequest::List { json } => list(json)?,
         SandboxRequest::Enter { sandbox, server, command } => return enter(&sandbox, &server, command),
@@ -67,12 +77,38 @@ pub fn run(request: SandboxRequest) -> Result<u8> {
     Ok(0)
 }
 
+/// The number of a sandbox's servers, and how many of them are managers.
+#[derive(Clone, Copy)]
+struct Size {
+    servers: u16,
+    managers: u16,
+}
+
+impl Size {
+    /// Returns the servers that become managers after the first. Fails if the number of managers is impossible.
+    fn further_managers(self) -> Result<Vec<Name>> {
+        let Self { servers, managers } = self;
+        if !(1..=MAX_MEMBERS).contains(&usize::from(managers)) {
+            return Err(Error::usage(format!("a cluster has 1 to {MAX_MEMBERS} managers, not {managers}")));
+        }
+        if managers > servers.max(1) {
+            return Err(Error::usage(format!("{managers} managers need at least {managers} servers, not {servers}")));
+        }
+        (2..=managers).map(|n| Name::parse("server", &format!("s{n}"))).collect()
+    }
+}
+
 /// Creates a sandbox and starts its cluster. On failure, it removes the sandbox and adds the servers' last log lines to the
 /// error.
-fn up(name: &str, servers: u16, network: NetworkType, ipv6: bool) -> Result<()> {
+fn up(name: &str, size: Size, network: NetworkType, ipv6: bool) -> Result<()> {
+    let (servers, managers) = (size.servers, size.further_managers()?);
+    if !managers.is_empty() {
+        // The servers share this machine's programs, and have no route to a package mirror.
+        crate::member::program::install()?;
+    }
     let started = base::env::instant();
     let sandbox = Sandbox::create(options(name), servers).map_err(failed)?;
-    match create_cluster(&sandbox, servers, network, ipv6) {
+    match create_cluster(&sandbox, servers, network, ipv6).and_then(|()| promote(&sandbox, &managers, servers)) {
         Ok(()) => {
             let all: Vec<_> = (1..=servers).map(|n| format!("s{n}")).collect();
             let which =
@@ -98,7 +134,7 @@ fn up(name: &str, servers: u16, network: NetworkType, ipv6: bool) -> Result<()> 
 fn last_log_lines(sandbox: &Sandbox, servers: u16) -> Vec<String> {
     let mut out = Vec::new();
     for server in (1..=servers).map(|n| format!("s{n}")) {
-        for part in ["manager", "agent", "daemon"] {
+        for part in ["manager", "store", "agent", "daemon"] {
             let file = sandbox.server_dir(&server).join(format!("lib/log/{part}.log"));
             let text = std::fs::read_to_string(file).unwrap_or_default();
             out.extend(text.lines().rev().take(2).map(|line| format!("{server} {part}: {line}")));
@@ -136,6 +172,18 @@ fn create_cluster(sandbox: &Sandbox, servers: u16, network: NetworkType, ipv6: b
         wait_for_success(&server, child)?;
     }
     block_on(wait_until_alive(&client, servers))
+}
+
+fn promote(sandbox: &Sandbox, managers: &[Name], servers: u16) -> Result<()> {
+    if managers.is_empty() {
+        return Ok(());
+    }
+    let client = Client::unix(sandbox.socket("s1"));
+    block_on(async {
+        promotion::promote(&client, managers, MemberRole::Manager).await?;
+        // The conversion of the store has restarted the leader.
+        wait_until_alive(&client, servers).await
+    })
 }
 
 fn start(sandbox: &Sandbox, server: &str, argv: Vec<OsString>) -> Result<Child> {
@@ -220,4 +268,16 @@ fn enter(sandbox: &str, server: &str, command: Vec<String>) -> Result<u8> {
         command.env_remove("ROOST_SOCKET");
     }
     Err(Error::failed(format!("cannot enter {server}: {}", command.exec())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_managers_must_fit_the_servers_and_the_limit() {
+        let further = |servers, managers| Size { servers, managers }.further_managers().ok().map(|names| names.len());
+        assert_eq!([further(3, 1), further(3, 3), further(9, 7)], [Some(0), Some(2), Some(6)]);
+        assert_eq!([further(3, 0), further(2, 3), further(9, 8)], [None; 3]);
+    }
 }

@@ -3,8 +3,10 @@
 use crate::{
     Up,
     config::{self, Config},
-    machine, print_progress,
-    processes::{daemon, manager},
+    machine,
+    member::files::Files,
+    print_progress,
+    processes::daemon,
 };
 use api::{
     Error, Kind, Name, Result, Timestamp,
@@ -51,6 +53,12 @@ pub fn run(request: Up) -> Result<u8> {
         return Ok(0);
     }
     start_daemon()?;
+    if config.member.is_some() {
+        let hint = "a majority of the managers and witnesses must run: start them, or see roost cluster recover --dry-run";
+        block_on(wait_until_alive(&config)).map_err(|error| error.hint(hint))?;
+        print_progress(&format!("{} is up as a {}, state in {}", config.name, config.member_role(), path::STATE_DIR));
+        return Ok(0);
+    }
     let server = block_on(wait_until_alive(&config))?;
     print_progress(&format!(
         "cluster \"{}\" is up   manager and agent on {} ({}), state in {}",
@@ -76,14 +84,15 @@ fn create_cluster(request: &Up) -> Result<Config> {
     let name = request.name.clone().map_or_else(machine::host_name, Ok)?;
     let address = request.advertise.unwrap_or_else(machine::own_address);
     let (cluster, server) = initial_specs(request, &name, address)?;
-    let _ = fs::remove_file(manager::store_file());
+    let files = Files::default();
+    let _ = fs::remove_file(files.embedded());
     config::create_private_dir(Path::new(path::STATE_DIR))?;
     let authority = Authority::create(request.cluster.as_str())?;
-    manager::save_authority(&authority)?;
+    files.save_cluster_authority(&authority)?;
     let identity = authority.issue(&Subject::Server(name.clone()), CERTIFICATE_LIFETIME, &[address])?;
     identity.save(&config::identity_path())?;
     let server = ServerSpec { key_fingerprint: identity.fingerprint()?, ..server };
-    let opened = Embedded::open(&manager::store_file());
+    let opened = Embedded::open(&files.embedded());
     let store = opened.map_err(|error| Error::from_chain(Kind::Failed, "the cluster's store cannot be made", &error))?;
     block_on(control::bootstrap::create_cluster(&store, &cluster, &server))?;
     let config = Config {
@@ -94,6 +103,7 @@ fn create_cluster(request: &Up) -> Result<Config> {
         manager: true,
         control: SocketAddr::new(address, path::MANAGER_PORT),
         domain: cluster.domain,
+        member: None,
     };
     config::save(&config)?;
     Ok(config)
@@ -205,7 +215,7 @@ pub async fn wait_until_alive(config: &Config) -> Result<ServerView> {
 fn start_timeout_error(cause: Option<Error>) -> Error {
     let mut error = Error::new(Kind::Unreachable, format!("Roost did not come up within {} s", START_TIMEOUT.as_secs()));
     error.details.extend(cause.map(|cause| cause.message));
-    for part in ["daemon", "manager", "agent"] {
+    for part in ["daemon", "manager", "store", "agent"] {
         let text = fs::read_to_string(config::state_path(&format!("log/{part}.log"))).unwrap_or_default();
         error.details.extend(text.lines().rev().take(3).map(|line| format!("{part}: {line}")));
     }

@@ -1,8 +1,9 @@
 //! The `roost agent` process: assembles the real drivers and runs the agent with them.
 
 use crate::{
-    config::{self, Config},
+    config::{self, Config, Locked},
     machine,
+    member::host::{self, Host},
     processes::{daemon, dns_server},
 };
 use agent::Drivers;
@@ -151,7 +152,7 @@ fn options(config: &Config, identity: Identity, facts: ServerFacts) -> agent::Op
         // Reach a local manager over loopback, which works whatever happens to the network.
         manager: if config.manager { (Ipv4Addr::LOCALHOST, config.control.port()).into() } else { config.control },
         address: (!config.translated).then_some(config.address),
-        follow: Arc::new(|manager| config::save(&Config { control: manager, ..config::require()? })),
+        follow: Arc::new(|manager| Locked::open(Path::new(path::STATE_DIR))?.update(|config| config.control = manager)),
         identity,
         renewed: Arc::new(|identity| identity.save(&config::identity_path())),
         state_dir: config::state_path("agent"),
@@ -162,6 +163,7 @@ fn options(config: &Config, identity: Identity, facts: ServerFacts) -> agent::Op
         tunnel_socket: (!config.manager).then(|| PathBuf::from(path::SOCKET)),
         discovery_socket: Some(PathBuf::from(path::DISCOVERY_DIR).join(path::DISCOVERY_SOCKET)),
         forget_on_refusal: true,
+        member_host: Some(Arc::new(Host { was_manager: config.manager })),
     }
 }
 
@@ -190,6 +192,7 @@ pub fn run() -> Result<()> {
     agent::mount_projected_tmpfs(run_dir).map_err(|error| Error::failed(format!("cannot mount a tmpfs for secrets: {error}")))?;
     let options = options(&config, identity, facts(&network));
     daemon::serve("agent", |scope: Scope| async move {
+        scope.job(host::keep_cleaning_up());
         let name_demand = Arc::<driver::NameDemand>::default();
         let names = dns_server::start(config.domain, Arc::clone(&name_demand), &scope);
         let content = Arc::clone(&images) as Arc<dyn driver::Content>;

@@ -1,8 +1,8 @@
-//! The `roost daemon` process, which supervises the manager and the agent. This module also has the start-up code that the
-//! manager and the agent share.
+//! The `roost daemon` process, which supervises the agent, the manager and the store. This module also has the start-up code that
+//! the manager and the agent share.
 
 use crate::{
-    config,
+    config::{self, Config},
     processes::{
         logging::LogWriter,
         supervisor::{self, Child},
@@ -13,7 +13,11 @@ use base::supervise::Scope;
 use nix::{
     errno::Errno,
     fcntl::{FcntlArg, fcntl},
-    sys::resource::{Resource, getrlimit, setrlimit},
+    sys::{
+        resource::{Resource, getrlimit, setrlimit},
+        signal::{SigSet, kill},
+    },
+    unistd::Pid,
 };
 use std::{ffi::OsString, fs, future::Future, os::unix::fs::OpenOptionsExt as _, path::Path, time::Duration};
 use tokio::signal::unix::{SignalKind, signal};
@@ -76,14 +80,15 @@ fn start_logging() {
 
 /// Raises the limit on open files to the hard limit. Each client stream uses several descriptors, and the usual 1024 exists only
 /// for programs that call `select`.
-fn raise_open_file_limit() {
+pub fn raise_open_file_limit() {
     let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard));
     if let Err(error) = raised {
         tracing::warn!(%error, "the number of files that may be open cannot be raised");
     }
 }
 
-fn describe(error: &Error) -> String {
+/// Returns an error with its details on one line.
+pub fn describe(error: &Error) -> String {
     if error.details.is_empty() { error.message.clone() } else { format!("{} ({})", error.message, error.details.join("; ")) }
 }
 
@@ -93,25 +98,40 @@ fn describe(error: &Error) -> String {
 /// second daemon could start, and `roost down` would miss the first.
 pub const LOCK_FILE: &str = "daemon.lock";
 
-/// Runs the agent and, on a manager, the control plane as child processes, and restarts them when they exit.
+/// Runs the child processes that this server's role needs, and restarts them when they exit.
 pub fn run() -> Result<()> {
     let config = config::require()?;
     config::create_private_dir(Path::new(path::RUN_DIR))?;
+    // Other processes may send the signal as soon as the lock is taken.
+    let blocked = SigSet::from_iter([supervisor::RELOAD]).thread_block();
+    blocked.map_err(|error| Error::failed(format!("cannot block a signal: {error}")))?;
     let _lock = lock()?;
     start_logging();
     let own =
         std::env::current_exe().map_err(|error| Error::failed(format!("this program's own path cannot be found: {error}")))?;
-    let child = |name: &'static str| Child { name, argv: vec![own.clone().into_os_string(), OsString::from(name)] };
-    let mut children = Vec::new();
-    if config.manager {
-        children.push(child("manager"));
-    }
-    children.push(child("agent"));
     let logs = config::state_path("log");
     config::create_private_dir(&logs)?;
-    crate::processes::systemd_notify::start(config.manager)
-        .map_err(|error| Error::failed(format!("cannot report to systemd: {error}")))?;
-    supervisor::supervise(children, &logs).map_err(|error| Error::from_chain(api::Kind::Failed, "the daemon ended", &error))
+    crate::processes::systemd_notify::start().map_err(|error| Error::failed(format!("cannot report to systemd: {error}")))?;
+    let wanted = || config::require().ok().map(|config| children(&own, &config));
+    supervisor::supervise(children(&own, &config), &logs, wanted)
+        .map_err(|error| Error::from_chain(api::Kind::Failed, "the daemon ended", &error))
+}
+
+fn children(program: &Path, config: &Config) -> Vec<Child> {
+    let child = |name: &'static str, settings: String| Child { name, argv: vec![program.into(), OsString::from(name)], settings };
+    let member = config.member.as_ref();
+    let copy = member.map(|member| format!("{} {}", member.directory, member.trusted)).unwrap_or_default();
+    let store = member.map(|member| child("store", format!("{copy} {}", member.address)));
+    let manager = config.manager.then(|| child("manager", copy));
+    [store, manager, Some(child("agent", String::new()))].into_iter().flatten().collect()
+}
+
+/// Tells the daemon, if one is running, that the configuration has changed.
+pub fn reload() {
+    // A daemon in another pid namespace has the pid 0 here.
+    if let Some(pid) = running_pid().filter(|pid| *pid > 0) {
+        let _ = kill(Pid::from_raw(pid), supervisor::RELOAD);
+    }
 }
 
 fn lock() -> Result<fs::File> {

@@ -26,11 +26,11 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const PROBES_PER_PERIOD: u32 = 4;
 
 /// Starts the thread that sends readiness and watchdog messages, if systemd has asked for them.
-pub fn start(manager: bool) -> io::Result<()> {
+pub fn start() -> io::Result<()> {
     let [Some(name), period, _] = VARIABLES.map(|name| std::env::var(name).ok()) else { return Ok(()) };
     let address = name.strip_prefix('@').map_or_else(|| SocketAddr::from_pathname(&name), SocketAddr::from_abstract_name)?;
     let period = period.and_then(|micros| micros.parse().ok()).filter(|micros| *micros > 0).map(Duration::from_micros);
-    let reporter = Reporter { socket: UnixDatagram::unbound()?, address, manager };
+    let reporter = Reporter { socket: UnixDatagram::unbound()?, address };
     // The thread inherits this mask, which leaves all signals to the supervisor.
     let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
     let spawned = std::thread::Builder::new().name("notify".to_owned()).spawn(move || reporter.run(period));
@@ -41,7 +41,6 @@ pub fn start(manager: bool) -> io::Result<()> {
 struct Reporter {
     socket: UnixDatagram,
     address: SocketAddr,
-    manager: bool,
 }
 
 impl Reporter {
@@ -60,9 +59,11 @@ impl Reporter {
         }
     }
 
-    /// Probes this machine's Roost processes, and returns the name of the first that does not respond.
+    /// Probes this machine's Roost processes, and returns the name of the first that does not respond. The store is
+    /// not probed, because it may wait for other servers.
     fn unresponsive_process(&self) -> Option<&'static str> {
-        let parts = [Some(("agent", path::AGENT_PORT)), self.manager.then_some(("manager", path::MANAGER_PORT))];
+        let is_manager = crate::config::require().is_ok_and(|config| config.manager);
+        let parts = [Some(("agent", path::AGENT_PORT)), is_manager.then_some(("manager", path::MANAGER_PORT))];
         parts.into_iter().flatten().find(|(_, port)| probe(*port).is_err()).map(|(part, _)| part)
     }
 

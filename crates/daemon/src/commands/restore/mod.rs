@@ -8,8 +8,9 @@ mod data;
 use crate::{
     commands::{down, up},
     config::{self, Config},
-    machine, print_output, print_progress,
-    processes::manager,
+    machine,
+    member::files::Files,
+    print_output, print_progress,
 };
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
@@ -22,7 +23,7 @@ use control::recover::{RecoveredStore, ServerContents};
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    net::{SocketAddr, TcpStream},
+    net::{IpAddr, SocketAddr, TcpStream},
     path::Path,
     time::Duration,
 };
@@ -118,7 +119,12 @@ impl<'a> Restoration<'a> {
         }
         let config = self.config(&server)?;
         let mut parts: ServerContents = self.indexes.iter().map(|(name, index)| (name.clone(), index.contents.clone())).collect();
-        let notes = if config.manager { self.state.adapt(&server, &parts, gathers)? } else { Vec::new() };
+        let had_others = self.state.state.servers.values().any(|other| other.manager && other.name != server.name);
+        let mut notes = if config.manager { self.state.adapt(&server, &parts, gathers)? } else { Vec::new() };
+        if config.manager && had_others && !gathers {
+            let (name, address) = (&server.name, server.address);
+            notes.push(format!("{name} is the only manager: restore the others with --manager {address}, then promote them"));
+        }
         parts.retain(|name, _| gathers || *name == server.name);
         let names = parts.keys().map(Name::as_str).collect::<Vec<_>>().join(", ");
         let plan = format!("restore {names} from {} of {} as server {}", self.point.id, self.point.time, server.name);
@@ -149,15 +155,20 @@ impl<'a> Restoration<'a> {
         let ClusterState { cluster, servers, .. } = &self.state.state;
         let found = cluster.as_ref().zip(servers.get(&self.point.lead));
         let (cluster, lead) = found.ok_or_else(|| Error::failed("the saved state has no cluster"))?;
-        let manager = server.name == lead.name;
-        let address = if manager { server.address } else { self.request.manager.unwrap_or(lead.address) };
-        let control = SocketAddr::new(address, path::MANAGER_PORT);
-        if !manager && TcpStream::connect_timeout(&control, CONNECT_TIMEOUT).is_err() {
-            return Err(Error::unreachable(format!(
-                "no manager answers at {address}: restore {} first, or give --manager",
-                lead.name
-            )));
+        let was_manager = |one: &ServerSpec| one.manager || one.name == lead.name;
+        // A restore of all servers makes a cluster of its own.
+        let others = servers.values().filter(|one| self.request.server.is_some() && was_manager(one) && one.name != server.name);
+        let others = others.map(|one| one.address).collect();
+        let search = ManagerSearch { was_manager: was_manager(server), others, given: self.request.manager };
+        let api = |address| SocketAddr::new(address, path::MANAGER_PORT);
+        let found =
+            search.run(|address| TcpStream::connect_timeout(&api(address), CONNECT_TIMEOUT).is_ok()).map_err(|address| {
+                Error::unreachable(format!("no manager answers at {address}: restore {} first, or give --manager", lead.name))
+            })?;
+        if let Some(address) = found.filter(|_| search.was_manager) {
+            base::stdio::note(&format!("note: the manager at {address} keeps the cluster's state, which is not restored"));
         }
+        let (manager, control) = (found.is_none(), api(found.unwrap_or(server.address)));
         let (name, address, domain) = (server.name.clone(), server.address, cluster.domain.clone());
         Ok(Config {
             format: api::FORMAT_VERSION,
@@ -167,6 +178,7 @@ impl<'a> Restoration<'a> {
             manager,
             control,
             domain,
+            member: None,
         })
     }
 
@@ -194,9 +206,33 @@ impl<'a> Restoration<'a> {
     }
 
     fn write_store(self) -> Result<()> {
-        manager::save_authority(&self.state.authority)?;
-        Keys::empty(&config::state_path("secrets.key")).add(&self.keys)?;
-        up::block_on(self.state.write(&manager::store_file(), Timestamp(base::env::now_millis()).since(self.point.time)))
+        let files = Files::default();
+        files.save_cluster_authority(&self.state.authority)?;
+        Keys::empty(&files.secret_keys()).add(&self.keys)?;
+        up::block_on(self.state.write(&files.embedded(), Timestamp(base::env::now_millis()).since(self.point.time)))
+    }
+}
+
+/// Where a restored server may find a running manager.
+struct ManagerSearch {
+    /// Whether the server was a manager at the time of the backup.
+    was_manager: bool,
+    /// The addresses of the other managers at that time.
+    others: Vec<IpAddr>,
+    /// The address from `--manager`.
+    given: Option<IpAddr>,
+}
+
+impl ManagerSearch {
+    /// Returns the manager that the server follows, or `None` if the server restores the store. One of several managers does that
+    /// only if no other answers, because there would be two clusters. The error is an address that should have answered.
+    fn run(&self, answers: impl Fn(IpAddr) -> bool) -> Result<Option<IpAddr>, IpAddr> {
+        let Some(first) = self.others.first() else { return Ok(None) };
+        if let Some(given) = self.given {
+            return if answers(given) { Ok(Some(given)) } else { Err(given) };
+        }
+        let running = self.others.iter().copied().find(|address| answers(*address));
+        if running.is_some() || self.was_manager { Ok(running) } else { Err(*first) }
     }
 }
 
@@ -213,4 +249,22 @@ fn require_no_survivor(state: &ClusterState) -> Result<()> {
     let refusal =
         |name| format!("server {name} still answers: name the lost server with --server, or restore a copy of all with --all");
     survivor.map_or(Ok(()), |name| Err(Error::conflict(refusal(name))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_former_manager_restores_the_store_only_if_no_other_runs() {
+        let [dead, running] = [1, 2].map(|n| IpAddr::from([192, 0, 2, n]));
+        let run = |was_manager, others, given| ManagerSearch { was_manager, others, given }.run(|address| address == running);
+        assert_eq!(run(true, vec![], Some(running)), Ok(None));
+        assert_eq!(run(true, vec![dead], None), Ok(None));
+        assert_eq!(run(true, vec![dead, running], None), Ok(Some(running)));
+        assert_eq!(run(true, vec![dead], Some(running)), Ok(Some(running)));
+        assert_eq!(run(true, vec![dead], Some(dead)), Err(dead));
+        assert_eq!(run(false, vec![dead, running], None), Ok(Some(running)));
+        assert_eq!(run(false, vec![dead], None), Err(dead));
+    }
 }

@@ -1,4 +1,5 @@
 //! The supervisor of the daemon's child processes. It starts them, restarts any that exits, and stops them all at shutdown.
+//! The set of children can change while it runs.
 //!
 //! *Invariant:* no child outlives the supervisor, however the supervisor exits. Processes that the children detach, such as
 //! container shims, are adopted by init and are not supervised.
@@ -35,6 +36,13 @@ const MIN_RESTART_DELAY: Duration = Duration::from_millis(20);
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(2);
 /// A child that has run this long has its restart delay reset to the initial value.
 const STABLE_RUN_TIME: Duration = Duration::from_secs(10);
+/// Like [`STABLE_RUN_TIME`], for a child that exits with 0 in order to be restarted.
+const CLEAN_RUN_TIME: Duration = Duration::from_millis(500);
+/// The signal that makes the supervisor check which children are wanted. It is not SIGHUP, which must end a daemon in the
+/// foreground when its terminal closes.
+pub const RELOAD: Signal = Signal::SIGUSR1;
+/// How long a child that is no longer wanted may take to exit. It is short, because its replacement waits.
+const REPLACE_GRACE: Duration = Duration::from_secs(2);
 /// How long children may take to exit after SIGTERM before they are killed.
 const GRACE: Duration = Duration::from_secs(10);
 /// How long to wait for children to exit after SIGKILL.
@@ -49,12 +57,14 @@ const MALLOC_TUNABLES: (&str, &str) = ("GLIBC_TUNABLES", "glibc.malloc.arena_max
 const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A child process that the supervisor keeps running.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Child {
     /// The child's name, which is also the name of its log file.
     pub name: &'static str,
     /// The program and its arguments.
     pub argv: Vec<OsString>,
+    /// Identifies the settings that the child reads when it starts. The child is restarted when this changes.
+    pub settings: String,
 }
 
 /// An error that prevents the supervisor from working at all.
@@ -77,47 +87,73 @@ pub enum SupervisorError {
 /// Runs the children and restarts each one that exits or cannot be started. On SIGTERM or SIGINT, it sends them SIGTERM, then
 /// SIGKILL after ten seconds. Their output is appended to `<log_dir>/<name>.log`.
 ///
+/// `reload` returns the children that are wanted now, or `None` to keep them. It is called on [`RELOAD`] and after every exit, so
+/// a change takes effect even if the child that made it died before sending the signal.
+///
 /// Call this on the main thread before any other thread is started. A child is killed when the thread that started it exits, and
 /// the signals must be blocked on all threads.
 ///
 /// # Errors
 /// Fails if a command line is empty, the log directory cannot be created, waiting fails, or a child cannot be killed.
-pub fn supervise(children: Vec<Child>, log_dir: &Path) -> Result<(), SupervisorError> {
+pub fn supervise(children: Vec<Child>, log_dir: &Path, reload: impl Fn() -> Option<Vec<Child>>) -> Result<(), SupervisorError> {
     if let Some(empty) = children.iter().find(|child| child.argv.is_empty()) {
         return Err(SupervisorError::Empty(empty.name));
     }
     fs::create_dir_all(log_dir).map_err(|source| SupervisorError::LogDir { path: log_dir.to_owned(), source })?;
-    let stop = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT]);
-    stop.thread_block()?;
-    let signals = SignalFd::with_flags(&stop, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
+    let handled = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT, RELOAD]);
+    handled.thread_block()?;
+    let signals = SignalFd::with_flags(&handled, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
     let mut slots: Vec<Slot> = children.into_iter().map(|child| Slot::new(child, log_dir)).collect();
-    let ran = run(&mut slots, &signals);
+    let ran = run(&mut slots, &signals, log_dir, reload);
     ran.and(stop_all(&mut slots))
 }
 
 /// Runs the supervision loop until SIGTERM or SIGINT arrives.
-fn run(slots: &mut [Slot], signals: &SignalFd) -> Result<(), SupervisorError> {
+fn run(
+    slots: &mut Vec<Slot>,
+    signals: &SignalFd,
+    log_dir: &Path,
+    reload: impl Fn() -> Option<Vec<Child>>,
+) -> Result<(), SupervisorError> {
     let mut measured = base::env::instant();
     loop {
         let now = base::env::instant();
+        if let Some(wanted) = reload() {
+            set_children(slots, wanted, log_dir, now);
+        }
         slots.iter_mut().for_each(|slot| slot.poll(now));
         if now.duration_since(measured) >= LOG_CHECK_INTERVAL {
             slots.iter().for_each(|slot| rotate_log(&slot.log));
             measured = now;
         }
         reap_orphans(slots)?;
-        if wait(slots, Some(signals), next_wakeup(slots, now))? && signals.read_signal()?.is_some() {
+        if wait(slots, Some(signals), next_wakeup(slots, now))?
+            && signals.read_signal()?.is_some_and(|signal| signal.ssi_signo != RELOAD as u32)
+        {
             return Ok(());
         }
     }
 }
 
-/// Returns how long the loop may sleep until the next restart or log check is due.
+/// Adds the new children, and starts to stop those that have changed or are no longer wanted.
+fn set_children(slots: &mut Vec<Slot>, wanted: Vec<Child>, log_dir: &Path, now: Instant) {
+    for slot in slots.iter_mut() {
+        slot.replace(wanted.iter().find(|child| child.name == slot.child.name), now);
+    }
+    for child in wanted {
+        if !slots.iter().any(|slot| slot.child.name == child.name) {
+            slots.push(Slot::new(child, log_dir));
+        }
+    }
+}
+
+/// Returns how long the loop may sleep until the next restart, kill or log check is due.
 fn next_wakeup(slots: &[Slot], now: Instant) -> Duration {
-    let next = slots.iter().filter_map(|slot| match slot.state {
-        State::Waiting(until) => Some(until.saturating_duration_since(now)),
-        State::Running(_) => None,
+    let next = slots.iter().filter_map(|slot| match &slot.state {
+        State::Waiting(until) => slot.is_wanted.then_some(*until),
+        State::Running(running) => running.kill_at,
     });
+    let next = next.map(|due| due.saturating_duration_since(now));
     // `poll` counts whole milliseconds. Round up, so that the loop does not repeatedly wake too early.
     next.min().map_or(LOG_CHECK_INTERVAL, |next| next.min(LOG_CHECK_INTERVAL) + Duration::from_millis(1))
 }
@@ -174,6 +210,7 @@ fn stop_all(slots: &mut [Slot]) -> Result<(), SupervisorError> {
 /// A supervised child, with its state and restart backoff.
 struct Slot {
     child: Child,
+    is_wanted: bool,
     log: PathBuf,
     backoff: Backoff,
     state: State,
@@ -181,7 +218,7 @@ struct Slot {
 
 enum State {
     Running(Running),
-    /// The child is not running, and will be started at this time.
+    /// The child is not running, and will be started at this time if it is wanted.
     Waiting(Instant),
 }
 
@@ -190,13 +227,15 @@ struct Running {
     /// A pidfd (pidfd_open(2)), which becomes readable when the process exits.
     handle: OwnedFd,
     since: Instant,
+    /// When the process is killed, if it has been asked to exit.
+    kill_at: Option<Instant>,
 }
 
 impl Slot {
     fn new(child: Child, log_dir: &Path) -> Self {
         let log = log_dir.join(format!("{}.log", child.name));
         let backoff = Backoff::new(MIN_RESTART_DELAY, MAX_RESTART_DELAY);
-        Self { child, log, backoff, state: State::Waiting(base::env::instant()) }
+        Self { child, is_wanted: true, log, backoff, state: State::Waiting(base::env::instant()) }
     }
 
     fn pid(&self) -> Option<Pid> {
@@ -206,8 +245,32 @@ impl Slot {
         }
     }
 
-    /// Checks whether the child has exited, and starts it if its restart is due.
+    /// Asks the process to exit, unless it is the `wanted` child. That child starts after the exit.
+    fn replace(&mut self, wanted: Option<&Child>, now: Instant) {
+        if wanted == self.is_wanted.then_some(&self.child) {
+            return;
+        }
+        self.is_wanted = wanted.is_some();
+        if let Some(child) = wanted {
+            self.child = child.clone();
+        }
+        self.backoff.reset();
+        if let Some(pid) = self.pid() {
+            let _ = kill(pid, Signal::SIGTERM);
+        }
+        match &mut self.state {
+            State::Running(running) => running.kill_at = running.kill_at.or(Some(now + REPLACE_GRACE)),
+            State::Waiting(until) => *until = now,
+        }
+    }
+
+    /// Checks whether the child has exited, and kills or starts it if that is due.
     fn poll(&mut self, now: Instant) {
+        if let State::Running(running) = &mut self.state
+            && running.kill_at.take_if(|due| *due <= now).is_some()
+        {
+            let _ = running.process.kill();
+        }
         if let State::Running(running) = &mut self.state
             && let Some(how) = exit_description(&mut running.process)
         {
@@ -215,6 +278,7 @@ impl Slot {
         }
         if let State::Waiting(until) = self.state
             && until <= now
+            && self.is_wanted
         {
             match self.start(now) {
                 Ok(running) => self.state = State::Running(running),
@@ -224,10 +288,17 @@ impl Slot {
     }
 
     fn on_exit(&mut self, how: &str, now: Instant) {
-        if let State::Running(running) = &self.state
-            && now.duration_since(running.since) >= STABLE_RUN_TIME
-        {
-            self.backoff.reset();
+        if !self.is_wanted {
+            tracing::info!(child = self.child.name, how, "child stopped");
+            self.state = State::Waiting(now);
+            return;
+        }
+        if let State::Running(running) = &mut self.state {
+            let is_clean = matches!(running.process.try_wait(), Ok(Some(status)) if status.success());
+            let needed = if is_clean { CLEAN_RUN_TIME } else { STABLE_RUN_TIME };
+            if now.duration_since(running.since) >= needed {
+                self.backoff.reset();
+            }
         }
         self.schedule_restart(how, now);
     }
@@ -273,7 +344,7 @@ impl Slot {
         unsafe { command.pre_exec(move || die_with_parent(parent)) };
         let mut process = command.spawn()?;
         match open_pidfd(process.id()) {
-            Ok(handle) => Ok(Running { process, handle, since: now }),
+            Ok(handle) => Ok(Running { process, handle, since: now, kill_at: None }),
             Err(error) => {
                 process.kill().and_then(|()| process.wait())?;
                 Err(error)
@@ -301,7 +372,7 @@ fn describe_wait_status(status: WaitStatus) -> String {
 
 /// Runs in the child after `fork`. Arranges for the child to be killed when its parent exits, fails if the parent has already
 /// exited, and unblocks all signals.
-fn die_with_parent(parent: Pid) -> io::Result<()> {
+pub fn die_with_parent(parent: Pid) -> io::Result<()> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     if getppid() != parent {
         return Err(nix::Error::ESRCH.into());

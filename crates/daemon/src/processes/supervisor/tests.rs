@@ -8,11 +8,12 @@ struct Run {
     thread: JoinHandle<Result<(), SupervisorError>>,
     id: Pid,
     dir: tempfile::TempDir,
+    changes: mpsc::Sender<Vec<Child>>,
 }
 
 /// Returns a child that runs a shell script.
 fn shell(name: &'static str, script: &str) -> Child {
-    Child { name, argv: ["sh", "-c", script].map(OsString::from).to_vec() }
+    Child { name, argv: ["sh", "-c", script].map(OsString::from).to_vec(), settings: String::new() }
 }
 
 /// Starts the supervisor on its own thread. `$DIR` in the children's arguments is replaced with the test's directory.
@@ -22,12 +23,13 @@ fn start(children: Vec<Child>) -> Run {
     let here = |arg: OsString| OsString::from(arg.into_string().unwrap().replace("$DIR", path.to_str().unwrap()));
     let children = children.into_iter().map(|c| Child { argv: c.argv.into_iter().map(here).collect(), ..c }).collect();
     let (tell, told) = mpsc::channel();
+    let (changes, changed) = mpsc::channel();
     let logs = path.clone();
     let thread = std::thread::spawn(move || {
         tell.send(nix::unistd::gettid()).unwrap();
-        supervise(children, &logs)
+        supervise(children, &logs, || changed.try_recv().ok())
     });
-    Run { thread, id: told.recv().unwrap(), dir }
+    Run { thread, id: told.recv().unwrap(), dir, changes }
 }
 
 impl Run {
@@ -49,11 +51,20 @@ impl Run {
         panic!("{file} has {:?} after ten seconds", self.lines(file));
     }
 
+    fn signal(&self, signal: Signal) {
+        // SAFETY: tgkill(2) takes only integers.
+        let sent = unsafe { libc::syscall(libc::SYS_tgkill, std::process::id(), self.id.as_raw(), signal as i32) };
+        assert_eq!(sent, 0);
+    }
+
+    fn reload(&self, children: &[&Child]) {
+        self.changes.send(children.iter().copied().cloned().collect()).unwrap();
+        self.signal(RELOAD);
+    }
+
     fn stop(self) -> Result<Duration, SupervisorError> {
         let began = base::env::instant();
-        // SAFETY: tgkill(2) takes only integers.
-        let sent = unsafe { libc::syscall(libc::SYS_tgkill, std::process::id(), self.id.as_raw(), libc::SIGTERM) };
-        assert_eq!(sent, 0);
+        self.signal(Signal::SIGTERM);
         self.thread.join().unwrap().map(|()| began.elapsed())
     }
 }
@@ -82,6 +93,39 @@ fn a_killed_child_is_restarted_and_the_other_keeps_running() {
 }
 
 #[test]
+fn a_reload_starts_restarts_and_stops_only_the_children_that_changed() {
+    let [agent, manager] = ["agent", "manager"].map(|name| shell(name, "echo $$; exec sleep 60"));
+    let store = shell("store", "trap '' TERM; echo $$; exec sleep 60");
+    let run = start(vec![agent.clone()]);
+    let first = |log: &str| run.wait_lines(log, 1).remove(0);
+    first("agent.log");
+    run.reload(&[&agent, &manager, &store]);
+    let old = [first("manager.log"), first("store.log")];
+    run.reload(&[&agent, &Child { settings: "new".to_owned(), ..store }]);
+    run.wait_lines("store.log", 2);
+    assert!(!old.iter().any(|pid| is_alive(pid)));
+    assert_eq!(run.lines("manager.log").len(), 1);
+    run.reload(&[&agent, &manager, &shell("store", "echo $$; exec sleep 60")]);
+    run.wait_lines("manager.log", 2);
+    run.wait_lines("store.log", 3);
+    assert!(is_alive(&first("agent.log")));
+    run.stop().unwrap();
+}
+
+#[test]
+fn a_clean_exit_resets_the_restart_delay_unless_it_comes_at_once() {
+    let (now, dir) = (base::env::instant(), tempfile::tempdir().unwrap());
+    let mut slot = Slot::new(shell("a", "exit 0"), dir.path());
+    for (life, pause) in [(Duration::ZERO, 20), (Duration::ZERO, 40), (CLEAN_RUN_TIME, 20)] {
+        let mut running = slot.start(now).unwrap();
+        running.process.wait().unwrap();
+        slot.state = State::Running(running);
+        slot.on_exit("test", now + life);
+        assert!(matches!(slot.state, State::Waiting(until) if until.duration_since(now + life).as_millis() == pause));
+    }
+}
+
+#[test]
 fn restart_delays_grow() {
     let run = start(vec![shell("dying", "date +%s%N >>$DIR/times; exit 3")]);
     let times: Vec<u64> = run.wait_lines("times", 6).iter().map(|t| t.parse().unwrap()).collect();
@@ -97,7 +141,7 @@ fn restart_delays_grow() {
 fn the_restart_delay_is_reset_only_after_a_stable_run() {
     let now = base::env::instant();
     let dir = tempfile::tempdir().unwrap();
-    let mut slot = Slot::new(shell("a", "exit 0"), dir.path());
+    let mut slot = Slot::new(shell("a", "exit 1"), dir.path());
     let mut die_after = |life: Duration| {
         let mut running = slot.start(now).unwrap();
         running.process.wait().unwrap();
@@ -151,7 +195,7 @@ fn children_die_with_a_supervisor_that_is_gone() {
 
 #[test]
 fn a_program_that_is_not_there_is_tried_again() {
-    let run = start(vec![Child { name: "late", argv: vec!["$DIR/late".into()] }]);
+    let run = start(vec![Child { name: "late", argv: vec!["$DIR/late".into()], settings: String::new() }]);
     std::thread::sleep(Duration::from_millis(100));
     let program = run.dir.path().join("late");
     fs::write(run.dir.path().join("new"), format!("#!/bin/sh\necho on >>{}/ran\nexec sleep 60\n", run.dir.path().display()))
@@ -167,11 +211,12 @@ fn a_program_that_is_not_there_is_tried_again() {
 fn wrong_input_is_refused_before_anything_runs() {
     let dir = tempfile::tempdir().unwrap();
     let marked = dir.path().join("ran");
-    let children = vec![shell("a", &format!("echo >{}", marked.display())), Child { name: "b", argv: Vec::new() }];
-    assert_eq!(supervise(children, dir.path()).unwrap_err().to_string(), "the command line of b is empty");
+    let children =
+        vec![shell("a", &format!("echo >{}", marked.display())), Child { name: "b", argv: Vec::new(), settings: String::new() }];
+    assert_eq!(supervise(children, dir.path(), || None).unwrap_err().to_string(), "the command line of b is empty");
     assert!(!marked.exists());
     fs::write(dir.path().join("file"), "").unwrap();
-    let error = supervise(vec![shell("a", "true")], &dir.path().join("file/logs")).unwrap_err();
+    let error = supervise(vec![shell("a", "true")], &dir.path().join("file/logs"), || None).unwrap_err();
     assert!(matches!(error, SupervisorError::LogDir { .. }));
 }
 

@@ -1,4 +1,4 @@
-//! Rules that close the ports of managers, agents and tunnels to containers. This module does no I/O.
+//! Rules that close the ports of managers, agents, the store and tunnels to containers. This module does no I/O.
 
 use super::TableConfig;
 use crate::{identifiers::BUILD_PREFIX, pods::interfaces::ADDITIONAL_PREFIX};
@@ -49,7 +49,7 @@ impl TableConfig {
         format!("iifname != \"lo\" iifname != {} {ours}{containers}ip saddr != @peers", self.links())
     }
 
-    /// Returns a rule that drops packets matching `from` to the ports of managers and agents.
+    /// Returns a rule that drops packets matching `from` to the ports of managers, agents and the store.
     pub(super) fn block_control_ports(&self, from: &str) -> String {
         match self.control_ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ").as_str() {
             "" => String::new(),

@@ -58,7 +58,7 @@ fn dataplane(remotes: Vec<Remote>, routes: Vec<Route>) -> Dataplane {
 }
 
 fn ruleset(remotes: Vec<Remote>, routes: Vec<Route>) -> Ruleset {
-    Ruleset::new(&dataplane(remotes, routes), &[7443, 7444])
+    Ruleset::new(&dataplane(remotes, routes), &[7443, 7444, 7447])
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn a_new_subnet_replaces_the_whole_table() {
     let old = ruleset(vec![remote(2)], vec![]);
     let mut moved = dataplane(vec![remote(2)], vec![]);
     moved.bridge.subnet = "10.88.9.0/24".parse().unwrap();
-    let moved = Ruleset::new(&moved, &[7443, 7444]);
+    let moved = Ruleset::new(&moved, &[7443, 7444, 7447]);
     assert_eq!(render_changes(&old, &moved), Some(render_whole(&moved)));
 }
 

@@ -1,0 +1,290 @@
+//! The files of a manager and of a member of the store, and the removal of those that the server's role no longer needs.
+
+use crate::config::{self, Config, Locked, Member, cannot};
+use api::{Error, Kind, Name, Result, Span, Timestamp, path};
+use std::{
+    fs::{self, File},
+    io::{self, ErrorKind, Read as _, Seek as _, SeekFrom},
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+};
+use store::{
+    StoreError,
+    etcd::{ELECTION_TIMEOUT, Etcd, QUOTA, SOCKET_NAME, Settings, Start, TlsFiles},
+};
+use wire::{
+    encryption::Keys,
+    identity::{self, Authority, Identity},
+};
+
+/// The file name of an embedded store.
+pub const EMBEDDED: &str = "store.redb";
+/// The path of etcd's write-ahead log in its data directory.
+pub const WAL: &str = "member/wal";
+/// The file that allows etcd to start without a log. It is among the data, so that it is lost together with the data.
+const NEW_MARKER: &str = "member/new";
+/// The file in a copy of the store that says since when it has been unused, in milliseconds since the Unix epoch.
+const RETIRED_MARKER: &str = "retired";
+/// How long an unused copy of the store is kept.
+pub const RETENTION: Span = Span::seconds(7 * 24 * 3600);
+/// How many bytes at the end of a log are read. They hold several failed starts with their stack traces.
+const LOG_TAIL_BYTES: u64 = 256 << 10;
+/// What etcd says when it ends because of damaged data. A full disk or a taken port causes none of these.
+const DAMAGE_MESSAGES: [&str; 9] = [
+    "crc mismatch",
+    "max entry size limit exceeded",
+    "cannot use none as id",
+    "invalid database",
+    "checksum error",
+    "failed to get all reachable pages",
+    "but self identifies as",
+    "failed to find database snapshot file",
+    "Was the raft log corrupted",
+];
+
+/// The locations of a server's stores and keys.
+#[derive(Clone)]
+pub struct Files {
+    pub state: PathBuf,
+    pub run: PathBuf,
+}
+
+impl Default for Files {
+    fn default() -> Self {
+        Self { state: path::STATE_DIR.into(), run: path::RUN_DIR.into() }
+    }
+}
+
+impl Files {
+    pub fn embedded(&self) -> PathBuf {
+        self.state.join(EMBEDDED)
+    }
+
+    /// Returns the directory that has a subdirectory for each copy of the store: the member's, retired ones and scratch copies.
+    pub fn copies(&self) -> PathBuf {
+        self.state.join("store")
+    }
+
+    /// Returns etcd's data directory.
+    pub fn data(&self, member: &Member) -> PathBuf {
+        self.copies().join(&member.directory)
+    }
+
+    /// Returns the directory of the member's keys and mirror.
+    fn home(&self, member: &Member) -> PathBuf {
+        self.state.join("member").join(&member.directory)
+    }
+
+    pub fn mirror(&self, member: &Member) -> PathBuf {
+        self.home(member).join("mirror")
+    }
+
+    /// Returns the directory of etcd's socket. Each member has its own, so that no client reaches a predecessor that is stopping.
+    fn socket_dir(&self, member: &Member) -> PathBuf {
+        self.run.join("store").join(&member.directory)
+    }
+
+    pub fn secret_keys(&self) -> PathBuf {
+        self.state.join("secrets.key")
+    }
+
+    /// Loads the key ring for secrets. If the manager has no keys of its own, it imports the agent's copy.
+    pub fn load_secret_keys(&self) -> Result<Keys> {
+        let keys =
+            Keys::load(&self.secret_keys()).map_err(|error| error.hint("move the file away, and see: roost secret key show"))?;
+        if keys.newest().is_none() {
+            let copy = Keys::load(&self.state.join("agent/secrets.key"))?;
+            keys.add(&copy.export(&copy.ids()))?;
+        }
+        Ok(keys)
+    }
+
+    pub fn cluster_authority(&self) -> Result<Authority> {
+        load_authority(&self.state)
+    }
+
+    pub fn save_cluster_authority(&self, authority: &Authority) -> Result<()> {
+        self.save_authority(&self.state, authority)
+    }
+
+    pub fn store_authority(&self, member: &Member) -> Result<Authority> {
+        load_authority(&self.home(member))
+    }
+
+    pub fn save_store_authority(&self, member: &Member, authority: &Authority) -> Result<()> {
+        self.save_authority(&self.home(member), authority)
+    }
+
+    fn save_authority(&self, parent: &Path, authority: &Authority) -> Result<()> {
+        let (dir, certificate) = (authority_dir(parent), authority.certificate_pem().to_owned());
+        self.create_dir(&dir)?;
+        Identity { certificate: certificate.clone(), key: authority.key_pem(), authority: certificate }.save(&dir)
+    }
+
+    /// Saves the member's certificate for connections to other members.
+    pub fn save_identity(&self, member: &Member, identity: &Identity) -> Result<()> {
+        self.create_dir(&self.home(member))?;
+        identity.save(&self.home(member))?;
+        config::write_private(&self.tls(member).trusted, &identity.authority)
+    }
+
+    fn tls(&self, member: &Member) -> TlsFiles {
+        let home = self.home(member);
+        TlsFiles { certificate: home.join(identity::FILE), key: home.join(identity::FILE), trusted: home.join("trusted.pem") }
+    }
+
+    /// Creates a private directory below the state directory, durably.
+    pub fn create_dir(&self, dir: &Path) -> Result<()> {
+        config::create_private_dir(dir)?;
+        let mut parents = dir.ancestors().skip(1).take_while(|parent| parent.starts_with(&self.state));
+        parents.try_for_each(base::disk::sync).map_err(cannot("flush", dir))
+    }
+
+    /// Returns the settings of the member's etcd. They never create a cluster.
+    pub fn settings(&self, server: &Name, member: &Member) -> Settings {
+        Settings {
+            name: server.to_string(),
+            data_dir: self.data(member),
+            socket_dir: self.socket_dir(member),
+            listen: Ipv4Addr::UNSPECIFIED.into(),
+            advertise: member.address,
+            peer_port: path::STORE_PORT,
+            peers: member.peers.iter().map(|(name, address)| (name.to_string(), *address)).collect(),
+            token: member.directory.clone(),
+            start: Start::Existing,
+            tls: self.tls(member),
+            quota: QUOTA,
+            election_timeout: ELECTION_TIMEOUT,
+        }
+    }
+
+    /// Creates a client for the member's etcd, which need not be running.
+    pub async fn connect(&self, member: &Member) -> Result<Etcd> {
+        Etcd::connect(&self.socket_dir(member).join(SOCKET_NAME), path::STORE_PORT).await.map_err(store_error("opened"))
+    }
+
+    /// Creates the data directory of a member that has never run.
+    pub fn create_data(&self, member: &Member) -> Result<()> {
+        self.create_dir(&self.data(member).join("member"))?;
+        config::write_private(&self.data(member).join(NEW_MARKER), "")
+    }
+
+    /// Whether the member has its log or has never run. A member without its log has forgotten what it acknowledged, and its vote
+    /// could undo committed writes. Once this has found a log, the member no longer counts as new.
+    pub fn may_start(&self, member: &Member) -> Result<bool> {
+        let data = self.data(member);
+        // The marker is checked first, because another process may remove it as soon as the log exists.
+        let is_new = data.join(NEW_MARKER).try_exists().map_err(cannot("read", &data))?;
+        let has_log = list(&data.join(WAL))?.iter().any(|file| file.extension().is_some_and(|extension| extension == "wal"));
+        if is_new && has_log {
+            remove(&data.join(NEW_MARKER))?;
+        }
+        Ok(is_new || has_log)
+    }
+
+    /// Whether the member's last two runs both ended because of damaged data.
+    pub fn is_damaged(&self, member: &Member) -> bool {
+        let log = log_tail(&self.state.join("log/store.log")).unwrap_or_default();
+        let runs: Vec<&str> = log.split(start_line(member).as_str()).skip(1).collect();
+        let failed = |run: &str| fatal_lines(run).any(|line| DAMAGE_MESSAGES.iter().any(|message| line.contains(message)));
+        matches!(runs[..], [.., earlier, last, _current] if failed(earlier) && failed(last))
+    }
+
+    /// Changes the configuration, which is the point of no return, and then clears the old role's files away.
+    pub fn switch(&self, mut locked: Locked, change: impl FnOnce(&mut Config)) -> Result<()> {
+        self.create_dir(&self.copies())?;
+        locked.update(change)?;
+        if let Err(error) = self.clean_up(&locked, Timestamp(base::env::now_millis())) {
+            tracing::warn!(%error, "the files of the former role remain until the next clean-up");
+        }
+        Ok(())
+    }
+
+    /// Deletes the keys that the role does not need, sets unused copies of the store aside, and deletes those after [`RETENTION`].
+    pub fn clean_up(&self, locked: &Locked, now: Timestamp) -> Result<()> {
+        // A server without this directory has never changed its role.
+        if !self.copies().exists() {
+            return Ok(());
+        }
+        let (is_manager, member) = (locked.config.manager, locked.config.member.as_ref());
+        let is_unused = |dir: &PathBuf| member.is_none_or(|member| !dir.ends_with(&member.directory));
+        if !is_manager {
+            remove(&authority_dir(&self.state))?;
+            remove(&self.secret_keys())?;
+            member.map_or(Ok(()), |witness| remove(&authority_dir(&self.home(witness))))?;
+        }
+        list(&self.state.join("member"))?.into_iter().filter(is_unused).try_for_each(|home| remove(&home))?;
+        if (member.is_some() || !is_manager) && self.embedded().exists() {
+            let aside = self.copies().join(new_directory_name());
+            self.create_dir(&aside)?;
+            config::rename(&self.embedded(), &aside.join(EMBEDDED))?;
+        }
+        // The data of etcd stays where it is, because that process may still be stopping.
+        list(&self.copies())?.into_iter().filter(is_unused).filter(|copy| copy.is_dir()).try_for_each(|copy| expire(&copy, now))
+    }
+}
+
+fn expire(copy: &Path, now: Timestamp) -> Result<()> {
+    let marker = copy.join(RETIRED_MARKER);
+    match fs::read_to_string(&marker).ok().and_then(|text| text.parse::<u64>().ok()) {
+        Some(since) if now >= Timestamp(since).after(RETENTION) => remove(copy),
+        Some(_) => Ok(()),
+        None => config::write_private(&marker, &now.0.to_string()),
+    }
+}
+
+fn authority_dir(parent: &Path) -> PathBuf {
+    parent.join("authority")
+}
+
+fn load_authority(parent: &Path) -> Result<Authority> {
+    let identity = Identity::load(&authority_dir(parent))?;
+    Authority::from_pem(&identity.certificate, &identity.key)
+}
+
+pub fn new_directory_name() -> String {
+    format!("{:016x}", base::env::seed())
+}
+
+/// Returns the text with which each run of a member begins in its log.
+pub fn start_line(member: &Member) -> String {
+    format!("starting etcd in {}", member.directory)
+}
+
+pub fn log_tail(log: &Path) -> io::Result<String> {
+    let (mut file, mut tail) = (File::open(log)?, Vec::new());
+    let start = file.metadata()?.len().saturating_sub(LOG_TAIL_BYTES);
+    file.seek(SeekFrom::Start(start))?;
+    file.read_to_end(&mut tail)?;
+    Ok(String::from_utf8_lossy(&tail).into_owned())
+}
+
+/// Returns the lines of etcd's log that say why it ended, without their stack traces.
+pub fn fatal_lines(log: &str) -> impl Iterator<Item = &str> {
+    const STARTS: [&str; 3] = ["panic: ", r#"{"level":"panic""#, r#"{"level":"fatal""#];
+    let lines = log.lines().filter(|line| STARTS.iter().any(|start| line.starts_with(start)));
+    lines.filter_map(|line| line.split(r#","stacktrace""#).next())
+}
+
+/// Lists a directory. A missing one is empty.
+pub fn list(dir: &Path) -> Result<Vec<PathBuf>> {
+    let paths = fs::read_dir(dir).and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect());
+    match paths {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        other => other.map_err(cannot("read", dir)),
+    }
+}
+
+/// Removes a file or a directory durably, if it exists.
+pub fn remove(path: &Path) -> Result<()> {
+    let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    match removed {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        other => other.and_then(|()| path.parent().map_or(Ok(()), base::disk::sync)).map_err(cannot("remove", path)),
+    }
+}
+
+/// Returns a function that says what could not be done with the store, such as `opened`.
+pub fn store_error(done: &'static str) -> impl Fn(StoreError) -> Error {
+    move |error| Error::from_chain(Kind::Failed, format!("the cluster's store cannot be {done}"), &error)
+}

@@ -1,0 +1,41 @@
+# Installs Debian's etcd without starting or changing any etcd.service. It can be repeated.
+# shellcheck shell=sh
+set -eu
+export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C DEBIAN_FRONTEND=noninteractive
+umask 022
+receipt=/usr/local/lib/roost/receipt
+mask=/etc/systemd/system/etcd.service
+private=/usr/lib/roost/etcd
+
+# A server that was installed by another one has a receipt, which lists what to uninstall.
+record() { [ ! -e $receipt ] || grep -qxF "$*" $receipt || echo "$*" >>$receipt; }
+apt() { apt-get -y -q -o DPkg::Lock::Timeout=120 -o Dpkg::Options::=--force-confold --no-install-recommends "$@"; }
+
+# One broken source is no reason to stop.
+apt update || true
+unit=unknown
+[ ! -d /run/systemd/system ] || unit=$(systemctl show --property LoadState --value etcd.service)
+case $unit in
+not-found | masked)
+    apt --simulate --no-remove install etcd-server
+    if [ "$unit" = not-found ]; then
+        record file $mask
+        systemctl mask etcd.service
+        record purge etcd-server
+    fi
+    apt --no-remove install etcd-server
+    ;;
+*)
+    # The package's scripts would start the user's own unit, or an init script, so only the program is unpacked.
+    work=$(mktemp -d)
+    trap 'rm -rf "$work"' EXIT
+    cd "$work"
+    apt-get -q -o APT::Sandbox::User=root download etcd-server
+    dpkg-deb --extract etcd-server_*.deb .
+    record file $private
+    install -D usr/bin/etcd $private.new
+    sync $private.new
+    mv $private.new $private
+    sync "${private%/*}"
+    ;;
+esac
