@@ -77,7 +77,7 @@ test-long: packages vm build ## Run the long tests that make test skips (ONLY=na
 # The build has the same packages and compiler as `make test`, so that it reuses that build.
 sim: ## Replay a simulated run and print its trace (SEED=7), or run many and list those that fail (SEED=0..20000)
 	cargo build $(LOCKED) --workspace --bins --tests
-	@$(dir $(DEBUG))roost-sim $(or $(SEED),0..500)
+	@$(dir $(DEBUG))roost-sim $(or $(SEED),0..500) $(MANAGERS)
 
 audit: ## Check the dependencies with cargo-deny: licences, sources, duplicates, advisories (AUDIT selects checks; advisories need the internet)
 	@cargo deny --version >/dev/null 2>&1 || { echo "make audit needs cargo-deny: cargo install --locked cargo-deny" >&2 && exit 1; }
@@ -106,6 +106,7 @@ bench: packages build ## Benchmark the planner, Compose files, user-space WireGu
 	@ROOST=$(RELEASE) bench/peers.sh
 	@ROOST=$(RELEASE) bench/compose.sh
 	@ROOST=$(RELEASE) bench/manager.sh
+	@ROOST=$(RELEASE) bench/managers.sh
 	cargo build --release $(LOCKED) --package roost-hollow
 	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow bench/scale.sh
 	@ROOST=$(RELEASE) bench/discovery.sh

@@ -11,6 +11,7 @@ pub mod https;
 pub mod image;
 pub mod job;
 pub mod limits;
+pub mod managers;
 mod mounts;
 pub mod network_attach;
 pub mod published_ports;

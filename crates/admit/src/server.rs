@@ -68,6 +68,11 @@ fn check_subnet(state: &ClusterState, name: &Name, subnet: ipnet::Ipv4Net) -> Re
 /// Checks that a server may leave the cluster. `force` accepts the loss of its containers and its data.
 pub fn remove(state: &ClusterState, spec: &ServerSpec, force: bool) -> Result<()> {
     let name = &spec.name;
+    let members = &state.membership.members;
+    if members.len() > 1 && members.contains_key(name) || spec.manager && state.membership.retiring.contains(name) {
+        return Err(Error::conflict(format!("server {name} has a copy of the cluster's store"))
+            .hint(format!("demote it first: roost server demote {name}")));
+    }
     if spec.manager {
         return Err(Error::conflict(format!("server {name} is the cluster's manager and cannot leave it")));
     }

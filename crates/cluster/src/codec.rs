@@ -39,6 +39,14 @@ pub fn encode<T: Serialize>(value: &T) -> Result<bytes::Bytes> {
 pub fn store_error(error: StoreError) -> Error {
     match error {
         StoreError::Refused { .. } => Error::conflict("it changed meanwhile: look again and repeat the command"),
+        StoreError::Unavailable(cause) => no_quorum().detail(cause),
+        StoreError::Full => Error::unreachable("the cluster's store is full").hint("free its unused space: roost cluster repair"),
         error => Error::from_chain(api::Kind::Failed, "the cluster's store failed", &error),
     }
+}
+
+/// Returns the error for a change while this manager is not in contact with a majority of the members.
+pub fn no_quorum() -> Error {
+    Error::unreachable("the cluster has no quorum: this manager cannot reach a majority of the managers")
+        .hint("start them, or repair the network; if they are lost for ever, on one that is left: roost cluster recover")
 }

@@ -8,12 +8,12 @@ use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
 };
-use store::{Commit, Guard, Revision, Store, StoreError, Write};
+use store::{Commit, Entry, Guard, Revision, Store, StoreError};
 
 /// The current leader and its epoch, as stored under the leader key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Record {
-    server: Name,
+    pub(crate) server: Name,
     epoch: u64,
 }
 
@@ -34,22 +34,27 @@ const GENERATIONS_PER_EPOCH: u64 = 1 << 40;
 pub(crate) async fn claim(store: &dyn Store, server: &Name) -> Result<Leader, OpenError> {
     loop {
         let current = store.get(store_key::LEADER).await?;
-        let revision = current.as_ref().map_or(0, |entry| entry.revision);
-        let former = current.map(|entry| decode::<Record>(store_key::LEADER, &entry.value)).transpose()?;
-        let epoch = former.map_or(0, |former| former.epoch) + 1;
-        let record = Record { server: server.clone(), epoch };
-        let value = serde_json::to_vec(&record).unwrap_or_default().into();
-        let commit = Commit {
-            guards: vec![Guard::Unchanged { key: store_key::LEADER.to_owned(), revision }],
-            writes: vec![Write::Put { key: store_key::LEADER.to_owned(), value }],
-        };
-        match store.commit(commit).await {
-            Ok(revision) => {
-                return Ok(Leader { revision, next: Arc::new(AtomicU64::new(epoch * GENERATIONS_PER_EPOCH)) });
-            }
-            Err(StoreError::Refused { .. }) => {}
-            Err(error) => return Err(error.into()),
+        if let Some(leader) = replace(store, server, current.as_ref(), Commit::new()).await? {
+            return Ok(leader);
         }
+    }
+}
+
+/// Makes this server the successor of the leader in `current`, as part of `commit`. Returns `None` if a guard fails.
+pub(crate) async fn replace(
+    store: &dyn Store,
+    server: &Name,
+    current: Option<&Entry>,
+    commit: Commit,
+) -> Result<Option<Leader>, OpenError> {
+    let former = current.map(|entry| decode::<Record>(store_key::LEADER, &entry.value)).transpose()?;
+    let epoch = former.map_or(0, |former| former.epoch) + 1;
+    let value = serde_json::to_vec(&Record { server: server.clone(), epoch }).unwrap_or_default();
+    let commit = commit.if_unchanged(store_key::LEADER, current.map_or(0, |entry| entry.revision)).put(store_key::LEADER, value);
+    match store.commit(commit).await {
+        Ok(revision) => Ok(Some(Leader { revision, next: Arc::new(AtomicU64::new(epoch * GENERATIONS_PER_EPOCH)) })),
+        Err(StoreError::Refused { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -64,6 +69,11 @@ pub fn skip_epochs(stored: &[u8], age: api::Span) -> api::Result<bytes::Bytes> {
 }
 
 impl Leader {
+    /// Returns the value for a manager that only reads. Its guard holds in no store that has had a leader.
+    pub(crate) fn none() -> Self {
+        Self { revision: 0, next: Arc::default() }
+    }
+
     /// Returns the guard that lets a commit succeed only while this manager is the leader.
     pub(crate) fn guard(&self) -> Guard {
         Guard::Unchanged { key: store_key::LEADER.to_owned(), revision: self.revision }

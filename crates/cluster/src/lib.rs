@@ -16,6 +16,7 @@ pub mod operation_record;
 pub mod pacing;
 mod plans;
 pub mod recover;
+pub mod replication;
 pub mod sample;
 pub mod token_record;
 mod transaction;
@@ -25,7 +26,7 @@ pub use cache::{CachedState, StateCache};
 pub use codec::DecodeError;
 pub use events::Events;
 pub use plans::PlansCommitted;
-pub use store::{Entry, MAX_COMMIT_BYTES, MAX_VALUE, MAX_WRITES, Write};
+pub use store::{Entry, MAX_COMMIT_BYTES, MAX_VALUE, MAX_WRITES, MemberChange, Write};
 pub use transaction::{Stored, Transaction};
 
 use admit::Actor;
@@ -38,12 +39,17 @@ use base::supervise::{Scope, Signal};
 use codec::store_error;
 use feed::Feed;
 use leader::Leader;
-use std::{path::PathBuf, sync::Arc};
+use replication::{Replication, Term, election::Elected, shared_keys};
+use std::{
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+};
 use store::{Commit, Revision, Store, StoreError};
 use tokio::sync::{Mutex, watch};
 use wire::encryption::Keys;
 
 /// What a manager needs, beside the store, to open its cluster.
+#[derive(Clone)]
 pub struct Config {
     /// The server that the manager runs on.
     pub server: Name,
@@ -68,6 +74,9 @@ pub enum OpenError {
     /// The store could not be brought to this version's format.
     #[error("the cluster's store cannot be migrated")]
     Migrate(#[source] Error),
+    /// The keys or the events of the previous leader could not be loaded.
+    #[error("the manager cannot continue from the previous leader")]
+    Takeover(#[source] Error),
 }
 
 /// The leader's handle on the cluster. Cheap to clone.
@@ -76,7 +85,6 @@ pub struct Cluster(Arc<Shared>);
 
 struct Shared {
     store: Arc<dyn Store>,
-    leader: Leader,
     server: Name,
     keys: Keys,
     cache: StateCache,
@@ -87,6 +95,18 @@ struct Shared {
     /// Held by the planner while it commits, and by a transaction that has lost to the planner several times.
     planner_gate: Mutex<()>,
     scope: Scope,
+    mode: Mode,
+    /// The error of the commit after which this manager stopped leading.
+    ended: OnceLock<StoreError>,
+}
+
+/// How a manager holds its store.
+enum Mode {
+    /// It is the only manager.
+    Sole(Leader),
+    Elected(Term),
+    /// It answers from a copy, because no manager leads.
+    ReadOnly(Leader),
 }
 
 impl Cluster {
@@ -94,8 +114,29 @@ impl Cluster {
     /// over.
     pub async fn open(config: Config, store: Arc<dyn Store>, scope: &Scope) -> Result<Self, OpenError> {
         let format = migrate::stored_format(&*store).await?;
-        let cluster = Self(Arc::new(Shared {
-            leader: leader::claim(&*store, &config.server).await?,
+        let leader = leader::claim(&*store, &config.server).await?;
+        Self::new(config, store, Mode::Sole(leader), scope).lead(format).await
+    }
+
+    /// Like [`Self::open`], for a manager that has won the election in a replicated store.
+    pub async fn open_elected(config: Config, store: Arc<dyn Store>, elected: Elected, scope: &Scope) -> Result<Self, OpenError> {
+        let cluster = Self::new(config, store, Mode::Elected(Term::new(elected)), scope);
+        // Loading a large store takes longer than the followers wait.
+        scope.job(cluster.clone().send_heartbeats());
+        shared_keys::exchange(&cluster).await.map_err(OpenError::Takeover)?;
+        let format = migrate::stored_format(&*cluster.0.store).await?;
+        cluster.lead(format).await
+    }
+
+    /// Loads a copy of the store without becoming the leader.
+    pub async fn open_read_only(config: Config, copy: Arc<dyn Store>, scope: &Scope) -> Result<Self, OpenError> {
+        migrate::stored_format(&*copy).await?;
+        let cluster = Self::new(config, copy, Mode::ReadOnly(Leader::none()), scope);
+        cluster.load().await.map(|()| cluster)
+    }
+
+    fn new(config: Config, store: Arc<dyn Store>, mode: Mode, scope: &Scope) -> Self {
+        Self(Arc::new(Shared {
             store,
             server: config.server,
             keys: config.keys,
@@ -105,10 +146,21 @@ impl Cluster {
             queue: Mutex::default(),
             planner_gate: Mutex::default(),
             scope: scope.clone(),
-        }));
-        cache::sync::start(&cluster).await?;
-        migrate::run(&cluster, format).await.map_err(OpenError::Migrate)?;
-        Ok(cluster)
+            mode,
+            ended: OnceLock::new(),
+        }))
+    }
+
+    async fn load(&self) -> Result<(), OpenError> {
+        cache::sync::start(self).await?;
+        events::replication::restore(self).await.map_err(OpenError::Takeover)
+    }
+
+    async fn lead(self, format: u32) -> Result<Self, OpenError> {
+        self.load().await?;
+        migrate::run(&self, format).await.map_err(OpenError::Migrate)?;
+        events::replication::start(&self, &self.0.scope);
+        Ok(self)
     }
 
     /// Returns the current cluster state, which later changes do not affect.
@@ -147,7 +199,29 @@ impl Cluster {
     }
 
     pub fn leader(&self) -> &Leader {
-        &self.0.leader
+        match &self.0.mode {
+            Mode::Sole(leader) | Mode::ReadOnly(leader) => leader,
+            Mode::Elected(term) => &term.elected.leader,
+        }
+    }
+
+    /// Returns the replicated store that this manager leads, or `None` if it is the only manager or only reads.
+    pub fn replication(&self) -> Option<&Replication> {
+        self.term().map(|term| &term.elected.replication)
+    }
+
+    fn term(&self) -> Option<&Term> {
+        if let Mode::Elected(term) = &self.0.mode { Some(term) } else { None }
+    }
+
+    /// Whether this manager answers from a copy of the store, and can change nothing.
+    pub fn is_read_only(&self) -> bool {
+        matches!(self.0.mode, Mode::ReadOnly(_))
+    }
+
+    /// Ends this manager's process, which is then started again.
+    pub fn restart(&self) {
+        self.0.scope.stop();
     }
 
     pub fn events(&self) -> &Arc<Events> {
@@ -190,16 +264,27 @@ impl Cluster {
         }
     }
 
-    /// Commits under the leader's guard. Stops the manager if another one has taken over.
-    async fn commit(&self, mut commit: Commit) -> Result<Revision, StoreError> {
-        // The store reports the first guard that fails, so this one comes first.
-        commit.guards.insert(0, self.0.leader.guard());
-        let committed = self.0.store.commit(commit).await;
-        if committed.as_ref().is_err_and(is_deposed) {
-            tracing::error!("another manager leads now");
-            self.0.scope.stop();
+    /// Commits under the leader's guard.
+    async fn commit(&self, commit: Commit) -> Result<Revision, StoreError> {
+        self.commit_to(&*self.0.store, commit).await
+    }
+
+    /// Stops the manager if another one has taken over, or if the outcome is unknown. The next leader's claim then decides the
+    /// outcome, because the commit's guard cannot hold after it.
+    async fn commit_to(&self, store: &dyn Store, mut commit: Commit) -> Result<Revision, StoreError> {
+        if let Some(error) = self.0.ended.get() {
+            return Err(error.clone());
         }
-        committed
+        // The store reports the first guard that fails, so this one comes first.
+        commit.guards.insert(0, self.leader().guard());
+        store.commit(commit).await.inspect_err(|error| {
+            let is_unknown =
+                self.term().is_some() && matches!(error, StoreError::Unavailable(_) | StoreError::Full | StoreError::Io { .. });
+            if (is_unknown || is_deposed(error)) && self.0.ended.set(error.clone()).is_ok() {
+                tracing::error!(%error, "this manager no longer leads");
+                self.0.scope.stop();
+            }
+        })
     }
 }
 

@@ -1,5 +1,6 @@
-//! Prepares the store from a cluster backup for use by a new manager.
+//! Prepares the store from a cluster backup, or from the copy of a surviving manager, for use by a new manager.
 
+pub use crate::replication::shared_keys::import_keys;
 use crate::{
     cache::CachedState,
     codec::{encode, store_error},
@@ -8,9 +9,13 @@ use crate::{
 };
 use admit::Actor;
 use api::{
-    ClusterState, Error, Kind, Result, Span,
+    ClusterState, Error, Kind, Name, Result, Span,
     backup::{PROOF_LABEL, contents::ManagerState},
-    cluster::{server::ServerSpec, store_key},
+    cluster::{
+        managers::{MemberRole, Membership},
+        server::ServerSpec,
+        store_key,
+    },
     image::ImageRecord,
     resource::{Record, Spec},
     spec::ContainerSpec,
@@ -20,7 +25,7 @@ use imbl::OrdMap;
 pub use plan::backup::consolidate::{ServerContents, volume_name};
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt::Display, path::Path, sync::Arc};
-use store::{Commit, Store, embedded::Embedded};
+use store::{Commit, Entry, Store, embedded::Embedded};
 use wire::{encryption::SealKey, identity::Authority};
 
 /// The store key prefixes that are not restored. They refer to things that no backup contains (the event log, pushed image
@@ -78,6 +83,7 @@ impl RecoveredStore {
         if !gather {
             plan::storage::volume::pin_saved(state, &manager.name, parts);
         }
+        make_only_manager(state, &manager.name);
         notes.extend(self.pause_backups());
         notes.extend(self.pause_fleets());
         Ok(notes)
@@ -141,6 +147,9 @@ impl RecoveredStore {
         let store = opened.map_err(|error| Error::from_chain(Kind::Failed, "the cluster's store cannot be made", &error))?;
         let state = self.state.clone();
         self.replace(store_key::SERVERS, &state.servers)?;
+        if self.entries.contains_key(store_key::MEMBERSHIP) {
+            self.put(store_key::MEMBERSHIP.to_owned(), &state.membership)?;
+        }
         self.replace(store_key::IMAGES, &state.images)?;
         self.replace(store_key::CONTAINERS, &state.containers)?;
         self.replace(store_key::CONTAINER_PLANS, &state.container_plans)?;
@@ -160,6 +169,46 @@ impl RecoveredStore {
         self.put(store_key::LAST_CHANGE.to_owned(), &Actor::system("recovery").to_string())?;
         commit(&store, self.entries).await
     }
+}
+
+/// Writes the copy of a surviving manager into the empty store `target`, with that server as the only manager.
+pub async fn from_survivor(entries: Vec<Entry>, own: &Name, target: &dyn Store) -> Result<()> {
+    let mut cached = CachedState::default();
+    cached.apply_changes(entries.iter().map(|entry| (entry.key.as_str(), Some((&entry.value[..], 0)))))?;
+    let mut state = cached.state;
+    if !state.servers.contains_key(own) {
+        return Err(Error::conflict(format!("the copy of the store has no server {own}")));
+    }
+    make_only_manager(&mut state, own);
+    let dropped = [store_key::TOKENS, store_key::LEADER_HEARTBEAT, store_key::SHARED_KEYS];
+    let kept = entries.into_iter().filter(|entry| !dropped.iter().any(|prefix| entry.key.starts_with(prefix)));
+    let mut entries: BTreeMap<_, _> = kept.map(|entry| (entry.key, entry.value)).collect();
+    for (name, server) in &state.servers {
+        entries.insert(store_key::for_name(store_key::SERVERS, name), encode(server)?);
+    }
+    entries.insert(store_key::MEMBERSHIP.to_owned(), encode(&state.membership)?);
+    entries.insert(store_key::NEXT_INSTANCE.to_owned(), encode(&(state.next_instance + SKIPPED_IDS))?);
+    if let Some(record) = entries.get_mut(store_key::LEADER) {
+        *record = leader::skip_epochs(record, Span::millis(0))?;
+    }
+    commit(target, entries).await
+}
+
+/// Demotes all other members, and starts a new incarnation of the store.
+fn make_only_manager(state: &mut ClusterState, own: &Name) {
+    let Membership { incarnation, members, mut retiring, .. } = Membership::clone(&state.membership);
+    if members.is_empty() {
+        return;
+    }
+    retiring.extend(members.into_keys());
+    retiring.retain(|name| name != own && state.servers.contains_key(name));
+    for name in retiring.iter().chain([own]) {
+        if let Some(server) = state.servers.get_mut(name) {
+            Arc::make_mut(server).manager = name == own;
+        }
+    }
+    let members = [(own.clone(), MemberRole::Manager)].into();
+    state.membership = Arc::new(Membership { incarnation: incarnation + 1, members, retiring, failure: None });
 }
 
 async fn commit(store: &dyn Store, entries: BTreeMap<String, Bytes>) -> Result<()> {

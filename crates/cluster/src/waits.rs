@@ -24,10 +24,11 @@ impl Cluster {
         }
     }
 
-    /// Waits until the liveness of every server is known.
+    /// Waits until the liveness of every server is known, except for those that were already silent at a takeover.
     pub async fn wait_for_liveness(&self) {
-        let known =
-            |cached: &CachedState| cached.state.servers.keys().all(|name| cached.state.liveness(name) != Liveness::Unknown);
+        let known = |cached: &CachedState| {
+            cached.state.servers.keys().all(|name| cached.state.liveness(name) != Liveness::Unknown || self.was_silent(name))
+        };
         let _ = timeout(LIVENESS_TIMEOUT, self.subscribe().wait_for(known)).await;
     }
 

@@ -6,19 +6,29 @@
 mod format_compat_tests;
 mod http;
 mod metered_store;
+mod replicated;
 
-pub use cluster::{bootstrap, recover};
+pub use cluster::{
+    bootstrap, recover,
+    replication::{Replication, membership, should_embed},
+};
 pub use service::fleets::provider;
 
 use base::supervise::Scope;
 use cluster::Cluster;
 use service::{Assembly, Services, metrics::Meters};
-use std::{net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use store::Store;
 use wire::{
     encryption::Keys,
     identity::{Authority, Identity},
+    server::Certificate,
 };
+
+/// How long a new manager waits for its server's agent to give up the Unix socket.
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause between two attempts to bind that socket.
+const SOCKET_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The configuration of the control plane.
 pub struct Options {
@@ -40,6 +50,10 @@ pub struct Options {
     pub store_file: PathBuf,
     /// Creates and deletes the machines of fleets.
     pub providers: Arc<dyn provider::Providers>,
+    /// This server's member of the store, if the store is replicated.
+    pub replication: Option<Replication>,
+    /// Why the store could not be moved to etcd or back before this start.
+    pub conversion_error: Option<String>,
 }
 
 /// An error that ends the control plane.
@@ -55,20 +69,72 @@ pub enum ControlError {
 
 /// Runs the control plane until the scope ends.
 pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Result<(), ControlError> {
-    let Options { server, identity, authority, listen, socket, secrets, events, store_file, providers } = options;
-    let meters = Arc::new(Meters::new(store_file));
-    let store = metered_store::instrument(store, &meters);
-    let cluster = Cluster::open(cluster::Config { server, keys: secrets, events }, store, &scope).await?;
-    scope.component("event log", Arc::clone(cluster.events()).run_writer());
-    let (listener, heartbeats) = (wire::server::bind(listen).await?, wire::heartbeat::Listener::bind(listen).await?);
-    let certificate = http::certificate(&cluster, &authority, identity.clone())?;
-    let (authority, port) = (Arc::new(authority), listen.port());
-    let services = Services::new(Assembly { cluster, identity, authority, port, meters, providers, scope: scope.clone() });
-    services.start().await?;
-    services.monitor().start(heartbeats);
-    reconcile::start(&services);
-    http::registry::serve(&services.registry(), &scope, certificate.clone()).await;
-    http::serve(&http::ApiState::new(&services), listener, certificate, socket);
-    scope.stopping().await;
+    let meters = Arc::new(Meters::new(options.store_file.clone()));
+    let manager = Manager { store: metered_store::instrument(store, &meters), options, meters, scope };
+    if let Some(replication) = manager.options.replication.clone() {
+        return replicated::run(&manager, replication).await;
+    }
+    let cluster = Cluster::open(manager.config(), Arc::clone(&manager.store), &manager.scope).await?;
+    let (remote, own) = (wire::server::bind(manager.options.listen).await?, cluster.clone());
+    let certificate = manager.certificate(move || own.cached())?;
+    let router = manager.lead(cluster, certificate.clone()).await?;
+    http::serve(router, http::Sockets { local: manager.bind_socket().await?, remote }, certificate, &manager.scope);
+    manager.scope.stopping().await;
     Ok(())
+}
+
+/// The parts of a manager that exist whether or not it leads.
+struct Manager {
+    options: Options,
+    store: Arc<dyn Store>,
+    meters: Arc<Meters>,
+    scope: Scope,
+}
+
+impl Manager {
+    fn config(&self) -> cluster::Config {
+        let Options { server, secrets, events, .. } = &self.options;
+        cluster::Config { server: server.clone(), keys: secrets.clone(), events: events.clone() }
+    }
+
+    fn certificate(&self, cached: impl Fn() -> cluster::CachedState + Send + Sync + 'static) -> api::Result<Certificate> {
+        http::certificate(self.options.server.clone(), &self.options.authority, self.options.identity.clone(), cached)
+    }
+
+    async fn bind_socket(&self) -> api::Result<wire::server::UnixSocket> {
+        let began = base::env::timer();
+        loop {
+            match wire::server::bind_unix(&self.options.socket).await {
+                Err(error) if error.kind == api::Kind::Conflict && began.elapsed() < SOCKET_TIMEOUT => {}
+                bound => return bound,
+            }
+            tokio::time::sleep(SOCKET_RETRY_INTERVAL).await;
+        }
+    }
+
+    fn services(&self, cluster: Cluster, scope: &Scope) -> Services {
+        let Options { identity, authority, listen, providers, .. } = &self.options;
+        Services::new(Assembly {
+            cluster,
+            identity: identity.clone(),
+            authority: Arc::new(authority.clone()),
+            port: listen.port(),
+            meters: Arc::clone(&self.meters),
+            providers: Arc::clone(providers),
+            scope: scope.clone(),
+        })
+    }
+
+    /// Starts everything that only the leader runs, and returns its API.
+    async fn lead(&self, cluster: Cluster, certificate: Certificate) -> api::Result<axum::Router> {
+        self.scope.component("event log", Arc::clone(cluster.events()).run_writer());
+        let heartbeats = wire::heartbeat::Listener::bind(self.options.listen).await?;
+        let services = self.services(cluster, &self.scope);
+        services.managers.set_conversion_error(self.options.conversion_error.clone());
+        services.start().await?;
+        services.monitor().start(heartbeats);
+        reconcile::start(&services);
+        http::registry::serve(&services.registry(), &self.scope, certificate).await;
+        Ok(http::api(&services))
+    }
 }

@@ -14,6 +14,7 @@ pub mod backup;
 pub mod drill;
 mod explain;
 pub mod fleets;
+pub mod managers;
 pub mod network;
 pub mod planner;
 pub mod rebalance;

@@ -12,24 +12,28 @@ use std::time::Duration;
 const PERIOD: Duration = Duration::from_secs(3);
 /// The timeout for one announcement. A server that is up responds within this time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// In a cluster of up to this many servers, a new leader tells all of them at once. In a larger one, they find it themselves.
+const MAX_TOLD_AT_START: usize = 256;
 
 /// Starts the task that announces the manager's address until shutdown.
 pub fn start(scope: &Scope, cluster: &Cluster, agents: &Agents, servers: &Servers) {
     let (cluster, agents, servers) = (cluster.clone(), agents.clone(), servers.clone());
     scope.component("call", async move {
+        if !cluster.state().membership.members.is_empty() && cluster.state().servers.len() <= MAX_TOLD_AT_START {
+            announce(&cluster, &agents, &servers, &[Liveness::Unknown]).await;
+        }
         loop {
             tokio::time::sleep_until(base::env::next_tick(PERIOD)).await;
-            announce_to_silent_servers(&cluster, &agents, &servers).await;
+            announce(&cluster, &agents, &servers, &[Liveness::AgentAway, Liveness::Lost]).await;
         }
     });
 }
 
-async fn announce_to_silent_servers(cluster: &Cluster, agents: &Agents, servers: &Servers) {
+async fn announce(cluster: &Cluster, agents: &Agents, servers: &Servers, to: &[Liveness]) {
     let Ok(here) = servers.advertised_address() else { return };
     let state = cluster.state();
-    let silent = state.servers.values().filter(|server| {
-        server.name != *cluster.server() && matches!(state.liveness(&server.name), Liveness::AgentAway | Liveness::Lost)
-    });
+    let silent =
+        state.servers.values().filter(|server| server.name != *cluster.server() && to.contains(&state.liveness(&server.name)));
     let calls = silent.filter(|server| server.accepts_inbound()).map(|server| async {
         let client = agents.client(server)?.with_timeout(REQUEST_TIMEOUT);
         client.post::<_, IgnoredAny>(path::MANAGER, &here).await

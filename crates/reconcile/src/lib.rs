@@ -16,6 +16,7 @@ mod image_replication;
 mod image_updates;
 mod jobs;
 mod keyring;
+mod managers;
 mod placements;
 mod rebalance;
 mod service_backends;
@@ -32,6 +33,7 @@ pub fn start(all: &Services) {
     let Services { scope, cluster, agents, discovery, images, .. } = all;
     placements::start(scope, cluster, &all.meters);
     announce_address::start(scope, cluster, agents, &all.servers);
+    managers::start(scope, cluster, &all.managers);
     draining::start(scope, cluster, agents, discovery);
     apps::start(scope, cluster);
     fleets::start(scope, cluster, &all.fleets);

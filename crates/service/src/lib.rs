@@ -23,6 +23,7 @@ pub mod instances;
 pub mod jobs;
 pub mod launch;
 pub mod managed_services;
+pub mod managers;
 pub mod metrics;
 pub mod objects;
 pub mod operations;

@@ -294,6 +294,7 @@ pub fn job_with(state: &ClusterState, name: &Name, listed: Listed) -> Option<Job
 pub fn server(state: &ClusterState, spec: &ServerSpec) -> ServerView {
     let mut view = ServerView {
         spec: spec.clone(),
+        witness: state.membership.members.get(&spec.name) == Some(&api::cluster::managers::MemberRole::Witness),
         liveness: state.liveness(&spec.name),
         instances: 0,
         reserved_memory: Bytes(0),

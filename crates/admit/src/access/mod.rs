@@ -19,6 +19,8 @@ pub fn authorise_without_token(state: &ClusterState, peer: &Principal, path: &st
     match peer {
         _ if is_join_path(path) => Ok(()),
         Principal::Root | Principal::User(_) => Ok(()),
+        // A deleted server removes its containers only if the manager that refuses it confirms that it leads.
+        Principal::Server { .. } if path == path::AGENT_LEADER => Ok(()),
         Principal::Server { .. } => calling_server(state, peer).map(drop),
         Principal::Anonymous | Principal::Token(_) => {
             Err(Error::not_allowed("a token or a certificate of this cluster is needed")

@@ -55,6 +55,9 @@ pub struct Version {
     pub cluster: Name,
     /// The cluster's DNS domain.
     pub domain: String,
+    /// The addresses of the managers, if there are several.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub managers: Vec<std::net::SocketAddr>,
 }
 
 /// A server's request to join the cluster.
@@ -118,6 +121,9 @@ pub struct ServerView {
     /// The server's record.
     #[serde(flatten)]
     pub spec: ServerSpec,
+    /// Whether the server votes in the store without being a manager.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
     /// Whether the server is up.
     pub liveness: Liveness,
     /// The number of instances placed on the server.

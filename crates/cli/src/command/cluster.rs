@@ -35,8 +35,8 @@ pub enum ClusterCommand {
 
 /// Make this manager the only one, after a majority of the managers is lost for good
 ///
-/// Run this on one surviving manager. Changes that had not reached it are lost, and containers keep running. The other managers
-/// become ordinary servers if they return.
+/// Run this on one surviving manager. Changes that had not reached it are lost, with the containers that they created.
+/// The other managers become ordinary servers if they return.
 ///
 /// Example: roost cluster recover --confirm home
 #[derive(Args, Clone)]

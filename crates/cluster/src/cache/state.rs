@@ -160,6 +160,8 @@ impl CachedState {
             self.registry = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == store_key::KEYRING {
             s.keyring = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
+        } else if key == store_key::MEMBERSHIP {
+            s.membership = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == store_key::NEXT_SERVER {
             self.next_server = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or(1);
         } else if key == store_key::CLUSTER {

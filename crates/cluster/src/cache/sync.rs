@@ -37,9 +37,8 @@ async fn apply_next_event(cluster: &Cluster, watch: &mut Watch) -> Result<(), Op
 /// Whether a key is left out of the state cache. Service discovery, webhook deliveries and lease renewals may write thousands of
 /// times a second, and must not wake the reconcilers.
 pub fn is_uncached(key: &str) -> bool {
-    key.starts_with(api::cluster::store_key::DISCOVERY)
-        || key.starts_with(api::cluster::store_key::WEBHOOKS)
-        || key.starts_with(api::cluster::store_key::RENEWALS)
+    use api::cluster::store_key::{DISCOVERY, EVENTS, LEADER_HEARTBEAT, RENEWALS, SHARED_KEYS, WEBHOOKS};
+    [DISCOVERY, WEBHOOKS, RENEWALS, EVENTS, LEADER_HEARTBEAT, SHARED_KEYS].iter().any(|prefix| key.starts_with(prefix))
 }
 
 fn touches_only_uncached(event: &Event) -> bool {

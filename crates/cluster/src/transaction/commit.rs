@@ -10,6 +10,7 @@ use crate::{
     Cluster,
     codec::{encode, store_error},
     deposed, is_deposed, keyring,
+    replication::shared_keys,
 };
 use admit::Actor;
 use api::{Error, Result, cluster::store_key, object::ObjectRef, view::ChangeSummary};
@@ -78,6 +79,7 @@ impl Cluster {
         }
         let mut commit = txn.to_commit()?;
         keyring::fence(self, &txn.base, &mut commit).await?;
+        shared_keys::follow_keyring(self, &mut commit)?;
         if txn.dry_run {
             return Ok(Some(ChangeSummary { summary: txn.summary, ..ChangeSummary::default() }));
         }
@@ -87,6 +89,9 @@ impl Cluster {
             Err(StoreError::Refused { key, .. }) if txn.guards.iter().all(|guard| guard.key() != key) => {
                 let _ = timeout(CACHE_LAG_TIMEOUT, self.cache().wait_for_revision(txn.base.state.revision + 1)).await;
                 Ok(None)
+            }
+            Err(error @ (StoreError::Unavailable(_) | StoreError::Full)) => {
+                Err(store_error(error).detail("the change may still take effect"))
             }
             Err(error) => Err(store_error(error)),
         }

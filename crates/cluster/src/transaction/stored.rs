@@ -2,7 +2,7 @@
 
 use crate::operation_record::StoredOperation;
 use api::{
-    cluster::{app::AppRecord, keyring::Keyring, server::ServerSpec, store_key, transfer::Transfer},
+    cluster::{app::AppRecord, keyring::Keyring, managers::Membership, server::ServerSpec, store_key, transfer::Transfer},
     image::ImageRecord,
     resource::Record,
     spec::{ClusterSpec, ContainerSpec, JobSpec},
@@ -31,6 +31,7 @@ macro_rules! stored {
 stored! {
     ClusterSpec: |_| store_key::CLUSTER.to_owned();
     Keyring: |_| store_key::KEYRING.to_owned();
+    Membership: |_| store_key::MEMBERSHIP.to_owned();
     ServerSpec: |server| store_key::for_name(store_key::SERVERS, &server.name);
     JobSpec: |job| store_key::for_name(store_key::JOBS, &job.name);
     ContainerSpec: |container| store_key::for_name(store_key::CONTAINERS, &container.name);

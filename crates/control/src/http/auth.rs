@@ -1,8 +1,8 @@
 //! The middleware in front of every route: authenticates the caller and rejects requests that the caller may not make.
 
-use super::ApiState;
+use super::{ApiState, forwarded};
 use admit::access::{self, Actor, Caller, Verb};
-use api::{Error, Result, path};
+use api::{Error, Name, Result, path};
 use axum::{
     Json,
     extract::{Request, State},
@@ -10,7 +10,7 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
-use cluster::{Cluster, token_record::id};
+use cluster::{CachedState, token_record::id};
 use service::tokens::usage::Bearer;
 use wire::{
     identity::{Authority, Identity, Principal},
@@ -42,6 +42,7 @@ pub async fn authorise(State(api): State<ApiState>, mut request: Request, next: 
 /// Authorises a request. If it has a token, only the token counts, even on root's socket. The token is removed from the request,
 /// which may be forwarded to an agent.
 fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
+    forwarded::restore_caller(&api.cluster, request).map_err(Refusal::Denied)?;
     let header = request.headers_mut().remove(header::AUTHORIZATION).filter(|_| request.uri().path() != path::JOIN);
     if let Some(header) = header {
         let bearer = secret(&header).and_then(|secret| api.tokens.authenticate(secret));
@@ -52,6 +53,8 @@ fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
     access::authorise_without_token(&api.cluster.state(), who, request.uri().path()).map_err(refusal)?;
     let caller = match who {
         _ if access::is_join_path(request.uri().path()) => return Ok(()),
+        // With several managers, the caller must show which server this is.
+        Principal::Root if api.cluster.replication().is_some() => Caller::Server(api.cluster.server().clone()),
         Principal::Root => Caller::Root,
         Principal::Server { name, .. } => Caller::Server(name.clone()),
         Principal::User(name) => Caller::User(name.clone()),
@@ -85,15 +88,20 @@ fn admit_bearer(bearer: Bearer, request: &mut Request) -> Result<()> {
     Ok(())
 }
 
-/// Returns the manager's certificate, which covers its name, its current address, loopback, and the addresses that tokens were
+/// Returns the manager's certificate, which covers its name, the current addresses of all managers, loopback, and the addresses that tokens were
 /// created for.
-pub fn certificate(cluster: &Cluster, authority: &Authority, identity: Identity) -> Result<Certificate> {
-    let (cached, name) = (cluster.subscribe(), cluster.server().clone());
+pub fn certificate(
+    name: Name,
+    authority: &Authority,
+    identity: Identity,
+    cached: impl Fn() -> CachedState + Send + Sync + 'static,
+) -> Result<Certificate> {
     Certificate::for_hosts(identity, authority.clone(), move || {
-        let cached = cached.borrow();
+        let cached = cached();
         let asked = cached.api_tokens.values().flat_map(|record| &record.grant.addresses).map(|address| &address.host);
         let asked: std::collections::BTreeSet<&String> = asked.collect();
-        let address = cached.state.servers.get(&name).map(|server| server.address.to_string());
+        let managers = cached.state.membership.members.keys().chain([&name]);
+        let address = managers.filter_map(|name| cached.state.servers.get(name)).map(|server| server.address.to_string());
         let own = [name.as_str(), "localhost", "127.0.0.1"].map(str::to_owned);
         asked.into_iter().take(HOSTS_MAX).cloned().chain(address).chain(own).collect()
     })

@@ -18,6 +18,7 @@ mod discovery;
 mod drill;
 mod events;
 mod fleets;
+pub mod forwarded;
 mod image_updates;
 mod images;
 mod jobs;
@@ -26,6 +27,7 @@ mod launch;
 mod list;
 mod logs;
 mod managed_services;
+mod managers;
 mod metrics;
 mod network_attach;
 mod objects;
@@ -68,24 +70,31 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use base::supervise::Scope;
 use service::{agents::Agents, metrics::Meters, servers::Servers};
 use state::Acting;
-use std::{path::PathBuf, sync::Arc};
-use wire::server::{ApiError, Certificate, Listener};
+use std::sync::Arc;
+use wire::server::{ApiError, Certificate, Listener, UnixSocket};
 
 type JsonResult<T> = Result<Json<T>, ApiError>;
 
-/// Serves the API on the Unix socket and the mTLS port until the scope ends.
-pub fn serve(api: &ApiState, listener: Listener, certificate: Certificate, socket: PathBuf) {
-    let router = deprecated::with_old_paths(router(api.clone()));
-    let (tls_router, tls_scope) = (router.clone(), api.scope.clone());
-    api.scope.component("API over mTLS", async move {
-        wire::server::serve_tls_with(tls_router, listener, certificate, tls_scope).await.map_err(|error| error.to_string())
-    });
-    let unix_scope = api.scope.clone();
-    api.scope.component("API on the socket", async move {
-        wire::server::serve_unix(router, &socket, unix_scope).await.map_err(|error| error.to_string())
-    });
+/// The sockets of the API.
+pub struct Sockets {
+    pub local: UnixSocket,
+    pub remote: Listener,
+}
+
+/// Serves a router on the Unix socket and the mTLS port until the scope ends.
+pub fn serve(router: Router, Sockets { local, remote }: Sockets, certificate: Certificate, scope: &Scope) {
+    let served = wire::server::serve_tls_with(router.clone(), remote, certificate, scope.clone());
+    scope.component("API over mTLS", async move { served.await.map_err(|error| error.to_string()) });
+    let served = wire::server::serve_unix_on(router, local, scope.clone());
+    scope.component("API on the socket", async move { served.await.map_err(|error| error.to_string()) });
+}
+
+/// Returns the whole API.
+pub fn api(services: &service::Services) -> Router {
+    deprecated::with_old_paths(router(ApiState::new(services)))
 }
 
 fn router(api: ApiState) -> Router {
@@ -94,6 +103,7 @@ fn router(api: ApiState) -> Router {
         .route("/v1/openapi.json", get(openapi::document))
         .route(path::APPLIED, get(wait_for_propagation))
         .merge(servers::routes())
+        .merge(managers::routes())
         .merge(binary_download::routes())
         .merge(containers::routes())
         .merge(published_ports::routes())

@@ -65,6 +65,7 @@ subjects! {
     service::jobs::Jobs: |all| all.jobs.clone();
     service::launch::Launch: |all| all.launch();
     service::managed_services::ManagedServices: |all| all.managed_services();
+    service::managers::Managers: |all| all.managers.clone();
     service::metrics::Metrics: |all| all.metrics();
     service::objects::Objects: |all| all.objects();
     service::operations::OperationAccess: |all| all.operation_access();

@@ -17,6 +17,9 @@ const PORT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_FLUSHES: usize = 100;
 /// No further flush is started after this time, once there have been two.
 const FLUSH_BUDGET: Duration = Duration::from_millis(800);
+/// A measurement above this is repeated and the best one counts, because a download may keep a good disk busy for a while.
+const REPEAT_ABOVE: Span = Span::millis(50);
+const MAX_ROUNDS: usize = 10;
 
 /// Fails if a program listens on the port, or the agent holds it because it is published.
 pub fn require_free_port(port: u16) -> Result<()> {
@@ -33,7 +36,9 @@ pub fn require_free_port(port: u16) -> Result<()> {
 
 /// Measures how long the disk of a directory takes to flush a small write.
 pub fn flush_time(dir: &Path) -> Result<Span> {
-    time_flushes(&dir.join(format!("flush-{:x}", base::env::seed()))).map(second_longest).map_err(cannot("write to", dir))
+    let measure =
+        || time_flushes(&dir.join(format!("flush-{:x}", base::env::seed()))).map(second_longest).map_err(cannot("write to", dir));
+    (1..MAX_ROUNDS).try_fold(measure()?, |best, _| if best > REPEAT_ABOVE { Ok(best.min(measure()?)) } else { Ok(best) })
 }
 
 fn time_flushes(path: &Path) -> io::Result<Vec<Duration>> {

@@ -56,6 +56,8 @@ pub fn invocation(settings: &Settings) -> Result<Invocation> {
 /// Returns the command for an invocation, and creates its working directory.
 pub fn command(invocation: Invocation) -> Result<Command> {
     config::create_private_dir(&invocation.directory)?;
+    // etcd 3.4 does not start while the socket of a killed process exists.
+    files::remove(&invocation.directory.join(store::etcd::SOCKET_NAME))?;
     let mut command = Command::new(require()?);
     command.args(invocation.args).current_dir(invocation.directory).env_clear().envs(invocation.env).stdin(Stdio::null());
     Ok(command)

@@ -77,7 +77,7 @@ impl State {
         };
         let late = self.deadlines.iter().filter_map(|(name, at)| {
             let fresh = now + whole(name)?;
-            (fresh > at.value).then(|| Change::put(format!("deadline/{name}"), Entry::Deadline(fresh)))
+            (fresh != at.value).then(|| Change::put(format!("deadline/{name}"), Entry::Deadline(fresh)))
         });
         late.collect()
     }

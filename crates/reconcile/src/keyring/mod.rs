@@ -90,7 +90,8 @@ async fn create_key(cluster: &Cluster) -> Result<()> {
 async fn reseal(cluster: &Cluster, ring: &Keyring) -> Result<()> {
     let all = keyring::scan_encrypted(cluster, ring).await?;
     let pending: Vec<_> = all.into_iter().filter_map(|(entry, moved)| Some((entry, moved.value?))).collect();
-    for batch in pending.chunks(BATCH) {
+    // A commit of a replicated store may be no larger than one value.
+    for batch in pending.chunks(if cluster.replication().is_some() { 1 } else { BATCH }) {
         let stage = |txn: &mut Transaction| {
             batch.iter().try_for_each(|(entry, value)| {
                 txn.require_revision(entry.key.as_str(), entry.revision);

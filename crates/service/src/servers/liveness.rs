@@ -213,7 +213,10 @@ impl Monitor {
         let (signs, current) = (self.heartbeats.with_contact(name, |signs| *signs), state.liveness(name));
         // The manager's own machine is up, even when it is too busy to answer a probe in time.
         let last_answer = if name == self.cluster.server() { Some(now) } else { signs.answer };
-        let input = Signals { now, started: watch.started, last_beat: signs.beat, last_probe: signs.probe, last_answer, current };
+        // A server that was silent before a takeover has no more time than after any missed heartbeat.
+        let used_grace = if self.cluster.was_silent(name) { START_GRACE.0 - liveness::HEARTBEAT_TIMEOUT.0 } else { 0 };
+        let started = Timestamp(watch.started.0.saturating_sub(used_grace));
+        let input = Signals { now, started, last_beat: signs.beat, last_probe: signs.probe, last_answer, current };
         if !signs.probing && liveness::is_probe_due(input) {
             self.probe(server, Arc::clone(&watch.probes));
         }

@@ -18,7 +18,7 @@ use crate::{agents, fleets::membership, view};
 use admit::{Actor, container::no_server};
 use api::{
     ClusterState, Error, Name, Result,
-    cluster::server::ServerSpec,
+    cluster::{managers::Membership, server::ServerSpec},
     view::{ChangeSummary, ServerView, Version},
 };
 use cluster::{Cluster, Transaction};
@@ -66,12 +66,16 @@ impl Servers {
 
     /// Returns the manager's version and the name of its cluster.
     pub fn version(&self) -> Result<Version> {
-        let cluster = self.cluster.state().cluster.ok_or_else(|| Error::failed("there is no cluster in this store"))?;
+        let state = self.cluster.state();
+        let members = state.membership.members.keys().filter_map(|name| state.servers.get(name));
+        let managers = members.filter(|spec| spec.manager && state.membership.members.len() > 1);
+        let cluster = state.cluster.as_ref().ok_or_else(|| Error::failed("there is no cluster in this store"))?;
         Ok(Version {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             format: api::FORMAT_VERSION,
             cluster: cluster.name.clone(),
             domain: cluster.domain.clone(),
+            managers: managers.map(|spec| SocketAddr::new(spec.address, self.port)).collect(),
         })
     }
 
@@ -133,6 +137,10 @@ impl Servers {
             admit::server::remove(&state, &spec, force)?;
             txn.note(format!("remove server {name}"));
             membership::stage_user_removal(txn, name, force)?;
+            let mut members = Membership::clone(&state.membership);
+            if members.retiring.remove(name) {
+                txn.put(&members)?;
+            }
             txn.remove(&spec)
         });
         removed.await

@@ -63,7 +63,8 @@ impl ClusterStatus {
     /// Whether a promotion to `role` is complete, or a demotion if that is `None`.
     pub fn has_reached(&self, server: &Name, role: Option<MemberRole>) -> bool {
         let member = self.members.iter().find(|member| member.server == *server);
-        let works = |member: &MemberView| matches!(member.state, MemberState::Leader | MemberState::Follower | MemberState::Standby);
+        let works =
+            |member: &MemberView| matches!(member.state, MemberState::Leader | MemberState::Follower | MemberState::Standby);
         self.leader.is_some() && self.pending.is_none() && member.map(|member| member.role) == role && member.is_none_or(works)
     }
 }

@@ -77,8 +77,11 @@ impl ClusterTables {
         let old = std::mem::replace(&mut self.state, new.clone());
         let (view, changes) = (ClusterView::new(&new, Timestamp::default()), Changes::between(&old, &new));
         let mut impact = Impact::between(&old, &new);
-        if let Some(fresh) =
-            (!old.servers.ptr_eq(&new.servers)).then(|| Membership::new(&view)).filter(|fresh| *fresh != self.membership)
+        // The relay of servers behind NAT is a manager that is not lost.
+        let may_move_relay = new.membership.members.keys().any(|name| old.liveness(name) != new.liveness(name));
+        if let Some(fresh) = (!old.servers.ptr_eq(&new.servers) || may_move_relay)
+            .then(|| Membership::new(&view))
+            .filter(|fresh| *fresh != self.membership)
         {
             (self.membership, impact.topology) = (fresh, true);
         }

@@ -1,0 +1,109 @@
+//! Checks promotions and demotions of servers.
+
+use crate::container::{check_server_alive, no_server};
+use api::{
+    ClusterState, Error, Name, Result, Span,
+    cluster::managers::{MAX_MEMBERS, MemberRole, Membership, host::HostCheck},
+};
+use plan::managers::{Observed, requested};
+use std::collections::BTreeMap;
+
+/// A disk that flushes more slowly than this delays every change noticeably.
+const SLOW_FLUSH: Span = Span::millis(10);
+/// A disk that flushes more slowly than this makes etcd miss heartbeats and hold elections.
+const MAX_FLUSH: Span = Span::millis(100);
+
+/// Returns the membership in which a server has this role.
+pub fn promote(state: &ClusterState, leader: &Name, name: &Name, role: MemberRole) -> Result<Membership> {
+    let spec = state.servers.get(name).ok_or_else(|| no_server(state, name))?;
+    let mut fresh = Membership { members: requested(state, leader), failure: None, ..Membership::clone(&state.membership) };
+    if fresh.members.insert(name.clone(), role) == Some(role) {
+        return Ok(Membership::clone(&state.membership));
+    }
+    check_server_alive(state, name)?;
+    if fresh.retiring.contains(name) {
+        return Err(Error::conflict(format!("server {name} is still being demoted")).hint("see: roost cluster status"));
+    }
+    if spec.manager {
+        return Err(
+            Error::conflict(format!("server {name} is a manager")).hint(format!("demote it first: roost server demote {name}"))
+        );
+    }
+    if !spec.accepts_inbound() {
+        return Err(Error::conflict(format!("server {name} accepts no inbound connections, which a {role} needs")));
+    }
+    if fresh.members.len() > MAX_MEMBERS {
+        return Err(Error::conflict(format!("a cluster can have at most {MAX_MEMBERS} managers and witnesses")));
+    }
+    if managers(&fresh) < 2 {
+        return Err(Error::conflict("a witness needs two managers").hint("add the second first: roost server promote <server>"));
+    }
+    Ok(fresh)
+}
+
+/// Returns the membership without a server.
+pub fn demote(state: &ClusterState, observed: &Observed, name: &Name) -> Result<Membership> {
+    state.servers.get(name).ok_or_else(|| no_server(state, name))?;
+    let mut fresh =
+        Membership { members: requested(state, &observed.own), failure: None, ..Membership::clone(&state.membership) };
+    if fresh.members.remove(name).is_none() {
+        return Ok(Membership::clone(&state.membership));
+    }
+    if managers(&fresh) == 0 {
+        return Err(Error::conflict(format!("server {name} is the only manager"))
+            .hint("add another first: roost server promote <server>"));
+    }
+    if managers(&fresh) == 1 && fresh.members.len() > 1 {
+        return Err(Error::conflict("a witness needs two managers").hint("demote the witness first, or promote another manager"));
+    }
+    if !observed.could_continue_with(state, &fresh.members) {
+        return Err(Error::conflict(format!("without {name}, too few members work for a quorum"))
+            .hint("demote those that do not answer first, see: roost cluster status"));
+    }
+    fresh.retiring.insert(name.clone());
+    Ok(fresh)
+}
+
+fn managers(membership: &Membership) -> usize {
+    membership.members.values().filter(|role| **role == MemberRole::Manager).count()
+}
+
+/// Checks the servers that are about to run etcd, and returns notes for the user. `running` is the version of the present members.
+pub fn preflight(checks: &BTreeMap<Name, HostCheck>, running: Option<&str>) -> Result<Vec<String>> {
+    let (mut notes, mut expected) = (Vec::new(), running);
+    for (name, HostCheck { etcd_version, flush_time }) in checks {
+        let disk = format!("the disk of {name} takes {} ms to flush a write", flush_time.0);
+        if *flush_time > MAX_FLUSH {
+            return Err(Error::conflict(format!("{disk}, and the store allows {} ms", MAX_FLUSH.0))
+                .hint("repeat the command when the disk is less busy, or use a faster one"));
+        }
+        notes.extend((*flush_time > SLOW_FLUSH).then(|| format!("warning: {disk}, which slows every change")));
+        let Some(version) = etcd_version else {
+            notes.push(format!("install etcd on {name}"));
+            continue;
+        };
+        let other = *expected.get_or_insert(version);
+        if !version.split('.').take(2).eq(other.split('.').take(2)) {
+            return Err(Error::conflict(format!("server {name} has etcd {version}, and another member has version {other}"))
+                .hint("use the same release of the system on all managers, or put the same etcd at /usr/lib/roost/etcd"));
+        }
+    }
+    Ok(notes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_preflight_refuses_another_minor_version_and_a_slow_disk() {
+        let check = |version: &str, millis| {
+            let check = HostCheck { etcd_version: Some(version.to_owned()), flush_time: Span::millis(millis) };
+            preflight(&[("s2".parse().unwrap(), check)].into(), Some("3.5.16")).map_err(|error| error.message)
+        };
+        assert_eq!(check("3.5.9", 10), Ok(vec![]));
+        assert!(check("3.5.16", 11).unwrap()[0].starts_with("warning: the disk of s2 takes 11 ms"));
+        assert!(check("3.5.16", 101).unwrap_err().ends_with("the store allows 100 ms"));
+        assert_eq!(check("3.4.23", 1).unwrap_err(), "server s2 has etcd 3.4.23, and another member has version 3.5.16");
+    }
+}

@@ -1,0 +1,218 @@
+//! Watches the leader's heartbeats, and takes over when they stop.
+//!
+//! The guard on the leader key keeps two managers from writing. The times here only decide how soon the cluster has a leader again.
+
+use super::{
+    Replication,
+    heartbeat::{Heartbeat, INTERVAL, MIN_SILENCE},
+};
+use crate::{
+    CachedState, OpenError,
+    codec::{decode, no_quorum, store_error},
+    leader::{self, Leader, Record},
+    migrate,
+};
+use api::{
+    Error, Name,
+    cluster::{managers::ManagerAddress, store_key},
+};
+use std::{collections::BTreeSet, io::ErrorKind, net::SocketAddr, time::Duration};
+use store::{Commit, Entry, StoreError};
+use tokio::time::{Instant, timeout};
+
+/// How long a leader whose process accepts connections may write no heartbeat, while the store has a quorum.
+const TAKEOVER_AFTER: Duration = Duration::from_secs(3);
+/// How much each server of the cluster lengthens [`TAKEOVER_AFTER`].
+const TIME_PER_SERVER: Duration = Duration::from_millis(2);
+/// How long the leader's port may take to accept a connection.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
+/// The silence after which a store without a quorum is reported. An election of etcd takes up to 1.4 s.
+const NO_QUORUM_AFTER: Duration = Duration::from_millis(2500);
+/// How often the managers' addresses are read.
+const DIRECTORY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What a manager that does not lead should do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Follow(ManagerAddress),
+    /// There may be a leader in a moment.
+    Wait,
+    /// Call [`Candidate::claim`].
+    Claim,
+    /// There is no leader, for this reason.
+    Unavailable(Error),
+}
+
+/// The proof of a won election.
+pub struct Elected {
+    pub(crate) leader: Leader,
+    pub(crate) replication: Replication,
+    /// When the claim was sent.
+    pub(super) at: Instant,
+    /// The servers that did not answer the previous leader, and that leader's own if it does not answer either.
+    pub(super) silent: BTreeSet<Name>,
+}
+
+/// What the leader's API port does with a connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Port {
+    Open,
+    Closed,
+    Silent,
+}
+
+/// A manager that does not lead.
+pub struct Candidate {
+    replication: Replication,
+    server: Name,
+    port: u16,
+    /// The leader key and the heartbeat, as last read.
+    seen: Vec<Entry>,
+    changed: Instant,
+    /// Whether this process has seen a leader work.
+    has_followed: bool,
+    /// Whether this manager's last claim had no answer, for example because its disk is slow.
+    has_failed: bool,
+    /// Since when this member has been in contact with a majority.
+    quorum_since: Option<Instant>,
+    leader_port: Port,
+    directory: CachedState,
+    directory_due: Instant,
+}
+
+impl Candidate {
+    /// Creates the candidate of a server. `port` is that of every manager's API.
+    pub fn new(replication: Replication, server: Name, port: u16) -> Self {
+        let now = base::env::timer();
+        let (seen, directory, leader_port) = (Vec::new(), CachedState::default(), Port::Open);
+        Self {
+            replication,
+            server,
+            port,
+            seen,
+            changed: now,
+            has_followed: false,
+            has_failed: false,
+            quorum_since: None,
+            leader_port,
+            directory,
+            directory_due: now,
+        }
+    }
+
+    /// Returns the part of the store that a follower needs: the membership, the members' servers and the API tokens.
+    pub const fn directory(&self) -> &CachedState {
+        &self.directory
+    }
+
+    /// Returns the leader that this process has seen working until its heartbeats stopped.
+    pub fn predecessor(&self) -> Option<Name> {
+        self.leader_name().ok().flatten().filter(|_| self.has_followed)
+    }
+
+    /// Reads this member's copy of the store, and decides. Call it about ten times a second.
+    pub async fn poll(&mut self) -> Result<Verdict, OpenError> {
+        match self.decide().await {
+            Err(OpenError::Store(error)) => {
+                self.quorum_since = None;
+                Ok(self.unavailable(store_error(error)))
+            }
+            other => other,
+        }
+    }
+
+    fn unavailable(&self, error: Error) -> Verdict {
+        if self.changed.elapsed() < NO_QUORUM_AFTER { Verdict::Wait } else { Verdict::Unavailable(error) }
+    }
+
+    async fn decide(&mut self) -> Result<Verdict, OpenError> {
+        self.read().await?;
+        let (name, silence) = (self.leader_name()?, self.changed.elapsed());
+        let is_own = name.as_ref() == Some(&self.server);
+        let spec = name.filter(|_| !is_own).and_then(|name| self.directory.state.servers.get(&name));
+        let leader =
+            spec.map(|spec| ManagerAddress { server: spec.name.clone(), address: SocketAddr::new(spec.address, self.port) });
+        if let Some(leader) = &leader {
+            if silence < 2 * INTERVAL {
+                (self.quorum_since, self.leader_port) = (Some(self.changed), Port::Open);
+                return Ok(if self.has_followed { Verdict::Follow(leader.clone()) } else { Verdict::Wait });
+            }
+            self.leader_port = probe(leader.address).await;
+        }
+        let status = self.replication.replica.status().await?;
+        if status.alarms.iter().any(|alarm| alarm == "NOSPACE") {
+            return Err(StoreError::Full.into());
+        }
+        self.quorum_since = status.leader.map(|_| self.quorum_since.unwrap_or_else(base::env::timer));
+        let Some(since) = self.quorum_since else { return Ok(self.unavailable(no_quorum())) };
+        let limit = TAKEOVER_AFTER + TIME_PER_SERVER * Heartbeat::among(&self.seen).map_or(0, |beat| beat.servers);
+        let waited = since.max(self.changed).elapsed();
+        if status.is_learner {
+            return Ok(if waited < limit { Verdict::Wait } else { Verdict::Unavailable(no_quorum()) });
+        }
+        let is_gone = is_own || self.leader_port != Port::Open && self.changed.elapsed() >= MIN_SILENCE;
+        // A manager that is being demoted, or whose claim has failed, leads only if no other does.
+        let is_preferred = self.directory.state.membership.may_lead(&self.server) && !(is_own && self.has_failed);
+        let is_due = if is_preferred { is_gone || waited >= limit } else { waited >= 2 * limit };
+        Ok(if is_due { Verdict::Claim } else { Verdict::Wait })
+    }
+
+    async fn read(&mut self) -> Result<(), OpenError> {
+        // The heartbeat's key starts with the leader's.
+        let (_, seen) = self.replication.replica.read_local(store_key::LEADER).await?;
+        if seen != self.seen {
+            self.has_followed |= !self.seen.is_empty();
+            (self.seen, self.changed) = (seen, base::env::timer());
+        }
+        if base::env::timer() >= self.directory_due {
+            let mut directory = CachedState::default();
+            self.load(&mut directory, store_key::MEMBERSHIP).await?;
+            self.load(&mut directory, store_key::API_TOKENS).await?;
+            let membership = std::sync::Arc::clone(&directory.state.membership);
+            for name in membership.members.keys().chain(&membership.retiring) {
+                self.load(&mut directory, &store_key::for_name(store_key::SERVERS, name)).await?;
+            }
+            (self.directory, self.directory_due) = (directory, base::env::timer() + DIRECTORY_INTERVAL);
+        }
+        Ok(())
+    }
+
+    /// Loads one key, or all below a prefix that ends in a slash.
+    async fn load(&self, directory: &mut CachedState, key: &str) -> Result<(), OpenError> {
+        let (_, mut entries) = self.replication.replica.read_local(key).await?;
+        entries.retain(|entry| key.ends_with('/') || entry.key == key);
+        Ok(directory.apply_changes(entries.iter().map(|entry| (entry.key.as_str(), Some((&entry.value[..], entry.revision)))))?)
+    }
+
+    fn entry(&self, key: &str) -> Option<&Entry> {
+        self.seen.iter().find(|entry| entry.key == key)
+    }
+
+    fn leader_name(&self) -> Result<Option<Name>, OpenError> {
+        let record = self.entry(store_key::LEADER).map(|entry| decode::<Record>(&entry.key, &entry.value)).transpose()?;
+        Ok(record.map(|record| record.server))
+    }
+
+    /// Tries to become the leader. It fails if the leader has written a heartbeat that this manager has not seen.
+    pub async fn claim(&mut self) -> Result<Option<Elected>, OpenError> {
+        let (store, at) = (&*self.replication.replica, base::env::timer());
+        migrate::stored_format(store).await?;
+        let heartbeat = self.entry(store_key::LEADER_HEARTBEAT).map_or(0, |entry| entry.revision);
+        let commit = Commit::new().if_unchanged(store_key::LEADER_HEARTBEAT, heartbeat);
+        let claimed = leader::replace(store, &self.server, self.entry(store_key::LEADER), commit).await;
+        self.has_failed = claimed.is_err();
+        let mut silent = Heartbeat::among(&self.seen).unwrap_or_default().lost;
+        silent.extend(self.leader_name()?.filter(|_| self.leader_port == Port::Silent));
+        // After a power cut, every server gets the full time to return.
+        silent.retain(|name| self.has_followed && *name != self.server);
+        Ok(claimed?.map(|leader| Elected { leader, replication: self.replication.clone(), at, silent }))
+    }
+}
+
+async fn probe(address: SocketAddr) -> Port {
+    match timeout(PROBE_TIMEOUT, wire::transport::connect(address)).await {
+        Ok(Ok(_)) => Port::Open,
+        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Port::Closed,
+        _ => Port::Silent,
+    }
+}

@@ -1,0 +1,197 @@
+//! One of several managers. It follows the leader until it wins an election, and its process ends when it stops leading.
+
+mod dispatch;
+
+use crate::{ControlError, Manager, http};
+use admit::Actor;
+use api::{
+    ClusterState, Error, Name, Result,
+    cluster::{event::EventReason, managers::Leadership, server::ServerSpec},
+    object::{ObjectKind, ObjectRef},
+    path,
+};
+use base::supervise::Scope;
+use cluster::{
+    Cluster, OpenError,
+    replication::{
+        LocalCopy, Replication,
+        election::{Candidate, Elected, Verdict},
+        shared_keys::import_keys,
+    },
+};
+use dispatch::{Dispatcher, Role, StaleApi, Upstream};
+use futures_util::future::join_all;
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+use wire::client::Client;
+
+/// How often a follower looks for the leader's heartbeat.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the leader asks the other managers whether one of them has recovered the cluster.
+const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// How long another manager may take to answer that.
+const RECOVERY_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+/// The time between two attempts to read the local copy.
+const COPY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Runs the manager until its scope ends.
+pub async fn run(manager: &Manager, replication: Replication) -> Result<(), ControlError> {
+    let Manager { options, scope, .. } = manager;
+    let dispatcher = Dispatcher::new(options.server.clone());
+    let sockets = http::Sockets { local: manager.bind_socket().await?, remote: wire::server::bind(options.listen).await? };
+    let own = dispatcher.clone();
+    let certificate = manager.certificate(move || own.cached())?;
+    http::serve(dispatcher.router(), sockets, certificate.clone(), scope);
+    scope.component("mirror on disk", replication.clone().keep_mirror());
+    let (leader, dispatcher) = (watch::Sender::new(None), &dispatcher);
+    let follower = Follower { manager, dispatcher, replication, upstream: None, leader, registry: None, read_only: None };
+    let cluster = Cluster::open_elected(manager.config(), Arc::clone(&manager.store), follower.run().await?, scope).await?;
+    tracing::info!(epoch = cluster.leader().epoch(), "this manager leads");
+    let server = ObjectRef::new(ObjectKind::Server, &options.server);
+    cluster.record(&Actor::system("managers"), server, EventReason::Changed, "is the leader now");
+    dispatcher.set_role(Role::Leading(cluster.clone(), manager.lead(cluster.clone(), certificate).await?));
+    loop {
+        check_not_recovered(manager, &cluster.state(), None).await?;
+        sleep(RECOVERY_CHECK_INTERVAL).await;
+    }
+}
+
+/// Fails if another manager has recovered the cluster without this one.
+async fn check_not_recovered(manager: &Manager, state: &ClusterState, skipped: Option<Name>) -> Result<()> {
+    let others =
+        state.membership.members.keys().filter(|name| **name != manager.options.server && skipped.as_ref() != Some(*name));
+    let asked: Vec<_> = others.filter_map(|name| state.servers.get(name)).map(|server| ask(manager, server)).collect();
+    let newer = join_all(asked).await.into_iter().flatten().find(|other| other.incarnation > state.membership.incarnation);
+    newer.map_or(Ok(()), |Leadership { server, .. }| {
+        Err(Error::unreachable(format!("the cluster was recovered on {server}, and this manager's store is out of date"))
+            .hint(format!("use {server}, which makes this an ordinary server")))
+    })
+}
+
+async fn ask(Manager { options, .. }: &Manager, server: &ServerSpec) -> Result<Leadership> {
+    let client = Client::tls_to(SocketAddr::new(server.address, options.listen.port()), &options.identity, &server.name)?;
+    client.with_timeout(RECOVERY_CHECK_TIMEOUT).get(path::AGENT_LEADER).await
+}
+
+/// Tasks that end when this is dropped.
+struct Tasks(Scope);
+
+impl Drop for Tasks {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}
+
+/// A manager that does not lead yet.
+struct Follower<'a> {
+    manager: &'a Manager,
+    dispatcher: &'a Dispatcher,
+    replication: Replication,
+    /// The last leader. Its connections stay open while its heartbeats are merely late.
+    upstream: Option<Upstream>,
+    leader: watch::Sender<Option<SocketAddr>>,
+    /// The relay of the registry's ports.
+    registry: Option<Tasks>,
+    /// The API on the local copy if that could be read, its tasks, and the time of the attempt.
+    read_only: Option<(Option<StaleApi>, Tasks, Instant)>,
+}
+
+impl Follower<'_> {
+    /// Follows leaders until this manager is elected.
+    async fn run(mut self) -> Result<Elected, ControlError> {
+        let options = &self.manager.options;
+        let mut candidate = Candidate::new(self.replication.clone(), options.server.clone(), options.listen.port());
+        loop {
+            let verdict = candidate.poll().await?;
+            self.dispatcher.set_directory(candidate.directory().clone());
+            let state = &candidate.directory().state;
+            match verdict {
+                Verdict::Follow(leader) => {
+                    if self.upstream.as_ref().is_none_or(|known| known.leader != leader) {
+                        tracing::info!(leader = %leader.server, "this manager follows");
+                        self.set_upstream(Some(Upstream::new(leader, &options.identity)?));
+                    }
+                    self.read_only = None;
+                    self.dispatcher.set_role(self.upstream.clone().map_or(Role::Waiting, Role::Following));
+                    self.relay_registry(state).await;
+                }
+                Verdict::Wait => self.dispatcher.set_role(Role::Waiting),
+                Verdict::Unavailable(error) => self.serve_reads(error).await,
+                Verdict::Claim => {
+                    if let Some(elected) = self.claim(&mut candidate).await? {
+                        self.dispatcher.set_role(Role::Waiting);
+                        self.set_upstream(None);
+                        return Ok(elected);
+                    }
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn claim(&mut self, candidate: &mut Candidate) -> Result<Option<Elected>, OpenError> {
+        // The leader that has just failed would only delay the takeover.
+        if let Err(error) = check_not_recovered(self.manager, &candidate.directory().state, candidate.predecessor()).await {
+            tracing::error!(%error, "this manager must not lead");
+            self.dispatcher.set_role(Role::Unavailable(error, None));
+            return std::future::pending().await;
+        }
+        match candidate.claim().await {
+            Err(OpenError::Store(error)) => {
+                self.serve_reads(cluster::codec::store_error(error)).await;
+                Ok(None)
+            }
+            other => other,
+        }
+    }
+
+    fn set_upstream(&mut self, upstream: Option<Upstream>) {
+        self.leader.send_replace(upstream.as_ref().map(|upstream| upstream.leader.address));
+        if let Some(former) = std::mem::replace(&mut self.upstream, upstream) {
+            former.replaced.cancel();
+        }
+    }
+
+    async fn relay_registry(&mut self, state: &ClusterState) {
+        let options = &self.manager.options;
+        if let Some(own) = state.servers.get(&options.server).filter(|_| self.registry.is_none()) {
+            let tasks = self.registry.insert(Tasks(Scope::new()));
+            http::registry::relay(self.leader.subscribe(), own.address, options.identity.clone(), &tasks.0).await;
+        }
+    }
+
+    async fn serve_reads(&mut self, error: Error) {
+        if self.read_only.as_ref().is_none_or(|(api, _, tried)| api.is_none() && tried.elapsed() >= COPY_RETRY_INTERVAL) {
+            tracing::warn!(%error, "no manager leads");
+            let tasks = Tasks(Scope::new());
+            let api = self.open_copy(&tasks.0).await.inspect_err(|error| tracing::warn!(?error, "cannot read the local copy"));
+            self.read_only = Some((api.ok(), tasks, base::env::timer()));
+        }
+        self.dispatcher.set_role(Role::Unavailable(error, self.read_only.as_ref().and_then(|(api, ..)| api.clone())));
+        self.set_upstream(None);
+    }
+
+    async fn open_copy(&self, scope: &Scope) -> Result<StaleApi, ControlError> {
+        let LocalCopy { dump, written } = self.replication.local_copy().await?;
+        let (authority, keys) = (self.replication.authority.clone(), self.manager.options.secrets.clone());
+        let imported = Scope::blocking(move || {
+            // The keys can be used even if a full disk keeps them from being saved.
+            let _ = import_keys(&dump.entries, &authority, &keys);
+            dump
+        });
+        let copy = Arc::new(store::dump::ReadOnly::new(imported.await.map_err(Error::failed)?));
+        let cluster = Cluster::open_read_only(self.manager.config(), copy, scope).await?;
+        let services = self.manager.services(cluster.clone(), scope);
+        scope.job(services.managers.clone().poll_reports());
+        let (replaced, router) = (tokio_util::sync::CancellationToken::new(), http::api(&services));
+        let guard = replaced.clone().drop_guard();
+        scope.job(async move {
+            let _guard = guard;
+            std::future::pending().await
+        });
+        Ok(StaleApi { cluster, router, written, replaced })
+    }
+}

@@ -1,0 +1,72 @@
+//! Describes the members for `roost cluster status`.
+
+use super::{Observed, ObservedStore, next_step, requested};
+use api::{
+    ClusterState, Name,
+    cluster::managers::{
+        MemberRole,
+        status::{ClusterStatus, MemberState, MemberView, StoreKind},
+    },
+};
+
+/// Returns the state of the control plane.
+pub fn status(state: &ClusterState, observed: &Observed) -> ClusterStatus {
+    let requested = requested(state, &observed.own);
+    let leaving = state.membership.retiring.iter().filter(|name| observed.member_of(state, name).is_some());
+    let view = |name: &Name| {
+        let spec = state.servers.get(name)?;
+        let role = if spec.manager { MemberRole::Manager } else { MemberRole::Witness };
+        let state = if requested.contains_key(name) { member_state(state, observed, name, role) } else { MemberState::Leaving };
+        Some(MemberView { server: name.clone(), address: spec.address, role, state, store: observed.health(name).cloned() })
+    };
+    let members: Vec<_> = requested.keys().chain(leaving).filter_map(view).collect();
+    let spare = observed.spare_voters(observed.members().iter().filter(|member| !member.is_learner)).unwrap_or(0);
+    let successors = requested.keys().filter(|name| **name != observed.own && observed.can_lead(state, name)).count();
+    ClusterStatus {
+        leader: (observed.store != ObservedStore::ReadOnly).then(|| observed.own.clone()),
+        store: if observed.store == ObservedStore::Embedded { StoreKind::Embedded } else { StoreKind::Etcd },
+        tolerated_failures: u32::try_from(spare.min(successors)).unwrap_or(0),
+        pending: next_step(state, observed).map(|step| step.to_string()),
+        failure: state.membership.failure.clone(),
+        warnings: size_warning(requested.len()).into_iter().chain(members.iter().filter_map(member_warning)).collect(),
+        members,
+    }
+}
+
+fn member_state(state: &ClusterState, observed: &Observed, name: &Name, role: MemberRole) -> MemberState {
+    let runs = role == MemberRole::Witness || observed.serving.contains(name);
+    if observed.store == ObservedStore::ReadOnly {
+        return if runs && observed.hosts.contains_key(name) { MemberState::NoQuorum } else { MemberState::Unreachable };
+    }
+    match observed.member_of(state, name).filter(|member| member.name.is_some()) {
+        _ if *name == observed.own => MemberState::Leader,
+        None => MemberState::Joining,
+        Some(_) if !runs || observed.health(name).is_none() => MemberState::Unreachable,
+        Some(member) if !observed.is_healthy(member) => MemberState::NoQuorum,
+        Some(member) if !member.is_learner => MemberState::Follower,
+        Some(_) if state.membership.members.len() == 2 => MemberState::Standby,
+        Some(_) => MemberState::Joining,
+    }
+}
+
+/// Returns the warning for a number of members that survives no more failures than a smaller one.
+pub fn size_warning(members: usize) -> Option<String> {
+    match members {
+        2 => Some("two managers survive no failure, because the second only keeps a copy: add a third, or a witness".to_owned()),
+        4 | 6 => Some(format!("{members} members survive no more failures than {}", members - 1)),
+        _ => None,
+    }
+}
+
+fn member_warning(member: &MemberView) -> Option<String> {
+    let name = &member.server;
+    if member.state == MemberState::Unreachable {
+        return Some(format!("{name} does not answer"));
+    }
+    let store = member.store.as_ref()?;
+    if store.alarms.iter().any(|alarm| alarm == "CORRUPT") {
+        return Some(format!("the store on {name} reports damaged data"));
+    }
+    let is_large = !store.alarms.is_empty() || store.size.0 > store.quota.0 / 2;
+    is_large.then(|| format!("the store on {name} takes {} of {}: roost cluster repair", store.size, store.quota))
+}
