@@ -35,7 +35,7 @@ impl State {
     }
 
     fn apply(&mut self, commit: Prepared) -> Result<Change> {
-        commit.check(|key| Result::Ok(self.entries.get(key).map_or(0, |entry| entry.revision)))?;
+        commit.check::<crate::StoreError>(|key| Result::Ok(self.entries.get(key).map_or(0, |entry| entry.revision)))?;
         self.revision += 1;
         let mut change = Change { revision: self.revision, puts: Vec::new(), deletes: Vec::new() };
         for (key, value) in commit.writes {

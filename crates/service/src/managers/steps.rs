@@ -17,7 +17,7 @@ use plan::managers::{Observed, Step};
 use std::time::Duration;
 use wire::identity::{Authority, Subject};
 
-const ACTOR: Actor = Actor::system("managers");
+static ACTOR: Actor = Actor::system("managers");
 /// How long an agent may take to set up or retire its member.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(30);
 
