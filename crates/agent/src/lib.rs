@@ -57,7 +57,7 @@ pub struct Options {
     pub address: Option<IpAddr>,
     /// Called when the agent has found the leader at a new address on another server.
     pub follow: OnManagerMoved,
-    /// The server's certificate and key.
+    /// The server's certificate and key at the start. A renewal does not update this field.
     pub identity: Identity,
     /// Called when the server's certificate has been renewed.
     pub renewed: OnRenewed,
@@ -154,18 +154,19 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
     }
     scope.component("leader search", Search::new(Arc::clone(&manager), Arc::clone(&options.follow), scope.clone()).run());
     let router = http_api::router(&engine).layer(axum::Extension(Arc::clone(&manager))).layer(axum::Extension(member));
-    let router = router.layer(axum::Extension(http_api::metrics::Expiry(options.identity.expires()?)));
-    let grantors = volumes::leases::LeaseClient { manager: Arc::clone(&manager), identity: options.identity.clone() };
+    let renewal = manager::certificate_renewal::Renewal::new(&options, Arc::clone(&manager));
+    let router = router.layer(axum::Extension(manager.identity.clone())).layer(axum::Extension(Arc::clone(&renewal)));
+    let grantors = volumes::leases::LeaseClient { manager: Arc::clone(&manager), identity: manager.identity.clone() };
     scope.component("leases", grantors.clone().run(Arc::clone(&engine.0)));
     let router = router.layer(axum::Extension(grantors));
-    let serve = wire::server::serve_tls_on(router, listener, options.identity.clone(), scope.clone());
+    let serve = wire::server::serve_tls_on(router, listener, manager.identity.clone(), scope.clone());
     scope.component("agent's API", async move { serve.await.map_err(|error| error.message) });
     start_tunnel(&options, Arc::clone(&manager), &scope);
     let contact = start_outage_components(&options, &engine, Arc::clone(&manager), &scope);
     if let Some(path) = options.discovery_socket.clone() {
         scope.component("endpoints' socket", manager::discovery_proxy::serve(Arc::clone(&manager), path, scope.clone()));
     }
-    scope.component("certificate", manager::certificate_renewal::run(options.clone(), Arc::clone(&manager)));
+    scope.component("certificate", renewal.run());
     let callback =
         manager::callback::Callback { api: (std::net::Ipv4Addr::LOCALHOST, options.listen.port()).into(), scope: scope.clone() };
     let session = manager::session::Session { options, engine, manager, contact, callback };
@@ -185,7 +186,7 @@ fn start_outage_components(
     let contact = Arc::new(manager::outage::Contact::new());
     let watched = Arc::clone(&contact);
     engine.0.drivers.name_demand.set_outage_check(move || watched.silence() >= manager::outage::SILENCE_THRESHOLD);
-    scope.component("outage", manager::outage::run(Arc::clone(&engine.0), Arc::clone(&contact), options.identity.clone()));
+    scope.component("outage", manager::outage::run(Arc::clone(&engine.0), Arc::clone(&contact), location.identity.clone()));
     let router = http_api::local_socket::router(engine, Arc::clone(&contact), location);
     let (path, own) = (options.run_dir.join(wire::client::outage::SOCKET), scope.clone());
     scope.component(
@@ -197,7 +198,7 @@ fn start_outage_components(
 
 fn start_tunnel(options: &Options, manager: Arc<ManagerLocation>, scope: &Scope) {
     let Some(path) = options.tunnel_socket.clone() else { return };
-    let (identity, own) = (options.identity.clone(), scope.clone());
+    let (identity, own) = (manager.identity.clone(), scope.clone());
     scope.component("root's socket", async move {
         wire::server::tunnel(&path, move || manager.route(), identity, own).await.map_err(|error| error.message)
     });

@@ -188,6 +188,16 @@ pub const MEMBER_REPAIR: &str = "/v1/member/repair";
 pub const REPORT: &str = "/v1/report";
 /// Renews an agent's certificate.
 pub const AGENT_RENEW: &str = "/v1/agent/renew";
+/// `POST`: renews a server's certificate. The caller needs no valid one.
+pub const JOIN_RENEW: &str = "/v1/join/renew";
+/// `POST`: starts a rotation of the cluster's CA.
+pub const CLUSTER_ROTATE_CA: &str = "/v1/cluster/rotate-ca";
+/// `GET`: the certificates of the CAs that servers are to trust.
+pub const AGENT_TRUST: &str = "/v1/agent/trust";
+/// `POST`: a follower reports the step of a rotation that it has applied, and receives the keys of the CAs.
+pub const AGENT_AUTHORITIES: &str = "/v1/agent/authorities";
+/// On an agent. `GET` returns the CAs that it trusts, and `POST` first makes it renew its certificate.
+pub const TRUST: &str = "/v1/trust";
 /// Streams each new version of a server's desired state (its assignment) to its agent.
 pub const AGENT_ASSIGNMENT: &str = "/v1/agent/assignment";
 /// Streams a server's assignment once in full, and then as deltas.

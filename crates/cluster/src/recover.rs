@@ -196,7 +196,7 @@ pub async fn from_survivor(entries: Vec<Entry>, own: &Name, target: &dyn Store) 
 
 /// Demotes all other members, and starts a new incarnation of the store.
 fn make_only_manager(state: &mut ClusterState, own: &Name) {
-    let Membership { incarnation, members, mut retiring, .. } = Membership::clone(&state.membership);
+    let Membership { incarnation, members, mut retiring, rotation, .. } = Membership::clone(&state.membership);
     if members.is_empty() {
         return;
     }
@@ -208,7 +208,7 @@ fn make_only_manager(state: &mut ClusterState, own: &Name) {
         }
     }
     let members = [(own.clone(), MemberRole::Manager)].into();
-    state.membership = Arc::new(Membership { incarnation: incarnation + 1, members, retiring, failure: None });
+    state.membership = Arc::new(Membership { incarnation: incarnation + 1, members, retiring, failure: None, rotation });
 }
 
 async fn commit(store: &dyn Store, entries: BTreeMap<String, Bytes>) -> Result<()> {

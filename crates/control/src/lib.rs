@@ -21,7 +21,7 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use store::Store;
 use wire::{
     encryption::Keys,
-    identity::{Authority, Identity},
+    identity::{AuthorityKeys, ClusterAuthority, Identity, SaveAuthorities},
     server::Certificate,
 };
 
@@ -34,10 +34,12 @@ const SOCKET_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 pub struct Options {
     /// The server that the control plane runs on.
     pub server: api::Name,
-    /// The server's TLS identity, used both as the API's certificate and as the client certificate for calls to agents.
+    /// The server's TLS identity. The manager issues its own certificate for that name and key.
     pub identity: Identity,
     /// Signs the certificates of servers that join.
-    pub authority: Authority,
+    pub authority: AuthorityKeys,
+    /// Called when a rotation has changed those keys.
+    pub save_authority: SaveAuthorities,
     /// The listen address for mTLS requests and heartbeats.
     pub listen: SocketAddr,
     /// The path of the Unix socket for local requests from root.
@@ -70,7 +72,9 @@ pub enum ControlError {
 /// Runs the control plane until the scope ends.
 pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Result<(), ControlError> {
     let meters = Arc::new(Meters::new(options.store_file.clone()));
-    let manager = Manager { store: metered_store::instrument(store, &meters), options, meters, scope };
+    let authority = ClusterAuthority::new(&options.identity, options.authority.clone(), Arc::clone(&options.save_authority))?;
+    let manager =
+        Manager { authority: Arc::new(authority), store: metered_store::instrument(store, &meters), options, meters, scope };
     if let Some(replication) = manager.options.replication.clone() {
         return replicated::run(&manager, replication).await;
     }
@@ -86,6 +90,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
 /// The parts of a manager that exist whether or not it leads.
 struct Manager {
     options: Options,
+    authority: Arc<ClusterAuthority>,
     store: Arc<dyn Store>,
     meters: Arc<Meters>,
     scope: Scope,
@@ -98,7 +103,7 @@ impl Manager {
     }
 
     fn certificate(&self, cached: impl Fn() -> cluster::CachedState + Send + Sync + 'static) -> api::Result<Certificate> {
-        http::certificate(self.options.server.clone(), &self.options.authority, self.options.identity.clone(), cached)
+        http::certificate(self.options.server.clone(), Arc::clone(&self.authority), cached)
     }
 
     async fn bind_socket(&self) -> api::Result<wire::server::UnixSocket> {
@@ -113,11 +118,10 @@ impl Manager {
     }
 
     fn services(&self, cluster: Cluster, scope: &Scope) -> Services {
-        let Options { identity, authority, listen, providers, .. } = &self.options;
+        let Options { listen, providers, .. } = &self.options;
         Services::new(Assembly {
             cluster,
-            identity: identity.clone(),
-            authority: Arc::new(authority.clone()),
+            authority: Arc::clone(&self.authority),
             port: listen.port(),
             meters: Arc::clone(&self.meters),
             providers: Arc::clone(providers),
@@ -127,6 +131,10 @@ impl Manager {
 
     /// Starts everything that only the leader runs, and returns its API.
     async fn lead(&self, cluster: Cluster, certificate: Certificate) -> api::Result<axum::Router> {
+        if let Some(rotation) = cluster.state().membership.rotation.clone() {
+            let authority = Arc::clone(&self.authority);
+            Scope::blocking(move || authority.apply(&rotation, Vec::new())).await.map_err(api::Error::failed)??;
+        }
         self.scope.component("event log", Arc::clone(cluster.events()).run_writer());
         let heartbeats = wire::heartbeat::Listener::bind(self.options.listen).await?;
         let services = self.services(cluster, &self.scope);

@@ -7,6 +7,7 @@ mod announce_address;
 mod apps;
 mod autoscale;
 mod backups;
+mod ca_rotation;
 mod certificates;
 mod committed_images;
 mod databases;
@@ -34,6 +35,7 @@ pub fn start(all: &Services) {
     placements::start(scope, cluster, &all.meters);
     announce_address::start(scope, cluster, agents, &all.servers);
     managers::start(scope, cluster, &all.managers);
+    ca_rotation::start(scope, cluster, &all.managers);
     draining::start(scope, cluster, agents, discovery);
     apps::start(scope, cluster);
     fleets::start(scope, cluster, &all.fleets);

@@ -44,15 +44,13 @@ use base::supervise::Scope;
 use cluster::Cluster;
 use operation::{Operations, Runner};
 use std::{sync::Arc, time::Duration};
-use wire::identity::{Authority, Identity, Subject};
+use wire::identity::{Authority, ClusterAuthority, Subject};
 
 /// What the subjects are built from.
 pub struct Assembly {
     pub cluster: Cluster,
-    /// The manager's client certificate for calls to agents.
-    pub identity: Identity,
     /// Signs the certificates of servers.
-    pub authority: Arc<Authority>,
+    pub authority: Arc<ClusterAuthority>,
     /// The port of the manager's API.
     pub port: u16,
     pub meters: Arc<Meters>,
@@ -71,7 +69,7 @@ pub struct Assembly {
 pub struct Services {
     pub cluster: Cluster,
     pub scope: Scope,
-    pub authority: Arc<Authority>,
+    pub authority: Arc<ClusterAuthority>,
     pub meters: Arc<Meters>,
     pub agents: Agents,
     pub assignments: Assignments,
@@ -102,8 +100,8 @@ pub struct Services {
 
 impl Services {
     /// Builds the subjects. Nothing runs before [`Self::start`].
-    pub fn new(Assembly { cluster, identity, authority, port, meters, providers, scope }: Assembly) -> Self {
-        let (agents, operations) = (Agents::new(&cluster, identity), Operations::new(&cluster));
+    pub fn new(Assembly { cluster, authority, port, meters, providers, scope }: Assembly) -> Self {
+        let (agents, operations) = (Agents::new(&cluster, authority.identity().clone()), Operations::new(&cluster));
         let images = Images::new(&cluster, &agents, &scope);
         let volumes = Volumes::new(&cluster, &agents, &images, &scope);
         let (containers, tokens) = (Containers::new(&cluster, &agents), Tokens::new(&cluster, &authority, port));
@@ -316,8 +314,8 @@ impl Services {
         let cluster = cluster::sample::open(cluster::sample::store().await, &scope).await;
         let identity = authority.issue(&Subject::Server(cluster.server().clone()), Duration::from_secs(60), &[]).unwrap();
         let meters = Arc::new(Meters::new("none".into()));
-        let (authority, port) = (Arc::new(authority), api::path::MANAGER_PORT);
-        Self::new(Assembly { cluster, identity, authority, port, meters, providers: Arc::new(NoProviders), scope })
+        let (authority, port) = (Arc::new(ClusterAuthority::in_memory(&identity, authority).unwrap()), api::path::MANAGER_PORT);
+        Self::new(Assembly { cluster, authority, port, meters, providers: Arc::new(NoProviders), scope })
     }
 }
 

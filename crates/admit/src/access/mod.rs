@@ -29,9 +29,9 @@ pub fn authorise_without_token(state: &ClusterState, peer: &Principal, path: &st
     }
 }
 
-/// Whether the handler of this path checks a join token itself.
+/// Whether the handler of this path checks a join token or a server's key itself.
 pub fn is_join_path(path: &str) -> bool {
-    path == path::JOIN || path == api::cluster::install::BINARY
+    path == path::JOIN || path == path::JOIN_RENEW || path == api::cluster::install::BINARY
 }
 
 /// Returns the spec of the calling server, which must match both by name and by the key that it joined with.

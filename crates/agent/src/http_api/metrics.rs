@@ -11,6 +11,7 @@ use axum::{Extension, extract::State};
 use base::supervise::Scope;
 use driver::counters::Reading;
 use wire::{
+    identity::LiveIdentity,
     metrics::{LabelledSeries, Page, seconds},
     server::ApiError,
 };
@@ -18,19 +19,15 @@ use wire::{
 /// The period of CPU quotas, in microseconds.
 const PERIOD_MICROS: f64 = 100_000.0;
 
-/// The expiry time of this server's certificate. It is constant, because the agent restarts whenever the certificate is renewed.
-#[derive(Clone, Copy)]
-pub struct Expiry(pub Timestamp);
-
 struct RunningPod {
     id: InstanceId,
     started: Option<Timestamp>,
 }
 
 /// Handles `GET /v1/metrics`.
-pub async fn scrape(State(ctx): AppState, expiry: Option<Extension<Expiry>>) -> Result<Page, ApiError> {
+pub async fn scrape(State(ctx): AppState, own: Option<Extension<LiveIdentity>>) -> Result<Page, ApiError> {
     let mut page = Scope::blocking(move || collect(&ctx)).await.map_err(Error::failed)?;
-    if let Some(Extension(Expiry(at))) = expiry {
+    if let Some(at) = own.and_then(|Extension(own)| own.current().expires().ok()) {
         page.with_labels(&[]).gauge(
             "roost_server_certificate_expiry_timestamp_seconds",
             "When the server's certificate expires",

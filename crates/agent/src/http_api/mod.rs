@@ -19,6 +19,7 @@ mod request_counters;
 mod shared_storage;
 pub mod stream_limits;
 mod transfers;
+mod trust;
 mod volumes;
 
 use crate::{
@@ -88,6 +89,7 @@ pub fn router(engine: &Engine) -> Router {
         .route(api::volume::shared_storage::CHECK_PATH, post(shared_storage::check))
         .route(REACH, post(reachability::attempt))
         .route(MANAGER, post(manager_moved))
+        .route(api::path::TRUST, get(trust::show).post(trust::renew))
         .route(REPORT, get(report))
         .route(outage::STATUS_PATH, post(status))
         .route(&format!("{BLOBS}/{{digest}}"), get(images::blobs::blob).delete(images::blobs::discard))

@@ -24,7 +24,7 @@ use tokio::{
     runtime::Handle,
     time::timeout,
 };
-use wire::{client::Client, identity::Identity};
+use wire::{client::Client, identity::LiveIdentity};
 
 /// The maximum number of servers to try for one blob when it is unknown which servers have it.
 const MAX_PEERS: usize = 32;
@@ -37,7 +37,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a function that creates a blob source from the latest assignment.
 pub fn sources(options: &Options, manager: Arc<ManagerLocation>, handle: Handle) -> BlobSourceFactory {
-    let identity = options.identity.clone();
+    let identity = manager.identity.clone();
     let port = if options.listen.port() == 0 { AGENT_PORT } else { options.listen.port() };
     Arc::new(move |assignment| {
         Arc::new(Peers {
@@ -92,7 +92,7 @@ struct Peers {
     port: u16,
     /// A cache of the servers that have each image, as reported by the manager.
     holders: Mutex<BTreeMap<String, Arc<[Name]>>>,
-    identity: Identity,
+    identity: LiveIdentity,
     handle: Handle,
 }
 

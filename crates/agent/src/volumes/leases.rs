@@ -23,7 +23,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::{Instant, timeout, timeout_at};
-use wire::{client::Client, identity::Identity};
+use wire::{client::Client, identity::LiveIdentity};
 
 /// Returns the directory of the lease files. It is in the run directory, because the deadlines use the boot clock and a reboot
 /// resets both.
@@ -36,7 +36,7 @@ pub fn directory(ctx: &AgentContext) -> PathBuf {
 #[derive(Clone)]
 pub struct LeaseClient {
     pub manager: Arc<ManagerLocation>,
-    pub identity: Identity,
+    pub identity: LiveIdentity,
 }
 
 impl LeaseClient {

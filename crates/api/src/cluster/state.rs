@@ -134,7 +134,8 @@ impl ClusterState {
 
     /// Whether another server may have led this cluster, so that the leader's server may lack what that one received.
     pub fn has_had_other_managers(&self) -> bool {
-        *self.membership != super::managers::Membership::default()
+        let super::managers::Membership { incarnation, members, retiring, failure, .. } = &*self.membership;
+        *incarnation > 0 || !members.is_empty() || !retiring.is_empty() || failure.is_some()
     }
 
     /// Returns the index of this state's placements. Its cost depends on what has changed since [`Self::refresh_index`].

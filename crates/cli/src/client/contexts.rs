@@ -106,6 +106,16 @@ pub fn save(name: &Name, link: &Link) -> Result<()> {
     write(name.as_str(), &link.reveal())
 }
 
+/// Pins the successor of a CA in the contexts that pin that CA. A read-only directory is not an error.
+pub fn replace_authority(former: &str, successor: &str) {
+    for name in names().unwrap_or_default() {
+        let saved = read(name.as_str()).ok().flatten().and_then(|text| text.parse::<Link>().ok());
+        if let Some(link) = saved.filter(|link| link.authority == former) {
+            let _ = save(&name, &Link { authority: successor.to_owned(), ..link });
+        }
+    }
+}
+
 /// Removes a context. If it was the current one, no context is current afterwards.
 pub fn remove(name: &Name) -> Result<()> {
     let _ = fs::remove_file(path(&managers_file(name))?);

@@ -30,6 +30,13 @@ pub enum ClusterCommand {
     ///
     /// Example: roost cluster repair
     Repair(DryRunArgs),
+    /// Replace the cluster's CA and the certificate of every server, without downtime
+    ///
+    /// The rotation continues if this command is interrupted. Servers that are off get their certificates when they return.
+    /// Programs that use the output of `roost context ca` need the new one, and earlier backups of the cluster have the old CA.
+    ///
+    /// Example: roost cluster rotate-ca
+    RotateCa(DryRunArgs),
     Recover(RecoverArgs),
 }
 
@@ -47,6 +54,8 @@ pub struct RecoverArgs {
     #[command(flatten)]
     pub change: DryRunArgs,
 }
+
+const ROTATION_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
 
 const COLUMNS: &[Column<MemberView>] = &[
     column("SERVER", |member| member.server.to_string()),
@@ -83,8 +92,37 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Result<u8> {
             changed.summary.iter().for_each(|line| message::done(line));
             Ok(0)
         }
+        ClusterCommand::RotateCa(change) if change.dry_run => {
+            send_dry_run(client, Route::post(path::CLUSTER_ROTATE_CA), &()).await
+        }
+        ClusterCommand::RotateCa(_) => rotate_ca(client).await.map(|()| 0),
         ClusterCommand::Recover(_) => unreachable!("this is a host command"),
     }
+}
+
+/// Starts a rotation, and prints its progress until it ends.
+async fn rotate_ca(client: &Client) -> Result<()> {
+    let started: ChangeSummary = client.post(path::CLUSTER_ROTATE_CA, &()).await?;
+    started.summary.iter().for_each(|line| message::note(line));
+    let mut shown = String::new();
+    loop {
+        let step = match client.get::<ClusterStatus>(path::CLUSTER_STATUS).await {
+            Ok(ClusterStatus { leader: None, .. }) => "waiting for a leader".to_owned(),
+            Ok(ClusterStatus { rotation: Some(step), .. }) => step,
+            Ok(_) => break,
+            Err(error) if error.kind == api::Kind::Unreachable => error.message,
+            Err(error) => return Err(error),
+        };
+        if step != shown {
+            message::note(&format!("  {step}"));
+            shown = step;
+        }
+        tokio::time::sleep(ROTATION_POLL_INTERVAL).await;
+    }
+    message::done("the cluster has a new CA");
+    message::note("  back the cluster up now: the servers no longer accept a manager from an earlier backup");
+    message::note("  give curl, Prometheus and registry clients the new certificate: roost context ca");
+    Ok(())
 }
 
 fn print_status(status: ClusterStatus, format: Format) -> Result<()> {
@@ -93,6 +131,7 @@ fn print_status(status: ClusterStatus, format: Format) -> Result<()> {
     }
     let mut lines = vec![format!("store: {}", if status.store == StoreKind::Etcd { "etcd" } else { "embedded" })];
     lines.extend(status.pending.iter().map(|step| format!("in progress: {step}")));
+    lines.extend(status.rotation.iter().map(|step| format!("rotating the CA: {step}")));
     lines.extend(status.failure.iter().map(|why| format!("the last promotion was withdrawn: {why}")));
     lines.extend(describe_tolerance(&status));
     output::list(status.members, COLUMNS, &ListArgs { output: format, ..ListArgs::default() })?;

@@ -125,7 +125,15 @@ async fn add(global: &Global, args: AddArgs) -> Result<u8> {
     let is_named = args.name.is_some();
     let name = args.name.unwrap_or(me.cluster);
     let former = contexts::link(&name).ok().flatten();
-    if name.as_str() == LOCAL || former.as_ref().is_some_and(|former| former.authority != link.authority) {
+    if let Some((_, successor)) = client.replaced_authority() {
+        successor.clone_into(&mut link.authority);
+    }
+    let is_foreign = match former.as_ref().filter(|former| former.authority != link.authority) {
+        // The saved context may pin a CA that this cluster has replaced since.
+        Some(former) => Client::from_link(Link { authority: former.authority.clone(), ..link.clone() })?.check().await.is_err(),
+        None => false,
+    };
+    if name.as_str() == LOCAL || is_foreign {
         return Err(Error::conflict(format!("context {name} points to another cluster: choose another name with --name")));
     }
     if !is_named && former.as_ref().is_some_and(|former| former.token != link.token) {

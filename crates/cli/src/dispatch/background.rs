@@ -1,4 +1,4 @@
-//! Work that runs beside every command: it warns of stale answers, and saves the managers' addresses in the context.
+//! Work that runs beside every command: it warns of stale answers, and saves the managers' addresses and CA in the context.
 
 use crate::{
     client::{connect, contexts},
@@ -33,6 +33,9 @@ pub async fn run_with(global: &Global, command: impl Future<Output = Result<u8>>
         warn_if_stale(global);
     }
     let _ = timeout(MANAGERS_GRACE, learning).await;
+    if let Some((former, successor)) = global.client.get().and_then(Client::replaced_authority) {
+        contexts::replace_authority(former, successor);
+    }
     outcome
 }
 

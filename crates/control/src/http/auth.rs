@@ -13,7 +13,7 @@ use axum::{
 use cluster::{CachedState, token_record::id};
 use service::tokens::usage::Bearer;
 use wire::{
-    identity::{Authority, Identity, Principal},
+    identity::{ClusterAuthority, Principal},
     server::{ApiError, Breaker, Certificate},
 };
 
@@ -92,11 +92,10 @@ fn admit_bearer(bearer: Bearer, request: &mut Request) -> Result<()> {
 /// created for.
 pub fn certificate(
     name: Name,
-    authority: &Authority,
-    identity: Identity,
+    authority: std::sync::Arc<ClusterAuthority>,
     cached: impl Fn() -> CachedState + Send + Sync + 'static,
 ) -> Result<Certificate> {
-    Certificate::for_hosts(identity, authority.clone(), move || {
+    Certificate::for_hosts(authority, move || {
         let cached = cached();
         let asked = cached.api_tokens.values().flat_map(|record| &record.grant.addresses).map(|address| &address.host);
         let asked: std::collections::BTreeSet<&String> = asked.collect();

@@ -1,4 +1,4 @@
-//! The routes that show, promote, demote and repair the managers.
+//! The routes that show, promote, demote and repair the managers, and that replace certificates.
 
 use super::{
     Acting, ApiState, JsonResult,
@@ -6,8 +6,12 @@ use super::{
     query::DryRun,
 };
 use api::{
-    Name,
-    cluster::managers::{Leadership, MemberRole, status::ClusterStatus},
+    Error, Name,
+    cluster::managers::{
+        Leadership, MemberRole,
+        rotation::{FollowerStep, RenewalRequest, RenewalResponse},
+        status::ClusterStatus,
+    },
     path,
     view::ChangeSummary,
 };
@@ -18,8 +22,12 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::managers::Managers;
+use service::{managers::Managers, servers::Servers};
+use std::collections::BTreeMap;
+use wire::{identity::Principal, server::Body};
 
+/// The maximum size of a request for a certificate, which anyone may send.
+const RENEWAL_MAX_BYTES: usize = 4096;
 const PROMOTE: &str = "/v1/servers/{name}/promote";
 const DEMOTE: &str = "/v1/servers/{name}/demote";
 
@@ -34,6 +42,16 @@ pub const OPERATIONS: &[Operation] = &[
     operation::post(DEMOTE, "demote_server", "Make a manager or a witness an ordinary server")
         .query::<DryRun>()
         .json_response::<ChangeSummary>(),
+    operation::post(path::CLUSTER_ROTATE_CA, "rotate_ca", "Start to replace the cluster's CA")
+        .query::<DryRun>()
+        .json_response::<ChangeSummary>(),
+    operation::post(path::JOIN_RENEW, "renew_by_key", "Renew a server's certificate with the key that it joined with")
+        .request_body::<RenewalRequest>()
+        .json_response::<RenewalResponse>(),
+    operation::get(path::AGENT_TRUST, "agent_trust", "Get the certificates of the trusted CAs").json_response::<String>(),
+    operation::post(path::AGENT_AUTHORITIES, "agent_authorities", "Get the keys of the CAs, as a manager")
+        .request_body::<FollowerStep>()
+        .json_response::<BTreeMap<String, String>>(),
     operation::get(path::AGENT_LEADER, "agent_leader", "Ask a manager which manager leads").json_response::<Leadership>(),
 ];
 
@@ -41,6 +59,10 @@ pub fn routes() -> Router<ApiState> {
     Router::new()
         .route(path::CLUSTER_STATUS, get(status))
         .route(path::CLUSTER_REPAIR, post(repair))
+        .route(path::CLUSTER_ROTATE_CA, post(rotate_ca))
+        .route(path::JOIN_RENEW, post(renew))
+        .route(path::AGENT_TRUST, get(trusted))
+        .route(path::AGENT_AUTHORITIES, post(authorities))
         .route(PROMOTE, post(promote))
         .route(DEMOTE, post(demote))
         .route(path::AGENT_LEADER, get(leadership))
@@ -80,4 +102,27 @@ async fn demote(managers: Acting<Managers>, Path(name): Path<Name>, Query(query)
 
 async fn leadership(State(managers): State<Managers>) -> Json<Leadership> {
     Json(managers.leadership())
+}
+
+async fn rotate_ca(managers: Acting<Managers>, Query(query): Query<DryRun>) -> JsonResult<ChangeSummary> {
+    Ok(Json(managers.subject.rotate_ca(&managers.actor, query.dry_run).await?))
+}
+
+async fn renew(State(servers): State<Servers>, body: axum::body::Body) -> JsonResult<RenewalResponse> {
+    let read = tokio::time::timeout(wire::server::HEADER_TIMEOUT, axum::body::to_bytes(body, RENEWAL_MAX_BYTES)).await;
+    let request = read.ok().and_then(|bytes| serde_json::from_slice::<RenewalRequest>(&bytes.ok()?).ok());
+    let request = request.ok_or_else(|| Error::usage("the request must have a server and a csr, in at most 4 KiB of JSON"))?;
+    Ok(Json(servers.renew(&request)?))
+}
+
+async fn trusted(State(managers): State<Managers>) -> Json<String> {
+    Json(managers.trusted())
+}
+
+async fn authorities(
+    State(managers): State<Managers>,
+    who: Principal,
+    Body(step): Body<FollowerStep>,
+) -> JsonResult<BTreeMap<String, String>> {
+    Ok(Json(managers.share_authorities(&who, step.applied)?))
 }

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 use wire::{
     client::Client,
-    identity::{Identity, Principal},
+    identity::{LiveIdentity, Principal},
     server::{ApiError, Breaker},
 };
 
@@ -58,8 +58,12 @@ pub struct Upstream {
 }
 
 impl Upstream {
-    pub fn new(leader: ManagerAddress, identity: &Identity) -> Result<Self> {
-        Ok(Self { client: Client::tls_to(leader.address, identity, &leader.server)?, leader, replaced: CancellationToken::new() })
+    pub fn new(leader: ManagerAddress, identity: &LiveIdentity) -> Result<Self> {
+        Ok(Self {
+            client: Client::tls_to_manager(leader.address, identity, Some(leader.server.clone()))?,
+            leader,
+            replaced: CancellationToken::new(),
+        })
     }
 
     /// Whether the leader accepts connections. A request cannot be sent again, so it is held until one does.

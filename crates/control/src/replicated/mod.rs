@@ -1,5 +1,6 @@
 //! One of several managers. It follows the leader until it wins an election, and its process ends when it stops leading.
 
+mod authority;
 mod dispatch;
 
 use crate::{ControlError, Manager, http};
@@ -47,6 +48,7 @@ pub async fn run(manager: &Manager, replication: Replication) -> Result<(), Cont
     http::serve(dispatcher.router(), sockets, certificate.clone(), scope);
     scope.component("mirror on disk", replication.clone().keep_mirror());
     let (leader, dispatcher) = (watch::Sender::new(None), &dispatcher);
+    scope.job(authority::follow(Arc::clone(&manager.authority), options.server.clone(), dispatcher.clone(), leader.subscribe()));
     let follower = Follower { manager, dispatcher, replication, upstream: None, leader, registry: None, read_only: None };
     let cluster = Cluster::open_elected(manager.config(), Arc::clone(&manager.store), follower.run().await?, scope).await?;
     tracing::info!(epoch = cluster.leader().epoch(), "this manager leads");
@@ -71,8 +73,8 @@ async fn check_not_recovered(manager: &Manager, state: &ClusterState, skipped: O
     })
 }
 
-async fn ask(Manager { options, .. }: &Manager, server: &ServerSpec) -> Result<Leadership> {
-    let client = Client::tls_to(SocketAddr::new(server.address, options.listen.port()), &options.identity, &server.name)?;
+async fn ask(Manager { options, authority, .. }: &Manager, server: &ServerSpec) -> Result<Leadership> {
+    let client = Client::tls_to(SocketAddr::new(server.address, options.listen.port()), authority.identity(), &server.name)?;
     client.with_timeout(RECOVERY_CHECK_TIMEOUT).get(path::AGENT_LEADER).await
 }
 
@@ -112,7 +114,7 @@ impl Follower<'_> {
                 Verdict::Follow(leader) => {
                     if self.upstream.as_ref().is_none_or(|known| known.leader != leader) {
                         tracing::info!(leader = %leader.server, "this manager follows");
-                        self.set_upstream(Some(Upstream::new(leader, &options.identity)?));
+                        self.set_upstream(Some(Upstream::new(leader, self.manager.authority.identity())?));
                     }
                     self.read_only = None;
                     self.dispatcher.set_role(self.upstream.clone().map_or(Role::Waiting, Role::Following));
@@ -120,6 +122,7 @@ impl Follower<'_> {
                 }
                 Verdict::Wait => self.dispatcher.set_role(Role::Waiting),
                 Verdict::Unavailable(error) => self.serve_reads(error).await,
+                Verdict::Claim if !authority::can_lead(&self.manager.authority, state) => self.dispatcher.set_role(Role::Waiting),
                 Verdict::Claim => {
                     if let Some(elected) = self.claim(&mut candidate).await? {
                         self.dispatcher.set_role(Role::Waiting);
@@ -159,7 +162,8 @@ impl Follower<'_> {
         let options = &self.manager.options;
         if let Some(own) = state.servers.get(&options.server).filter(|_| self.registry.is_none()) {
             let tasks = self.registry.insert(Tasks(Scope::new()));
-            http::registry::relay(self.leader.subscribe(), own.address, options.identity.clone(), &tasks.0).await;
+            http::registry::relay(self.leader.subscribe(), own.address, self.manager.authority.identity().clone(), &tasks.0)
+                .await;
         }
     }
 

@@ -106,7 +106,7 @@ async fn join(request: &Join, token: &JoinToken) -> Result<(Config, ipnet::Ipv4N
 async fn find_manager(token: &JoinToken, identity: &Identity) -> Result<(SocketAddr, Version)> {
     let ask = |address: SocketAddr| {
         Box::pin(async move {
-            let client = Client::tls(address, identity)?;
+            let client = Client::tls_to_manager(address, identity, None)?;
             let version: Version = client.get(path::VERSION).await?;
             match client.stale_age() {
                 None => Ok((address, version)),

@@ -87,7 +87,7 @@ fn create_cluster(request: &Up) -> Result<Config> {
     let files = Files::default();
     let _ = fs::remove_file(files.embedded());
     config::create_private_dir(Path::new(path::STATE_DIR))?;
-    let authority = Authority::create(request.cluster.as_str())?;
+    let authority = Authority::for_cluster(request.cluster.as_str(), 0)?;
     files.save_cluster_authority(&authority)?;
     let identity = authority.issue(&Subject::Server(name.clone()), CERTIFICATE_LIFETIME, &[address])?;
     identity.save(&config::identity_path())?;

@@ -14,7 +14,7 @@ use store::{
 };
 use wire::{
     encryption::Keys,
-    identity::{self, Authority, Identity},
+    identity::{self, Authority, AuthorityKeys, Identity},
 };
 
 /// The file name of an embedded store.
@@ -105,6 +105,25 @@ impl Files {
 
     pub fn save_cluster_authority(&self, authority: &Authority) -> Result<()> {
         self.save_authority(&self.state, authority)
+    }
+
+    /// Loads the cluster's CA, and the new CA of the latest rotation.
+    pub fn authority_keys(&self) -> Result<AuthorityKeys> {
+        let next = match load_authority(&self.next_authority()) {
+            Err(error) if error.kind == api::Kind::NotFound => None,
+            loaded => Some(loaded?),
+        };
+        Ok(AuthorityKeys { issuer: self.cluster_authority()?, next })
+    }
+
+    pub fn save_authority_keys(&self, keys: &AuthorityKeys) -> Result<()> {
+        self.save_cluster_authority(&keys.issuer)?;
+        keys.next.as_ref().map_or(Ok(()), |next| self.save_authority(&self.next_authority(), next))
+    }
+
+    /// The directory is inside the CA's, so that a demotion deletes both keys.
+    fn next_authority(&self) -> PathBuf {
+        authority_dir(&self.state).join("next")
     }
 
     pub fn store_authority(&self, member: &Member) -> Result<Authority> {

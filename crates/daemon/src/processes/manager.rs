@@ -17,22 +17,9 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
     sync::Arc,
-    time::Duration,
 };
 use store::{Store, embedded::Embedded, etcd::DATABASE_FILE};
 use wire::identity::Identity;
-
-/// How often the manager checks whether the local agent has renewed this server's certificate.
-const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Waits until this server's certificate differs from `own`. It then returns an error, so that the manager restarts with the new
-/// one.
-async fn wait_for_new_certificate(own: String) -> std::result::Result<(), String> {
-    while Identity::load(&config::identity_path()).is_ok_and(|identity| identity.certificate == own) {
-        tokio::time::sleep(CERTIFICATE_POLL_INTERVAL).await;
-    }
-    Err("this server has a new certificate, and the manager restarts to use it".to_owned())
-}
 
 /// Runs the control plane until the process receives SIGTERM or SIGINT. It also exits with 0, to be restarted, when it has
 /// converted the store or the control plane asks for that.
@@ -44,7 +31,8 @@ pub fn run() -> Result<()> {
     let options = control::Options {
         server: config.name.clone(),
         identity: Identity::load(&config::identity_path())?,
-        authority: files.cluster_authority()?,
+        authority: files.authority_keys()?,
+        save_authority: Arc::new(|keys| Files::default().save_authority_keys(keys)),
         secrets: files.load_secret_keys()?,
         listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, path::MANAGER_PORT)),
         socket: PathBuf::from(path::SOCKET),
@@ -56,9 +44,7 @@ pub fn run() -> Result<()> {
     };
     config::create_private_dir(&PathBuf::from(path::RUN_DIR))?;
     let _ = fs::remove_file(path::SOCKET);
-    let own = options.identity.certificate.clone();
     daemon::serve("manager", |scope: Scope| async move {
-        scope.component("certificate", wait_for_new_certificate(own));
         manage(&files, &config, options, &scope).await?;
         scope.stop();
         // A component that returns counts as failed, so this one waits to be cancelled.

@@ -29,7 +29,9 @@ fn role_table() -> BTreeMap<&'static str, Vec<&'static str>> {
 /// to a missing resource, so that even the administrator's requests change nothing.
 fn api_calls(document: &Value) -> Vec<Call> {
     let mut calls = Vec::new();
-    for (path, methods) in document["paths"].as_object().unwrap().iter().filter(|(path, _)| *path != "/v1/join") {
+    for (path, methods) in
+        document["paths"].as_object().unwrap().iter().filter(|(path, _)| !["/v1/join", "/v1/join/renew"].contains(&path.as_str()))
+    {
         for (method, operation) in methods.as_object().unwrap() {
             let has_name = path.contains('{');
             let is_harmless = method == "get" || path.starts_with("/v1/jobs/");

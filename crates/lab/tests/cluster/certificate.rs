@@ -4,7 +4,7 @@ use lab::{Lab, eventually};
 use nix::sys::signal::Signal;
 use std::{path::PathBuf, time::Duration};
 
-/// The timeout for a renewal. The manager checks for a new certificate every 30 seconds.
+/// The timeout for a renewal.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn identity(lab: &Lab, server: &str) -> PathBuf {

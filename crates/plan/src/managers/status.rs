@@ -23,6 +23,7 @@ pub fn status(state: &ClusterState, observed: &Observed) -> ClusterStatus {
     let spare = observed.spare_voters(observed.members().iter().filter(|member| !member.is_learner)).unwrap_or(0);
     let successors = requested.keys().filter(|name| **name != observed.own && observed.can_lead(state, name)).count();
     ClusterStatus {
+        rotation: None,
         leader: (observed.store != ObservedStore::ReadOnly).then(|| observed.own.clone()),
         store: if observed.store == ObservedStore::Embedded { StoreKind::Embedded } else { StoreKind::Etcd },
         tolerated_failures: u32::try_from(spare.min(successors)).unwrap_or(0),

@@ -23,7 +23,7 @@ use std::{
 use store::{Commit, Event, Store, Write, memory::Memory};
 use wire::{
     encryption::SealKey,
-    identity::{Authority, Principal, Subject},
+    identity::{Authority, ClusterAuthority, Principal, Subject},
 };
 
 const INSTANCES_PER_SERVER: u32 = 200;
@@ -87,11 +87,11 @@ impl Manager {
         store.commit(Commit { guards: Vec::new(), writes: store_entries(instances) }).await.unwrap();
         let mut commits = store.watch("", 0).await.unwrap();
         let config = Config { server: own.clone(), keys: SealKey::random().into(), events: "none".into() };
-        let (cluster, authority) =
-            (Cluster::open(config, store, &scope).await.unwrap(), Arc::new(Authority::create("home").unwrap()));
+        let (cluster, authority) = (Cluster::open(config, store, &scope).await.unwrap(), Authority::create("home").unwrap());
         let identity = authority.issue(&Subject::Server(own), Duration::from_secs(3_600), &[]).unwrap();
         let (meters, providers) = (Arc::new(Meters::new("none".into())), Arc::new(NoProviders));
-        let services = Services::new(Assembly { cluster, identity, authority, port: 0, meters, providers, scope });
+        let authority = Arc::new(ClusterAuthority::in_memory(&identity, authority).unwrap());
+        let services = Services::new(Assembly { cluster, authority, port: 0, meters, providers, scope });
         let manager = Self { services: services.clone(), stored: Arc::default(), sent: Arc::default() };
         let stored = Arc::clone(&manager.stored);
         services.scope.job(async move {

@@ -17,13 +17,13 @@ use std::{
     net::SocketAddr,
     sync::{Arc, Mutex},
 };
-use wire::{client::Client, identity::Identity};
+use wire::{client::Client, identity::LiveIdentity};
 
 /// The handle through which the manager calls agents. Cheap to clone.
 #[derive(Clone)]
 pub struct Agents {
     cluster: Cluster,
-    identity: Arc<Identity>,
+    identity: LiveIdentity,
     clients: Arc<Mutex<HashMap<Name, (Route, Client)>>>,
     /// The callback connections for servers that accept no inbound connection.
     pub calls: Arc<Callbacks>,
@@ -39,8 +39,8 @@ struct Route {
 
 impl Agents {
     /// Creates a handle whose clients authenticate with the manager's identity.
-    pub fn new(cluster: &Cluster, identity: Identity) -> Self {
-        let (cluster, identity) = (cluster.clone(), Arc::new(identity));
+    pub fn new(cluster: &Cluster, identity: impl Into<LiveIdentity>) -> Self {
+        let (cluster, identity) = (cluster.clone(), identity.into());
         Self { cluster, identity, clients: Arc::default(), calls: Arc::default(), sent: Arc::default() }
     }
 

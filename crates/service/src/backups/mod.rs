@@ -37,7 +37,7 @@ use plan::backup::contents;
 use repository::Repositories;
 use session::Session;
 use std::sync::Arc;
-use wire::identity::Authority;
+use wire::identity::ClusterAuthority;
 use work::Work;
 
 /// The actor of scheduled operations and of the scheduler's own changes.
@@ -50,12 +50,12 @@ pub struct Backups {
     agents: Agents,
     operations: Operations,
     /// The cluster's CA, which a cluster backup contains.
-    authority: Arc<Authority>,
+    authority: Arc<ClusterAuthority>,
     repositories: Arc<Repositories>,
 }
 
 impl Backups {
-    pub fn new(cluster: &Cluster, agents: &Agents, operations: &Operations, authority: &Arc<Authority>) -> Self {
+    pub fn new(cluster: &Cluster, agents: &Agents, operations: &Operations, authority: &Arc<ClusterAuthority>) -> Self {
         Self {
             cluster: cluster.clone(),
             agents: agents.clone(),

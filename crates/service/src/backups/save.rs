@@ -8,7 +8,7 @@ use api::{
         contents::{Contents, ManagerState},
         session::{Order, Task},
     },
-    cluster::store_key,
+    cluster::{managers::Membership, store_key},
     object::{ObjectKind, ObjectRef},
 };
 use cluster::{clock, keyring};
@@ -88,6 +88,12 @@ pub(super) async fn export_store(Backups { cluster, authority, .. }: &Backups) -
     let keys = || cluster.keys().export(&cluster.keys().ids());
     let (before, mut entries) = (keys(), cluster.read("").await?);
     entries.retain(|entry| !is_operation(&entry.key) && !is_for_other_managers(&entry.key));
+    // The CA must be the one that these entries name, even if a rotation has just moved on.
+    let membership = entries.iter().find(|entry| entry.key == store_key::MEMBERSHIP);
+    let membership = membership.map(|entry| cluster::codec::decode::<Membership>(&entry.key, &entry.value)).transpose()?;
+    let rotation = membership.and_then(|membership| membership.rotation);
+    let named = authority.keys().into_iter().find(|one| rotation.as_ref().is_none_or(|it| it.issuer() == one.certificate_pem()));
+    let authority = named.ok_or_else(|| Error::conflict("the cluster's CA has just changed").hint("repeat the backup"))?;
     let text = |entry: cluster::Entry| String::from_utf8(entry.value.into()).map(|value| (entry.key, value));
     let store =
         entries.into_iter().map(text).collect::<Result<_, _>>().map_err(|_| Error::failed("a stored value is not JSON"))?;

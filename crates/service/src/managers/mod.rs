@@ -1,6 +1,7 @@
 //! The cluster's managers and witnesses: their status, and requests to promote, demote and repair them.
 
 mod reports;
+mod rotation;
 mod steps;
 
 use crate::agents::{Agents, with_server_name};
@@ -30,7 +31,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::timeout;
-use wire::{client::Client, identity::Authority};
+use wire::{client::Client, identity::ClusterAuthority};
 
 /// How long a member's agent and manager may take to answer. The agent itself waits a second for etcd.
 const OBSERVE_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -40,10 +41,11 @@ const OBSERVE_TIMEOUT: Duration = Duration::from_millis(1500);
 pub struct Managers {
     cluster: Cluster,
     agents: Agents,
-    authority: Arc<Authority>,
+    authority: Arc<ClusterAuthority>,
     /// The port of every manager's API.
     port: u16,
     failures: Arc<Mutex<Failures>>,
+    rotation: Arc<Mutex<rotation::Progress>>,
 }
 
 #[derive(Default)]
@@ -55,13 +57,14 @@ struct Failures {
 }
 
 impl Managers {
-    pub fn new(cluster: &Cluster, agents: &Agents, authority: &Arc<Authority>, port: u16) -> Self {
+    pub fn new(cluster: &Cluster, agents: &Agents, authority: &Arc<ClusterAuthority>, port: u16) -> Self {
         Self {
             cluster: cluster.clone(),
             agents: agents.clone(),
             authority: Arc::clone(authority),
             port,
             failures: Arc::default(),
+            rotation: Arc::default(),
         }
     }
 
@@ -85,6 +88,7 @@ impl Managers {
         {
             status.pending = Some(format!("{step}: {}", error.message));
         }
+        status.rotation = self.describe_rotation();
         Ok(status)
     }
 

@@ -112,7 +112,7 @@ impl Managers {
             identity: CertifiedKey { certificate: issued.certificate, key: issued.key },
             trusted: issued.authority,
             authorities: (role == MemberRole::Manager)
-                .then(|| Authorities { cluster: export(&self.authority), store: export(authority) }),
+                .then(|| Authorities { cluster: export(&self.authority.issuer()), store: export(authority) }),
         })
     }
 }

@@ -29,7 +29,7 @@ use cluster::{Cluster, keyring, pacing};
 use std::{sync::Arc, time::Duration};
 use wire::{
     client::Client,
-    identity::Authority,
+    identity::ClusterAuthority,
     metrics::{Page, seconds},
 };
 
@@ -43,7 +43,7 @@ pub struct Metrics {
     pub(crate) agents: Agents,
     pub(crate) servers: Servers,
     pub(crate) heartbeats: Heartbeats,
-    pub(crate) authority: Arc<Authority>,
+    pub(crate) authority: Arc<ClusterAuthority>,
     pub(crate) meters: Arc<Meters>,
     pub(crate) backups: Backups,
     pub(crate) webhooks: Webhooks,
@@ -103,7 +103,7 @@ fn manager(page: &mut Page, metrics: &Metrics, state: &ClusterState) {
     own.gauge("roost_keyring_rotating", "1 while the key of secrets is rotated", ring.is_rotating());
     own.gauge("roost_keyring_recoverable", "1 when a recovery passphrase is set", ring.recovery.is_some());
     own.gauge("roost_keyring_created_timestamp_seconds", "When the key of secrets was made", seconds(ring.created));
-    if let Some(at) = wire::certificates::site::expiry(metrics.authority.certificate_pem()) {
+    if let Some(at) = wire::certificates::site::expiry(metrics.authority.issuer().certificate_pem()) {
         own.gauge("roost_authority_expiry_timestamp_seconds", "When the cluster's CA expires", seconds(at));
     }
 }

@@ -27,7 +27,7 @@ use api::{
 };
 use cluster::Cluster;
 use std::sync::Arc;
-use wire::{client::Client, identity::Authority};
+use wire::{client::Client, identity::ClusterAuthority};
 
 /// The service for the built-in registry. Cheap to clone.
 #[derive(Clone)]
@@ -37,7 +37,7 @@ pub struct Registry {
     pub(crate) images: Images,
     pub(crate) servers: Servers,
     pub(crate) tokens: Tokens,
-    pub(crate) authority: Arc<Authority>,
+    pub(crate) authority: Arc<ClusterAuthority>,
 }
 
 /// A server that may have a blob.

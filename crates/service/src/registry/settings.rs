@@ -46,7 +46,7 @@ impl Registry {
         Ok(RegistryView {
             address: self.address()?.to_string(),
             loopback: Self::LOOPBACK.to_string(),
-            authority: self.authority.certificate_pem().to_owned(),
+            authority: self.authority.trusted(),
             settings: cached.registry.clone(),
             repositories: repositories(&cached).len(),
         })

@@ -29,7 +29,7 @@ impl Servers {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             binary,
             manager: self.advertised_address()?,
-            authority: self.authority.certificate_pem().to_owned(),
+            authority: self.authority.trusted(),
             range: cluster.range,
             network: cluster.network,
             now: Timestamp(base::env::now_millis()),

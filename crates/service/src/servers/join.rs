@@ -1,11 +1,16 @@
-//! Adds a server that presents a join token to the cluster, and issues its certificate.
+//! Adds a server that presents a join token to the cluster, and issues and renews its certificate.
 
 use super::{CERTIFICATE_LIFETIME, Servers};
 use crate::{fleets::membership, tokens};
 use admit::{Actor, access::Caller};
 use api::{
     Error, Result, Timestamp,
-    cluster::{event::EventReason, server::ServerSpec, store_key},
+    cluster::{
+        event::EventReason,
+        managers::rotation::{RenewalRequest, RenewalResponse, Rotation},
+        server::ServerSpec,
+        store_key,
+    },
     object::{ObjectKind, ObjectRef},
     view::{JoinRequest, JoinResponse},
 };
@@ -20,7 +25,8 @@ impl Servers {
         let address =
             request.address.or(peer).ok_or_else(|| Error::usage("a server joins over the network, or says its address"))?;
         let subject = Subject::Server(request.name.clone());
-        let certificate = self.authority.sign(&request.csr, &subject, CERTIFICATE_LIFETIME, &[address])?;
+        let (issuer, authority) = self.authority.issuer_and_trusted();
+        let certificate = issuer.sign(&request.csr, &subject, CERTIFICATE_LIFETIME, &[address])?;
         let key_fingerprint = wire::identity::fingerprint(&certificate)?;
         let actor = Actor::admin(Caller::Server(request.name.clone()));
         // A join needs no liveness. Waiting for it would make each join wait for the server that joined before.
@@ -52,6 +58,21 @@ impl Servers {
             txn.event(ObjectRef::new(ObjectKind::Server, &server.name), EventReason::Joined, message);
             Ok(server)
         });
-        Ok(JoinResponse { server: joined.await?.0, certificate, authority: self.authority.certificate_pem().to_owned() })
+        Ok(JoinResponse { server: joined.await?.0, certificate, authority })
+    }
+
+    /// Issues a certificate to a server that proves the key that it joined with. Other keys are refused before any signature is
+    /// checked. A replayed request yields a certificate that is useless without the key.
+    pub fn renew(&self, RenewalRequest { server, csr }: &RenewalRequest) -> Result<RenewalResponse> {
+        let (state, key) = (self.cluster.state(), wire::authority::requested_key(csr));
+        let spec = state.servers.get(server).filter(|spec| key.as_ref() == Some(&spec.key_fingerprint));
+        let spec = spec.ok_or_else(|| Error::not_allowed(format!("this cluster has no server {server} with that key")))?;
+        let (issuer, authority) = self.authority.issuer_and_trusted();
+        let certificate = issuer.sign(csr, &Subject::Server(server.clone()), CERTIFICATE_LIFETIME, &[spec.address])?;
+        if !state.membership.rotation.as_ref().is_some_and(Rotation::is_running) {
+            let (actor, object) = (Actor::admin(Caller::Server(server.clone())), ObjectRef::new(ObjectKind::Server, server));
+            self.cluster.record(&actor, object, EventReason::CertificateIssued, "has its certificate renewed");
+        }
+        Ok(RenewalResponse { certificate, authority })
     }
 }

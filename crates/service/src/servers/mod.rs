@@ -25,7 +25,7 @@ use cluster::{Cluster, Transaction};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
-use wire::identity::Authority;
+use wire::identity::ClusterAuthority;
 
 /// How long a server's certificate is valid.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -49,13 +49,13 @@ pub struct ServerSettingsRequest {
 #[derive(Clone)]
 pub struct Servers {
     cluster: Cluster,
-    authority: Arc<Authority>,
+    authority: Arc<ClusterAuthority>,
     /// The port of the manager's API.
     port: u16,
 }
 
 impl Servers {
-    pub fn new(cluster: &Cluster, authority: &Arc<Authority>, port: u16) -> Self {
+    pub fn new(cluster: &Cluster, authority: &Arc<ClusterAuthority>, port: u16) -> Self {
         Self { cluster: cluster.clone(), authority: Arc::clone(authority), port }
     }
 

@@ -33,7 +33,7 @@ use futures_util::Stream;
 use std::{net::IpAddr, sync::Arc};
 use wire::{
     heartbeat,
-    identity::{Authority, Principal, Subject},
+    identity::{ClusterAuthority, Principal, Subject},
 };
 
 /// The addresses that an agent reports for its server, and the one that its request came from.
@@ -54,7 +54,7 @@ pub struct Sessions {
     pub(crate) assignments: Assignments,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) report_bases: ReportBases,
-    pub(crate) authority: Arc<Authority>,
+    pub(crate) authority: Arc<ClusterAuthority>,
 }
 
 impl Sessions {
@@ -78,7 +78,7 @@ impl Sessions {
     pub fn renew_certificate(&self, peer: &Principal, request: &str) -> Result<String> {
         let spec = self.caller(peer)?;
         let certificate =
-            self.authority.sign(request, &Subject::Server(spec.name.clone()), CERTIFICATE_LIFETIME, &[spec.address])?;
+            self.authority.issuer().sign(request, &Subject::Server(spec.name.clone()), CERTIFICATE_LIFETIME, &[spec.address])?;
         if wire::identity::fingerprint(&certificate)? != spec.key_fingerprint {
             return Err(Error::not_allowed(format!("server {} joined with another key", spec.name)));
         }

@@ -37,12 +37,13 @@ impl Tokens {
         let token = self.generate(&Grant { valid: Some(valid), ..Grant::default() })?;
         let text = token.view.token.clone().unwrap_or_default();
         let JoinToken { address, secret, .. } = text.parse()?;
-        let boot = FirstBoot { token: &text, secret: &secret, authority: self.authority.certificate_pem(), manager: address };
+        let trusted = self.authority.trusted();
+        let boot = FirstBoot { token: &text, secret: &secret, authority: &trusted, manager: address };
         Ok(FirstBootToken { user_data: boot.user_data(), hash: token_record::hash(&secret), secrets: [text, secret], token })
     }
 
-    /// Returns the fingerprint of the cluster's CA, which join tokens contain.
+    /// Returns the fingerprint of the cluster's first CA, which identifies the cluster.
     pub fn authority_fingerprint(&self) -> String {
-        self.authority.fingerprint()
+        self.authority.first_fingerprint()
     }
 }

@@ -20,7 +20,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, sync::Arc};
 use usage::{Bearer, TokenUsage};
-use wire::identity::Authority;
+use wire::identity::ClusterAuthority;
 
 /// The minimum length of an id prefix that identifies a token.
 const ID_MIN: usize = 4;
@@ -55,7 +55,7 @@ struct NewToken {
 #[derive(Clone)]
 pub struct Tokens {
     cluster: Cluster,
-    authority: Arc<Authority>,
+    authority: Arc<ClusterAuthority>,
     /// The port of the manager's API, which tokens name.
     port: u16,
     /// The in-memory state of the API tokens in use.
@@ -63,7 +63,7 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    pub fn new(cluster: &Cluster, authority: &Arc<Authority>, port: u16) -> Self {
+    pub fn new(cluster: &Cluster, authority: &Arc<ClusterAuthority>, port: u16) -> Self {
         Self { cluster: cluster.clone(), authority: Arc::clone(authority), port, usage: Arc::default() }
     }
 
@@ -79,7 +79,7 @@ impl Tokens {
             cluster: cluster.name.clone(),
             role: actor.role.clone(),
             token: bearer.map(|bearer| bearer::view(&bearer.hash, &bearer.record, self.usage.last_used(&bearer.hash))),
-            authority: self.authority.certificate_pem().to_owned(),
+            authority: self.authority.trusted(),
         })
     }
 
@@ -115,7 +115,8 @@ impl Tokens {
     }
 
     fn generate(&self, grant: &Grant) -> Result<NewToken> {
-        let (address, authority) = (crate::agents::manager_address(&self.cluster, self.port)?, self.authority.fingerprint());
+        let (address, authority) =
+            (crate::agents::manager_address(&self.cluster, self.port)?, self.authority.issuer().fingerprint());
         let state = self.cluster.state();
         let others = state.managers().into_iter().filter(|server| server.name != *self.cluster.server());
         let others: Vec<SocketAddr> = others.map(|server| SocketAddr::new(server.address, self.port)).collect();

@@ -33,7 +33,7 @@ fn failed(error: impl ToString) -> Error {
 /// Writes a new cluster into the store, and returns the manager's server.
 pub async fn first_server(store: &Rc<DurableStore>) -> Result<Server> {
     let (name, address) = (server_name(MANAGER_NUMBER)?, server::address(MANAGER_NUMBER).into());
-    let (authority, now) = (Authority::create("sim")?, Timestamp(base::env::now_millis()));
+    let (authority, now) = (Authority::for_cluster("sim", 0)?, Timestamp(base::env::now_millis()));
     let identity = authority.issue(&Subject::Server(name.clone()), CERTIFICATE_LIFETIME, &[address])?;
     let cluster = ClusterSpec {
         name: Name::parse("cluster", "sim")?,

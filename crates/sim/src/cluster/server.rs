@@ -138,9 +138,11 @@ impl Server {
         let (machine, layout) = (Machine::new(address(number)), Layout::of(&name));
         let fakes = Fakes::new(&layout.state());
         let process = if number == MANAGER_NUMBER { "manager".to_owned() } else { format!("{name} manager") };
-        let settings = Settings { name: name.clone(), machine: Rc::clone(&machine), identity: identity.clone(), providers };
+        let settings =
+            Settings { name: name.clone(), machine: Rc::clone(&machine), identity: identity.clone().into(), providers };
         let role = RoleHost::new(settings, process, manager);
         let host = Handle::new(Rc::downgrade(&role));
+        let saved = role.identity().clone();
         let options = agent::Options {
             server: name.clone(),
             manager,
@@ -149,8 +151,10 @@ impl Server {
                 host.get().into_iter().for_each(|host| host.followed.set(address));
                 Ok(())
             }),
-            // No run lasts as long as a certificate.
-            renewed: Arc::new(|_| Ok(())),
+            renewed: Arc::new(move |identity| {
+                saved.replace(identity.clone());
+                Ok(())
+            }),
             identity,
             state_dir: layout.agent(),
             run_dir: layout.run(),
@@ -212,6 +216,7 @@ fn agent_main(options: agent::Options, fakes: Fakes, role: Rc<RoleHost>) -> Main
             }
             false => agent::Options { manager: role.followed.get(), ..options.clone() },
         };
+        let options = agent::Options { identity: Identity::clone(&role.identity().current()), ..options };
         let (callback, changed) = agent::change_channel();
         fakes.runtime.set_changed(callback);
         let running = agent::run(options, fakes.drivers(), changed, scope);

@@ -12,7 +12,10 @@ use api::{
     cluster::access::{ApiAddress, Link},
 };
 use http::HeaderValue;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicUsize, Ordering},
+};
 use tokio::{net::lookup_host, time::timeout};
 
 pub(crate) struct LinkConnector {
@@ -20,6 +23,8 @@ pub(crate) struct LinkConnector {
     pub authorization: HeaderValue,
     /// Index of the address that answered last. It is tried first.
     preferred: AtomicUsize,
+    /// The fingerprint of the CA that has replaced the pinned one.
+    successor: OnceLock<String>,
 }
 
 impl LinkConnector {
@@ -27,7 +32,11 @@ impl LinkConnector {
         let header = HeaderValue::try_from(format!("Bearer {}", link.token));
         let mut authorization = header.map_err(|_| Error::usage("the token cannot be sent as a header"))?;
         authorization.set_sensitive(true);
-        Ok(Self { link, authorization, preferred: AtomicUsize::new(0) })
+        Ok(Self { link, authorization, preferred: AtomicUsize::new(0), successor: OnceLock::new() })
+    }
+
+    pub fn replaced_authority(&self) -> Option<(&str, &str)> {
+        Some((self.link.authority.as_str(), self.successor.get()?.as_str()))
     }
 
     /// The address in use.
@@ -60,7 +69,14 @@ impl LinkConnector {
     async fn connect_to(&self, ApiAddress { host, port }: &ApiAddress) -> Result<Connection> {
         let found = timeout(CONNECT_TIMEOUT, lookup_host((host.as_str(), *port))).await.unwrap_or_else(|late| Err(late.into()));
         let found = found.map_err(|error| Error::unreachable(format!("cannot resolve {host}: {error}")))?;
-        let attempt = |address| async move { connect_tls(&Remote::pinned(address, &self.link.authority)?).await };
+        let attempt = |address| async move {
+            let remote = Remote::pinned(address, &self.link.authority)?;
+            let stream = connect_tls(&remote).await?;
+            if let Some(issuer) = remote.issuer.get().filter(|issuer| **issuer != self.link.authority) {
+                self.successor.get_or_init(|| issuer.clone());
+            }
+            Ok::<_, Error>(stream)
+        };
         let attempts = found.map(attempt).collect();
         Ok(Box::new(race(attempts).await?))
     }

@@ -15,10 +15,18 @@ pub use streaming::{Download, LINE_MAX, Lines};
 
 use crate::{
     connection::{io::copy_duplex, tls::Remote},
-    identity::Identity,
+    identity::{Identity, ToLiveIdentity, authority::signing_request_for},
     join_token::JoinToken,
 };
-use api::{Error, Name, Result, cluster::access::Link, path::AGENT_RELAY, stream::PROTOCOL};
+use api::{
+    Error, Name, Result,
+    cluster::{
+        access::Link,
+        managers::rotation::{RenewalRequest, RenewalResponse},
+    },
+    path::AGENT_RELAY,
+    stream::PROTOCOL,
+};
 use axum::body::Body;
 use bytes::Bytes;
 use endpoint::Call;
@@ -34,6 +42,8 @@ use tokio_util::{io::ReaderStream, sync::CancellationToken};
 /// The default timeout for a non-streaming request, including its whole response. It is longer than any operation that a request
 /// waits for, so only a hung peer reaches it. [`Client::with_timeout`] overrides it.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long one manager may take to renew a certificate.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 /// The size of each chunk of a streamed request body, in bytes.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -62,31 +72,56 @@ impl Client {
     }
 
     /// Creates an mTLS client that accepts any server of the identity's cluster.
-    pub fn tls(address: SocketAddr, identity: &Identity) -> Result<Self> {
+    pub fn tls(address: SocketAddr, identity: &impl ToLiveIdentity) -> Result<Self> {
         Ok(Self::new(Endpoint::Tls(Remote::new(address, identity, None)?)))
     }
 
-    /// Like [`Client::tls`]. Once `closed` is cancelled, all requests and streams fail, including those in progress.
-    pub fn tls_until(address: SocketAddr, identity: &Identity, closed: CancellationToken) -> Result<Self> {
-        let mut pool = Pool::new(Endpoint::Tls(Remote::new(address, identity, None)?));
+    /// Creates an mTLS client that accepts any manager, or only the manager `expect`.
+    pub fn tls_to_manager(address: SocketAddr, identity: &impl ToLiveIdentity, expect: Option<Name>) -> Result<Self> {
+        Ok(Self::new(Endpoint::Tls(Remote::manager(address, identity, expect, Arc::default())?)))
+    }
+
+    /// Asks a manager for a new certificate for a server's key. The present one is not sent, so it need not be valid.
+    pub async fn renew(address: SocketAddr, server: &Name, identity: &Identity) -> Result<Identity> {
+        let client = Self::new(Endpoint::Tls(Remote::anonymous(address, identity)?)).with_timeout(RENEWAL_TIMEOUT);
+        let request = RenewalRequest { server: server.clone(), csr: signing_request_for(&identity.key)? };
+        let RenewalResponse { certificate, authority } = client.send(Method::POST, api::path::JOIN_RENEW, &request).await?;
+        Ok(Identity { certificate, key: identity.key.clone(), authority })
+    }
+
+    /// Returns the fingerprint that the client's link pins and that of the CA's successor, if a manager has shown one.
+    pub fn replaced_authority(&self) -> Option<(&str, &str)> {
+        if let Endpoint::Linked(linked) = &self.pool.endpoint { linked.replaced_authority() } else { None }
+    }
+
+    /// Like [`Client::get`]. The outer error means that there was no response, and the inner one is the server's.
+    pub async fn get_answer<T: DeserializeOwned>(&self, path: &str) -> Result<Result<T>> {
+        let call = Call::new(Method::GET, path);
+        let (status, answer) = self.exchange(&call, Bytes::new()).await?;
+        Ok(Self::decode(&call, status, &answer))
+    }
+
+    /// Like [`Client::tls_to_manager`]. Once `closed` is cancelled, all requests and streams fail, including those in progress.
+    pub fn tls_until(address: SocketAddr, identity: &impl ToLiveIdentity, closed: CancellationToken) -> Result<Self> {
+        let mut pool = Pool::new(Endpoint::Tls(Remote::manager(address, identity, None, Arc::default())?));
         pool.closed = Some(closed);
         Ok(Self { pool: Arc::new(pool), timeout: RESPONSE_TIMEOUT })
     }
 
-    /// Creates an mTLS client that accepts only servers whose keys have these fingerprints, or any server if there are none. A
+    /// Creates an mTLS client that accepts only managers whose keys have these fingerprints, or any manager if there are none. A
     /// deleted server's certificate stays valid until it expires.
-    pub fn tls_to_member(address: SocketAddr, identity: &Identity, keys: Arc<BTreeSet<String>>) -> Result<Self> {
-        Ok(Self::new(Endpoint::Tls(Remote::with_keys(address, identity, None, keys)?)))
+    pub fn tls_to_member(address: SocketAddr, identity: &impl ToLiveIdentity, keys: Arc<BTreeSet<String>>) -> Result<Self> {
+        Ok(Self::new(Endpoint::Tls(Remote::manager(address, identity, None, keys)?)))
     }
 
     /// Creates an mTLS client that accepts only the server named `expect`.
-    pub fn tls_to(address: SocketAddr, identity: &Identity, expect: &Name) -> Result<Self> {
+    pub fn tls_to(address: SocketAddr, identity: &impl ToLiveIdentity, expect: &Name) -> Result<Self> {
         Ok(Self::new(Endpoint::Tls(Remote::new(address, identity, Some(expect.clone()))?)))
     }
 
     /// Like [`Client::tls_to`], for a server that was reachable a moment ago. Refused connections are retried briefly, because
     /// the server may be restarting.
-    pub fn tls_to_known(address: SocketAddr, identity: &Identity, expect: &Name) -> Result<Self> {
+    pub fn tls_to_known(address: SocketAddr, identity: &impl ToLiveIdentity, expect: &Name) -> Result<Self> {
         let mut remote = Remote::new(address, identity, Some(expect.clone()))?;
         remote.retry_for = RESTART_TIMEOUT;
         Ok(Self::new(Endpoint::Tls(remote)))
@@ -107,7 +142,7 @@ impl Client {
     /// Like [`Client::tls_to`], but `dial` opens the connections. The address only names the server in errors.
     pub fn with_dialer<F>(
         address: SocketAddr,
-        identity: &Identity,
+        identity: &impl ToLiveIdentity,
         expect: &Name,
         dial: impl Fn() -> F + Send + Sync + 'static,
     ) -> Result<Self>
@@ -120,7 +155,7 @@ impl Client {
 
     /// Like [`Client::tls_to`], for a server that accepts no inbound connections. This client's manager relays the encrypted
     /// bytes.
-    pub fn relayed_to(&self, address: SocketAddr, identity: &Identity, expect: &Name) -> Result<Self> {
+    pub fn relayed_to(&self, address: SocketAddr, identity: &impl ToLiveIdentity, expect: &Name) -> Result<Self> {
         let (manager, path) = (self.clone(), format!("{AGENT_RELAY}/{expect}"));
         Self::with_dialer(address, identity, expect, move || {
             let (manager, path) = (manager.clone(), path.clone());
@@ -188,8 +223,12 @@ impl Client {
 
     async fn request_json<T: DeserializeOwned>(&self, call: &Call, body: Bytes) -> Result<T> {
         let (status, answer) = self.exchange(call, body).await?;
+        Self::decode(call, status, &answer)
+    }
+
+    fn decode<T: DeserializeOwned>(call: &Call, status: StatusCode, answer: &Bytes) -> Result<T> {
         if !status.is_success() {
-            return Err(errors::response_error(call, status, &answer));
+            return Err(errors::response_error(call, status, answer));
         }
         let answer = if answer.is_empty() { b"null" } else { &answer[..] };
         serde_json::from_slice(answer).map_err(|e| Error::failed(format!("the answer to {call} is not understood: {e}")))

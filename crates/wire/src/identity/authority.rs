@@ -7,14 +7,25 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
     IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType, SerialNumber,
 };
-use rustls_pki_types::{CertificateDer, pem::PemObject as _};
+use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer, pem::PemObject as _};
 use sha2::{Digest as _, Sha256};
 use std::{collections::BTreeSet, fmt, net::IpAddr, sync::Arc, time::Duration};
+use x509_parser::{certification_request::X509CertificationRequest, prelude::FromDer as _};
 
-/// The validity of the CA's certificate. It outlasts most clusters, because replacing it affects every server.
+/// The validity of the CA's certificate. It outlasts most clusters.
 pub const AUTHORITY_VALIDITY: Duration = Duration::from_secs(3650 * 86_400);
-/// Certificates are backdated by this much, because the servers' clocks differ.
+/// The cluster's own certificates are backdated by this much, which covers a clock that is set to any local time.
+const BACKDATING: Duration = Duration::from_secs(86_400);
+/// The organisational unit in the certificate that a manager issues to itself.
+pub(crate) const MANAGER_MARK: &str = "manager";
+/// The organisational unit of a CA whose managers all have [`MANAGER_MARK`]. The CAs of earlier releases lack it.
+pub(crate) const MARKS_MANAGERS: &str = "marks managers";
+/// The start of an endorsement's common name. The fingerprint of the next CA follows.
+pub(crate) const SUCCESSOR_PREFIX: &str = "successor:";
+/// The certificates of sites and databases are backdated by this much, because clocks differ.
 pub const CLOCK_SKEW: Duration = Duration::from_secs(60);
+/// The validity of the certificate that a manager issues to itself.
+const MANAGER_VALIDITY: Duration = Duration::from_secs(365 * 86_400);
 /// The upper limit on any certificate's validity. It also keeps the expiry date within the range of X.509.
 const MAX_VALIDITY: Duration = Duration::from_secs(100 * 365 * 86_400);
 
@@ -51,6 +62,10 @@ pub(crate) struct ValidityPeriod {
 }
 
 impl ValidityPeriod {
+    fn backdated(valid: Duration) -> Self {
+        Self { from: env::now_millis().saturating_sub(millis(BACKDATING)), ..Self::from_now(valid) }
+    }
+
     /// Returns a period that starts [`CLOCK_SKEW`] ago and ends `valid` from now.
     pub fn from_now(valid: Duration) -> Self {
         let now = env::now_millis();
@@ -61,8 +76,28 @@ impl ValidityPeriod {
 impl Authority {
     /// Creates a CA for the cluster of this name, valid for [`AUTHORITY_VALIDITY`].
     pub fn create(cluster: &str) -> Result<Self> {
+        Self::self_signed(params(&format!("roost authority of {cluster}"), &ValidityPeriod::backdated(AUTHORITY_VALIDITY)))
+    }
+
+    /// Creates a CA under which only a holder of its key passes as a manager. `number` gives each CA of a cluster its own name.
+    pub fn for_cluster(cluster: &str, number: u32) -> Result<Self> {
+        let name = format!("roost authority {number} of {cluster}");
+        let mut params = params(&name, &ValidityPeriod::backdated(AUTHORITY_VALIDITY));
+        params.distinguished_name.push(DnType::OrganizationalUnitName, MARKS_MANAGERS);
+        Self::self_signed(params)
+    }
+
+    /// Returns this CA's certificate, and one in which it names its successor. That one identifies no principal.
+    pub fn endorse(&self, successor: &Self) -> Result<String> {
+        let period = ValidityPeriod { from: 0, ..ValidityPeriod::from_now(MAX_VALIDITY) };
+        let mut params = params(&format!("{SUCCESSOR_PREFIX}{}", successor.fingerprint()), &period);
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        Ok(format!("{}{}", self.certificate, self.certify(successor.issuer.key(), &params)?))
+    }
+
+    fn self_signed(mut params: CertificateParams) -> Result<Self> {
         let key = KeyPair::generate().map_err(|e| failed("cannot make the authority's key", &e))?;
-        let mut params = params(&format!("roost authority of {cluster}"), &ValidityPeriod::from_now(AUTHORITY_VALIDITY));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params.self_signed(&key).map_err(|e| failed("cannot make the authority's certificate", &e))?;
@@ -98,7 +133,7 @@ impl Authority {
 
     /// Generates a key and issues a certificate for it. This is used for the first server and for users.
     pub fn issue(&self, subject: &Subject, valid: Duration, addresses: &[IpAddr]) -> Result<Identity> {
-        self.issue_for(subject, &ValidityPeriod::from_now(valid), addresses)
+        self.issue_for(subject, &ValidityPeriod::backdated(valid), addresses)
     }
 
     pub(crate) fn issue_for(&self, subject: &Subject, period: &ValidityPeriod, addresses: &[IpAddr]) -> Result<Identity> {
@@ -112,20 +147,19 @@ impl Authority {
     pub fn sign(&self, csr_pem: &str, subject: &Subject, valid: Duration, addresses: &[IpAddr]) -> Result<String> {
         let request = CertificateSigningRequestParams::from_pem(csr_pem)
             .map_err(|e| Error::usage(format!("the certificate signing request for {subject} cannot be used: {e}")))?;
-        self.certify(&request.public_key, &leaf(subject, &ValidityPeriod::from_now(valid), addresses))
+        self.certify(&request.public_key, &leaf(subject, &ValidityPeriod::backdated(valid), addresses))
     }
 
-    /// Reissues a server's certificate for these host names and IP addresses. The key, subject and validity stay the same.
-    pub(crate) fn with_hosts(&self, identity: &Identity, hosts: &BTreeSet<String>) -> Result<Identity> {
+    /// Issues a manager's certificate for a server's key and name, and for these host names and IP addresses.
+    pub(crate) fn for_manager(&self, identity: &Identity, hosts: &BTreeSet<String>) -> Result<Identity> {
         let Principal::Server { name, .. } = identity.principal()? else {
             return Err(Error::failed("only servers have host names"));
         };
         let key = KeyPair::from_pem(&identity.key).map_err(|e| failed("cannot read this server's key", &e))?;
-        let begin = super::parse(&identity.certificate_der()?)?.validity().not_before.timestamp();
-        let period =
-            ValidityPeriod { from: u64::try_from(begin).unwrap_or(0).saturating_mul(1000), until: identity.expires()?.0 };
+        let period = ValidityPeriod::backdated(MANAGER_VALIDITY);
         let named = CertificateParams::new(Vec::from_iter(hosts.clone())).map_err(|e| failed("cannot name a host", &e))?;
         let mut params = leaf(&Subject::Server(name), &period, &[]);
+        params.distinguished_name.push(DnType::OrganizationalUnitName, MANAGER_MARK);
         params.subject_alt_names = named.subject_alt_names;
         Ok(Identity { certificate: self.certify(&key, &params)?, ..identity.clone() })
     }
@@ -140,6 +174,13 @@ impl Authority {
 pub fn signing_request_for(key: &str) -> Result<String> {
     let key = KeyPair::from_pem(key).map_err(|e| failed("cannot read this server's key", &e))?;
     serialize_request(&key)
+}
+
+/// Returns the fingerprint of the key in a signing request. It does not verify the signature, which [`Authority::sign`] does.
+pub fn requested_key(csr_pem: &str) -> Option<String> {
+    let der = CertificateSigningRequestDer::from_pem_slice(csr_pem.as_bytes()).ok()?;
+    let (_, request) = X509CertificationRequest::from_der(&der).ok()?;
+    Some(hex::encode(Sha256::digest(request.certification_request_info.subject_pki.raw)))
 }
 
 /// Generates a key, and returns a certificate signing request for it and the key, both in PEM. The key never leaves the server.
@@ -251,7 +292,7 @@ mod tests {
         let der = identity.certificate_der().unwrap();
         let (_, parsed) = x509_parser::parse_x509_certificate(&der).unwrap();
         let begins = u64::try_from(parsed.validity().not_before.timestamp()).unwrap();
-        assert!(begins <= before / 1000 - 59);
+        assert!(begins <= before / 1000 - 7200);
         assert!(authority.issue(&alice(), Duration::MAX, &[]).is_ok());
     }
 }

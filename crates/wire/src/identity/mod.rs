@@ -1,8 +1,12 @@
 //! mTLS identities: a certificate and key stored on disk, and the principal that a verified certificate identifies.
 
 pub mod authority;
+mod cluster_authority;
+mod live;
 
 pub use authority::{Authority, Subject, signing_request};
+pub use cluster_authority::{AuthorityKeys, ClusterAuthority, SaveAuthorities};
+pub use live::{LiveIdentity, ToLiveIdentity};
 
 use api::{Error, Name, Result, Timestamp};
 use axum::{extract::FromRequestParts, http::request::Parts};
@@ -27,7 +31,7 @@ pub struct Identity {
     pub certificate: String,
     /// Private key, PKCS #8.
     pub key: String,
-    /// Certificate of the cluster's authority.
+    /// Certificate of the cluster's authority. During a rotation, that of the other trusted CA follows.
     pub authority: String,
 }
 
@@ -90,8 +94,8 @@ impl Identity {
             }
         }
         parts.pop();
-        let [certificate, key, authority] = <[String; 3]>::try_from(parts).ok()?;
-        let identity = Self { certificate, key, authority };
+        let mut parts = parts.into_iter();
+        let identity = Self { certificate: parts.next()?, key: parts.next()?, authority: parts.collect() };
         identity.is_parsable().then_some(identity)
     }
 
@@ -124,10 +128,6 @@ impl Identity {
 
     pub(crate) fn key_der(&self) -> Result<PrivateKeyDer<'static>> {
         PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|e| Error::failed(format!("cannot read the key: {e}")))
-    }
-
-    pub(crate) fn authority_der(&self) -> Result<CertificateDer<'static>> {
-        certificate_der(&self.authority)
     }
 }
 
@@ -189,11 +189,17 @@ pub fn fingerprint(certificate_pem: &str) -> Result<String> {
     key_fingerprint(&certificate_der(certificate_pem)?)
 }
 
+/// Reads all certificates in a PEM text.
+pub(crate) fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>> {
+    let all = CertificateDer::pem_slice_iter(pem.as_bytes());
+    all.map(|der| der.map_err(|e| Error::failed(format!("cannot read a certificate: {e}")))).collect()
+}
+
 fn certificate_der(pem: &str) -> Result<CertificateDer<'static>> {
     CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|e| Error::failed(format!("cannot read a certificate: {e}")))
 }
 
-fn parse(der: &[u8]) -> Result<X509Certificate<'_>> {
+pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>> {
     X509Certificate::from_der(der)
         .map(|(_, certificate)| certificate)
         .map_err(|e| Error::failed(format!("cannot read a certificate: {e}")))

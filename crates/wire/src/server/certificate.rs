@@ -3,7 +3,7 @@
 
 use crate::{
     connection::tls,
-    identity::{Authority, Identity},
+    identity::{ClusterAuthority, Identity, LiveIdentity},
 };
 use api::Result;
 use base::sync::IgnorePoison as _;
@@ -18,34 +18,53 @@ use tokio_rustls::TlsAcceptor;
 pub struct Certificate(pub(super) Arc<dyn Fn() -> TlsAcceptor + Send + Sync>);
 
 impl Certificate {
-    /// Always presents the identity's own certificate.
-    pub(super) fn fixed(identity: &Identity) -> Result<Self> {
-        let acceptor = acceptor(identity)?;
-        Ok(Self(Arc::new(move || acceptor.clone())))
+    /// Presents the identity's current certificate.
+    pub(super) fn of(identity: LiveIdentity) -> Result<Self> {
+        Self::cached(move || Ok(identity.current()), |current: &Arc<Identity>| acceptor(current, ""))
     }
 
-    /// Presents a certificate for the identity's key, and reissues it whenever `hosts` returns different names or addresses.
+    /// Presents a manager's certificate, and reissues it whenever `hosts` returns different names or the CA changes.
     pub fn for_hosts(
-        identity: Identity,
-        authority: Authority,
+        authority: Arc<ClusterAuthority>,
         hosts: impl Fn() -> BTreeSet<String> + Send + Sync + 'static,
     ) -> Result<Self> {
-        let last = Mutex::new((BTreeSet::new(), acceptor(&identity)?));
+        let own = Arc::clone(&authority);
+        Self::cached(
+            move || Ok((own.refresh()?, hosts())),
+            move |input: &(Arc<Identity>, BTreeSet<String>)| {
+                // A name that no certificate can hold must not keep the others, or a new CA, out of it.
+                let names = input.1.iter().filter(|name| name.is_ascii()).cloned().collect();
+                let (identity, lineage) = authority.for_hosts(&names)?;
+                acceptor(&identity, &lineage)
+            },
+        )
+    }
+
+    /// Calls `build` whenever `input` returns a different value.
+    fn cached<T: PartialEq + Send + 'static>(
+        input: impl Fn() -> Result<T> + Send + Sync + 'static,
+        build: impl Fn(&T) -> Result<TlsAcceptor> + Send + Sync + 'static,
+    ) -> Result<Self> {
+        let first = input()?;
+        let last = Mutex::new((build(&first)?, first));
         Ok(Self(Arc::new(move || {
-            let wanted = hosts();
-            let (named, current) = &mut *last.lock().ignore_poison();
-            if *named != wanted {
-                match authority.with_hosts(&identity, &wanted).and_then(|identity| acceptor(&identity)) {
-                    Ok(fresh) => *current = fresh,
-                    Err(error) => tracing::warn!(%error, "the certificate keeps its former host names"),
+            let wanted = input();
+            let (current, used) = &mut *last.lock().ignore_poison();
+            let updated = wanted.and_then(|wanted| {
+                if *used != wanted {
+                    *used = wanted;
+                    *current = build(&*used)?;
                 }
-                *named = wanted;
+                Ok(())
+            });
+            if let Err(error) = updated {
+                tracing::warn!(%error, "the former certificate stays in use");
             }
             current.clone()
         })))
     }
 }
 
-fn acceptor(identity: &Identity) -> Result<TlsAcceptor> {
-    tls::server_config(identity).map(TlsAcceptor::from)
+fn acceptor(identity: &Identity, lineage: &str) -> Result<TlsAcceptor> {
+    tls::server_config(identity, lineage).map(TlsAcceptor::from)
 }

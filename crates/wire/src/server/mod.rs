@@ -19,7 +19,7 @@ pub use upgrade::upgrade;
 
 use crate::{
     connection::io::{Connection, HANDSHAKE_TIMEOUT, linger},
-    identity::{Identity, Principal},
+    identity::{Identity, LiveIdentity, Principal},
 };
 use api::{Error, Result};
 use axum::{Router, extract::ConnectInfo};
@@ -76,8 +76,8 @@ pub async fn serve_tls(router: Router, address: SocketAddr, identity: Identity, 
 }
 
 /// Like [`serve_tls`], on a socket that is bound already.
-pub async fn serve_tls_on(router: Router, listener: Listener, identity: Identity, scope: Scope) -> Result<()> {
-    serve_tls_with(router, listener, Certificate::fixed(&identity)?, scope).await
+pub async fn serve_tls_on(router: Router, listener: Listener, identity: impl Into<LiveIdentity>, scope: Scope) -> Result<()> {
+    serve_tls_with(router, listener, Certificate::of(identity.into())?, scope).await
 }
 
 /// Like [`serve_tls_on`], with a certificate that may change.

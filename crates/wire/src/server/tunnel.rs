@@ -8,7 +8,7 @@ use crate::{
         race::connect_any,
         tls::Remote,
     },
-    identity::Identity,
+    identity::LiveIdentity,
 };
 use api::{Error, Kind, Result};
 use base::supervise::Scope;
@@ -27,10 +27,15 @@ const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Relays each connection from a root-only socket to the first manager of the current route that answers, until the scope stops.
 /// The manager sees this server as the caller ([`crate::identity::Principal::Server`]). If no manager is reachable, the response
 /// is 503 with the reason.
-pub async fn tunnel(path: &Path, route: impl Fn() -> Route + Send + Sync, identity: Identity, scope: Scope) -> Result<()> {
+pub async fn tunnel(
+    path: &Path,
+    route: impl Fn() -> Route + Send + Sync,
+    identity: impl Into<LiveIdentity>,
+    scope: Scope,
+) -> Result<()> {
     let socket = bind_when_released(path).await?;
-    let identity = Arc::new(identity);
-    accept(|| socket.accept(), &scope, |caller, place| relay(caller, route(), Arc::clone(&identity), place)).await
+    let identity: LiveIdentity = identity.into();
+    accept(|| socket.accept(), &scope, |caller, place| relay(caller, route(), identity.clone(), place)).await
 }
 
 async fn bind_when_released(path: &Path) -> Result<UnixSocket> {
@@ -44,7 +49,7 @@ async fn bind_when_released(path: &Path) -> Result<UnixSocket> {
     }
 }
 
-async fn relay(caller: Connection, route: Route, identity: Arc<Identity>, _permit: ConnectionPermit) {
+async fn relay(caller: Connection, route: Route, identity: LiveIdentity, _permit: ConnectionPermit) {
     match connect(&route.addresses, &identity).await {
         Ok((address, onward)) => {
             // A follower passes requests on to the next leader, so a connection to one stays open.
@@ -55,8 +60,9 @@ async fn relay(caller: Connection, route: Route, identity: Arc<Identity>, _permi
     }
 }
 
-async fn connect(addresses: &[SocketAddr], identity: &Identity) -> Result<(SocketAddr, Connection)> {
-    let remotes = addresses.iter().map(|address| Remote::new(*address, identity, None)).collect::<Result<Vec<_>>>()?;
+async fn connect(addresses: &[SocketAddr], identity: &LiveIdentity) -> Result<(SocketAddr, Connection)> {
+    let remotes =
+        addresses.iter().map(|address| Remote::manager(*address, identity, None, Arc::default())).collect::<Result<Vec<_>>>()?;
     connect_any(remotes.iter().collect()).await.map_err(|error| match addresses {
         [only] => outage::explain(&only.to_string(), error),
         _ => Error { details: error.details, ..outage::managers_down() },

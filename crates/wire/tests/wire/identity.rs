@@ -102,7 +102,7 @@ async fn an_expired_certificate_of_ours_is_named_before_anything_is_sent() {
     let error = get_principal(&Client::tls(SocketAddr::from(([127, 0, 0, 1], 1)), &server).unwrap()).await.unwrap_err();
     assert_eq!(error.kind, Kind::NotAllowed);
     assert!(error.message.starts_with("the certificate of this server expired on 20"), "{error}");
-    assert!(error.message.ends_with(" UTC: run `roost join` again"), "{error}");
+    assert!(error.message.ends_with(" UTC: the agent renews it when it reaches a manager"), "{error}");
     let user = authority.issue(&Subject::User(name("alice")), Duration::ZERO, &[]).unwrap();
     let error = get_principal(&Client::tls(SocketAddr::from(([127, 0, 0, 1], 1)), &user).unwrap()).await.unwrap_err();
     assert!(error.message.starts_with("the certificate of user alice expired on 20"), "{error}");

@@ -15,11 +15,11 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use wire::{
     client::{Client, Route},
-    identity::Identity,
+    identity::{Identity, LiveIdentity},
 };
 
 /// How long heartbeats may go unacknowledged before the agent looks for another leader. Acknowledgements are 500 ms apart.
@@ -37,7 +37,7 @@ pub struct ManagerLink {
 }
 
 impl ManagerLink {
-    fn new(address: SocketAddr, identity: &Identity) -> Result<Self> {
+    fn new(address: SocketAddr, identity: &LiveIdentity) -> Result<Self> {
         let replaced = CancellationToken::new();
         Ok(Self { address, client: Client::tls_until(address, identity, replaced.clone())?, replaced })
     }
@@ -59,7 +59,12 @@ pub(super) enum Mode {
 /// The manager that all parts of the agent use.
 pub struct ManagerLocation {
     pub(super) server: Name,
-    identity: Identity,
+    /// The identity that all of the agent's clients and its API share.
+    pub identity: LiveIdentity,
+    /// The last manager with which a handshake has failed because of a certificate.
+    pub handshake_failed: watch::Sender<SocketAddr>,
+    /// Notified when contact with the leader resumes. The CA may have changed meanwhile.
+    pub resumed: Notify,
     configured: SocketAddr,
     /// Measures the manager's silence from the opening of a session. An outage, in contrast, lasts until the first assignment.
     pub(super) acks: Contact,
@@ -91,8 +96,19 @@ struct Known {
 impl ManagerLocation {
     /// Starts with the manager at the configured address, and without a session.
     pub fn new(server: Name, identity: Identity, configured: SocketAddr) -> Result<Self> {
+        let identity = LiveIdentity::from(identity);
         let link = Mutex::new(ManagerLink::new(configured, &identity)?);
-        Ok(Self { server, identity, configured, acks: Contact::new(), changed: Notify::new(), link, known: Mutex::default() })
+        Ok(Self {
+            server,
+            identity,
+            handshake_failed: watch::Sender::new(configured),
+            resumed: Notify::new(),
+            configured,
+            acks: Contact::new(),
+            changed: Notify::new(),
+            link,
+            known: Mutex::default(),
+        })
     }
 
     /// Returns the way to the last known leader. Call this again for each request.
@@ -122,6 +138,7 @@ impl ManagerLocation {
     pub fn set_connected(&self, connected: bool) {
         if connected {
             self.acks.renew();
+            self.resumed.notify_one();
         }
         self.known().is_connected = connected;
         self.changed.notify_one();
@@ -129,6 +146,9 @@ impl ManagerLocation {
 
     /// Records the acknowledgement of a heartbeat.
     pub fn acknowledged(&self) {
+        if self.acks.silence() >= 2 * ACK_TIMEOUT {
+            self.resumed.notify_one();
+        }
         self.acks.acknowledged();
     }
 
@@ -181,9 +201,19 @@ impl ManagerLocation {
     /// Asks a manager that has refused this server whether it is in a position to do so.
     pub async fn is_refusal_binding(&self, address: SocketAddr) -> bool {
         let Ok(client) = self.question_client(address, false) else { return false };
-        let epoch = client.get::<Leadership>(AGENT_LEADER).await.map(|answer| answer.epoch);
+        let epoch = self.ask(address, &client).await.map(|answer| answer.epoch);
         let known = self.known();
         rules::is_refusal_binding(&epoch, known.assigned, !known.managers.is_empty())
+    }
+
+    /// Asks a manager whether it leads. A failed handshake is no answer, and so never shows that this server was deleted.
+    pub(super) async fn ask(&self, address: SocketAddr, client: &Client) -> Result<Leadership> {
+        client.get_answer(AGENT_LEADER).await.unwrap_or_else(|error| {
+            if error.kind == api::Kind::NotAllowed {
+                self.handshake_failed.send_replace(address);
+            }
+            Err(Error::unreachable(error.message))
+        })
     }
 
     pub(super) fn mode(&self) -> Mode {
@@ -204,7 +234,7 @@ impl ManagerLocation {
     }
 
     /// Returns the addresses that a round of the search asks.
-    pub(super) fn candidates(&self) -> BTreeSet<SocketAddr> {
+    pub fn candidates(&self) -> BTreeSet<SocketAddr> {
         self.addresses().into_iter().chain([self.configured]).collect()
     }
 

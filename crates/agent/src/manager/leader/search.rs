@@ -7,7 +7,6 @@ use super::{
 use api::{
     Error, Result,
     cluster::managers::{Leadership, MAX_MEMBERS},
-    path::AGENT_LEADER,
 };
 use base::{env, supervise::Scope};
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
@@ -106,7 +105,8 @@ impl Search {
             None => self.location.question_client(address, candidate.is_named || address == self.location.link().address)?,
         };
         (candidate.client, candidate.is_pending) = (Some(client.clone()), true);
-        self.questions.push(Box::pin(async move { (address, client.get::<Leadership>(AGENT_LEADER).await) }));
+        let location = Arc::clone(&self.location);
+        self.questions.push(Box::pin(async move { (address, location.ask(address, &client).await) }));
         Ok(())
     }
 

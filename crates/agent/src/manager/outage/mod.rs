@@ -23,7 +23,7 @@ use api::{
 use base::supervise::Scope;
 use std::{collections::BTreeSet, fs, io, path::PathBuf, sync::Arc, time::Duration};
 use tokio::time::sleep;
-use wire::identity::Identity;
+use wire::identity::LiveIdentity;
 
 /// How long the manager may be silent before this server checks its backends itself. A single lost heartbeat acknowledgement
 /// causes a shorter silence.
@@ -35,7 +35,7 @@ const DECISION_PERIOD: Duration = Duration::from_millis(250);
 const HANDOVER_PERIOD: Duration = Duration::from_secs(15);
 
 /// Waits for manager outages and handles them, until shutdown.
-pub async fn run(ctx: Arc<AgentContext>, contact: Arc<Contact>, identity: Identity) -> Result<(), String> {
+pub async fn run(ctx: Arc<AgentContext>, contact: Arc<Contact>, identity: LiveIdentity) -> Result<(), String> {
     loop {
         // An agent that restarts during an outage does not wait to detect it again, but continues with the saved set of removed
         // backends.

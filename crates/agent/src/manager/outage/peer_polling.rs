@@ -32,7 +32,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::{sleep_until, timeout_at};
-use wire::{client::Client, identity::Identity};
+use wire::{client::Client, identity::LiveIdentity};
 
 /// The API path at which an agent reports which of its instances are ready.
 pub const STATUS_PATH: &str = "/v1/status";
@@ -58,7 +58,7 @@ pub struct StatusRequest {
 }
 
 /// Polls the other servers until the future is dropped.
-pub async fn run(ctx: &AgentContext, assignment: &Assignment, identity: &Identity) {
+pub async fn run(ctx: &AgentContext, assignment: &Assignment, identity: &LiveIdentity) {
     let watched = servers_to_poll(assignment).into_iter().map(|(peer, backends)| {
         let client =
             agent_address(assignment, peer).and_then(|ip| Client::tls_to((ip, AGENT_PORT).into(), identity, &peer.name).ok());

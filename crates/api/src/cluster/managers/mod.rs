@@ -1,6 +1,7 @@
 //! The managers of a cluster: which servers have that role, which of them leads, and how they are doing.
 
 pub mod host;
+pub mod rotation;
 pub mod status;
 
 use crate::Name;
@@ -47,6 +48,9 @@ pub struct Membership {
     pub retiring: BTreeSet<Name>,
     /// Why the last promotion was withdrawn.
     pub failure: Option<String>,
+    /// The latest rotation of the CA. It is part of this record because it decides which managers can lead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rotation: Option<rotation::Rotation>,
 }
 
 impl Membership {

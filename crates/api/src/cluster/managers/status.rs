@@ -20,6 +20,9 @@ pub struct ClusterStatus {
     /// Why the last promotion was withdrawn.
     pub failure: Option<String>,
     pub warnings: Vec<String>,
+    /// What a rotation of the CA is doing or waiting for. It is absent when none is running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rotation: Option<String>,
 }
 
 /// Where the cluster's state is kept.

@@ -166,7 +166,7 @@ impl Operation {
             out["requestBody"] = json!({"required": required, "content": {(media): content}});
         }
         // A joining server has no certificate yet, and authenticates with its join token instead.
-        if self.path == path::JOIN {
+        if [path::JOIN, path::JOIN_RENEW].contains(&self.path) {
             out["security"] = json!([]);
         } else {
             out["x-roost-verb"] = admit::access::route(&self.method.to_ascii_uppercase(), self.path).0.word().into();

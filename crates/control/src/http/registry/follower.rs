@@ -25,7 +25,7 @@ use tokio::{
 };
 use wire::{
     client::Client,
-    identity::Identity,
+    identity::LiveIdentity,
     server::{Listener, RegistryError},
     transport::{Connection, connect_with},
 };
@@ -47,12 +47,12 @@ struct Upstream {
     leader: watch::Receiver<Option<SocketAddr>>,
     own_address: IpAddr,
     port: u16,
-    identity: Arc<Identity>,
+    identity: LiveIdentity,
 }
 
 /// Relays the registry's ports to the manager whose API is at `leader`, until the scope stops. It never fails the scope.
-pub async fn relay(leader: watch::Receiver<Option<SocketAddr>>, own_address: IpAddr, identity: Identity, scope: &Scope) {
-    let upstream = Upstream { leader, own_address, port: REGISTRY_PORT, identity: Arc::new(identity) };
+pub async fn relay(leader: watch::Receiver<Option<SocketAddr>>, own_address: IpAddr, identity: LiveIdentity, scope: &Scope) {
+    let upstream = Upstream { leader, own_address, port: REGISTRY_PORT, identity };
     ports::serve_loopback(Router::new().fallback(relay_request).with_state(upstream.clone()), scope).await;
     let address = SocketAddr::new(own_address, REGISTRY_PORT);
     ports::listen(address, scope, move |listener, scope| relay_connections(upstream, listener, scope)).await;
@@ -82,15 +82,15 @@ impl Upstream {
 }
 
 async fn relay_request(State(upstream): State<Upstream>, request: Request) -> Response {
-    let identity = Arc::clone(&upstream.identity);
+    let identity = upstream.identity.clone();
     match upstream.with_leader(move |address| send_request(request, address, identity)).await {
         Ok(response) => response,
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, [VERSION], RegistryError(registry_error(error))).into_response(),
     }
 }
 
-async fn send_request(request: Request, address: SocketAddr, identity: Arc<Identity>) -> Result<Response> {
-    Client::tls(address, &identity)?.forward(request).await
+async fn send_request(request: Request, address: SocketAddr, identity: LiveIdentity) -> Result<Response> {
+    Client::tls_to_manager(address, &identity, None)?.forward(request).await
 }
 
 async fn relay_connections(upstream: Upstream, listener: Listener, scope: Scope) -> Result<()> {
@@ -149,7 +149,7 @@ mod tests {
     fn upstream(leader: watch::Receiver<Option<SocketAddr>>, port: u16) -> Upstream {
         let subject = Subject::Server("s1".parse().unwrap());
         let identity = Authority::create("home").unwrap().issue(&subject, Duration::from_secs(600), &[]).unwrap();
-        Upstream { leader, own_address: [127, 0, 0, 2].into(), port, identity: Arc::new(identity) }
+        Upstream { leader, own_address: [127, 0, 0, 2].into(), port, identity: identity.into() }
     }
 
     async fn echo_token(headers: HeaderMap) -> Json<String> {
@@ -163,8 +163,7 @@ mod tests {
         let (address, relayed) = (leader.local_addr().unwrap(), follower.local_addr().unwrap());
         let known = watch::Sender::new(Some(address));
         let upstream = upstream(known.subscribe(), address.port());
-        let serving =
-            serve_tls_on(Router::new().fallback(echo_token), leader, Identity::clone(&upstream.identity), scope.clone());
+        let serving = serve_tls_on(Router::new().fallback(echo_token), leader, upstream.identity.clone(), scope.clone());
         let relaying = relay_connections(upstream.clone(), follower, scope.clone());
         scope.job(async move { serving.await.unwrap() });
         scope.job(async move { relaying.await.unwrap() });

@@ -106,6 +106,7 @@ impl Survivor<'_> {
     async fn survey(&self) -> Result<Survey> {
         self.require_no_quorum().await?;
         let data = salvage::newest(self.files, &self.config.name, self.member, self.scratch).await?;
+        survey::require_current_authority(&data, &self.files.authority_keys()?)?;
         let survey = Survey::take(data, &self.config.name, &Identity::load(&config::identity_path())?).await?;
         // The first check may have fallen into an election.
         self.require_no_quorum().await.map(|()| survey)

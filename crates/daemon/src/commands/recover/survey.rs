@@ -15,7 +15,10 @@ use api::{
     spec::ClusterSpec,
 };
 use std::{net::IpAddr, time::Duration};
-use wire::{client::Client, identity::Identity};
+use wire::{
+    client::Client,
+    identity::{AuthorityKeys, Identity},
+};
 
 /// How long another member may take to answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -115,6 +118,16 @@ impl Survey {
         lines.push("  the other members become ordinary servers, and all join tokens become invalid".to_owned());
         lines.join("\n") + "\n"
     }
+}
+
+/// Fails if the data names a CA whose key has not reached this manager.
+pub fn require_current_authority(data: &Salvaged, keys: &AuthorityKeys) -> Result<()> {
+    let Some(rotation) = record::<Membership>(&data.dump, store_key::MEMBERSHIP)?.rotation else { return Ok(()) };
+    if keys.next.iter().chain([&keys.issuer]).any(|one| one.certificate_pem() == rotation.issuer()) {
+        return Ok(());
+    }
+    Err(Error::conflict("this manager has missed a rotation of the CA, and lacks the new key")
+        .hint("recover on another manager, or restore a backup from after the rotation"))
 }
 
 #[cfg(test)]

@@ -202,7 +202,8 @@ impl<'a> Restoration<'a> {
         let (request, subject) =
             (wire::authority::signing_request_for(&saved.key)?, identity::Subject::Server(server.name.clone()));
         let certificate = self.state.authority.sign(&request, &subject, up::CERTIFICATE_LIFETIME, &[server.address])?;
-        Identity { certificate, ..saved }.save(&config::identity_path())
+        Identity { certificate, authority: self.state.authority.certificate_pem().to_owned(), ..saved }
+            .save(&config::identity_path())
     }
 
     fn write_store(self) -> Result<()> {

@@ -10,13 +10,13 @@ const EVENTS: &str = "events --filter secret=word -o json";
 const ENDPOINT: &str = "endpoint-serve --address 127.0.0.2 --node agent --clients 10.0.0.0/8";
 
 /// Runs a command outside the cluster, with the saved context.
-fn laptop(cluster: &Cluster, line: &str) -> Output {
+pub fn laptop(cluster: &Cluster, line: &str) -> Output {
     let command = cluster.lab.command_on(OUTSIDE, &words(line)).env("ROOST_CONTEXT", "");
     command.env("XDG_CONFIG_HOME", cluster.lab.files().to_str().unwrap()).run()
 }
 
 /// Saves an administrator's context and the CA's certificate. Returns the token.
-fn add_context(cluster: &Cluster) -> String {
+pub fn add_context(cluster: &Cluster) -> String {
     let link = cluster.ok("s1", "token create --role admin --link");
     laptop(cluster, &format!("context add {}", link.text())).assert_code(0);
     fs::write(cluster.lab.files().join("ca.crt"), cluster.ok("s1", "context ca").stdout).unwrap();
@@ -24,7 +24,7 @@ fn add_context(cluster: &Cluster) -> String {
 }
 
 /// Pushes the image `team/page:<tag>` to the registry's port on a manager. Its file `/tag` has the tag.
-fn push(cluster: &Cluster, manager: &str, token: &str, tag: &str) {
+pub fn push(cluster: &Cluster, manager: &str, token: &str, tag: &str) {
     RootFs::tiny().file("tag", tag).write(&cluster.lab.files().join("page.tar"));
     let files = cluster.lab.files().display();
     let copy = format!("skopeo --insecure-policy copy --dest-cert-dir {files} --dest-creds token:{token}");
@@ -39,7 +39,7 @@ fn consul(cluster: &Cluster, server: &str, flags: &str, route: &str) -> Value {
     eventually_some(TIMEOUT, route, || serde_json::from_str(&cluster.exec(server, &curl).stdout).ok())
 }
 
-fn start_load(cluster: &Cluster, servers: &[&str]) -> RequestLoop {
+pub fn start_load(cluster: &Cluster, servers: &[&str]) -> RequestLoop {
     let targets: Vec<SocketAddr> = servers.iter().map(|server| (cluster.lab.address(server), 8090).into()).collect();
     Requests::start_with(&cluster.lab.netns(OUTSIDE), move |attempt| {
         std::thread::sleep(Duration::from_millis(10));

@@ -11,5 +11,6 @@ mod linearizability;
 mod lost_server;
 mod membership;
 mod quorum;
+mod rotation;
 mod store_access;
 mod writer;

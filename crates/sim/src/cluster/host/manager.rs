@@ -7,9 +7,14 @@ use crate::{
 };
 use api::{Error, Kind, Result, path};
 use base::supervise::Scope;
-use std::{net::Ipv4Addr, rc::Weak, sync::Arc, time::Duration};
+use std::{
+    net::Ipv4Addr,
+    rc::{Rc, Weak},
+    sync::Arc,
+    time::Duration,
+};
 use store::Store;
-use wire::identity::Authority;
+use wire::identity::{Authority, AuthorityKeys, Identity};
 
 /// The time that copying the store takes. A manager that dies meanwhile keeps the old store.
 const CONVERSION_TIME: Duration = Duration::from_millis(500);
@@ -62,10 +67,17 @@ fn open(host: &Handle<RoleHost>) -> Result<Opened> {
         }
         _ => return Err(not_a_manager()),
     };
+    let (own, next) = (Handle::new(Rc::downgrade(&host)), host.next_authority.borrow().clone());
     let options = control::Options {
         server: host.settings.name.clone(),
-        identity: host.settings.identity.clone(),
-        authority: host.authority().ok_or_else(not_a_manager)?,
+        identity: Identity::clone(&host.settings.identity.current()),
+        authority: AuthorityKeys { issuer: host.authority().ok_or_else(not_a_manager)?, next },
+        save_authority: Arc::new(move |keys| {
+            let host = own.get().filter(|host| host.runs_manager()).ok_or_else(not_a_manager)?;
+            host.authority.replace(Some(keys.issuer.clone()));
+            host.next_authority.replace(keys.next.clone());
+            Ok(())
+        }),
         listen: (Ipv4Addr::UNSPECIFIED, path::MANAGER_PORT).into(),
         socket: layout.socket(),
         secrets: host.keys()?,

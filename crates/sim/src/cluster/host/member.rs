@@ -49,6 +49,7 @@ impl MemberHost for Handle<RoleHost> {
             host.stop();
             host.storage.replace(None);
             host.authority.replace(None);
+            host.next_authority.replace(None);
             host.followed.set(retirement.leader);
             Ok(())
         })

@@ -22,14 +22,14 @@ use std::{
 use store::{Entry, Store as _, memory::Memory};
 use wire::{
     encryption::Keys,
-    identity::{Authority, Identity},
+    identity::{Authority, LiveIdentity},
 };
 
 /// The settings of a server that do not depend on its role.
 pub(super) struct Settings {
     pub name: Name,
     pub machine: Rc<Machine>,
-    pub identity: Identity,
+    pub identity: LiveIdentity,
     pub providers: Arc<dyn Providers>,
 }
 
@@ -55,6 +55,7 @@ pub struct RoleHost {
     pub(super) manager: Rc<Daemon>,
     /// The cluster's CA, which a server has exactly while it runs a manager.
     authority: RefCell<Option<Authority>>,
+    next_authority: RefCell<Option<Authority>>,
     storage: RefCell<Option<Storage>>,
     /// The manager that the agent tries first, unless the server runs one itself.
     pub(super) followed: Cell<SocketAddr>,
@@ -79,6 +80,7 @@ impl RoleHost {
             manager: Daemon::new(process, &settings.machine, manager::main(Weak::clone(own))),
             settings,
             authority: RefCell::default(),
+            next_authority: RefCell::default(),
             storage: RefCell::default(),
             followed: Cell::new(followed),
             etcd_version: Cell::new(etcd::VERSION),
@@ -90,7 +92,8 @@ impl RoleHost {
         self.authority.borrow().is_some()
     }
 
-    pub fn identity(&self) -> &Identity {
+    /// Returns the identity on the server's disk.
+    pub fn identity(&self) -> &LiveIdentity {
         &self.settings.identity
     }
 

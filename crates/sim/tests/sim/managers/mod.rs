@@ -2,6 +2,7 @@
 
 mod access;
 mod addresses;
+mod certificates;
 mod disks;
 mod fixtures;
 mod membership;

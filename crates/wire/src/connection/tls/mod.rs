@@ -1,95 +1,137 @@
 //! TLS 1.3 within the cluster: the trust configuration, and readable errors for failed handshakes.
 
-use crate::identity::{Identity, Principal};
+mod chain;
+
+use crate::identity::{Identity, LiveIdentity, Principal, ToLiveIdentity, certificates};
 use api::{Error, Name, Result, Timestamp};
 use base::env;
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, OtherError, RootCertStore, ServerConfig,
     SignatureScheme,
     client::{
-        Resumption,
+        ResolvesClientCert, Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_cert_signed_by_trust_anchor,
     },
     crypto::{CryptoProvider, ring},
-    server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier},
+    server::{NoServerSessionStorage, WebPkiClientVerifier},
+    sign::CertifiedKey,
     time_provider::TimeProvider,
     version::TLS13,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use sha2::{Digest as _, Sha256};
-use std::{collections::BTreeSet, error::Error as StdError, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    error::Error as StdError,
+    io,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 /// The address and TLS settings of a server to connect to.
 pub(crate) struct Remote {
     pub address: SocketAddr,
     pub config: Arc<ClientConfig>,
-    own: Option<ClientCertificate>,
+    own: Option<Arc<ClientCertificate>>,
+    /// The fingerprint of the CA of the first server that was verified.
+    pub issuer: Arc<OnceLock<String>>,
     /// How long refused connections are retried.
     pub retry_for: Duration,
 }
 
-/// The subject and expiry of the client's own certificate.
-struct ClientCertificate {
-    principal: Principal,
-    expires: Timestamp,
-}
+/// The client's own certificate.
+#[derive(Debug)]
+struct ClientCertificate(LiveIdentity);
 
 impl Remote {
     /// Connects with a client certificate and accepts any server of the cluster, or only the server `expect` if it is set.
-    pub fn new(address: SocketAddr, identity: &Identity, expect: Option<Name>) -> Result<Self> {
-        Self::with_keys(address, identity, expect, Arc::default())
+    pub fn new(address: SocketAddr, identity: &impl ToLiveIdentity, expect: Option<Name>) -> Result<Self> {
+        let own = identity.to_live();
+        let verifier = Verifier { expect, needs_manager: false, ..Verifier::of_managers(Trust::Authority(own.clone())) };
+        Self::with(address, verifier, Some(own))
     }
 
-    /// Like [`Self::new`], and the fingerprint of the server's key must be among `keys`, unless that set is empty.
-    pub fn with_keys(
+    /// Like [`Self::new`] for a manager. The fingerprint of its key must be among `keys`, unless that set is empty.
+    pub fn manager(
         address: SocketAddr,
-        identity: &Identity,
+        identity: &impl ToLiveIdentity,
         expect: Option<Name>,
         keys: Arc<BTreeSet<String>>,
     ) -> Result<Self> {
-        let trust = Trust::Authority(roots(identity.authority_der()?)?);
-        let config = client(Verifier { trust, expect, keys })?
-            .with_client_auth_cert(vec![identity.certificate_der()?], identity.key_der()?)
-            .map_err(|e| Error::failed(format!("certificate and key do not fit: {e}")))?;
-        let own = ClientCertificate { principal: identity.principal()?, expires: identity.expires()? };
-        Ok(Self { address, config: without_resumption(config), own: Some(own), retry_for: Duration::ZERO })
+        let own = identity.to_live();
+        Self::with(address, Verifier { expect, keys, ..Verifier::of_managers(Trust::Authority(own.clone())) }, Some(own))
     }
 
-    /// Connects without a client certificate, and accepts a server whose CA has this fingerprint.
+    /// Connects without a client certificate, and accepts a manager of the identity's cluster.
+    pub fn anonymous(address: SocketAddr, identity: &Identity) -> Result<Self> {
+        Self::with(address, Verifier::of_managers(Trust::Authority(identity.to_live())), None)
+    }
+
+    /// Connects without a client certificate, and accepts a manager whose CA has this fingerprint or succeeds that CA.
     pub fn pinned(address: SocketAddr, fingerprint: &str) -> Result<Self> {
-        let trust = Trust::Fingerprint(fingerprint.to_owned());
-        let config = client(Verifier { trust, expect: None, keys: Arc::default() })?.with_no_client_auth();
-        Ok(Self { address, config: without_resumption(config), own: None, retry_for: Duration::ZERO })
+        Self::with(address, Verifier::of_managers(Trust::Fingerprint(fingerprint.to_owned())), None)
+    }
+
+    fn with(address: SocketAddr, verifier: Verifier, own: Option<LiveIdentity>) -> Result<Self> {
+        let (issuer, own) = (Arc::clone(&verifier.issuer), own.map(|own| Arc::new(ClientCertificate(own))));
+        let config = match own.clone() {
+            Some(own) => {
+                own.key()?;
+                client(verifier)?.with_client_cert_resolver(own)
+            }
+            None => client(verifier)?.with_no_client_auth(),
+        };
+        Ok(Self { address, config: without_resumption(config), own, issuer, retry_for: Duration::ZERO })
     }
 
     /// Fails if the client's own certificate has expired. Every server would reject it, so the error is reported before
     /// connecting.
     pub fn check_not_expired(&self) -> Result<()> {
         match &self.own {
-            Some(own) if own.expires.0 <= env::now_millis() => Err(own.expired()),
+            Some(own) if own.0.current().expires()?.0 <= env::now_millis() => Err(own.expired()),
             _ => Ok(()),
         }
     }
 }
 
 impl ClientCertificate {
+    fn key(&self) -> Result<CertifiedKey> {
+        let identity = self.0.current();
+        CertifiedKey::from_der(vec![identity.certificate_der()?], identity.key_der()?, &provider())
+            .map_err(|e| Error::failed(format!("certificate and key do not fit: {e}")))
+    }
+
     fn expired(&self) -> Error {
-        let on = format_time(self.expires);
-        Error::not_allowed(match &self.principal {
-            Principal::User(name) => {
+        let identity = self.0.current();
+        let on = identity.expires().map(format_time).unwrap_or_default();
+        Error::not_allowed(match identity.principal() {
+            Ok(Principal::User(name)) => {
                 format!("the certificate of user {name} expired on {on}: ask an administrator for a new one")
             }
-            _ => format!("the certificate of this server expired on {on}: run `roost join` again"),
+            _ => format!("the certificate of this server expired on {on}: the agent renews it when it reaches a manager"),
         })
+    }
+}
+
+impl ResolvesClientCert for ClientCertificate {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.key().ok().map(Arc::new)
+    }
+
+    fn has_certs(&self) -> bool {
+        true
     }
 }
 
 /// Returns the TLS configuration for the servers of [`crate::server`]. They send the CA's certificate after their own, because a
 /// joining server knows only the CA's fingerprint. A client certificate is optional, but an invalid one is rejected.
-pub(crate) fn server_config(identity: &Identity) -> Result<Arc<ServerConfig>> {
-    let authority = identity.authority_der()?;
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots(authority.clone())?, provider())
+/// `lineage` is sent too, for clients that know a former CA, and is not trusted.
+pub(crate) fn server_config(identity: &Identity, lineage: &str) -> Result<Arc<ServerConfig>> {
+    let trusted = certificates(&identity.authority)?;
+    let mut former = certificates(lineage)?;
+    former.retain(|one| !trusted.contains(one));
+    let sent = [vec![identity.certificate_der()?], trusted.clone(), former].concat();
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots(trusted)?, provider())
         .allow_unauthenticated()
         .build()
         .map_err(|e| Error::failed(format!("cannot use the authority's certificate: {e}")))?;
@@ -97,7 +139,7 @@ pub(crate) fn server_config(identity: &Identity) -> Result<Arc<ServerConfig>> {
         .with_protocol_versions(&[&TLS13])
         .map_err(|e| Error::failed(format!("cannot speak TLS 1.3: {e}")))?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(vec![identity.certificate_der()?, authority], identity.key_der()?)
+        .with_single_cert(sent, identity.key_der()?)
         .map_err(|e| Error::failed(format!("certificate and key do not fit: {e}")))?;
     // A resumed session would skip verifying the client's certificate, which may have expired since.
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -122,9 +164,11 @@ fn without_resumption(mut config: ClientConfig) -> Arc<ClientConfig> {
     Arc::new(config)
 }
 
-fn roots(authority: CertificateDer<'static>) -> Result<Arc<RootCertStore>> {
+fn roots(trusted: Vec<CertificateDer<'static>>) -> Result<Arc<RootCertStore>> {
     let mut roots = RootCertStore::empty();
-    roots.add(authority).map_err(|e| Error::failed(format!("cannot use the authority's certificate: {e}")))?;
+    for authority in trusted {
+        roots.add(authority).map_err(|e| Error::failed(format!("cannot use the authority's certificate: {e}")))?;
+    }
     Ok(Arc::new(roots))
 }
 
@@ -149,11 +193,13 @@ struct Verifier {
     expect: Option<Name>,
     /// The fingerprints of the accepted keys. If there are none, any key is accepted.
     keys: Arc<BTreeSet<String>>,
+    needs_manager: bool,
+    issuer: Arc<OnceLock<String>>,
 }
 
 #[derive(Debug)]
 enum Trust {
-    Authority(Arc<RootCertStore>),
+    Authority(LiveIdentity),
     /// SHA-256 of the authority's certificate, hex; the server sends the certificate itself.
     Fingerprint(String),
 }
@@ -166,19 +212,16 @@ struct WrongServer {
     expected: Name,
 }
 
-impl Trust {
-    fn roots(&self, chain: &[CertificateDer<'_>]) -> Result<Arc<RootCertStore>, rustls::Error> {
-        let fingerprint = match self {
-            Self::Authority(roots) => return Ok(Arc::clone(roots)),
-            Self::Fingerprint(fingerprint) => fingerprint,
-        };
-        let pinned = chain.iter().find(|der| hex::encode(Sha256::digest(der)) == *fingerprint);
-        let authority = pinned.ok_or(CertificateError::UnknownIssuer)?.clone().into_owned();
-        roots(authority).map_err(|_| CertificateError::BadEncoding.into())
-    }
-}
+/// The server belongs or belonged to the cluster, but has no manager's certificate.
+#[derive(Debug, thiserror::Error)]
+#[error("it is not a manager")]
+struct NotManager;
 
 impl Verifier {
+    fn of_managers(trust: Trust) -> Self {
+        Self { trust, expect: None, keys: Arc::default(), needs_manager: true, issuer: Arc::default() }
+    }
+
     fn check_name(&self, leaf: &CertificateDer<'_>) -> Result<(), rustls::Error> {
         let principal = Principal::from_certificate(leaf).map_err(|_| CertificateError::ApplicationVerificationFailure)?;
         match (&principal, &self.expect) {
@@ -205,10 +248,16 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let roots = self.trust.roots(chain)?;
-        let algorithms = ring::default_provider().signature_verification_algorithms;
-        verify_server_cert_signed_by_trust_anchor(&ParsedCertificate::try_from(leaf)?, &roots, &[], now, algorithms.all)?;
+        let trusted = match &self.trust {
+            Trust::Authority(own) => certificates(&own.current().authority).map_err(|_| CertificateError::BadEncoding)?,
+            Trust::Fingerprint(pinned) => Vec::from_iter(chain::find(chain, pinned)),
+        };
+        let issuer = chain::issuer(leaf, chain, trusted, now)?;
         self.check_name(leaf)?;
+        if self.needs_manager && !chain::may_be_manager(leaf, &issuer) {
+            return Err(CertificateError::Other(OtherError(Arc::new(NotManager))).into());
+        }
+        self.issuer.get_or_init(|| chain::fingerprint(&issuer));
         Ok(ServerCertVerified::assertion())
     }
 
@@ -254,7 +303,7 @@ fn explain_certificate(why: &CertificateError, remote: &Remote) -> Error {
         CertificateError::ExpiredContext { not_after, .. } => {
             let on = format_time(Timestamp(not_after.as_secs().saturating_mul(1000)));
             Error::not_allowed(format!("the certificate of the server at {address} expired on {on}"))
-                .hint("run `roost join` again on it")
+                .hint("compare the clocks of both servers; its agent renews it when it reaches a manager")
         }
         CertificateError::NotValidYetContext { .. } => {
             Error::not_allowed(format!("the certificate of the server at {address} is not valid yet"))
@@ -265,7 +314,7 @@ fn explain_certificate(why: &CertificateError, remote: &Remote) -> Error {
                 .hint("make a new token on the cluster's manager: roost token create")
         }
         CertificateError::Revoked => Error::unreachable(format!("server at {address} is not a known member of this cluster")),
-        CertificateError::Other(OtherError(other)) if other.is::<WrongServer>() => {
+        CertificateError::Other(OtherError(other)) if other.is::<WrongServer>() || other.is::<NotManager>() => {
             Error::unreachable(format!("server at {address} is another one: {other}"))
         }
         CertificateError::ApplicationVerificationFailure | CertificateError::UnknownIssuer | CertificateError::BadSignature => {
@@ -278,10 +327,10 @@ fn explain_certificate(why: &CertificateError, remote: &Remote) -> Error {
 fn explain_alert(alert: AlertDescription, remote: &Remote) -> Error {
     let address = remote.address;
     match (alert, &remote.own) {
-        (AlertDescription::CertificateExpired, Some(own)) => own.expired(),
+        (AlertDescription::CertificateExpired, Some(own)) => own.expired().hint("compare the clocks of both servers"),
         (AlertDescription::UnknownCA | AlertDescription::DecryptError | AlertDescription::BadCertificate, Some(_)) => {
             Error::not_allowed(format!("server at {address} refuses our certificate: it comes from another cluster"))
-                .hint("run `roost join` with a token of that cluster")
+                .hint("after a rotation of the CA, the agent renews it; otherwise run `roost join` with a token of that cluster")
         }
         _ => Error::not_allowed(format!("server at {address} refused the connection: {alert:?}")),
     }

@@ -41,7 +41,7 @@ async fn the_client_reports_its_own_certificate_when_the_server_rejects_it() {
         let mut remote = Remote::new(address, &server_identity(&authority, "s2", EXPIRED_AT), None).unwrap();
         assert!(remote.check_not_expired().is_err());
         // Simulate a client whose clock is behind, so that it still connects.
-        remote.clock_is_behind();
+        remote.own = Some(Arc::new(ClientCertificate(server_identity(&authority, "s2", tomorrow()).into())));
         let client = Client::new(crate::client::Endpoint::Tls(remote));
         let error = client.send::<_, String>(http::Method::POST, "/who", &"x".repeat(3 << 20)).await.unwrap_err();
         assert_eq!(error.kind, Kind::NotAllowed);
@@ -66,14 +66,38 @@ async fn an_expired_client_certificate_is_reported_with_its_date() {
     let authority = Authority::create("test").unwrap();
     let client = Client::tls(([127, 0, 0, 1], 1).into(), &server_identity(&authority, "s2", EXPIRED_AT)).unwrap();
     let error = client.get::<String>("/who").await.unwrap_err();
-    assert_eq!(error.message, "the certificate of this server expired on 2001-09-09 01:46 UTC: run `roost join` again");
+    assert_eq!(
+        error.message,
+        "the certificate of this server expired on 2001-09-09 01:46 UTC: the agent renews it when it reaches a manager"
+    );
 }
 
-impl Remote {
-    fn clock_is_behind(&mut self) {
-        if let Some(own) = &mut self.own {
-            own.expires = Timestamp(tomorrow());
+#[tokio::test]
+async fn an_ordinary_server_passes_as_a_manager_only_under_a_ca_of_an_earlier_release() {
+    for (authority, passes) in [(Authority::create("c").unwrap(), true), (Authority::for_cluster("c", 0).unwrap(), false)] {
+        let own = server_identity(&authority, "s1", tomorrow());
+        for (served, passes) in [(own.clone(), passes), (authority.for_manager(&own, &BTreeSet::new()).unwrap(), true)] {
+            let (address, scope) = serve(served).await;
+            for remote in
+                [Remote::pinned(address, &authority.fingerprint()), Remote::manager(address, &own, None, Arc::default())]
+            {
+                let client = Client::new(crate::client::Endpoint::Tls(remote.unwrap()));
+                assert_eq!(client.get::<String>("/who").await.is_ok(), passes);
+            }
+            scope.stop();
         }
+    }
+}
+
+#[test]
+fn trust_passes_only_forwards_along_endorsements() {
+    let all = [0, 1, 2, 0].map(|number| Authority::for_cluster("c", number).unwrap());
+    let sent = [all[2].certificate_pem().to_owned(), all[0].endorse(&all[1]).unwrap(), all[1].endorse(&all[2]).unwrap()];
+    let sent = certificates(&sent.concat()).unwrap();
+    for (trusted, issuer, passes) in [(0, 2, true), (1, 2, true), (0, 1, true), (2, 1, false), (3, 2, false), (0, 3, false)] {
+        let leaf = server_identity(&all[issuer], "s1", tomorrow()).certificate_der().unwrap();
+        let trusted = certificates(all[trusted].certificate_pem()).unwrap();
+        assert_eq!(chain::issuer(&leaf, &sent, trusted, Clock.current_time().unwrap()).is_ok(), passes);
     }
 }
 
