@@ -32,8 +32,11 @@ pub async fn stored_format(store: &dyn Store) -> Result<u32, OpenError> {
     if format > FORMAT_VERSION { Err(OpenError::Newer(format)) } else { Ok(format) }
 }
 
-/// Migrates a store that has this format.
+/// Migrates a store that has this format, unless the cluster may still go back to its previous binary.
 pub async fn run(cluster: &Cluster, format: u32) -> Result<()> {
+    if format < FORMAT_VERSION && cluster.cached().upgrade.is_some_and(|upgrade| upgrade.holds_format()) {
+        return Ok(());
+    }
     // The version is raised first. An older manager would take a header for a plan without instances.
     if format < FORMAT_VERSION {
         cluster.transact_now(&ACTOR, false, |txn| txn.put_at(store_key::FORMAT, &FORMAT_VERSION)).await?;
@@ -129,6 +132,19 @@ mod tests {
         store.commit(Commit::new().delete("container/c2")).await.unwrap();
         assert!(first.remove("container/c2").is_some());
         assert_eq!(sample::open(store, &Scope::new()).await.state().metadata, first);
+    }
+
+    #[tokio::test]
+    async fn the_format_is_raised_only_after_an_upgrade_is_confirmed() {
+        use api::cluster::upgrade::{Binary, BinaryFacts, UpgradeMode};
+        let (store, binary) = (sample::store().await, Binary { digest: String::new(), facts: BinaryFacts::own() });
+        let mut upgrade = plan::cluster_upgrade::requests::start(None, &binary, &binary, api::Timestamp(0)).unwrap();
+        for (mode, format) in [(UpgradeMode::Unconfirmed, 1), (UpgradeMode::Confirmed, FORMAT_VERSION)] {
+            upgrade.mode = mode;
+            store.commit(Commit::new().put(store_key::UPGRADE, serde_json::to_string(&upgrade).unwrap())).await.unwrap();
+            sample::open(store.clone(), &Scope::new()).await;
+            assert_eq!(stored_format(&*store).await.unwrap(), format);
+        }
     }
 
     #[tokio::test]

@@ -105,6 +105,11 @@ pub fn require() -> Result<Config> {
     load()?.ok_or_else(no_server)
 }
 
+/// Loads the configuration even if a newer version wrote it. After an upgrade, the daemon is older than its children.
+pub fn load_any_format() -> Option<Config> {
+    serde_json::from_slice(&fs::read(state_path(FILE)).ok()?).ok()
+}
+
 fn no_server() -> Error {
     Error::not_found("this machine is no server of a cluster").hint("roost up -d, or roost join <token>")
 }

@@ -1,6 +1,7 @@
 //! The composition root: the only crate that depends on all components. It assembles the manager, the agent and the daemon that
 //! supervises them. It also sets this machine up as a server, tears it down again, and starts sandboxes.
 
+mod binaries;
 mod commands;
 mod config;
 mod machine;
@@ -8,7 +9,11 @@ mod member;
 mod processes;
 mod providers;
 
-use api::{Error, Kind, Name, Result, Span, cluster::managers::MemberRole, resource::NetworkType};
+use api::{
+    Error, Kind, Name, Result, Span,
+    cluster::{managers::MemberRole, upgrade},
+    resource::NetworkType,
+};
 use std::{ffi::OsString, io::Write as _, net::IpAddr, process::ExitCode};
 
 /// A command that acts on this machine directly instead of through the cluster's API.
@@ -138,7 +143,7 @@ pub fn run(request: Request) -> Result<u8> {
 }
 
 /// Runs an internal subcommand that only Roost itself invokes, such as `roost shim`. Returns `None` if the first argument is not
-/// one of them.
+/// one of them. For the daemon and for users' commands, the binary that an upgrade has selected replaces this process.
 pub fn run_internal(args: &[OsString]) -> Option<ExitCode> {
     let rest = args.get(2..).unwrap_or_default().to_vec();
     Some(match args.get(1)?.to_str()? {
@@ -150,14 +155,23 @@ pub fn run_internal(args: &[OsString]) -> Option<ExitCode> {
         "sandbox-exec" => sandbox::exec_main(rest),
         "sandbox-relay" => sandbox::relay_main(rest),
         sandbox::PROVIDER_COMMAND => into_exit_code(providers::sandbox::answer(&rest)),
-        "daemon" => into_exit_code(processes::daemon::run()),
+        "daemon" => {
+            binaries::launch::exec_selected(args);
+            into_exit_code(processes::daemon::run())
+        }
+        upgrade::DESCRIBE => into_exit_code(print_output(&format!("{}\n", serde_json::json!(upgrade::BinaryFacts::own())))),
         "manager" => into_exit_code(processes::manager::run()),
         "store" => into_exit_code(processes::store::run()),
         "agent" => into_exit_code(processes::agent::run()),
         api::backup::session::WORKER => into_exit_code(backup::worker::run(rest.first()?.as_ref())),
         "wireguard" => net::wireguard::userspace::main(&rest),
         "endpoint-serve" => into_exit_code(processes::discovery_endpoint::run(rest)),
-        _ => return None,
+        // The servers of a sandbox cannot see a binary in this machine's state directory.
+        "sandbox" => return None,
+        _ => {
+            binaries::launch::exec_selected(args);
+            return None;
+        }
     })
 }
 

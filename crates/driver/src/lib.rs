@@ -6,6 +6,7 @@
 //!
 //! *Invariant:* this crate does not depend on stores, sockets or plans.
 
+pub mod binary_host;
 pub mod build;
 pub mod conformance;
 pub mod content;
@@ -19,6 +20,7 @@ pub mod runtime;
 pub mod shared_storage;
 pub mod volume;
 
+pub use binary_host::BinaryHost;
 pub use build::{BuildNetworkDriver, Builder, Layers};
 pub use content::{Content, Registries, Uploads};
 pub use image::{Archives, Commit, Images};

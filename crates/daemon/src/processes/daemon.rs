@@ -2,6 +2,7 @@
 //! the manager and the agent share.
 
 use crate::{
+    binaries::{launch::Launcher, selection::Directory},
     config::{self, Config},
     processes::{
         logging::LogWriter,
@@ -112,7 +113,11 @@ pub fn run() -> Result<()> {
     let logs = config::state_path("log");
     config::create_private_dir(&logs)?;
     crate::processes::systemd_notify::start().map_err(|error| Error::failed(format!("cannot report to systemd: {error}")))?;
-    let wanted = || config::require().ok().map(|config| children(&own, &config));
+    let mut launcher = Launcher::new(Directory::default(), &own)?;
+    let wanted = |exits| {
+        let program = launcher.program(exits, base::env::instant());
+        config::load_any_format().map(|config| children(&program, &config))
+    };
     supervisor::supervise(children(&own, &config), &logs, wanted)
         .map_err(|error| Error::from_chain(api::Kind::Failed, "the daemon ended", &error))
 }

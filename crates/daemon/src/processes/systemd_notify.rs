@@ -3,6 +3,7 @@
 //! Both depend only on this machine's processes, because a server must finish booting, and must not be restarted, while the
 //! cluster's manager is unreachable.
 
+use crate::binaries::selection::Directory;
 use api::path;
 use nix::sys::signal::{SigSet, SigmaskHow};
 use std::{
@@ -54,6 +55,10 @@ impl Reporter {
             std::thread::sleep(period / PROBES_PER_PERIOD);
             match self.unresponsive_process() {
                 None => self.send("WATCHDOG=1\nSTATUS=running"),
+                // The daemon itself ends a trial that does not work.
+                Some(_) if Directory::default().selection().is_some_and(|selection| selection.open_trial().is_some()) => {
+                    self.send("WATCHDOG=1\nSTATUS=trying another binary");
+                }
                 Some(part) => self.send(&format!("STATUS=the {part} does not answer")),
             }
         }
@@ -62,7 +67,7 @@ impl Reporter {
     /// Probes this machine's Roost processes, and returns the name of the first that does not respond. The store is
     /// not probed, because it may wait for other servers.
     fn unresponsive_process(&self) -> Option<&'static str> {
-        let is_manager = crate::config::require().is_ok_and(|config| config.manager);
+        let is_manager = crate::config::load_any_format().is_some_and(|config| config.manager);
         let parts = [Some(("agent", path::AGENT_PORT)), is_manager.then_some(("manager", path::MANAGER_PORT))];
         parts.into_iter().flatten().find(|(_, port)| probe(*port).is_err()).map(|(part, _)| part)
     }

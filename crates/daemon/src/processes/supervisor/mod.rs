@@ -88,14 +88,19 @@ pub enum SupervisorError {
 /// SIGKILL after ten seconds. Their output is appended to `<log_dir>/<name>.log`.
 ///
 /// `reload` returns the children that are wanted now, or `None` to keep them. It is called on [`RELOAD`] and after every exit, so
-/// a change takes effect even if the child that made it died before sending the signal.
+/// a change takes effect even if the child that made it died before sending the signal. It is also called once a minute. Its
+/// argument is the most exits of any child since that child last changed.
 ///
 /// Call this on the main thread before any other thread is started. A child is killed when the thread that started it exits, and
 /// the signals must be blocked on all threads.
 ///
 /// # Errors
 /// Fails if a command line is empty, the log directory cannot be created, waiting fails, or a child cannot be killed.
-pub fn supervise(children: Vec<Child>, log_dir: &Path, reload: impl Fn() -> Option<Vec<Child>>) -> Result<(), SupervisorError> {
+pub fn supervise(
+    children: Vec<Child>,
+    log_dir: &Path,
+    reload: impl FnMut(u32) -> Option<Vec<Child>>,
+) -> Result<(), SupervisorError> {
     if let Some(empty) = children.iter().find(|child| child.argv.is_empty()) {
         return Err(SupervisorError::Empty(empty.name));
     }
@@ -113,12 +118,12 @@ fn run(
     slots: &mut Vec<Slot>,
     signals: &SignalFd,
     log_dir: &Path,
-    reload: impl Fn() -> Option<Vec<Child>>,
+    mut reload: impl FnMut(u32) -> Option<Vec<Child>>,
 ) -> Result<(), SupervisorError> {
     let mut measured = base::env::instant();
     loop {
         let now = base::env::instant();
-        if let Some(wanted) = reload() {
+        if let Some(wanted) = reload(slots.iter().filter(|slot| slot.is_wanted).map(|slot| slot.exits).max().unwrap_or(0)) {
             set_children(slots, wanted, log_dir, now);
         }
         slots.iter_mut().for_each(|slot| slot.poll(now));
@@ -213,6 +218,7 @@ struct Slot {
     is_wanted: bool,
     log: PathBuf,
     backoff: Backoff,
+    exits: u32,
     state: State,
 }
 
@@ -235,7 +241,7 @@ impl Slot {
     fn new(child: Child, log_dir: &Path) -> Self {
         let log = log_dir.join(format!("{}.log", child.name));
         let backoff = Backoff::new(MIN_RESTART_DELAY, MAX_RESTART_DELAY);
-        Self { child, is_wanted: true, log, backoff, state: State::Waiting(base::env::instant()) }
+        Self { child, is_wanted: true, log, backoff, exits: 0, state: State::Waiting(base::env::instant()) }
     }
 
     fn pid(&self) -> Option<Pid> {
@@ -255,6 +261,7 @@ impl Slot {
             self.child = child.clone();
         }
         self.backoff.reset();
+        self.exits = 0;
         if let Some(pid) = self.pid() {
             let _ = kill(pid, Signal::SIGTERM);
         }
@@ -308,6 +315,7 @@ impl Slot {
     }
 
     fn schedule_restart(&mut self, why: &str, now: Instant) {
+        self.exits = self.exits.saturating_add(1);
         let pause = self.backoff.next_delay();
         tracing::warn!(child = self.child.name, why, pause_ms = pause.as_millis(), "child ended: starting it again");
         self.state = State::Waiting(now + pause);

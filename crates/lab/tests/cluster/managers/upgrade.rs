@@ -1,0 +1,55 @@
+//! Upgrades Roost itself on three managers.
+
+use super::fixture::{Cluster, MANAGERS, TIMEOUT};
+use api::cluster::{
+    install::{INSTALLER, Installer},
+    upgrade::{BinaryFacts, ClusterUpgrade, ClusterUpgradeStatus, DESCRIBE, PATH, ServerProgress},
+};
+use lab::{eventually, eventually_some};
+use std::{fs, io::Write as _};
+
+fn is_upgraded(cluster: &Cluster, server: &str, process: &str) -> bool {
+    cluster.lab.roost_process(server, process).is_some_and(|found| found.argv[0].contains("/binaries/"))
+}
+
+fn wait_for(cluster: &Cluster, done: usize) -> ClusterUpgrade {
+    eventually_some(TIMEOUT, &format!("{done} servers are done"), || {
+        let upgrade = cluster.try_get::<ClusterUpgradeStatus>("s1", PATH)?.upgrade?;
+        assert_eq!(upgrade.failure(), None);
+        (upgrade.servers.values().filter(|progress| **progress == ServerProgress::Done).count() >= done).then_some(upgrade)
+    })
+}
+
+#[test]
+fn an_upgrade_survives_a_broken_binary_goes_back_halfway_and_lasts_over_a_reboot() {
+    let cluster = Cluster::up(3);
+    cluster.add_site("3");
+    let installed = || fs::metadata(lab::binary()).unwrap().modified().unwrap();
+    let before = (cluster.instances("s1", "site"), installed());
+    let [broken, new] = ["broken", "new"].map(|name| cluster.lab.files().join(name).display().to_string());
+    let facts = serde_json::to_string(&BinaryFacts::own()).unwrap();
+    fs::write(&broken, format!("#!/bin/sh\n[ \"$1\" = {DESCRIBE} ] && echo '{facts}'\n")).unwrap();
+    fs::copy(lab::binary(), &new).unwrap();
+    fs::File::options().append(true).open(&new).unwrap().write_all(b"new").unwrap();
+
+    cluster.run("s1", &format!("cluster upgrade {broken} --dry-run")).assert_code(2);
+    let out = cluster.run("s1", &format!("cluster upgrade {broken}")).assert_code(1);
+    assert!(out.stderr.contains("stopped at server s") && out.stderr.contains("kept exiting"), "{out}");
+
+    cluster.ok(cluster.leader(&MANAGERS), &format!("cluster upgrade {new} --detach"));
+    wait_for(&cluster, 1);
+    cluster.write("s1", "mixed", 1);
+    cluster.ok("s1", "cluster upgrade --rollback");
+    assert!(!MANAGERS.iter().any(|server| is_upgraded(&cluster, server, "agent")));
+
+    cluster.ok("s1", &format!("cluster upgrade {new} --detach"));
+    let upgrade = wait_for(&cluster, 3);
+    assert!(MANAGERS.iter().all(|server| is_upgraded(&cluster, server, "manager")));
+    assert_eq!(cluster.get::<Installer>("s1", INSTALLER).binary.sha256, upgrade.new.digest);
+    assert_eq!((cluster.instances("s1", "site"), installed()), before);
+    cluster.ok("s1", "cluster upgrade --confirm");
+
+    cluster.sandbox("kill", "s3");
+    cluster.sandbox("start", "s3");
+    eventually(TIMEOUT, "s3 boots the new binary", || ["daemon", "agent"].iter().all(|name| is_upgraded(&cluster, "s3", name)));
+}

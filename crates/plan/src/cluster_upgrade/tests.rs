@@ -1,0 +1,71 @@
+//! Tests of the decisions that would need many servers or much time in a simulation.
+
+use super::*;
+use api::{Error, FORMAT_VERSION, cluster::upgrade::BinaryFacts};
+
+fn binary(digest: &str) -> Binary {
+    Binary { digest: digest.to_owned(), facts: BinaryFacts::own() }
+}
+
+fn name(number: usize) -> Name {
+    Name::parse("server", &format!("s{number}")).unwrap()
+}
+
+fn situation(ranks: &[Rank]) -> Situation {
+    let mut upgrade = requests::start(None, &binary("new"), &binary("old"), Timestamp(0)).unwrap();
+    upgrade.servers = (0..ranks.len()).map(|number| (name(number), ServerProgress::Waiting)).collect();
+    let servers = ranks.iter().enumerate().map(|(number, rank)| (name(number), (*rank, Liveness::Alive))).collect();
+    Situation { upgrade, servers, hosts: BTreeMap::new(), members: BTreeMap::new(), now: Timestamp(1000) }
+}
+
+#[test]
+fn members_go_one_at_a_time_then_the_others_in_waves_and_a_day_later_it_is_confirmed() {
+    let mut all = situation(&[vec![Rank::Leader, Rank::Follower, Rank::Witness], vec![Rank::Worker; 30]].concat());
+    for (rank, size) in
+        [(Rank::Witness, 1), (Rank::Follower, 1), (Rank::Leader, 1), (Rank::Worker, 1), (Rank::Worker, 3), (Rank::Worker, 26)]
+    {
+        let wave = all.next_actions();
+        assert_eq!((all.servers[&wave[0].0].0, wave.len()), (rank, size));
+        assert!(all.conclusion().is_none() && requests::confirm(&all).is_err());
+        all.upgrade.servers.extend(wave.into_iter().map(|(name, _)| (name, ServerProgress::Done)));
+    }
+    all.upgrade = all.conclusion().unwrap();
+    assert_eq!(all.conclusion(), None);
+    all.now = all.now.after(CONFIRM_AFTER);
+    assert_eq!(all.conclusion().unwrap().mode, UpgradeMode::Confirmed);
+    all.upgrade.servers.insert(name(5), ServerProgress::Skipped { reason: String::new() });
+    assert_eq!(all.conclusion(), None);
+}
+
+#[test]
+fn servers_that_cannot_take_the_binary_are_skipped_with_a_remedy() {
+    let host = |running| HostBinaries { running, stored: Vec::new(), installed_age: Span(1), uptime: Span(1), trial: None };
+    let mut foreign = binary("other");
+    foreign.facts.arch = "s390x".to_owned();
+    for (answer, text) in [
+        (Ok(host(foreign)), "a binary for s390x"),
+        (Ok(host(binary("manual"))), "installed there meanwhile"),
+        (Err(Error::not_found("no route")), "roost server add s0"),
+    ] {
+        let mut all = situation(&[Rank::Worker]);
+        all.hosts.insert(name(0), answer);
+        let (_, action) = all.next_actions().remove(0);
+        assert!(matches!(&action, Action::Record(ServerProgress::Skipped { reason }) if reason.contains(text)), "{action:?}");
+    }
+}
+
+#[test]
+fn a_server_that_stays_silent_after_its_restart_fails() {
+    let mut all = situation(&[Rank::Worker; 2]);
+    all.upgrade.servers.insert(name(0), ServerProgress::Restarting { since: Timestamp(0) });
+    assert!(matches!(all.next_actions()[..], [(_, Action::Wait(_))]));
+    all.now = all.now.after(RETURN_TIMEOUT);
+    assert!(matches!(all.next_actions()[..], [(_, Action::Record(ServerProgress::Failed { .. }))]));
+}
+
+#[test]
+fn a_rollback_needs_a_binary_that_reads_the_store() {
+    let upgrade = situation(&[]).upgrade;
+    assert!(requests::roll_back(&upgrade, FORMAT_VERSION).unwrap().holds_format());
+    assert_eq!(requests::roll_back(&upgrade, FORMAT_VERSION + 1).unwrap_err().kind, Kind::Conflict);
+}

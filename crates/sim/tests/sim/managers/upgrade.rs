@@ -1,0 +1,90 @@
+//! Upgrades of Roost itself.
+
+use super::fixtures::*;
+use api::{
+    FORMAT_VERSION, Kind, Result,
+    cluster::upgrade::{BINARIES, BinaryFacts, ClusterUpgrade, ClusterUpgradeRequest as Request, ClusterUpgradeStatus, PATH},
+    view::ChangeSummary,
+};
+use sim::Cluster;
+use std::io::Cursor;
+
+fn version(text: &str) -> BinaryFacts {
+    BinaryFacts { version: text.to_owned(), ..BinaryFacts::own() }
+}
+
+async fn request(cluster: &Cluster, request: Request) -> Result<ChangeSummary> {
+    cluster.client(cluster.leader()).post(PATH, &request).await
+}
+
+/// Uploads a binary whose digest repeats `digit`, and starts the upgrade.
+async fn start(cluster: &Cluster, digit: &str, facts: BinaryFacts) -> Result<ChangeSummary> {
+    let (digest, content) = (digit.repeat(64), Cursor::new(serde_json::to_vec(&facts).unwrap()));
+    cluster.client(cluster.leader()).put_stream(&format!("{BINARIES}/{digest}"), content).await?;
+    request(cluster, Request::Start { digest }).await
+}
+
+async fn status(cluster: &Cluster) -> Result<ClusterUpgradeStatus> {
+    cluster.client(cluster.leader()).get(PATH).await
+}
+
+async fn wait_for_end(cluster: &Cluster) -> ClusterUpgrade {
+    let ended = async || status(cluster).await.and_then(|now| require(now.pending.is_none(), "the upgrade ends").map(|()| now));
+    cluster.wait_until(ended).await.unwrap().upgrade.unwrap()
+}
+
+fn upgraded(cluster: &Cluster) -> usize {
+    cluster.servers.iter().filter(|server| server.binaries.running().facts != BinaryFacts::own()).count()
+}
+
+#[test]
+fn an_upgrade_that_stops_after_one_of_three_managers_can_go_back() {
+    sim::test_with_managers(4, 3, async |cluster| {
+        add_job(cluster, "web", 4).await;
+        let (before, [leader, a, b]) = (pods(cluster), roles(cluster));
+        let second = format!("s{}", a.max(b));
+        start(cluster, "1", version(&format!("fails on {second}"))).await.unwrap();
+        assert_eq!(wait_for_end(cluster).await.failure().unwrap().0.as_str(), second);
+        assert_eq!(upgraded(cluster), 1);
+        wait_for_write(cluster, leader).await;
+        assert_refused(request(cluster, Request::Confirm).await, Kind::Conflict, "is not upgraded");
+        request(cluster, Request::Rollback).await.unwrap();
+        assert_eq!(wait_for_end(cluster).await.failure(), None);
+        converge_all(cluster).await;
+        assert_eq!((upgraded(cluster), pods(cluster)), (0, before));
+    });
+}
+
+#[test]
+fn another_leader_continues_once_the_quorum_allows_it() {
+    sim::test_with_managers(4, 3, async |cluster| {
+        let leader = cluster.leader();
+        start(cluster, "1", version("2")).await.unwrap();
+        cluster.wait_until(async || require(upgraded(cluster) == 1, "one is upgraded")).await.unwrap();
+        cluster.server(leader).power_off();
+        wait_for_takeover(cluster, leader).await;
+        cluster.advance(40 * SECOND).await;
+        assert!(status(cluster).await.unwrap().pending.unwrap().contains("quorum"));
+        assert_eq!(upgraded(cluster), 1);
+        cluster.server(leader).power_on();
+        assert_eq!(wait_for_end(cluster).await.failure(), None);
+        assert_eq!(upgraded(cluster), 4);
+    });
+}
+
+#[test]
+fn one_manager_upgrades_itself_and_an_offline_server_follows_later() {
+    sim::test(3, async |cluster| {
+        assert_refused(request(cluster, Request::Rollback).await, Kind::Conflict, "no upgrade");
+        let old = BinaryFacts { oldest_format: 1, newest_format: FORMAT_VERSION - 1, ..version("1") };
+        assert_refused(start(cluster, "1", old).await, Kind::Conflict, "the store has format");
+        cluster.server(2).power_off();
+        start(cluster, "2", version("2")).await.unwrap();
+        assert_eq!((wait_for_end(cluster).await.finished, upgraded(cluster)), (None, 2));
+        assert_refused(start(cluster, "3", version("3")).await, Kind::Conflict, "is not confirmed");
+        request(cluster, Request::Confirm).await.unwrap();
+        assert_refused(request(cluster, Request::Rollback).await, Kind::Conflict, "is confirmed");
+        cluster.server(2).power_on();
+        cluster.wait_until(async || require(upgraded(cluster) == 3, "all are upgraded")).await.unwrap();
+    });
+}
