@@ -81,6 +81,8 @@ pub struct Options {
     pub forget_on_refusal: bool,
     /// Runs a manager and a member of the store on this server. Without it, the server cannot be promoted.
     pub member_host: Option<Arc<dyn driver::MemberHost>>,
+    /// Keeps the binaries for upgrades of the cluster. Without it, they skip this server.
+    pub binary_host: Option<Arc<dyn driver::BinaryHost>>,
 }
 
 /// The drivers through which the agent acts on the server.
@@ -156,6 +158,7 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
     let router = http_api::router(&engine).layer(axum::Extension(Arc::clone(&manager))).layer(axum::Extension(member));
     let renewal = manager::certificate_renewal::Renewal::new(&options, Arc::clone(&manager));
     let router = router.layer(axum::Extension(manager.identity.clone())).layer(axum::Extension(Arc::clone(&renewal)));
+    let router = router.layer(axum::Extension(http_api::binaries::Binaries(options.binary_host.clone())));
     let grantors = volumes::leases::LeaseClient { manager: Arc::clone(&manager), identity: manager.identity.clone() };
     scope.component("leases", grantors.clone().run(Arc::clone(&engine.0)));
     let router = router.layer(axum::Extension(grantors));

@@ -155,6 +155,8 @@ impl RecoveredStore {
         self.replace(store_key::CONTAINER_PLANS, &state.container_plans)?;
         self.replace(store_key::JOBS, &state.jobs)?;
         self.replace_job_plans()?;
+        // A backup has no binaries.
+        self.entries.remove(store_key::UPGRADE);
         self.put(store_key::FORMAT.to_owned(), &api::FORMAT_VERSION)?;
         self.replace(store_key::VOLUMES, &state.volumes)?;
         self.entries.retain(|key, _| !key.starts_with(store_key::RESOURCES));

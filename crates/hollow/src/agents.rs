@@ -95,6 +95,7 @@ fn options(server: &Server) -> Result<agent::Options> {
         tunnel_socket: None,
         discovery_socket: None,
         forget_on_refusal: true,
+        binary_host: None,
         member_host: None,
     })
 }

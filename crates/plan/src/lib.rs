@@ -11,6 +11,7 @@
 
 pub mod autoscale;
 pub mod backup;
+pub mod cluster_upgrade;
 pub mod drill;
 mod explain;
 pub mod fleets;

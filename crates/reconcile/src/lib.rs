@@ -9,6 +9,7 @@ mod autoscale;
 mod backups;
 mod ca_rotation;
 mod certificates;
+mod cluster_upgrade;
 mod committed_images;
 mod databases;
 mod draining;
@@ -36,6 +37,7 @@ pub fn start(all: &Services) {
     announce_address::start(scope, cluster, agents, &all.servers);
     managers::start(scope, cluster, &all.managers);
     ca_rotation::start(scope, cluster, &all.managers);
+    cluster_upgrade::start(scope, cluster, agents, &all.managers);
     draining::start(scope, cluster, agents, discovery);
     apps::start(scope, cluster);
     fleets::start(scope, cluster, &all.fleets);

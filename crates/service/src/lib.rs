@@ -10,6 +10,7 @@ pub mod apply;
 pub mod apps;
 pub mod autoscale;
 pub mod backups;
+pub mod cluster_upgrade;
 pub mod commits;
 pub mod containers;
 pub mod databases;

@@ -3,6 +3,7 @@
 //!
 //! Any server of the cluster may call it, since root on any server may administer the cluster. Users go through the manager.
 
+pub mod binaries;
 mod console;
 mod exec_session;
 mod file_copy;
@@ -104,6 +105,7 @@ pub fn router(engine: &Engine) -> Router {
         .route(MANIFESTS, post(images::blobs::put_manifest))
         .merge(volumes::routes())
         .merge(member::routes())
+        .merge(binaries::routes())
         .merge(image_routes())
         .fallback(|request: Request| async move {
             ApiError(Error::not_found(format!("agents have no {} {}", request.method(), request.uri().path())))

@@ -11,4 +11,5 @@ pub mod server;
 pub mod state;
 pub mod store_key;
 pub mod transfer;
+pub mod upgrade;
 pub mod visits;

@@ -21,6 +21,8 @@ pub const LEADER_HEARTBEAT: &str = "leader-heartbeat";
 pub const MEMBERSHIP: &str = "membership";
 /// In a replicated store, the key of the keys of secrets. They are encrypted with a key that only managers have.
 pub const SHARED_KEYS: &str = "shared-keys";
+/// The key of the [`crate::cluster::upgrade::ClusterUpgrade`].
+pub const UPGRADE: &str = "upgrade";
 /// In a replicated store, batches of the latest events.
 pub const EVENTS: &str = "event/";
 /// [`crate::cluster::server::ServerSpec`] by name.

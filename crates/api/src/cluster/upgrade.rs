@@ -23,10 +23,13 @@ const OLDEST_USABLE_FORMAT: u32 = 3;
 /// What a binary says about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BinaryFacts {
+    /// The version of Roost.
     pub version: String,
+    /// The processor architecture, such as `x86_64`.
     pub arch: String,
     /// The oldest format of the store that the binary can use without migrating it.
     pub oldest_format: u32,
+    /// The newest format of the store that the binary can use.
     pub newest_format: u32,
 }
 
@@ -43,6 +46,7 @@ impl BinaryFacts {
 pub struct Binary {
     /// The SHA-256 of the file, in hex.
     pub digest: String,
+    /// What the binary says about itself.
     pub facts: BinaryFacts,
 }
 
@@ -66,13 +70,17 @@ pub fn check_size(size: u64) -> Result<()> {
 /// The latest upgrade of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterUpgrade {
+    /// The binary that the cluster is upgraded to.
     pub new: Binary,
     /// The leader's binary before the upgrade.
     pub previous: Binary,
+    /// Whether the upgrade is confirmed or being rolled back.
     pub mode: UpgradeMode,
+    /// When the upgrade was requested.
     pub started: Timestamp,
     /// When every server was done or skipped.
     pub finished: Option<Timestamp>,
+    /// The progress of each server.
     pub servers: BTreeMap<Name, ServerProgress>,
 }
 
@@ -128,6 +136,7 @@ pub enum ClusterUpgradeRequest {
 /// The state of the latest upgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterUpgradeStatus {
+    /// The latest upgrade. It is absent if the cluster has had none.
     pub upgrade: Option<ClusterUpgrade>,
     /// What the leader is doing or waiting for. It is absent if the upgrade has ended or stopped, or only offline servers are left.
     pub pending: Option<String>,

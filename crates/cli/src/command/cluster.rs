@@ -1,5 +1,6 @@
 //! `roost cluster`: shows the state of the managers, and repairs or recovers their store.
 
+use super::cluster_upgrade::{self, ClusterUpgradeArgs};
 use crate::{
     client::change::{Route, send_dry_run},
     output::{self, Column, Format, ListArgs, column, message, or_dash, wide},
@@ -37,6 +38,7 @@ pub enum ClusterCommand {
     ///
     /// Example: roost cluster rotate-ca
     RotateCa(DryRunArgs),
+    Upgrade(ClusterUpgradeArgs),
     Recover(RecoverArgs),
 }
 
@@ -96,6 +98,7 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Result<u8> {
             send_dry_run(client, Route::post(path::CLUSTER_ROTATE_CA), &()).await
         }
         ClusterCommand::RotateCa(_) => rotate_ca(client).await.map(|()| 0),
+        ClusterCommand::Upgrade(args) => cluster_upgrade::run(client, args).await,
         ClusterCommand::Recover(_) => unreachable!("this is a host command"),
     }
 }

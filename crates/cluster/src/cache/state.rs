@@ -48,6 +48,8 @@ pub struct CachedState {
     pub operations: OrdMap<String, Arc<StoredOperation>>,
     /// The stacks, by name. The content of their revisions is not cached.
     pub stacks: OrdMap<Name, Arc<api::stack::Stack>>,
+    /// The latest upgrade of Roost itself.
+    pub upgrade: Option<Arc<api::cluster::upgrade::ClusterUpgrade>>,
     expander: plan::Expander,
 }
 
@@ -162,6 +164,8 @@ impl CachedState {
             s.keyring = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == store_key::MEMBERSHIP {
             s.membership = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
+        } else if key == store_key::UPGRADE {
+            self.upgrade = value.map(|bytes| decode(key, bytes)).transpose()?.map(Arc::new);
         } else if key == store_key::NEXT_SERVER {
             self.next_server = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or(1);
         } else if key == store_key::CLUSTER {

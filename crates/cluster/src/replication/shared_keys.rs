@@ -21,7 +21,7 @@ use wire::{
 fn wrapping_key(authority: &Authority) -> Result<SealKey> {
     let pem = authority.key_pem();
     let body: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
-    SealKey::from_hex(&hex::encode(Sha256::digest(format!("roost shared keys {body}"))))
+    SealKey::from_hex(&hex::encode(Sha256::digest(format!("shared-keys {body}"))))
 }
 
 /// Adds the keys in a copy of the store to a key file. Blocks on file I/O.

@@ -9,6 +9,7 @@ mod autoscalers;
 mod backups;
 mod binary_download;
 mod callbacks;
+mod cluster_upgrade;
 mod commits;
 mod containers;
 mod databases;
@@ -104,6 +105,7 @@ fn router(api: ApiState) -> Router {
         .route(path::APPLIED, get(wait_for_propagation))
         .merge(servers::routes())
         .merge(managers::routes())
+        .merge(cluster_upgrade::routes())
         .merge(binary_download::routes())
         .merge(containers::routes())
         .merge(published_ports::routes())

@@ -65,6 +65,7 @@ subjects! {
     service::jobs::Jobs: |all| all.jobs.clone();
     service::launch::Launch: |all| all.launch();
     service::managed_services::ManagedServices: |all| all.managed_services();
+    service::cluster_upgrade::ClusterUpgrades: |all| Self::new(&all.cluster, &all.agents, &all.managers);
     service::managers::Managers: |all| all.managers.clone();
     service::metrics::Metrics: |all| all.metrics();
     service::objects::Objects: |all| all.objects();

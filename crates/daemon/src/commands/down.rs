@@ -55,7 +55,7 @@ pub fn leave(with_volumes: bool) -> Result<u8> {
     }
     let identity = Identity::load(&config::identity_path())?;
     let asked = crate::commands::up::block_on(async {
-        let client = Client::tls(config.control, &identity)?;
+        let client = Client::tls_to_manager(config.control, &identity, None)?;
         let path = format!("{}/{}?force=true", path::SERVERS, config.name);
         match client.delete::<(), api::view::ChangeSummary>(&path, &()).await {
             // The agent, which serves the socket, may know another manager.

@@ -1,6 +1,7 @@
 //! The `roost agent` process: assembles the real drivers and runs the agent with them.
 
 use crate::{
+    binaries::{host::Binaries, selection::Directory},
     config::{self, Config, Locked},
     machine,
     member::host::{self, Host},
@@ -31,9 +32,12 @@ fn parallel() -> usize {
     std::thread::available_parallelism().map_or(2, std::num::NonZero::get) * 2
 }
 
+fn own_program() -> PathBuf {
+    std::env::current_exe().unwrap_or_else(|_| PathBuf::from("/proc/self/exe"))
+}
+
 fn self_command(subcommand: &str) -> Vec<OsString> {
-    let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("/proc/self/exe"));
-    vec![program.into_os_string(), OsString::from(subcommand)]
+    vec![own_program().into_os_string(), OsString::from(subcommand)]
 }
 
 fn runtime_options() -> runtime::Options {
@@ -163,6 +167,7 @@ fn options(config: &Config, identity: Identity, facts: ServerFacts) -> agent::Op
         tunnel_socket: (!config.manager).then(|| PathBuf::from(path::SOCKET)),
         discovery_socket: Some(PathBuf::from(path::DISCOVERY_DIR).join(path::DISCOVERY_SOCKET)),
         forget_on_refusal: true,
+        binary_host: Some(Arc::new(Binaries::new(Directory::default(), own_program(), daemon::reload))),
         member_host: Some(Arc::new(Host { was_manager: config.manager })),
     }
 }

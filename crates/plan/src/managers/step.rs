@@ -138,7 +138,8 @@ impl Input<'_> {
             return wait.or(self.state.servers.get(next?).map(|spec| Step::AddLearner(spec.name.clone(), spec.address)));
         };
         if self.wants_standby() && learner.name.is_some() {
-            return None;
+            let is_starting = self.observed.is_healthy(learner) && !self.observed.serving.contains(name);
+            return is_starting.then(|| Step::WaitFor(format!("the manager on {name} to start")));
         }
         if !self.observed.is_healthy(learner) {
             return Some(Step::WaitFor(format!("the store on {name} to reach the others on port {}", api::path::STORE_PORT)));

@@ -41,7 +41,7 @@ impl Manager {
         for server in cluster.state().servers.keys() {
             cluster.cache().set_liveness(server, Liveness::Lost);
         }
-        let authority = Authority::create("home").unwrap();
+        let authority = identity::Authority::create("home").unwrap();
         let own = authority.issue(&identity::Subject::Server(name("s1")), Duration::from_secs(60), &[]).unwrap();
         let authority = Arc::new(wire::identity::ClusterAuthority::in_memory(&own, authority).unwrap());
         let backups = Backups::new(&cluster, &Agents::new(&cluster, own), &Operations::new(&cluster), &authority);

@@ -3,6 +3,7 @@
 //! While a cluster exists, it checks that every commit has the leader's guard, that nothing has two owners, and that no pod
 //! starts without its volume's data.
 
+mod binaries;
 mod cloud;
 mod daemon;
 mod etcd;

@@ -1,6 +1,7 @@
 //! A simulated server: a machine with fake drivers, the real `dir` volume driver and a real agent.
 
 use super::{
+    binaries::Binaries,
     daemon::{Daemon, Main},
     handle::Handle,
     host::{RoleHost, Settings},
@@ -129,6 +130,7 @@ pub struct Server {
     pub agent: Rc<Daemon>,
     /// The manager, which runs only while the server has that role.
     pub manager: Rc<Daemon>,
+    pub binaries: Rc<Binaries>,
     pub role: Rc<RoleHost>,
 }
 
@@ -143,6 +145,7 @@ impl Server {
         let role = RoleHost::new(settings, process, manager);
         let host = Handle::new(Rc::downgrade(&role));
         let saved = role.identity().clone();
+        let binaries = Binaries::new(&name, &machine, &role);
         let options = agent::Options {
             server: name.clone(),
             manager,
@@ -164,10 +167,12 @@ impl Server {
             tunnel_socket: Some(layout.socket()),
             discovery_socket: None,
             forget_on_refusal: true,
+            binary_host: Some(Arc::new(Handle::new(Rc::downgrade(&binaries)))),
             member_host: Some(Arc::new(Handle::new(Rc::downgrade(&role)))),
         };
         let agent = Daemon::new(format!("{name} agent"), &machine, agent_main(options, fakes.clone(), Rc::clone(&role)));
-        Self { name, machine, fakes, layout, agent, manager: Rc::clone(&role.manager), role }
+        binaries.agent.get_or_init(|| Rc::clone(&agent));
+        Self { name, machine, binaries, fakes, layout, agent, manager: Rc::clone(&role.manager), role }
     }
 
     /// Returns the server as a host of pods, whose addresses begin with `subnet`.

@@ -59,6 +59,7 @@ fn empty_server_options(api: &ApiFixture, manager: SocketAddr, listen: SocketAdd
         tunnel_socket: None,
         discovery_socket: None,
         forget_on_refusal: false,
+        binary_host: None,
         member_host: None,
     }
 }

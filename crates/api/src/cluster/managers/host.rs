@@ -29,6 +29,7 @@ pub struct HostMember {
 /// The state of one member's etcd.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StoreHealth {
+    /// The version of etcd.
     pub version: String,
     /// Whether the member is in contact with a majority.
     pub has_quorum: bool,

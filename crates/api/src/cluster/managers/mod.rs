@@ -79,7 +79,9 @@ pub struct StoreMember {
 /// Where a manager's API is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ManagerAddress {
+    /// The manager's server.
     pub server: Name,
+    /// The address and port of its API.
     pub address: SocketAddr,
 }
 

@@ -20,7 +20,9 @@ pub struct Rotation {
 /// A phase of one rotation. Later steps compare as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct RotationStep {
+    /// The rotation's number. The first has 1.
     pub number: u32,
+    /// The phase within that rotation.
     pub phase: RotationPhase,
 }
 
@@ -77,6 +79,7 @@ impl Rotation {
 /// A server's request for a new certificate.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RenewalRequest {
+    /// The server that asks.
     pub server: Name,
     /// A signing request for the key that the server joined with, in PEM.
     pub csr: String,
@@ -85,6 +88,7 @@ pub struct RenewalRequest {
 /// A server's new certificate.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RenewalResponse {
+    /// The certificate, in PEM.
     pub certificate: String,
     /// The certificates of the CAs to trust, in PEM.
     pub authority: String,

@@ -11,14 +11,17 @@ use std::net::IpAddr;
 pub struct ClusterStatus {
     /// The leader. It is absent if the manager that answers has no quorum.
     pub leader: Option<Name>,
+    /// The kind of store in use.
     pub store: StoreKind,
     /// How many more members can fail before changes become impossible.
     pub tolerated_failures: u32,
+    /// The managers and witnesses, including those that are joining or leaving.
     pub members: Vec<MemberView>,
     /// What the leader is doing, or waiting for, to reach the requested members. It is absent when nothing is left to do.
     pub pending: Option<String>,
     /// Why the last promotion was withdrawn.
     pub failure: Option<String>,
+    /// One sentence for each condition that needs attention.
     pub warnings: Vec<String>,
     /// What a rotation of the CA is doing or waiting for. It is absent when none is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -38,9 +41,13 @@ pub enum StoreKind {
 /// A manager or a witness.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberView {
+    /// The member's server.
     pub server: Name,
+    /// The address at which the other members reach it.
     pub address: IpAddr,
+    /// Whether it is a manager or a witness.
     pub role: MemberRole,
+    /// What it is doing.
     pub state: MemberState,
     /// The state of the member's etcd, if it has one that answers.
     pub store: Option<StoreHealth>,

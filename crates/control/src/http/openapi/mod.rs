@@ -28,6 +28,7 @@ const TABLES: &[&[Operation]] = &[
     prune::OPERATIONS,
     rebalance::OPERATIONS,
     drill::OPERATIONS,
+    super::cluster_upgrade::OPERATIONS,
     super::managers::OPERATIONS,
     objects::OPERATIONS,
     operations::OPERATIONS,

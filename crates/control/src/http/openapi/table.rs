@@ -400,6 +400,7 @@ pub const PATH_PARAMETERS: &[PathParameter] = &[
         "/v1/images/{name}",
         "The image, with its tag or without. `/` and `:` are written `%2F` and `%3A`.",
     ),
+    PathParameter::new::<String>("/v1/cluster/binaries/{digest}", "The SHA-256 of the file, in hex."),
     PathParameter::new::<String>("/v1/agent/holders/{digest}", "The image's manifest. Its `:` is written `%3A`."),
     PathParameter::new::<u64>("/v1/agent/calls/{call}", "The call's number."),
     PathParameter::new::<Name>("/v1/agent/relay/{name}", "The server."),

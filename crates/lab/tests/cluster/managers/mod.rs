@@ -13,4 +13,5 @@ mod membership;
 mod quorum;
 mod rotation;
 mod store_access;
+mod upgrade;
 mod writer;

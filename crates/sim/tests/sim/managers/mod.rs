@@ -11,3 +11,4 @@ mod recovery;
 mod refusals;
 mod shared_state;
 mod takeover;
+mod upgrade;

@@ -237,6 +237,7 @@ fn agent_options(bed: &TestBed, office: &FakeManager, manager: SocketAddr, forge
         tunnel_socket: Some(bed.directory.path().join("api.sock")),
         discovery_socket: None,
         forget_on_refusal: forget,
+        binary_host: None,
         member_host: None,
     }
 }
