@@ -21,10 +21,12 @@ pub fn promote(state: &ClusterState, leader: &Name, name: &Name, role: MemberRol
         return Ok(Membership::clone(&state.membership));
     }
     check_server_alive(state, name)?;
+    // A leader whose successor has failed must be able to stay. Any other server's member may be in the middle of its removal.
+    let stays = name == leader && role == MemberRole::Manager && fresh.retiring.remove(name);
     if fresh.retiring.contains(name) {
         return Err(Error::conflict(format!("server {name} is still being demoted")).hint("see: roost cluster status"));
     }
-    if spec.manager {
+    if spec.manager && !stays {
         return Err(
             Error::conflict(format!("server {name} is a manager")).hint(format!("demote it first: roost server demote {name}"))
         );

@@ -101,7 +101,7 @@ impl Input<'_> {
         self.present().find_map(|(name, member)| {
             let address = self.state.servers.get(name)?.address;
             if member.address != address {
-                return Some(Step::SetAddress(member.id, address));
+                return Some(self.remove_unstarted().unwrap_or(Step::SetAddress(member.id, address)));
             }
             let is_due = match self.observed.hosts.get(name)?.as_ref().filter(|host| host.id == member.id) {
                 Some(host) => host.address != address || Some(&host.role) != self.requested.get(name),
@@ -124,8 +124,23 @@ impl Input<'_> {
         let member = others.filter(is_surplus).min_by_key(|member| observed.is_healthy(member))?;
         let voters = observed.members().iter().filter(|other| !other.is_learner && other.id != member.id);
         Some(match observed.spare_voters(voters) {
-            Some(_) => Step::Remove(member.clone()),
+            Some(_) => self.remove_unstarted().unwrap_or_else(|| Step::Remove(member.clone())),
             None => Step::WaitFor("a majority of the remaining members to answer".to_owned()),
+        })
+    }
+
+    /// A new member starts only if its settings list the present members. It is therefore removed before they change, and added
+    /// again afterwards.
+    fn remove_unstarted(&self) -> Option<Step> {
+        self.observed.members().iter().find(|member| member.is_learner && member.name.is_none()).cloned().map(Step::Remove)
+    }
+
+    /// etcd adds no member while a voter is away.
+    fn add(&self, server: &Name) -> Option<Step> {
+        let lost = self.present().find(|(name, _)| **name != self.observed.own && self.state.liveness(name) == Liveness::Lost);
+        Some(match lost {
+            Some((name, _)) => Step::WaitFor(format!("{name} to return or to be demoted")),
+            None => Step::AddLearner(server.clone(), self.state.servers.get(server)?.address),
         })
     }
 
@@ -135,7 +150,7 @@ impl Input<'_> {
         let silent = next.filter(|name| !self.observed.hosts.contains_key(*name));
         let wait = silent.map(|name| Step::WaitFor(format!("the agent of {name} to answer")));
         let Some((name, learner)) = self.present().find(|(_, member)| member.is_learner) else {
-            return wait.or(self.state.servers.get(next?).map(|spec| Step::AddLearner(spec.name.clone(), spec.address)));
+            return wait.or(self.add(next?));
         };
         if self.wants_standby() && learner.name.is_some() {
             let is_starting = self.observed.is_healthy(learner) && !self.observed.serving.contains(name);

@@ -161,3 +161,13 @@ fn a_member_keeps_its_id_with_a_new_address_and_not_with_an_empty_disk() {
     assert_ne!(member(&model, 3).id, emptied.id);
     assert_eq!(model.voters(), 3);
 }
+
+#[test]
+fn a_member_that_has_not_started_is_added_again_when_another_changes_its_address() {
+    let mut model = Model::new(&[1, 2, 3]);
+    model.apply(Step::AddLearner(name(4), [192, 0, 2, 4].into()));
+    let first_id = model.next_id;
+    model.spec(&name(2)).address = [192, 0, 2, 99].into();
+    assert_eq!((model.request(&[1, 2, 3, 4]), model.voters()), (None, 4));
+    assert!(model.seen.members().iter().all(|member| member.id != first_id));
+}
