@@ -178,6 +178,8 @@ pub const AGENT_HOLDERS: &str = "/v1/agent/holders";
 pub const AGENT_KEY: &str = "/v1/agent/key";
 /// Returns a [`crate::cluster::managers::Leadership`]. Every manager answers this itself.
 pub const AGENT_LEADER: &str = "/v1/agent/leader";
+/// A follower's path that tells how long ago each server asked it for the leader, by the fingerprint of the server's key (`GET`).
+pub const AGENT_HEARD: &str = "/v1/agent/heard";
 /// The agent's path for its server's member of the store: `GET` shows it, `PUT` sets it up, and `DELETE` retires it.
 pub const MEMBER: &str = "/v1/member";
 /// The agent's path that checks whether its server can be a member (`POST`). The body says whether to install etcd.

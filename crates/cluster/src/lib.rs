@@ -42,7 +42,10 @@ use leader::Leader;
 use replication::{Replication, Term, election::Elected, shared_keys};
 use std::{
     path::PathBuf,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 use store::{Commit, Revision, Store, StoreError};
 use tokio::sync::{Mutex, watch};
@@ -88,6 +91,8 @@ struct Shared {
     server: Name,
     keys: Keys,
     cache: StateCache,
+    /// How often the whole store has been loaded into the cache.
+    loads: AtomicU64,
     events: Arc<Events>,
     feed: Feed,
     /// Queues this manager's transactions, so that they do not waste attempts on each other. Correctness rests on the guards.
@@ -123,6 +128,7 @@ impl Cluster {
         let cluster = Self::new(config, store, Mode::Elected(Term::new(elected)), scope);
         // Loading a large store takes longer than the followers wait.
         scope.job(cluster.clone().send_heartbeats());
+        scope.job(cluster.clone().watch_usage());
         shared_keys::exchange(&cluster).await.map_err(OpenError::Takeover)?;
         let format = migrate::stored_format(&*cluster.0.store).await?;
         cluster.lead(format).await
@@ -141,6 +147,7 @@ impl Cluster {
             server: config.server,
             keys: config.keys,
             cache: StateCache::default(),
+            loads: AtomicU64::new(0),
             events: Arc::new(Events::open(&config.events)),
             feed: Feed::default(),
             queue: Mutex::default(),
@@ -181,6 +188,11 @@ impl Cluster {
     /// Returns the cache, to update soft state.
     pub fn cache(&self) -> &StateCache {
         &self.0.cache
+    }
+
+    /// Returns how often the cache was loaded again, because its watch had missed changes.
+    pub fn reloads(&self) -> u64 {
+        self.0.loads.load(Ordering::Relaxed).saturating_sub(1)
     }
 
     /// Returns the signal that wakes the planner and the other reconcilers. Every commit fires it.

@@ -2,6 +2,7 @@
 
 use super::CachedState;
 use crate::{Cluster, OpenError, clock, feed};
+use std::sync::atomic::Ordering;
 use store::{Entry, Event, Watch};
 
 /// Loads the whole store into the state cache, then starts a task that applies later changes.
@@ -24,6 +25,9 @@ async fn apply_next_event(cluster: &Cluster, watch: &mut Watch) -> Result<(), Op
     let event = watch.next().await?;
     if touches_only_uncached(&event) {
         return Ok(());
+    }
+    if matches!(event, Event::StartOver { .. }) {
+        cluster.0.loads.fetch_add(1, Ordering::Relaxed);
     }
     // The feed is updated before the new state is visible, so that a watch can start from the revision of any list.
     cluster.cache().update(|cached| {

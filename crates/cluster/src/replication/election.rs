@@ -28,6 +28,8 @@ const TIME_PER_SERVER: Duration = Duration::from_millis(2);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 /// The silence after which a store without a quorum is reported. An election of etcd takes up to 1.4 s.
 const NO_QUORUM_AFTER: Duration = Duration::from_millis(2500);
+/// How quickly a follower must commit to take over from a slow leader.
+const QUICK_COMMIT: Duration = Duration::from_millis(250);
 /// How often the managers' addresses are read.
 const DIRECTORY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -51,6 +53,8 @@ pub struct Elected {
     pub(super) at: Instant,
     /// The servers that did not answer the previous leader, and that leader's own if it does not answer either.
     pub(super) silent: BTreeSet<Name>,
+    /// Whether the previous leader was replaced for its slow commits.
+    pub(super) was_quicker: bool,
 }
 
 /// What the leader's API port does with a connection.
@@ -73,6 +77,8 @@ pub struct Candidate {
     has_followed: bool,
     /// Whether this manager's last claim had no answer, for example because its disk is slow.
     has_failed: bool,
+    /// The result of this manager's trial commit, if the last heartbeat has caused one.
+    is_quicker: Option<bool>,
     /// Since when this member has been in contact with a majority.
     quorum_since: Option<Instant>,
     leader_port: Port,
@@ -93,6 +99,7 @@ impl Candidate {
             changed: now,
             has_followed: false,
             has_failed: false,
+            is_quicker: None,
             quorum_since: None,
             leader_port,
             directory,
@@ -150,11 +157,23 @@ impl Candidate {
         if status.is_learner {
             return Ok(if waited < limit { Verdict::Wait } else { Verdict::Unavailable(no_quorum()) });
         }
-        let is_gone = is_own || self.leader_port != Port::Open && self.changed.elapsed() >= MIN_SILENCE;
+        let is_replaceable = self.leader_port != Port::Open || !is_own && self.outpaces_slow_leader().await;
+        let is_gone = is_own || is_replaceable && self.changed.elapsed() >= MIN_SILENCE;
         // A manager that is being demoted, or whose claim has failed, leads only if no other does.
         let is_preferred = self.directory.state.membership.may_lead(&self.server) && !(is_own && self.has_failed);
         let is_due = if is_preferred { is_gone || waited >= limit } else { waited >= 2 * limit };
         Ok(if is_due { Verdict::Claim } else { Verdict::Wait })
+    }
+
+    /// Whether the leader's commits are slow and this manager's are not. If most disks are slow, so is every manager's commit.
+    async fn outpaces_slow_leader(&mut self) -> bool {
+        if self.is_quicker.is_none() && Heartbeat::among(&self.seen).is_some_and(|beat| beat.is_slow) {
+            let revision = self.entry(store_key::LEADER).map_or(0, |entry| entry.revision);
+            let trial = Commit::new().if_unchanged(store_key::LEADER, revision);
+            let outcome = timeout(QUICK_COMMIT, self.replication.replica.commit(trial)).await;
+            self.is_quicker = Some(matches!(outcome, Ok(Ok(_))));
+        }
+        self.is_quicker == Some(true)
     }
 
     async fn read(&mut self) -> Result<(), OpenError> {
@@ -162,7 +181,7 @@ impl Candidate {
         let (_, seen) = self.replication.replica.read_local(store_key::LEADER).await?;
         if seen != self.seen {
             self.has_followed |= !self.seen.is_empty();
-            (self.seen, self.changed) = (seen, base::env::timer());
+            (self.seen, self.changed, self.is_quicker) = (seen, base::env::timer(), None);
         }
         if base::env::timer() >= self.directory_due {
             let mut directory = CachedState::default();
@@ -205,7 +224,8 @@ impl Candidate {
         silent.extend(self.leader_name()?.filter(|_| self.leader_port == Port::Silent));
         // After a power cut, every server gets the full time to return.
         silent.retain(|name| self.has_followed && *name != self.server);
-        Ok(claimed?.map(|leader| Elected { leader, replication: self.replication.clone(), at, silent }))
+        let was_quicker = self.is_quicker == Some(true);
+        Ok(claimed?.map(|leader| Elected { leader, replication: self.replication.clone(), at, silent, was_quicker }))
     }
 }
 

@@ -25,6 +25,8 @@ pub struct Heartbeat {
     pub lost: BTreeSet<Name>,
     /// The number of servers. The leader of a large cluster is given more time.
     pub servers: u32,
+    /// Whether the leader's commits are so slow that a manager with quick ones should take over.
+    pub is_slow: bool,
 }
 
 impl Heartbeat {

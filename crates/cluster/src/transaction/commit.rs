@@ -65,6 +65,11 @@ impl Cluster {
             let mut txn = Transaction::new(self.cached(), actor, dry_run, self.leader().epoch());
             let value = stage(&mut txn)?;
             txn.admit()?;
+            if let Err(error) = self.check_room()
+                && txn.is_growth_by_user()
+            {
+                return Err(error);
+            }
             if let Some(summary) = self.finish(txn).await? {
                 return Ok((value, summary));
             }

@@ -4,6 +4,7 @@
 //! effect until its commit, and a dry run is the same code without the commit.
 
 mod commit;
+mod growth;
 mod metadata;
 mod stored;
 #[cfg(test)]

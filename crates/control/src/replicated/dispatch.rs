@@ -2,7 +2,7 @@
 
 use crate::http::forwarded;
 use api::{
-    Error, Name, Result, Timestamp,
+    Error, Name, Result, Span, Timestamp,
     cluster::managers::{Leadership, ManagerAddress, STALE_HEADER},
     path,
 };
@@ -13,9 +13,14 @@ use axum::{
     http::{HeaderValue, Method, StatusCode},
     response::{IntoResponse, Response},
 };
+use base::sync::IgnorePoison as _;
 use cluster::{CachedState, Cluster};
 use futures_util::StreamExt as _;
-use std::time::Duration;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::{
     sync::watch,
     time::{timeout, timeout_at},
@@ -34,6 +39,8 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the leader's port may take to accept a connection before the role is looked at again.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
+/// How long a follower reports that a server has asked it for the leader.
+const HEARD_RETENTION: Span = Span::seconds(30);
 /// The prefix of the routes that only the leader serves.
 const AGENT_ROUTES: &str = "/v1/agent/";
 
@@ -89,11 +96,13 @@ pub struct Dispatcher {
     server: Name,
     role: watch::Sender<Role>,
     directory: watch::Sender<CachedState>,
+    /// When each server last asked for the leader, on the monotonic clock and by the fingerprint of its key.
+    heard: Arc<Mutex<BTreeMap<String, Timestamp>>>,
 }
 
 impl Dispatcher {
     pub fn new(server: Name) -> Self {
-        Self { server, role: watch::Sender::new(Role::Waiting), directory: watch::Sender::default() }
+        Self { server, role: watch::Sender::new(Role::Waiting), directory: watch::Sender::default(), heard: Arc::default() }
     }
 
     pub fn set_role(&self, role: Role) {
@@ -147,8 +156,18 @@ impl Dispatcher {
 
     fn redirect_agent(&self, role: &Role, request: &Request) -> Response {
         let is_member = matches!(request.extensions().get(), Some(Principal::Server { .. } | Principal::Root));
+        let now = Timestamp(base::env::steady_millis());
+        if request.uri().path() == path::AGENT_HEARD && is_member {
+            let mut heard = self.heard.lock().ignore_poison();
+            heard.retain(|_, at| now.since(*at) <= HEARD_RETENTION);
+            let ages: BTreeMap<String, Span> = heard.iter().map(|(key, at)| (key.clone(), now.since(*at))).collect();
+            return Json(ages).into_response();
+        }
         if request.uri().path() != path::AGENT_LEADER || !is_member {
             return (StatusCode::MISDIRECTED_REQUEST, Json(self.not_leader())).into_response();
+        }
+        if let Some(Principal::Server { fingerprint, .. }) = request.extensions().get::<Principal>() {
+            self.heard.lock().ignore_poison().insert(fingerprint.clone(), now);
         }
         let leader = if let Role::Following(upstream) = role { Some(upstream.leader.clone()) } else { None };
         let incarnation = self.cached().state.membership.incarnation;

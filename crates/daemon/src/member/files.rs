@@ -75,6 +75,10 @@ impl Files {
         self.state.join("member").join(&member.directory)
     }
 
+    pub fn reserve(&self, member: &Member) -> PathBuf {
+        self.home(member).join("reserve")
+    }
+
     pub fn mirror(&self, member: &Member) -> PathBuf {
         self.home(member).join("mirror")
     }

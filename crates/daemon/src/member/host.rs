@@ -2,7 +2,7 @@
 
 use super::{
     files::{self, Files, store_error},
-    preflight, program,
+    preflight, program, reserve,
 };
 use crate::{
     config::{self, Locked, Member},
@@ -79,6 +79,7 @@ impl MemberHost for Host {
         Box::pin(async {
             let member = blocking(|_| config::require()).await?.member;
             let member = member.ok_or_else(|| Error::conflict("this server has no member of the store"))?;
+            blocking(maintain_reserve).await?;
             let etcd = Files::default().connect(&member).await?;
             etcd.repair().await.map_err(store_error("repaired"))
         })
@@ -151,10 +152,16 @@ fn clean_up(files: &Files) -> Result<()> {
     files.clean_up(&Locked::open(&files.state)?, Timestamp(base::env::now_millis()))
 }
 
-/// Finishes a change of role that a crash has interrupted, and then deletes retired copies of the store as they expire.
+fn maintain_reserve(files: &Files) -> Result<()> {
+    config::require()?.member.iter().for_each(|member| reserve::maintain(files, member));
+    Ok(())
+}
+
+/// Finishes a change of role that a crash has interrupted, and then deletes retired copies of the store as they expire. It also
+/// restores the member's reserve of disk space.
 pub async fn keep_cleaning_up() {
     loop {
-        if let Err(error) = blocking(clean_up).await {
+        if let Err(error) = blocking(|files| maintain_reserve(files).and_then(|()| clean_up(files))).await {
             tracing::warn!(%error, "the files of a former role cannot be cleared away");
         }
         tokio::time::sleep(CLEAN_UP_INTERVAL).await;

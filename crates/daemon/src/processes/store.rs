@@ -4,7 +4,7 @@ use crate::{
     config,
     member::{
         files::{self, Files},
-        program,
+        program, reserve,
     },
     processes::daemon,
 };
@@ -18,6 +18,7 @@ const NICE: i32 = -10;
 pub fn run() -> Result<()> {
     let (config, files) = (config::require()?, Files::default());
     let member = config.member.ok_or_else(|| Error::not_found("this server has no member of the store"))?;
+    reserve::maintain(&files, &member);
     if !files.may_start(&member)? {
         return Err(Error::failed("this server has lost its copy of the store, and waits for the leader to add it again"));
     }

@@ -75,6 +75,11 @@ impl Agents {
         Ok(client)
     }
 
+    /// Returns a new client for the manager on a server.
+    pub(crate) fn manager_client(&self, server: &ServerSpec) -> Result<Client> {
+        Client::tls_to_manager(SocketAddr::new(server.address, path::MANAGER_PORT), &self.identity, Some(server.name.clone()))
+    }
+
     fn callback_client(&self, address: SocketAddr, server: &Name) -> Result<Client> {
         let (calls, name) = (Arc::clone(&self.calls), server.clone());
         Client::with_dialer(address, &self.identity, server, move || {

@@ -14,7 +14,7 @@ use api::{Error, Result, cluster::store_key};
 use base::supervise::Scope;
 use cluster::{Cluster, clock, codec::decode};
 use command_batch::Round;
-use discovery::{Change, Command, Entry, Outcome, State};
+use discovery::{Change, Command, Entry, KeyCommand, Outcome, State, Verb};
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{Mutex, mpsc, oneshot},
@@ -119,7 +119,8 @@ async fn run_loop(handle: Discovery, cluster: Cluster, mut state: State) -> Resu
             round.apply_deadlines();
             looked = now;
         }
-        let outcomes: Vec<_> = asks.iter().map(|ask| apply_request(&mut round, &ask.request)).collect();
+        let no_room = cluster.check_room().err();
+        let outcomes: Vec<_> = asks.iter().map(|ask| apply_request(&mut round, &ask.request, &state, no_room.as_ref())).collect();
         let written = round.write(&cluster, &state).await;
         if written.is_ok() {
             state = round.publish(&handle.feed);
@@ -150,9 +151,28 @@ async fn receive_batch(waiting: &mut mpsc::Receiver<PendingRequest>, is_due_soon
     asks
 }
 
-fn apply_request(round: &mut Round, request: &Request) -> Vec<Outcome> {
+/// Whether a command may add a key, or lengthen a value. A lock can always be released.
+fn is_growth(state: &State, command: &Command) -> bool {
+    let grows = |one: &KeyCommand| {
+        matches!(one.verb, Verb::Set | Verb::Cas | Verb::Lock)
+            && state.pairs.get(one.key.as_str()).is_none_or(|row| row.value.value.len() < one.value.len())
+    };
+    match command {
+        Command::Key(one) => grows(one),
+        Command::Transaction(all) => all.iter().any(grows),
+        _ => false,
+    }
+}
+
+fn apply_request(round: &mut Round, request: &Request, before: &State, no_room: Option<&Error>) -> Vec<Outcome> {
     match request {
-        Request::Commands(commands) => commands.iter().map(|command| round.decide(command)).collect(),
+        Request::Commands(commands) => {
+            let decide = |command: &Command| match no_room {
+                Some(error) if is_growth(before, command) => Outcome::Refused(error.clone()),
+                _ => round.decide(command),
+            };
+            commands.iter().map(decide).collect()
+        }
         Request::DerivedUpdate { gone, entries } => {
             round.update_derived(gone.clone(), entries.clone());
             Vec::new()
@@ -168,7 +188,7 @@ fn apply_request(round: &mut Round, request: &Request) -> Vec<Outcome> {
 mod tests {
     use super::*;
     use cluster::sample;
-    use discovery::{Answer, KeyCommand, Node, Registration, Service, Verb};
+    use discovery::{Answer, Node, Registration, Service};
     use futures_util::StreamExt as _;
     use store::Store;
 

@@ -98,6 +98,11 @@ fn manager(page: &mut Page, metrics: &Metrics, state: &ClusterState) {
         1,
     );
     let (mut own, ring) = (page.with_labels(&[]), &state.keyring);
+    own.counter(
+        "roost_store_reloads_total",
+        "Reloads of the store after the manager missed changes",
+        metrics.cluster.reloads() as f64,
+    );
     own.gauge("roost_store_revision", "Revision of the cluster's store", state.revision as f64);
     own.gauge("roost_keyring_locked", "1 when the manager lacks the key of secrets", keyring::is_locked(&metrics.cluster));
     own.gauge("roost_keyring_rotating", "1 while the key of secrets is rotated", ring.is_rotating());

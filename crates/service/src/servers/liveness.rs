@@ -1,5 +1,6 @@
 //! Derives the liveness of servers from their heartbeats. The rule itself is [`plan::planner::liveness::decide_as`].
 
+use super::followers::Followers;
 use crate::agents::Agents;
 use admit::Actor;
 use api::{
@@ -176,6 +177,7 @@ struct Watch {
     probes: Arc<Semaphore>,
     /// When the manager last seemed cut off.
     cut_off: Option<Timestamp>,
+    followers: Followers,
 }
 
 impl Monitor {
@@ -185,11 +187,15 @@ impl Monitor {
         self.scope.component("heartbeats", async move {
             listener.serve(move |servers| heartbeats.record_batch(servers)).await.map_err(|error| error.to_string())
         });
-        self.scope.component("liveness", self.clone().run());
+        let followers = Followers::default();
+        if self.cluster.replication().is_some() {
+            self.scope.component("contacts of followers", followers.clone().run(self.cluster.clone(), self.agents.clone()));
+        }
+        self.scope.component("liveness", self.clone().run(followers));
     }
 
-    async fn run(self) -> Result<(), String> {
-        let mut watch = Watch { started: now(), probes: Arc::new(Semaphore::new(PROBES_MAX)), cut_off: None };
+    async fn run(self, followers: Followers) -> Result<(), String> {
+        let mut watch = Watch { started: now(), probes: Arc::new(Semaphore::new(PROBES_MAX)), cut_off: None, followers };
         let mut back = self.heartbeats.server_returned.listen();
         loop {
             back.mark_unchanged();
@@ -222,10 +228,17 @@ impl Monitor {
         }
         let (listening_for, probe_missed) = (self.heartbeats.listening_for(now), signs.misses == Misses::Certain);
         let is_cut_off = watch.cut_off.is_some_and(|at| now.since(at) <= START_GRACE);
-        let decided =
+        let mut decided =
             liveness::decide_as(Observer { listening_for, probe_missed, servers: state.servers.len(), is_cut_off }, input);
+        let mut doubt = if is_cut_off { "as are most others" } else { "its machine answers" };
+        if let Some(beat) = signs.beat.filter(|beat| current != Liveness::Lost && now.since(*beat) >= PROBE_AFTER) {
+            watch.followers.wanted.wake();
+            if decided == Liveness::Lost && watch.followers.vouch_for(state, server, beat) {
+                (decided, doubt) = (Liveness::AgentAway, "another manager hears it");
+            }
+        }
         if decided != current && self.cluster.cache().set_liveness(name, decided) {
-            self.record_event(name, decided, signs.beat.map(|beat| now.since(beat)), is_cut_off);
+            self.record_event(name, decided, signs.beat.map(|beat| now.since(beat)), doubt);
             self.cluster.changed().wake();
         }
         match decided {
@@ -235,12 +248,11 @@ impl Monitor {
         }
     }
 
-    fn record_event(&self, server: &Name, liveness: Liveness, silence: Option<Span>, is_cut_off: bool) {
+    fn record_event(&self, server: &Name, liveness: Liveness, silence: Option<Span>, doubt: &str) {
         let silence = silence.map_or_else(|| "since this manager started".to_owned(), |span| format!("for {span}"));
         let (reason, message) = match liveness {
             Liveness::Alive => (EventReason::Alive, "is there".to_owned()),
             Liveness::AgentAway => {
-                let doubt = if is_cut_off { "as are most others" } else { "its machine answers" };
                 (EventReason::AgentAway, format!("its agent is silent {silence}, {doubt}: containers are left alone"))
             }
             Liveness::Lost => (EventReason::Lost, format!("lost: no sign {silence}")),

@@ -1,6 +1,7 @@
 //! The cluster's servers: joining, changing and removing them, and the sessions of their agents.
 
 mod assignments;
+mod followers;
 mod installer;
 mod join;
 mod liveness;

@@ -21,6 +21,9 @@ use tokio::{
 /// How far the revisions of a recovered store are above those of the store that it replaces.
 const REVISION_GAP: usize = 1_000;
 
+/// More changes than a store keeps for its watches.
+const WATCH_OVERFLOW: usize = 5_000;
+
 /// The moment of a commit at which the manager is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KillPoint {
@@ -118,6 +121,13 @@ impl DurableStore {
             self.observers.borrow().iter().for_each(|observer| observer(self, &keys));
         }
         Ok(revision)
+    }
+
+    /// Makes every watch miss changes, by adding many empty commits at once.
+    pub fn overflow_watches(&self) {
+        let applied = self.log.borrow().len();
+        self.log.borrow_mut().resize(applied + WATCH_OVERFLOW, Vec::new());
+        self.replay(&self.memory(), applied);
     }
 
     pub(super) fn memory(&self) -> Arc<Memory> {

@@ -17,7 +17,7 @@ use crate::{
 };
 use api::{
     assignment::Assignment,
-    cluster::server::ServerFacts,
+    cluster::{managers::Retirement, server::ServerFacts},
     error::{Error, Kind, Result},
     path::AGENT_HELLO,
     view::HelloResponse,
@@ -129,6 +129,9 @@ impl Session {
             if error.kind != Kind::NotAllowed || !self.manager.is_refusal_binding(link.address).await {
                 refused = None;
             } else if self.options.forget_on_refusal && now.saturating_duration_since(since) >= REJECTION_GRACE {
+                if let Err(error) = self.retire_member(link.address).await {
+                    tracing::warn!(%error, "this deleted server cannot retire its member of the store yet");
+                }
                 self.engine.clear_assignment().await?;
             }
             if now.saturating_duration_since(begun) >= STABLE_SESSION_TIME {
@@ -136,6 +139,19 @@ impl Session {
             }
             tokio::time::sleep(backoff.next_delay() + self.manager.stagger()).await;
         }
+    }
+
+    /// Ends the role of a manager or witness that was deleted while it was off. The agent does not restart, because it still has
+    /// to remove its pods.
+    async fn retire_member(&self, leader: SocketAddr) -> Result<()> {
+        // A leader on this server is reached over loopback, and may have the only copy of the keys.
+        let Some(host) = self.options.member_host.as_ref().filter(|_| !leader.ip().is_loopback()) else { return Ok(()) };
+        if host.runs_manager() && self.manager.has_several() || host.member().await?.is_some() {
+            tracing::warn!("this server was deleted: its manager and its member of the store stop");
+            let epoch = self.engine.0.lock().assignment.as_ref().map_or(0, |assignment| assignment.epoch());
+            host.retire(Retirement { epoch, leader }).await?;
+        }
+        Ok(())
     }
 
     /// Runs one session after its hello, which advertised `address`. `deltas` says whether the manager supports them.

@@ -45,6 +45,8 @@ pub struct Etcd {
     /// The time of the next election, while there is no working leader.
     election: Cell<Option<Duration>>,
     loses_answer: Cell<bool>,
+    /// The bytes of the quota that the members report as used.
+    pub in_use: Cell<u64>,
 }
 
 impl Etcd {
@@ -62,6 +64,7 @@ impl Etcd {
             term: Cell::new(1),
             election: Cell::new(None),
             loses_answer: Cell::new(false),
+            in_use: Cell::new(0),
         });
         ALL.with_borrow_mut(|all| all.push(Rc::downgrade(&etcd)));
         node.start();
@@ -102,6 +105,11 @@ impl Etcd {
     pub fn fill(&self) {
         os::note("the store reaches its quota");
         self.nodes.borrow().iter().for_each(|node| node.is_full.set(true));
+    }
+
+    /// Lets the members run on full disks, as they do while no other program takes the space of their reserves.
+    pub fn release_reserves(&self) {
+        self.nodes.borrow().iter().for_each(|node| node.has_room.set(true));
     }
 
     pub fn is_full(&self) -> bool {

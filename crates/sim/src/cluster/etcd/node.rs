@@ -44,6 +44,8 @@ pub struct Node {
     pub(super) is_ready: Cell<bool>,
     /// Whether the database file has reached the quota.
     pub is_full: Cell<bool>,
+    /// Whether the member has the space of its released reserve.
+    pub(super) has_room: Cell<bool>,
     is_started: Cell<bool>,
 }
 
@@ -63,6 +65,7 @@ impl Node {
             contact,
             is_ready,
             is_full,
+            has_room: Cell::new(false),
             is_started,
         })
     }
@@ -78,7 +81,7 @@ impl Node {
 
     /// Whether the process runs. etcd exits when it cannot write its log.
     pub(super) fn is_running(&self) -> bool {
-        self.is_started.get() && !self.machine.is_disk_full()
+        self.is_started.get() && (self.has_room.get() || !self.machine.is_disk_full())
     }
 
     pub(super) fn answers(&self) -> bool {

@@ -15,8 +15,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// How long the store's client waits for an answer.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the store's client waits for a member that has no leader or does not answer.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long it waits for a member that is merely slow.
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size of a database file that is not full, in bytes.
 const SIZE: u64 = 1 << 20;
 
@@ -26,7 +28,7 @@ fn unavailable(why: &str) -> StoreError {
 
 /// Ends a request that gets no answer.
 async fn time_out<T>() -> Result<T> {
-    sleep(REQUEST_TIMEOUT).await;
+    sleep(OUTAGE_TIMEOUT).await;
     Err(unavailable("the request timed out"))
 }
 
@@ -45,8 +47,8 @@ impl Etcd {
             version: VERSION.to_owned(),
             term: node.contact.get().term,
             index: node.applied.get() as u64,
-            size: if node.is_full.get() { QUOTA } else { SIZE },
-            in_use: SIZE,
+            size: if node.is_full.get() { QUOTA } else { self.in_use.get().max(SIZE) },
+            in_use: self.in_use.get().max(SIZE),
             quota: QUOTA,
             alarms: Vec::from_iter(self.is_full().then(|| "NOSPACE".to_owned())),
         })
@@ -61,14 +63,26 @@ struct Request {
 }
 
 impl Request {
-    /// Waits until the leader and a majority have the request. It is lost if the member has not noticed that its leader is gone.
+    /// Waits for the end of an election, after which the store's client sends its request again.
+    async fn leader(&self) -> Result<Rc<Node>> {
+        let deadline = os::elapsed() + OUTAGE_TIMEOUT;
+        while os::elapsed() < deadline {
+            if let Some(leader) = self.etcd.leader_of(&self.node) {
+                return Ok(leader);
+            }
+            sleep(TICK).await;
+        }
+        Err(unavailable("the request timed out"))
+    }
+
+    /// Waits until the leader and a majority have the request.
     async fn reach_majority(&self) -> Result<()> {
         let Self { etcd, node, .. } = self;
         if !etcd.is_voter(node.id) {
             return Err(unavailable("the member does not vote"));
         }
         node.known_leader().ok_or_else(|| unavailable("the member has no leader"))?;
-        let Some(leader) = etcd.leader_of(node) else { return time_out().await };
+        let leader = self.leader().await?;
         let round_trip = |other: &Node| network::stream_latency(leader.machine.address, other.machine.address) * 2;
         let mut times: Vec<_> =
             etcd.linked_voters(&leader).iter().map(|one| round_trip(one) + one.machine.flush_time()).collect();
@@ -81,7 +95,8 @@ impl Request {
     async fn catch_up(&self) -> Result<()> {
         self.etcd.replicate();
         if self.etcd.leader_of(&self.node).is_none() {
-            return time_out().await;
+            self.leader().await?;
+            self.etcd.replicate();
         }
         sleep(self.node.machine.flush_time()).await;
         Ok(())
@@ -136,15 +151,23 @@ impl Client {
         Some(answer)
     }
 
+    fn has_leader(&self) -> bool {
+        self.etcd.get().zip(self.node.get()).is_some_and(|(etcd, node)| etcd.leader_of(&node).is_some())
+    }
+
     fn ask<T: Send + 'static, F>(&self, work: impl FnOnce(Request) -> F + Send + 'static) -> BoxFuture<'_, Result<T>>
     where
         F: Future<Output = Result<T>> + 'static,
     {
         Box::pin(async move {
-            let answer = self.send(work).ok_or_else(|| unavailable("the member does not run"))?;
-            match timeout(REQUEST_TIMEOUT, answer).await {
-                Ok(Ok(result)) => result,
-                _ => Err(unavailable("the request timed out")),
+            let mut answer = self.send(work).ok_or_else(|| unavailable("the member does not run"))?;
+            let deadline = os::elapsed() + TOTAL_TIMEOUT;
+            loop {
+                match timeout(OUTAGE_TIMEOUT, &mut answer).await {
+                    Ok(Ok(result)) => return result,
+                    Err(_) if os::elapsed() < deadline && self.has_leader() => {}
+                    _ => return Err(unavailable("the request timed out")),
+                }
             }
         })
     }

@@ -122,6 +122,12 @@ impl RoleHost {
         std::fs::remove_file(Layout::of(&self.settings.name).mirror()).ok();
     }
 
+    /// Does to a stopped server what setting `manager` to false and `control` to `leader` in its configuration does.
+    pub fn redirect(&self, leader: SocketAddr) {
+        self.authority.replace(None);
+        self.followed.set(leader);
+    }
+
     fn member(&self) -> Option<Member> {
         match self.storage.borrow().clone()? {
             Storage::Replicated(member) => Some(member),

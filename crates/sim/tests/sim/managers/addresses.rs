@@ -33,5 +33,12 @@ fn a_change_of_all_managers_addresses_needs_a_recovery() {
         // The leader can announce itself only to the server that has kept its address.
         wait_for_write(cluster, 4).await;
         wait_for_agent(cluster, 4).await;
+        for server in [cluster.server(2), cluster.server(3)] {
+            server.power_off();
+            server.role.redirect(([192, 0, 2, 21], api::path::MANAGER_PORT).into());
+            server.power_on();
+            cluster.wait_until(async || require(server.role.etcd().is_none(), "the former manager has retired")).await.unwrap();
+        }
+        cluster.wait_until(async || cluster.all_alive().await).await.unwrap();
     });
 }

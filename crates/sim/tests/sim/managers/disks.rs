@@ -1,9 +1,9 @@
 //! Members whose disks are empty, full or slow, and a store that has reached its quota.
 
 use super::fixtures::*;
-use api::{cluster::managers::status::MemberState, path};
+use api::{Kind, cluster::managers::status::MemberState, path};
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 #[test]
 fn a_manager_that_has_lost_its_copy_joins_as_a_new_member() {
@@ -37,7 +37,7 @@ fn a_full_disk_moves_the_leadership_and_shows_in_the_status() {
 }
 
 #[test]
-fn nothing_can_be_deleted_while_all_disks_are_full() {
+fn nothing_can_be_deleted_while_all_disks_are_full_and_the_reserves_are_used_up() {
     sim::test_with_managers(3, 3, async |cluster| {
         add_job(cluster, "web", 3).await;
         let before = pods(cluster);
@@ -76,5 +76,69 @@ fn a_slow_disk_moves_the_leadership_at_most_three_times() {
         cluster.server(slow).machine.set_flush_time(SECOND / 1_000);
         converge_all(cluster).await;
         assert!(cluster.epoch() <= epoch + 3, "{} takeovers", cluster.epoch() - epoch);
+    });
+}
+
+#[test]
+fn slow_disks_on_all_members_do_not_move_the_leadership() {
+    sim::test_with_managers(3, 3, async |cluster| {
+        let epoch = cluster.epoch();
+        // A commit then takes 1.2 s, and etcd keeps its leader.
+        cluster.servers.iter().for_each(|server| server.machine.set_flush_time(SECOND * 6 / 10));
+        cluster.advance(30 * SECOND).await;
+        write(cluster, cluster.leader(), "app", "text").await.unwrap();
+        assert_eq!(cluster.epoch(), epoch);
+    });
+}
+
+#[test]
+fn a_leader_that_often_waits_for_a_processor_keeps_leading() {
+    sim::test_with_managers(3, 3, async |cluster| {
+        let (busy, epoch) = (cluster.server(cluster.leader()), cluster.epoch());
+        busy.machine.set_flush_time(SECOND / 10);
+        for _ in 0..15 {
+            busy.manager.pause();
+            cluster.advance(SECOND * 12 / 10).await;
+            busy.manager.resume();
+            cluster.advance(SECOND / 20).await;
+        }
+        assert_eq!(cluster.epoch(), epoch);
+    });
+}
+
+#[test]
+fn the_reserves_allow_deletions_and_a_repair_while_all_disks_are_full() {
+    sim::test_with_managers(3, 3, async |cluster| {
+        write(cluster, 1, "app", "text").await.unwrap();
+        cluster.servers.iter().for_each(|server| server.machine.set_disk_full(true));
+        cluster.advance(5 * SECOND).await;
+        etcd(cluster).release_reserves();
+        cluster.advance(15 * SECOND).await;
+        cluster.send(Method::DELETE, "/v1/configs/app", Value::Null).await.unwrap();
+        cluster.client(2).post::<_, Value>(path::CLUSTER_REPAIR, &()).await.unwrap();
+    });
+}
+
+#[test]
+fn a_nearly_full_store_refuses_growth_and_allows_deletions() {
+    sim::test_with_managers(3, 3, async |cluster| {
+        let is_accepted = async |verb: &str, key: &str| {
+            let commands = json!([{ "key": { "verb": verb, "key": key } }]);
+            cluster.send(Method::POST, path::DISCOVERY, commands).await.unwrap()[0].get("answered").is_some()
+        };
+        add_job(cluster, "web", 3).await;
+        write(cluster, 1, "app", "text").await.unwrap();
+        assert!(is_accepted("set", "old").await);
+        etcd(cluster).in_use.set(store::etcd::QUOTA / 100 * 81);
+        cluster.advance(2 * SECOND).await;
+        assert_refused(write(cluster, 2, "new", "text").await, Kind::Conflict, "80 % full");
+        assert_refused(write(cluster, 2, "app", &"x".repeat(4_000)).await, Kind::Conflict, "80 % full");
+        assert!(!is_accepted("set", "new").await);
+        assert!(is_accepted("set", "old").await && is_accepted("delete", "old").await);
+        for object in ["/v1/jobs/web", "/v1/configs/app"] {
+            cluster.send(Method::DELETE, object, Value::Null).await.unwrap();
+        }
+        etcd(cluster).in_use.set(0);
+        wait_for_write(cluster, 2).await;
     });
 }

@@ -128,7 +128,7 @@ fn a_dead_manager_is_demoted_and_replaced_and_returns_as_an_ordinary_server() {
 }
 
 #[test]
-fn a_deleted_manager_that_returns_is_refused() {
+fn a_deleted_manager_that_returns_is_refused_and_retires() {
     sim::test_with_managers(3, 3, async |cluster| {
         cluster.server(3).power_off();
         cluster.advance(5 * SECOND).await;
@@ -140,5 +140,10 @@ fn a_deleted_manager_that_returns_is_refused() {
         write(cluster, 3, "app", "text").await.unwrap_err();
         assert_eq!((cluster.epoch(), etcd(cluster).members()), before);
         assert!(cluster.store.keys("server/s3").is_empty() && cluster.store.keys("noun/config/").is_empty());
+        let role = &cluster.server(3).role;
+        cluster
+            .wait_until(async || require(role.authority().is_none() && role.etcd().is_none(), "s3 has retired"))
+            .await
+            .unwrap();
     });
 }

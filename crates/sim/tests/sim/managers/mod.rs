@@ -12,3 +12,4 @@ mod refusals;
 mod shared_state;
 mod takeover;
 mod upgrade;
+mod watch;

@@ -47,6 +47,36 @@ fn a_server_that_reaches_only_a_minority_keeps_its_pods_and_counts_as_lost() {
     });
 }
 
+async fn liveness(cluster: &Cluster, number: usize) -> Liveness {
+    cluster.client(cluster.leader()).get::<ServerView>(&format!("/v1/servers/s{number}")).await.unwrap().liveness
+}
+
+#[test]
+fn a_server_that_a_follower_hears_is_not_lost_until_it_dies() {
+    sim::test_with_managers(4, 3, async |cluster| {
+        add_job(cluster, "web", 4).await;
+        let before = pods(cluster);
+        cluster.set_cut(cluster.leader(), 4, true);
+        cluster.advance(45 * SECOND).await;
+        assert_eq!((liveness(cluster, 4).await, pods(cluster)), (Liveness::AgentAway, before));
+        cluster.server(4).power_off();
+        cluster.advance(5 * SECOND).await;
+        assert_eq!(liveness(cluster, 4).await, Liveness::Lost);
+    });
+}
+
+#[test]
+fn a_contact_with_a_follower_does_not_delay_the_loss_of_a_dead_server() {
+    sim::test_with_managers(3, 3, async |cluster| {
+        // The agent of a manager asks the other managers for the leader even while it has a session.
+        cluster.advance(6 * SECOND).await;
+        let [_, _, dead] = roles(cluster);
+        cluster.server(dead).power_off();
+        cluster.advance(2 * SECOND).await;
+        assert_eq!(liveness(cluster, dead).await, Liveness::Lost);
+    });
+}
+
 /// Switches off the last member that `survivor` has a quorum with, checks what still works, and switches all servers on.
 async fn lose_quorum(cluster: &Cluster, survivor: usize, last: usize) {
     wait_for_write(cluster, survivor).await;
