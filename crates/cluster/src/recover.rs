@@ -17,6 +17,7 @@ use api::{
         store_key,
     },
     image::ImageRecord,
+    report::strays::LostIds,
     resource::{Record, Spec},
     spec::ContainerSpec,
 };
@@ -35,6 +36,8 @@ const DROPPED_PREFIXES: [&str; 5] =
 /// How many instance ids a recovered cluster skips, because surviving servers may have instances that were created after the
 /// backup.
 const SKIPPED_IDS: u64 = 1 << 20;
+/// The most server numbers that a recovered cluster skips. A number selects a slice of each network, so there are few to spare.
+const SKIPPED_SERVERS: u16 = 8;
 
 /// Decodes the records and the encryption keys of a saved store.
 pub fn decode(state: &ManagerState) -> Result<(ClusterState, Vec<SealKey>)> {
@@ -163,7 +166,7 @@ impl RecoveredStore {
         self.replace(store_key::APPS, &state.apps)?;
         self.replace(store_key::FLEETS, &state.fleets)?;
         state.records.all().try_for_each(|record| self.put(store_key::for_resource(record.spec.kind(), &record.name), record))?;
-        self.put(store_key::NEXT_INSTANCE.to_owned(), &(state.next_instance + SKIPPED_IDS))?;
+        skip_counters(&state, &mut self.entries)?;
         if let Some(record) = self.entries.get_mut(store_key::LEADER) {
             *record = leader::skip_epochs(record, age)?;
         }
@@ -189,11 +192,31 @@ pub async fn from_survivor(entries: Vec<Entry>, own: &Name, target: &dyn Store) 
         entries.insert(store_key::for_name(store_key::SERVERS, name), encode(server)?);
     }
     entries.insert(store_key::MEMBERSHIP.to_owned(), encode(&state.membership)?);
-    entries.insert(store_key::NEXT_INSTANCE.to_owned(), encode(&(state.next_instance + SKIPPED_IDS))?);
+    skip_counters(&state, &mut entries)?;
     if let Some(record) = entries.get_mut(store_key::LEADER) {
         *record = leader::skip_epochs(record, Span::millis(0))?;
     }
     commit(target, entries).await
+}
+
+/// Skips the instance ids and server numbers that the lost changes may have used, and records those ids.
+fn skip_counters(state: &ClusterState, entries: &mut BTreeMap<String, Bytes>) -> Result<()> {
+    let (mut lost, next_instance) = (LostIds::clone(&state.lost_ids), state.next_instance + SKIPPED_IDS);
+    lost.skipped.push(state.next_instance..next_instance);
+    entries.insert(store_key::LOST_IDS.to_owned(), encode(&lost)?);
+    entries.insert(store_key::NEXT_INSTANCE.to_owned(), encode(&next_instance)?);
+    if let Some(next) = entries.get(store_key::NEXT_SERVER).and_then(|value| serde_json::from_slice::<u16>(value).ok()) {
+        // At least half of each network's unused slices remain.
+        let fits = |number: u16| {
+            state.records.all().all(|record| match &record.spec {
+                Spec::Network(network) => network.server_subnet(next).is_none() || network.server_subnet(number).is_some(),
+                _ => true,
+            })
+        };
+        let gap = (1..=SKIPPED_SERVERS).rev().find(|gap| next.checked_add(2 * gap).is_some_and(fits)).unwrap_or(0);
+        entries.insert(store_key::NEXT_SERVER.to_owned(), encode(&(next + gap))?);
+    }
+    Ok(())
 }
 
 /// Demotes all other members, and starts a new incarnation of the store.

@@ -10,6 +10,7 @@ pub mod report;
 pub mod runtime_events;
 pub mod section;
 pub mod state;
+mod strays;
 
 use crate::{
     disk,
@@ -67,8 +68,8 @@ impl Engine {
     /// Validates an assignment, stores it in the ledger and starts applying it. If the disk is full, the assignment is still
     /// applied and is stored later.
     pub async fn assign(&self, assignment: impl Into<Arc<Assignment>>) -> Result<(), AssignmentRejected> {
-        let assignment = assignment.into();
         let held = self.0.lock().assignment.clone();
+        let assignment = strays::keep(held.as_deref(), assignment.into());
         let verdict = ledger::admit(&self.0.server, held.as_ref(), &assignment);
         self.0.set_problem("assignment", verdict.as_ref().err().map(ToString::to_string));
         if !verdict? {
@@ -110,6 +111,9 @@ impl Engine {
         let (mut state, now) = (self.0.lock(), base::env::timer());
         let mut report = report::report(&self.0.server, &mut state, now);
         section::complete_report(&self.1, &state, now, &mut report);
+        if let Some(assignment) = &state.assignment {
+            strays::complete_report(&state.strays, assignment, &mut report);
+        }
         report
     }
 

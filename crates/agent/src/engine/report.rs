@@ -64,6 +64,7 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
     let status = pod.status.as_ref();
     let failure = pod.record.failed.as_ref().filter(|_| phase == Phase::Failed);
     let barred = || state.volume_block(id, now).filter(|_| phase == Phase::Pending).map(|(_, why)| why);
+    let stray = || state.blocking_stray(id).filter(|_| phase == Phase::Pending);
     let had = state.desired(id).zip(pod.record.given.as_ref());
     let rolling_restart = || state.desired(id).filter(|told| told.pod.keeps_files).map(|_| AWAITS_ROLLING_RESTART.to_owned());
     InstanceReport {
@@ -72,6 +73,7 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
         message: failure
             .map(|failure| failure.message.clone())
             .or_else(barred)
+            .or_else(|| stray().map(|stray| format!("waits for the stray {}, see: roost cluster strays", stray.name)))
             .or_else(|| message(pod))
             .or_else(|| restart_limit_message(state, id, pod, phase))
             .or_else(rolling_restart),

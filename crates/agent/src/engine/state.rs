@@ -2,7 +2,7 @@
 //! queries, and does no I/O.
 
 use crate::{
-    engine::{ledger::PodRecord, pods::Pods},
+    engine::{ledger::PodRecord, pods::Pods, strays},
     files::projected,
     health::{self, service_status::ServiceChecks},
     manager::outage::withheld_backends::{PeerRecord, Withheld},
@@ -24,7 +24,7 @@ use api::{
         name::{InstanceId, Name},
         quantity::Timestamp,
     },
-    report::{InstanceReports, Phase, ServerUsage},
+    report::{InstanceReports, Phase, ServerUsage, strays::Stray},
     spec::ContainerKind,
     volume::AssignedVolume,
 };
@@ -36,6 +36,9 @@ use std::{
 };
 use tokio::time::Instant;
 
+/// How often a pod that waits for a stray checks whether it can start.
+const STRAY_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
 /// The desired and observed state of this server, shared by the agent's tasks behind one lock.
 #[derive(Default)]
 pub struct State {
@@ -43,6 +46,10 @@ pub struct State {
     pub assignment: Option<Arc<Assignment>>,
     /// Every pod that is assigned, observed on this server, or recorded in the ledger.
     pub pods: Pods,
+    /// The pods of the assignment that the store has not known since a recovery.
+    pub strays: Vec<Stray>,
+    /// The strays that a user has removed, and that may still be stopping.
+    pub removed_strays: Vec<Stray>,
     /// The instances of the last report.
     pub reported: InstanceReports,
     /// The images that are completely present on this server.
@@ -84,6 +91,10 @@ impl State {
     /// Replaces the assignment, and returns the previous one.
     pub fn set_assignment(&mut self, assignment: Arc<Assignment>) -> Option<Arc<Assignment>> {
         self.with_service_checks = assignment.pods.iter().filter(|(_, pod)| !pod.checks.is_empty()).map(|(id, _)| *id).collect();
+        // A removed stray holds its volumes and addresses until its pod is gone.
+        self.removed_strays.append(&mut self.strays);
+        self.removed_strays.retain(|stray| self.pods.contains_key(&stray.id) && !assignment.pods.contains_key(&stray.id));
+        self.strays = strays::listed(&assignment);
         self.assignment.replace(assignment)
     }
 
@@ -187,12 +198,31 @@ impl State {
         let step = self.apply_volume_gate(id, pod, steps::next_step(self.desired(id), &self.observed(id, pod, now)), now);
         // Update the interfaces of a stopped pod too. It keeps them, and must not keep an address that another pod may get.
         let is_stale = step == Step::Idle && self.link_state(id, pod) != pod.link() && self.has_bridges(id);
-        let step = if is_stale { Step::Link } else { step };
+        let step = self.apply_stray_rules(id, pod, if is_stale { Step::Link } else { step });
         match pod.retries_in(&step, now) {
             Some(left) => Step::Wait(left),
             None if step == Step::Run && pod.run == 0 => self.boot_delay(id, now).map_or(Step::Run, Step::Wait),
             None => step,
         }
+    }
+
+    /// Releases the addresses of a stray that was stopped for a conflict, and delays a pod for which a stray must stop first.
+    fn apply_stray_rules(&self, id: InstanceId, pod: &Pod, step: Step) -> Step {
+        let has_conflict = self.strays.iter().any(|stray| stray.id == id && stray.conflict.is_some());
+        match step {
+            Step::Idle | Step::Link if has_conflict && pod.link() != LinkState::Absent => Step::Unlink,
+            Step::Link | Step::Run if !pod.is_up() && self.blocking_stray(id).is_some() => Step::Wait(STRAY_POLL_INTERVAL),
+            step => step,
+        }
+    }
+
+    /// Returns the stray that keeps a pod from starting.
+    pub fn blocking_stray(&self, id: InstanceId) -> Option<&Stray> {
+        let told = self.desired(id).filter(|_| self.strays.iter().all(|stray| stray.id != id))?;
+        self.strays.iter().chain(&self.removed_strays).find(|stray| {
+            let is_active = |pod: &Pod| stray.conflict.is_none() || pod.is_up() || pod.acting || pod.link() != LinkState::Absent;
+            self.pods.get(&stray.id).is_some_and(is_active) && strays::blocks(stray, id, told.pod, told.template)
+        })
     }
 
     /// Returns a volume's entry in the assignment.

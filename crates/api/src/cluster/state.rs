@@ -18,7 +18,10 @@ use crate::{
         diff::changed_keys,
         name::{InstanceId, Name},
     },
-    report::{InstanceReport, Report},
+    report::{
+        InstanceReport, Report,
+        strays::{LostIds, Stray},
+    },
     resource::{Kind, Records, frontend::https::Issued},
     spec::{ClusterSpec, ContainerSpec, JobSpec},
     volume::Volume,
@@ -37,6 +40,8 @@ pub struct ClusterState {
     pub revision: u64,
     /// The next free instance id.
     pub next_instance: u64,
+    /// The instance ids that recoveries have skipped.
+    pub lost_ids: Arc<LostIds>,
     /// The cluster-wide settings. `None` before the first start.
     pub cluster: Option<Arc<ClusterSpec>>,
     pub servers: OrdMap<Name, Arc<ServerSpec>>,
@@ -178,9 +183,22 @@ impl ClusterState {
 
     /// Whether the server's latest report lists an instance that the plan does not place there. Also true if there is no report.
     pub fn has_stray_instances(&self, server: &Name) -> bool {
+        self.has_unplanned(server, |_| true)
+    }
+
+    /// Returns the instances that servers have kept after a recovery. They are unrelated to [`Self::strays`].
+    pub fn recovery_strays(&self) -> Vec<Stray> {
+        if self.lost_ids.skipped.is_empty() {
+            return Vec::new();
+        }
+        let reports = self.reports.values().filter(|report| self.servers.contains_key(&report.server));
+        reports.flat_map(|report| report.strays()).collect()
+    }
+
+    fn has_unplanned(&self, server: &Name, counts: impl Fn(InstanceId) -> bool) -> bool {
         let Some(report) = self.reports.get(server) else { return true };
         let index = self.index();
-        report.instances.keys().any(|id| index.get(server, *id).is_none())
+        report.instances.keys().any(|id| index.get(server, *id).is_none() && counts(*id))
     }
 
     /// Stores a server's report, updates `departed` and `strays`, and returns the previous report.
@@ -195,7 +213,7 @@ impl ClusterState {
         while self.departed.len() > MAX_DEPARTED {
             self.departed.remove_min();
         }
-        if self.strays.contains(&server) && !self.has_stray_instances(&server) {
+        if self.strays.contains(&server) && !self.has_unplanned(&server, |id| !self.lost_ids.keeps(&server, id)) {
             self.strays.remove(&server);
         }
         previous

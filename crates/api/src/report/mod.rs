@@ -2,6 +2,7 @@
 //! report whenever it reconnects.
 
 pub mod delta;
+pub mod strays;
 
 use crate::{
     network::mesh::KeyReport,
@@ -53,6 +54,13 @@ pub struct Report {
     /// The progress of each of the agent's sections, such as `networks` or `volumes`. An older agent omits the field.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sections: BTreeMap<String, SectionReport>,
+}
+
+impl Report {
+    /// Returns the strays that the server keeps.
+    pub fn strays(&self) -> Vec<strays::Stray> {
+        self.sections.get(strays::SECTION).and_then(|section| Vec::deserialize(&section.observed).ok()).unwrap_or_default()
+    }
 }
 
 /// One section's entry in a report.

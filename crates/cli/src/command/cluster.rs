@@ -1,6 +1,9 @@
 //! `roost cluster`: shows the state of the managers, and repairs or recovers their store.
 
-use super::cluster_upgrade::{self, ClusterUpgradeArgs};
+use super::{
+    cluster_strays::{self, StraysArgs},
+    cluster_upgrade::{self, ClusterUpgradeArgs},
+};
 use crate::{
     client::change::{Route, send_dry_run},
     output::{self, Column, Format, ListArgs, column, message, or_dash, wide},
@@ -40,12 +43,13 @@ pub enum ClusterCommand {
     RotateCa(DryRunArgs),
     Upgrade(ClusterUpgradeArgs),
     Recover(RecoverArgs),
+    Strays(StraysArgs),
 }
 
 /// Make this manager the only one, after a majority of the managers is lost for good
 ///
-/// Run this on one surviving manager. Changes that had not reached it are lost, with the containers that they created.
-/// The other managers become ordinary servers if they return.
+/// Run this on one surviving manager. Changes that had not reached it are lost. The containers that they created keep
+/// running, and `roost cluster strays` lists them. The other managers become ordinary servers if they return.
 ///
 /// Example: roost cluster recover --confirm home
 #[derive(Args, Clone)]
@@ -99,6 +103,7 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Result<u8> {
         }
         ClusterCommand::RotateCa(_) => rotate_ca(client).await.map(|()| 0),
         ClusterCommand::Upgrade(args) => cluster_upgrade::run(client, args).await,
+        ClusterCommand::Strays(args) => cluster_strays::run(client, args).await,
         ClusterCommand::Recover(_) => unreachable!("this is a host command"),
     }
 }

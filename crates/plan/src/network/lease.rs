@@ -67,6 +67,8 @@ struct Allocator<'a> {
     stored: OnceCell<PlacementIndex>,
     /// The addresses that this allocator has given out, with their networks.
     given: HashSet<(&'a Name, Ipv4Addr)>,
+    /// The addresses that strays have kept after a recovery.
+    strays: BTreeSet<Ipv4Addr>,
     /// Whether any address was released. This allocator still treats released addresses as in use.
     has_released: bool,
     /// Whether an instance did not get an address that it needs.
@@ -75,8 +77,10 @@ struct Allocator<'a> {
 
 impl<'a> Allocator<'a> {
     fn new(state: &'a ClusterState) -> Self {
+        let strays = state.recovery_strays().into_iter().filter(|stray| stray.conflict.is_none());
         Self {
             state,
+            strays: strays.flat_map(|stray| stray.addresses).collect(),
             pools: HashMap::new(),
             stored: OnceCell::new(),
             given: HashSet::new(),
@@ -107,7 +111,9 @@ impl<'a> Allocator<'a> {
 
     fn is_taken(&self, name: &'a Name, address: Ipv4Addr) -> bool {
         let stored = self.stored.get_or_init(|| self.state.index());
-        self.given.contains(&(name, address)) || stored.leases(name, address.into()).next().is_some()
+        self.given.contains(&(name, address))
+            || self.strays.contains(&address)
+            || stored.leases(name, address.into()).next().is_some()
     }
 
     /// Returns the address pool for `part`, the subnet that a network has on one server.
@@ -116,6 +122,7 @@ impl<'a> Allocator<'a> {
             let lan = network::by_name(self.state, name).and_then(|network| network.lan.as_ref());
             let mut pool = lan.map_or_else(|| AddressPool::for_subnet(part), |lan| lan::pool(self.state, lan, part));
             self.stored.get_or_init(|| self.state.index()).leases(name, part).for_each(|(address, _)| pool.reserve(address));
+            self.strays.iter().for_each(|address| pool.reserve(*address));
             pool
         })
     }

@@ -3,7 +3,7 @@
 mod add;
 mod check;
 mod cloud_init;
-mod confirm;
+pub(super) mod confirm;
 mod delete;
 mod destination;
 mod facts;

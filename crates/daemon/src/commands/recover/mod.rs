@@ -72,6 +72,7 @@ pub fn run(request: &Recover) -> Result<u8> {
         let names: Vec<&str> = missing.iter().map(|server| server.spec.name.as_str()).collect();
         base::stdio::note(&format!("  these servers have not reported: {}", names.join(", ")));
     }
+    base::stdio::note("  to list the containers that the lost changes created: roost cluster strays");
     base::stdio::note("  to add managers again: roost server promote <name>");
     Ok(0)
 }

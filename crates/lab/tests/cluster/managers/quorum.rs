@@ -1,7 +1,7 @@
 //! Tests a power cut of all managers, the loss of their majority, and recovery from the one that is left.
 
 use super::fixture::{Cluster, MANAGERS, TIMEOUT, WORKER, check_duration, others};
-use api::view::Version;
+use api::{path, report::strays::Stray, view::Version};
 use lab::{Rng, command_line::words, eventually, is_long};
 use std::time::Duration;
 
@@ -40,6 +40,16 @@ fn recover(cluster: &Cluster, survivor: &str, name: &str) {
     check_duration("recovery", cluster.ok(survivor, &format!("cluster recover --confirm {name}")).elapsed, 60);
 }
 
+fn remove_stray(cluster: &Cluster, manager: &str) {
+    let strays = || cluster.get::<Vec<Stray>>(manager, path::CLUSTER_STRAYS);
+    eventually(TIMEOUT, "the stray runs", || matches!(&strays()[..], [one] if one.name == "missed/1" && one.running));
+    cluster.run(manager, "cluster strays --remove").assert_code(2);
+    cluster.run(manager, "cluster strays --remove -y site").assert_code(3);
+    assert!(cluster.ok(manager, "cluster strays").stdout.contains("missed/1"));
+    cluster.ok(manager, "cluster strays --remove -y missed");
+    eventually(TIMEOUT, "the stray is removed", || strays().is_empty());
+}
+
 #[test]
 fn a_cluster_survives_a_power_cut_and_is_recovered_from_its_oldest_copy() {
     let cluster = &Cluster::up(4);
@@ -70,6 +80,7 @@ fn a_cluster_survives_a_power_cut_and_is_recovered_from_its_oldest_copy() {
     cluster.ok(survivor, "job add tiny 1 --name new --on s4 --secret word -- /bin/sleep 600");
     assert_eq!(cluster.ok(survivor, "exec new/1 cat /run/secrets/word").stdout, "sesame");
     assert!(cluster.instances(survivor, "new").keys().min() > missed.keys().max(), "an id was used again");
+    remove_stray(cluster, survivor);
 
     majority.into_iter().for_each(|manager| cluster.sandbox("start", manager));
     cluster.assert_only_manager(survivor, &majority);

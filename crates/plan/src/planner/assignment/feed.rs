@@ -164,6 +164,7 @@ impl ServerFeed {
 fn sections(state: &ClusterState, server: &Name) -> BTreeMap<String, AssignedSection> {
     let assigned = traffic::assigned_holders(state, server);
     let holders = (!assigned.is_empty()).then(|| (holders::SECTION, serde_json::json!(assigned)));
-    let all = holders.into_iter().chain(crate::backup::contents::assigned_section(state));
+    let lost = state.lost_ids.for_server(server).map(|lost| (api::report::strays::LOST_IDS, serde_json::json!(lost)));
+    let all = holders.into_iter().chain(lost).chain(crate::backup::contents::assigned_section(state));
     all.map(|(name, desired)| (name.to_owned(), AssignedSection { generation: 0, desired })).collect()
 }

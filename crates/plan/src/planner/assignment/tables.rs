@@ -151,6 +151,7 @@ impl Impact {
             everywhere: old.volumes != new.volumes
                 || old.rendered != new.rendered
                 || old.forwards != new.forwards
+                || old.lost_ids != new.lost_ids
                 || old.keyring != new.keyring,
             topology: old.cluster != new.cluster || !old.records.is_same(&new.records),
             networks: old.last_index.changed_networks(&new.last_index).cloned().collect(),

@@ -190,6 +190,10 @@ fn describe_overlap(state: &ClusterState, subnet: Ipv4Net, is_lan: bool) -> Opti
     if let Some((name, other)) = others.next() {
         return Some(format!("{other} of network {name}"));
     }
+    let mut kept = state.recovery_strays().into_iter().flat_map(|stray| stray.networks);
+    if let Some((name, other)) = kept.find(|(_, other)| meets(other.range)) {
+        return Some(format!("{} of network {name}, which a stray container still uses", other.range));
+    }
     let servers = || state.servers.values().filter(|_| !is_lan);
     if let Some(server) = servers().find(|server| matches!(server.address, IpAddr::V4(address) if subnet.contains(&address))) {
         return Some(format!("the address {} of server {}", server.address, server.name));
@@ -233,7 +237,8 @@ fn describe_overlap6(state: &ClusterState, prefix: Prefix) -> Option<String> {
 
 fn allocate_number(state: &ClusterState) -> Result<u32> {
     let own = state.cluster.as_ref().map(|cluster| cluster.vni);
-    let taken: std::collections::BTreeSet<u32> = all(state).map(|(_, network)| network.number).chain(own).collect();
+    let kept = state.recovery_strays().into_iter().flat_map(|stray| stray.networks.into_values()).map(|network| network.number);
+    let taken: std::collections::BTreeSet<u32> = all(state).map(|(_, network)| network.number).chain(own).chain(kept).collect();
     let free = (1..NUMBER_LIMIT).find(|number| !taken.contains(number));
     free.ok_or_else(|| Error::conflict("the maximum number of networks has been reached"))
 }

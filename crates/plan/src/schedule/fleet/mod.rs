@@ -18,7 +18,7 @@ use api::{
     },
     image::Platform,
     plan::Placement,
-    report::HeldPort,
+    report::{HeldPort, Report, strays::LostIds},
     spec::{PodTemplate, PortRange},
 };
 use ports::PortOwners;
@@ -86,6 +86,19 @@ pub(crate) struct Host<'a> {
 }
 
 impl Host<'_> {
+    /// Reserves the addresses of the server's strays. An agent lists them only after its first assignment from a recovered store,
+    /// and the server accepts no instance until then. Their memory and CPU are not reserved, so that restored jobs still fit.
+    fn reserve_strays(&mut self, report: &Report, lost: &LostIds) {
+        let strays = report.strays();
+        let candidates = lost.skipped.iter().flat_map(|ids| report.instances.range(InstanceId(ids.start)..InstanceId(ids.end)));
+        let mut kept = candidates.filter(|(id, _)| lost.keeps(&report.server, **id));
+        if kept.any(|(id, _)| strays.iter().all(|stray| stray.id != *id)) {
+            self.unschedulable = self.unschedulable.or(Some(Unschedulable::Unknown));
+        }
+        let linked = strays.into_iter().filter(|stray| stray.conflict.is_none());
+        linked.flat_map(|stray| stray.addresses).for_each(|address| self.addresses.reserve(address));
+    }
+
     /// Reserves the resources and addresses of the server's stored placements.
     pub fn add_all(&mut self, placements: &ServerPlacements) {
         self.reserved = self.reserved.plus(placements.reserved().into());
@@ -165,8 +178,16 @@ impl<'a> Fleet<'a> {
             rank,
             listening_ports: server.report.map_or(&[], |report| &report.ports),
         });
+        let mut hosts: Vec<_> = hosts.collect();
+        if !view.state.lost_ids.skipped.is_empty() {
+            for (host, server) in hosts.iter_mut().zip(view.servers.iter()) {
+                if let Some(report) = server.report {
+                    host.reserve_strays(report, &view.state.lost_ids);
+                }
+            }
+        }
         Self {
-            hosts: hosts.collect(),
+            hosts,
             by_rank,
             ports: HashMap::new(),
             job_ports: PortOwners::default(),

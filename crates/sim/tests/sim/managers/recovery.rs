@@ -1,10 +1,14 @@
 //! Rebuilds the control plane from one survivor, or from a backup.
 
 use super::fixtures::*;
+use crate::operations::fixtures::{container, post, running_pods};
 use api::{
     InstanceId, Kind, Span,
     backup::contents::ManagerState,
     cluster::{managers::status::StoreKind, server::ServerSpec, store_key},
+    path,
+    report::strays::{Stray, StrayRemoval},
+    view::JobView,
 };
 use control::recover::{RecoveredStore, ServerContents};
 use serde_json::Value;
@@ -15,12 +19,30 @@ fn next_instance(cluster: &Cluster) -> InstanceId {
     InstanceId(cluster.store.get(store_key::NEXT_INSTANCE).unwrap())
 }
 
-/// Waits until all other members have been retired, and their servers follow `survivor`.
-async fn wait_for_only_manager(cluster: &Cluster, survivor: usize) {
-    cluster.wait_until(async || require(cluster.managers() == [survivor], "the old managers are retired")).await.unwrap();
-    converge_all(cluster).await;
+async fn strays(cluster: &Cluster) -> Vec<Stray> {
+    cluster.wait_until(async || cluster.client(cluster.leader()).get::<Vec<Stray>>(path::CLUSTER_STRAYS).await).await.unwrap()
+}
+
+/// Waits until every agent has had the time to act on an assignment from the recovered store.
+async fn wait_for_agents(cluster: &Cluster) {
     for number in 1..=cluster.servers.len() {
         wait_for_agent(cluster, number).await;
+    }
+    cluster.advance(20 * SECOND).await;
+}
+
+async fn remove_strays(cluster: &Cluster) {
+    let request = StrayRemoval { ids: strays(cluster).await.iter().map(|stray| stray.id).collect() };
+    cluster.client(cluster.leader()).post::<_, Value>(path::CLUSTER_REMOVE_STRAYS, &request).await.unwrap();
+}
+
+/// Waits until all other members have been retired and their servers follow `survivor`, and removes the strays.
+async fn wait_for_only_manager(cluster: &Cluster, survivor: usize) {
+    cluster.wait_until(async || require(cluster.managers() == [survivor], "the old managers are retired")).await.unwrap();
+    wait_for_agents(cluster).await;
+    remove_strays(cluster).await;
+    converge_all(cluster).await;
+    for number in 1..=cluster.servers.len() {
         assert!(cluster.server(number).role.etcd().is_none(), "s{number}");
     }
     assert_eq!(cluster.status().await.unwrap().store, StoreKind::Embedded);
@@ -130,8 +152,76 @@ fn a_restored_backup_has_counters_above_those_of_the_agents() {
         assert!(next_instance(cluster) > used && cluster.epoch() > epoch);
         wait_for_write(cluster, 4).await;
         (2..=3).for_each(|number| cluster.server(number).power_on());
-        // This also requires that the instances that the backup does not know have been stopped.
+        wait_for_agents(cluster).await;
+        assert_eq!(strays(cluster).await.iter().filter(|stray| stray.name.starts_with("later/")).count(), 4);
         wait_for_only_manager(cluster, 1).await;
         assert!(!saved.is_empty() && saved.iter().all(|(id, pid)| pods(cluster)[3].get(id) == Some(pid)));
+    });
+}
+
+async fn restore(cluster: &Cluster, backup: &ManagerState) {
+    let entries = restored_entries(backup, Span::seconds(3600));
+    cluster.replace_store(1, entries, cluster.server(1).role.authority().unwrap()).await.unwrap();
+    wait_for_write(cluster, 1).await;
+    wait_for_agents(cluster).await;
+}
+
+#[test]
+fn a_stray_keeps_its_process_and_its_volume_until_it_is_removed() {
+    sim::test_with_managers(2, 1, async |cluster| {
+        add_job(cluster, "web", 1).await;
+        let backup = back_up(cluster).await;
+        post(cluster, path::CONTAINERS, container("late", "s2", Some("data"))).await;
+        converge(cluster).await;
+        let before = pods(cluster);
+        restore(cluster, &backup).await;
+        cluster.server(2).agent.stop();
+        cluster.server(2).power_on();
+        wait_for_agents(cluster).await;
+        assert!(matches!(&strays(cluster).await[..], [one] if one.name == "late" && one.running));
+        assert_refused(cluster.client(1).delete::<_, Value>("/v1/volumes/data", &()).await, Kind::Conflict, "late");
+
+        post(cluster, path::CONTAINERS, container("next", "s2", Some("data"))).await;
+        cluster.advance(10 * SECOND).await;
+        assert_eq!(pods(cluster), before);
+        remove_strays(cluster).await;
+        converge(cluster).await;
+        assert!(running_pods(cluster).contains(&"s2:next".to_owned()));
+    });
+}
+
+#[test]
+fn a_job_whose_instances_were_replaced_after_the_backup_becomes_healthy() {
+    sim::test_with_managers(2, 1, async |cluster| {
+        add_job(cluster, "web", 2).await;
+        let backup = back_up(cluster).await;
+        for count in [0, 2] {
+            post(cluster, "/v1/jobs/web/scale", serde_json::json!({ "count": count })).await;
+            converge(cluster).await;
+        }
+        restore(cluster, &backup).await;
+        assert_eq!(cluster.client(1).get::<JobView>("/v1/jobs/web").await.unwrap().healthy, 2);
+        assert_eq!(strays(cluster).await.len(), 2);
+        remove_strays(cluster).await;
+        converge(cluster).await;
+    });
+}
+
+#[test]
+fn a_server_that_the_backup_lacks_keeps_its_containers() {
+    sim::test_with_managers(2, 1, async |cluster| {
+        add_job(cluster, "web", 1).await;
+        let backup = back_up(cluster).await;
+        let late = cluster.join_with_token(&join_token(cluster).await, 3).await.unwrap();
+        late.power_on();
+        cluster.advance(5 * SECOND).await;
+        post(cluster, path::CONTAINERS, container("late", "s3", None)).await;
+        let pid = || late.fakes.runtime.pods().into_values().find_map(|(_, status)| status.pid);
+        cluster.wait_until(async || require(pid().is_some(), "the container runs")).await.unwrap();
+        let before = pid();
+        restore(cluster, &backup).await;
+        assert_eq!(pid(), before);
+        assert!(cluster.store.get::<u16>(store_key::NEXT_SERVER).unwrap() > 3);
+        late.power_off();
     });
 }
