@@ -69,7 +69,11 @@ fn check_subnet(state: &ClusterState, name: &Name, subnet: ipnet::Ipv4Net) -> Re
 pub fn remove(state: &ClusterState, spec: &ServerSpec, force: bool) -> Result<()> {
     let name = &spec.name;
     let members = &state.membership.members;
-    if members.len() > 1 && members.contains_key(name) || spec.manager && state.membership.retiring.contains(name) {
+    // Only a server that is still in the cluster can be told to delete its copy of the store and its keys.
+    if state.membership.retiring.contains(name) && (spec.manager || !force && state.liveness(name) == Liveness::Alive) {
+        return Err(Error::conflict(format!("server {name} is still being demoted")).hint("see: roost cluster status"));
+    }
+    if members.len() > 1 && members.contains_key(name) {
         return Err(Error::conflict(format!("server {name} has a copy of the cluster's store"))
             .hint(format!("demote it first: roost server demote {name}")));
     }

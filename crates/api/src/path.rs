@@ -132,6 +132,10 @@ pub const SERVERS: &str = "/v1/servers";
 pub const CLUSTER_STATUS: &str = "/v1/cluster/status";
 /// Frees the unused space of a replicated store, and clears its alarms (`POST`).
 pub const CLUSTER_REPAIR: &str = "/v1/cluster/repair";
+/// Lists the instances that the store has not known since a recovery.
+pub const CLUSTER_STRAYS: &str = "/v1/cluster/strays";
+/// Removes some of those instances.
+pub const CLUSTER_REMOVE_STRAYS: &str = "/v1/cluster/strays/remove";
 pub const CONTAINERS: &str = "/v1/containers";
 pub const JOBS: &str = "/v1/jobs";
 /// The merged logs of jobs, on the manager and on each agent.

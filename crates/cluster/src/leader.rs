@@ -59,6 +59,7 @@ pub(crate) async fn replace(
 }
 
 /// How many epochs a restored store skips, in addition to one for each hour of the backup's age.
+/// Agents recognise a recovery by a gap of at least half this size.
 const SKIPPED_EPOCHS: u64 = 10_000;
 
 /// Returns the leader record for a restored store, with its epoch advanced past those of any leaders since the backup. Agents

@@ -84,6 +84,7 @@ const ROUTES: &[(&str, &str, Verb)] = &[
     ("GET", "/v1/containers/*/logs", Verb::Logs),
     ("GET", "/v1/logs/*", Verb::Logs),
     ("GET", "/v1/cluster/status", Verb::List),
+    ("GET", "/v1/cluster/strays", Verb::List),
     ("GET", "/v1/cluster/upgrade", Verb::List),
     ("GET", "/v1/drill/**", Verb::List),
     ("GET", "/v1/rebalance/settings", Verb::List),

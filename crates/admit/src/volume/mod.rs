@@ -28,6 +28,7 @@ pub fn views(state: &ClusterState) -> Vec<VolumeView> {
 /// Returns all volumes with this name, since each server may have its own. The one recorded in the cluster's store comes first.
 pub fn views_named(state: &ClusterState, name: &str) -> Vec<VolumeView> {
     let record = state.volumes.get(name).map(AsRef::as_ref);
+    let strays = state.recovery_strays();
     let view = |server: Option<&Name>, record: Option<&Volume>| {
         // If the recorded server lacks the volume's data, any volume of this name may have that data. Count those as used too, so
         // that they are not pruned.
@@ -35,7 +36,9 @@ pub fn views_named(state: &ClusterState, name: &str) -> Vec<VolumeView> {
         let is_there =
             |servers: BTreeSet<&Name>| is_meant || servers.is_empty() || server.is_some_and(|own| servers.contains(own));
         let users = mounting(state, name).filter(|(owner, _)| is_there(servers_of(state, *owner)));
-        let used_by = BTreeSet::from_iter(users.map(|(owner, _)| owner.name().clone())).into_iter().collect();
+        let kept = strays.iter().filter(|one| one.volumes.contains(name) && (record.is_some() || server == Some(&one.server)));
+        let kept = kept.filter_map(|one| api::report::strays::workload_name(&one.name).parse::<Name>().ok());
+        let used_by = BTreeSet::from_iter(users.map(|(owner, _)| owner.name().clone()).chain(kept)).into_iter().collect();
         let metadata = match record {
             Some(_) => state.metadata_of(&ObjectRef::new(ObjectKind::Volume, name)),
             None => server.and_then(|server| derived_metadata(state, name, server)),

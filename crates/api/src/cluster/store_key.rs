@@ -10,6 +10,8 @@ pub const CLUSTER: &str = "cluster";
 pub const FORMAT: &str = "format";
 /// The key of the next [`crate::InstanceId`] (`u64`). Every commit that creates placements is conditional on it.
 pub const NEXT_INSTANCE: &str = "next/instance";
+/// The key of the [`crate::report::strays::LostIds`]. It exists only after a recovery or a restore.
+pub const LOST_IDS: &str = "lost-ids";
 /// The key of the next server number (`u16`).
 pub const NEXT_SERVER: &str = "next/server";
 /// The key of the `Leader` record, which names the manager that may commit plans. Every commit by the leader is conditional on

@@ -117,10 +117,15 @@ pub enum UpgradeMode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum ServerProgress {
+    /// Its turn has not come, or it is offline.
     Waiting,
+    /// It has been changing its binary since this time.
     Restarting { since: Timestamp },
+    /// It runs the binary.
     Done,
+    /// It cannot be given the binary, for this reason.
     Skipped { reason: String },
+    /// It has stopped the upgrade, for this reason.
     Failed { reason: String },
 }
 
@@ -128,8 +133,11 @@ pub enum ServerProgress {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "action", rename_all = "snake_case")]
 pub enum ClusterUpgradeRequest {
+    /// Upgrade to the uploaded binary with this digest.
     Start { digest: String },
+    /// Return to the previous binary.
     Rollback,
+    /// Give up the rollback, and allow a new format.
     Confirm,
 }
 

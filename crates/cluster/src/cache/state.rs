@@ -164,6 +164,8 @@ impl CachedState {
             s.keyring = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == store_key::MEMBERSHIP {
             s.membership = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
+        } else if key == store_key::LOST_IDS {
+            s.lost_ids = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == store_key::UPGRADE {
             self.upgrade = value.map(|bytes| decode(key, bytes)).transpose()?.map(Arc::new);
         } else if key == store_key::NEXT_SERVER {

@@ -13,6 +13,7 @@ use api::{
         status::ClusterStatus,
     },
     path,
+    report::strays::{Stray, StrayRemoval},
     view::ChangeSummary,
 };
 use axum::{
@@ -35,6 +36,12 @@ pub const OPERATIONS: &[Operation] = &[
     operation::get(path::CLUSTER_STATUS, "cluster_status", "Show the managers and the store").json_response::<ClusterStatus>(),
     operation::post(path::CLUSTER_REPAIR, "repair_cluster", "Free the unused space of a replicated store")
         .query::<DryRun>()
+        .json_response::<ChangeSummary>(),
+    operation::get(path::CLUSTER_STRAYS, "list_strays", "List the instances that a recovered store does not know")
+        .json_response::<Vec<Stray>>(),
+    operation::post(path::CLUSTER_REMOVE_STRAYS, "remove_strays", "Remove instances that a recovered store does not know")
+        .query::<DryRun>()
+        .request_body::<StrayRemoval>()
         .json_response::<ChangeSummary>(),
     operation::post(PROMOTE, "promote_server", "Make a server a manager or a witness")
         .query::<PromoteServerQuery>()
@@ -63,6 +70,8 @@ pub fn routes() -> Router<ApiState> {
         .route(path::JOIN_RENEW, post(renew))
         .route(path::AGENT_TRUST, get(trusted))
         .route(path::AGENT_AUTHORITIES, post(authorities))
+        .route(path::CLUSTER_STRAYS, get(strays))
+        .route(path::CLUSTER_REMOVE_STRAYS, post(remove_strays))
         .route(PROMOTE, post(promote))
         .route(DEMOTE, post(demote))
         .route(path::AGENT_LEADER, get(leadership))
@@ -74,6 +83,18 @@ async fn status(State(managers): State<Managers>) -> JsonResult<ClusterStatus> {
 
 async fn repair(State(managers): State<Managers>, Query(query): Query<DryRun>) -> JsonResult<ChangeSummary> {
     Ok(Json(managers.repair(query.dry_run).await?))
+}
+
+async fn strays(State(servers): State<Servers>) -> Json<Vec<Stray>> {
+    Json(servers.strays())
+}
+
+async fn remove_strays(
+    servers: Acting<Servers>,
+    Query(query): Query<DryRun>,
+    Body(request): Body<StrayRemoval>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(servers.subject.remove_strays(&servers.actor, &request, query.dry_run).await?))
 }
 
 /// The query parameters of a promotion.

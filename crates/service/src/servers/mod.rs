@@ -20,6 +20,7 @@ use admit::{Actor, container::no_server};
 use api::{
     ClusterState, Error, Name, Result,
     cluster::{managers::Membership, server::ServerSpec},
+    report::strays::{LostIds, Stray, StrayRemoval},
     view::{ChangeSummary, ServerView, Version},
 };
 use cluster::{Cluster, Transaction};
@@ -83,6 +84,27 @@ impl Servers {
     pub fn show(&self, name: &Name) -> Result<ServerView> {
         let state = self.cluster.state();
         Ok(view::server(&state, &*find(&state, name)?))
+    }
+
+    /// Returns the instances that the store has not known since a recovery.
+    pub fn strays(&self) -> Vec<Stray> {
+        self.cluster.state().recovery_strays()
+    }
+
+    /// Tells the servers of these strays to remove them.
+    pub async fn remove_strays(&self, actor: &Actor, request: &StrayRemoval, dry_run: bool) -> Result<ChangeSummary> {
+        let removed = self.cluster.transact(actor, dry_run, |txn| {
+            let state = txn.state();
+            let (strays, mut lost) = (state.recovery_strays(), LostIds::clone(&state.lost_ids));
+            for id in &request.ids {
+                let stray = strays.iter().find(|stray| stray.id == *id);
+                let stray = stray.ok_or_else(|| Error::not_found(format!("no stray {id}")).hint("see: roost cluster strays"))?;
+                lost.removed.entry(stray.server.clone()).or_default().insert(*id);
+                txn.note(format!("remove stray {} on {}", stray.name, stray.server));
+            }
+            if lost == *state.lost_ids { Ok(()) } else { txn.put_at(api::cluster::store_key::LOST_IDS, &lost) }
+        });
+        removed.await
     }
 
     /// Starts or ends the draining of a server.

@@ -203,6 +203,10 @@ impl ManagerLocation {
         let Ok(client) = self.question_client(address, false) else { return false };
         let epoch = self.ask(address, &client).await.map(|answer| answer.epoch);
         let known = self.known();
+        // A recovered store also lacks the servers that joined in the lost changes. The manager's error says what to do.
+        if matches!(epoch, Ok(Some(epoch)) if rules::is_after_recovery(epoch, known.assigned)) {
+            return false;
+        }
         rules::is_refusal_binding(&epoch, known.assigned, !known.managers.is_empty())
     }
 

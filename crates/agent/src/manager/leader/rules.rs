@@ -46,6 +46,13 @@ pub fn is_refusal_binding(epoch: &Result<Option<u64>>, assigned: u64, has_severa
     }
 }
 
+/// Whether the store was recovered between an assignment of the epoch `assigned` and the leader of `epoch`.
+pub const fn is_after_recovery(epoch: u64, assigned: u64) -> bool {
+    /// Half of the epochs that a recovery skips, because the lost changes may include elections.
+    const MIN_GAP: u64 = 5_000;
+    epoch.saturating_sub(assigned) >= MIN_GAP
+}
+
 /// Whether this error is how a manager of a release without elections answers the question whether it leads.
 pub const fn is_unsupported(kind: Kind) -> bool {
     matches!(kind, Kind::NotFound | Kind::NotAllowed)

@@ -121,7 +121,7 @@ impl Session {
             }
             let now = base::env::timer();
             if error.message != last_error {
-                tracing::warn!(%error, "session with the manager ended");
+                tracing::warn!(%error, hint = error.hint.as_deref(), "session with the manager ended");
                 last_error.clone_from(&error.message);
             }
             // A single rejection may be a transient error of a manager that has just started.

@@ -73,6 +73,17 @@ fn another_leader_continues_once_the_quorum_allows_it() {
 }
 
 #[test]
+fn a_server_with_the_old_version_is_promoted_during_an_upgrade() {
+    sim::test_with_managers(4, 3, async |cluster| {
+        start(cluster, "1", version("2")).await.unwrap();
+        cluster.wait_until(async || require(upgraded(cluster) == 1, "one is upgraded")).await.unwrap();
+        cluster.set_role(4, MANAGER).await.unwrap();
+        assert_eq!(wait_for_end(cluster).await.failure(), None);
+        assert_eq!((upgraded(cluster), etcd(cluster).voters()), (4, 4));
+    });
+}
+
+#[test]
 fn one_manager_upgrades_itself_and_an_offline_server_follows_later() {
     sim::test(3, async |cluster| {
         assert_refused(request(cluster, Request::Rollback).await, Kind::Conflict, "no upgrade");
