@@ -17,7 +17,7 @@ use crate::{
 };
 use api::{
     assignment::Assignment,
-    cluster::{managers::Retirement, server::ServerFacts},
+    cluster::{managers::host::Retirement, server::ServerFacts},
     error::{Error, Kind, Result},
     path::AGENT_HELLO,
     view::HelloResponse,

@@ -13,7 +13,7 @@ fn a_rotation_fails_no_request_and_a_manager_that_was_off_returns() {
     let (token, old) = (add_context(cluster), cluster.ok("s1", "context ca").stdout);
     cluster.sandbox("kill", "s3");
     cluster.leader(&living);
-    eventually(TIMEOUT, "s3 is lost", || cluster.run("s1", "cluster rotate-ca --dry-run").code == 0);
+    eventually(TIMEOUT, "s3 is lost", || cluster.run("s1", "cluster rotate-ca --dry-run").code == 2);
     cluster.add_site("2");
     cluster.wait_for_page("s2", 8090);
     let (before, contexts) = (cluster.instances("s1", "site"), laptop(cluster, "context list -o wide").stdout);

@@ -4,7 +4,8 @@ use super::fixture::Cluster;
 use api::path::STORE_PORT;
 use lab::{OUTSIDE, Process, command_line::script};
 
-const CURL: &str = "curl -sfk --noproxy * --max-time 10";
+/// etcd takes HTTP/2 for gRPC.
+const CURL: &str = "curl -sfk --http1.1 --noproxy * --max-time 10";
 
 /// Probes the store of a cluster whose members are s1, s2 and s3.
 pub fn assert_store_is_private(cluster: &Cluster) {
