@@ -132,6 +132,10 @@ pub const SERVERS: &str = "/v1/servers";
 pub const CLUSTER_STATUS: &str = "/v1/cluster/status";
 /// Frees the unused space of a replicated store, and clears its alarms (`POST`).
 pub const CLUSTER_REPAIR: &str = "/v1/cluster/repair";
+/// Lists the instances that the store has not known since a recovery.
+pub const CLUSTER_STRAYS: &str = "/v1/cluster/strays";
+/// Removes some of those instances.
+pub const CLUSTER_REMOVE_STRAYS: &str = "/v1/cluster/strays/remove";
 pub const CONTAINERS: &str = "/v1/containers";
 pub const JOBS: &str = "/v1/jobs";
 /// The merged logs of jobs, on the manager and on each agent.
@@ -178,6 +182,8 @@ pub const AGENT_HOLDERS: &str = "/v1/agent/holders";
 pub const AGENT_KEY: &str = "/v1/agent/key";
 /// Returns a [`crate::cluster::managers::Leadership`]. Every manager answers this itself.
 pub const AGENT_LEADER: &str = "/v1/agent/leader";
+/// A follower's path that tells how long ago each server asked it for the leader, by the fingerprint of the server's key (`GET`).
+pub const AGENT_HEARD: &str = "/v1/agent/heard";
 /// The agent's path for its server's member of the store: `GET` shows it, `PUT` sets it up, and `DELETE` retires it.
 pub const MEMBER: &str = "/v1/member";
 /// The agent's path that checks whether its server can be a member (`POST`). The body says whether to install etcd.
