@@ -64,7 +64,7 @@ submit() {
 JSON
 }
 
-start nomad nomad agent -config "$work/agent.hcl"
+start nomad env TMPDIR=/run nomad agent -config "$work/agent.hcl"
 await "Nomad client" is_ready
 for ((round = 1; round <= ROUNDS; round++)); do
     say "Nomad starts $INSTANCES instances, round $round of $ROUNDS"

@@ -258,7 +258,9 @@ impl AgentContext {
     /// Stores the assignment in the ledger. A failure is reported as a problem, and the write is retried later.
     pub async fn write_assignment(&self, assignment: &Arc<Assignment>) {
         let (ledger, written) = (self.ledger.clone(), Arc::clone(assignment));
-        let result = Scope::blocking(move || ledger.write_assignment(&written).and_then(|()| ledger.flush_keys(&written))).await;
+        let result =
+            Scope::blocking(move || ledger.write_assignment(&written).and_then(|()| ledger.flush_if_irreplaceable(&written)))
+                .await;
         let failed = result.and_then(|done| done.map_err(|error| error.to_string())).err();
         self.lock().unwritten = failed.is_some();
         self.set_problem("ledger", failed);

@@ -195,13 +195,13 @@ impl Ledger {
         self.journal.read()
     }
 
-    /// Flushes the assignment to disk if it names new WireGuard keys. Losing them in a power cut would cut this server off from
-    /// the others.
-    pub fn flush_keys(&self, written: &Assignment) -> Result<(), LedgerError> {
-        if written.network.mesh.successors.is_empty() {
-            return Ok(());
-        }
-        self.flush()
+    /// Flushes the assignment to disk if no manager could replace it after a power cut. Without new WireGuard keys the server would
+    /// be cut off, only the assignment records strays, and the agent of a manager has no other list of the other managers.
+    pub fn flush_if_irreplaceable(&self, written: &Assignment) -> Result<(), LedgerError> {
+        let is_irreplaceable = !written.network.mesh.successors.is_empty()
+            || written.sections.contains_key(api::report::strays::SECTION)
+            || written.managers.iter().any(|manager| manager.server == written.server);
+        if is_irreplaceable { self.flush() } else { Ok(()) }
     }
 
     /// Flushes the assignment to the disk.

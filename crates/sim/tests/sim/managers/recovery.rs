@@ -171,7 +171,7 @@ fn a_stray_keeps_its_process_and_its_volume_until_it_is_removed() {
     sim::test_with_managers(2, 1, async |cluster| {
         add_job(cluster, "web", 1).await;
         let backup = back_up(cluster).await;
-        post(cluster, path::CONTAINERS, container("late", "s2", Some("data"))).await;
+        post(cluster, path::CONTAINERS, serde_json::json!({ "spec": container("late", "s2", Some("data")) })).await;
         converge(cluster).await;
         let before = pods(cluster);
         restore(cluster, &backup).await;
@@ -181,7 +181,7 @@ fn a_stray_keeps_its_process_and_its_volume_until_it_is_removed() {
         assert!(matches!(&strays(cluster).await[..], [one] if one.name == "late" && one.running));
         assert_refused(cluster.client(1).delete::<_, Value>("/v1/volumes/data", &()).await, Kind::Conflict, "late");
 
-        post(cluster, path::CONTAINERS, container("next", "s2", Some("data"))).await;
+        post(cluster, path::CONTAINERS, serde_json::json!({ "spec": container("next", "s2", Some("data")) })).await;
         cluster.advance(10 * SECOND).await;
         assert_eq!(pods(cluster), before);
         remove_strays(cluster).await;
@@ -215,7 +215,7 @@ fn a_server_that_the_backup_lacks_keeps_its_containers() {
         let late = cluster.join_with_token(&join_token(cluster).await, 3).await.unwrap();
         late.power_on();
         cluster.advance(5 * SECOND).await;
-        post(cluster, path::CONTAINERS, container("late", "s3", None)).await;
+        post(cluster, path::CONTAINERS, serde_json::json!({ "spec": container("late", "s3", None) })).await;
         let pid = || late.fakes.runtime.pods().into_values().find_map(|(_, status)| status.pid);
         cluster.wait_until(async || require(pid().is_some(), "the container runs")).await.unwrap();
         let before = pid();
