@@ -74,13 +74,15 @@ impl FakeManager {
     }
 
     async fn with_authority(authority: Authority) -> Arc<Self> {
+        // The API and the heartbeats share a port number. Far more TCP ports than UDP ports are in use, so TCP chooses it.
+        let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         Arc::new(Self {
             authority,
             leadership: Mutex::default(),
             assignment: watch::Sender::new(None),
             received: Mutex::default(),
             wake: base::supervise::Signal::new(),
-            beats: Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap(),
+            beats: Listener::bind(address).await.unwrap(),
             refuse: false.into(),
             streams: Mutex::default(),
         })

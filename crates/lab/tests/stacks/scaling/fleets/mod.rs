@@ -49,7 +49,12 @@ fn a_sandbox_grows_from_three_to_six_servers_under_load_and_shrinks_again() {
     }
     let requests = Requests::start(&outside, targets.clone());
 
-    let load: Vec<TcpStream> = outside.run(|| (0..60).map(|n| TcpStream::connect(targets[n % targets.len()]).unwrap()).collect());
+    // A burst could overflow the short listen queue of BusyBox's httpd, which drops the connections of `requests` too.
+    let connect = |n: usize| {
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        TcpStream::connect(targets[n % targets.len()]).unwrap()
+    };
+    let load: Vec<TcpStream> = outside.run(|| (0..60).map(connect).collect());
     eventually(TIMEOUT, "six instances are healthy", || lab.job("web").healthy == 6);
     wait_for(&lab, 3, Phase::Running);
     assert_eq!((lab.server_views().len(), machines(&lab)), (6, 6));
