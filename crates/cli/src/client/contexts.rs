@@ -106,7 +106,7 @@ pub fn save(name: &Name, link: &Link) -> Result<()> {
     write(name.as_str(), &link.reveal())
 }
 
-/// Pins the successor of a CA in the contexts that pin that CA. A read-only directory is not an error.
+/// Replaces the fingerprint of a rotated CA in every saved context that has it. A context that cannot be written keeps the old one.
 pub fn replace_authority(former: &str, successor: &str) {
     for name in names().unwrap_or_default() {
         let saved = read(name.as_str()).ok().flatten().and_then(|text| text.parse::<Link>().ok());

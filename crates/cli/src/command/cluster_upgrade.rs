@@ -90,8 +90,16 @@ pub async fn run(client: &Client, args: ClusterUpgradeArgs) -> Result<u8> {
             .detail(format!("its logs are in {}/log", api::path::STATE_DIR))
             .hint("repeat the command to try again, or: roost cluster upgrade --rollback")),
         None if upgrade.mode == UpgradeMode::Rollback && !args.rollback => Err(Error::failed("the upgrade was rolled back")),
-        None => Ok(0),
+        None => require_none_skipped(&upgrade.servers).map(|()| 0),
     }
+}
+
+/// Fails if a server was skipped. Unlike an offline server, it does not get the binary later.
+fn require_none_skipped(servers: &std::collections::BTreeMap<Name, ServerProgress>) -> Result<()> {
+    let skipped = servers.iter().filter(|(_, progress)| matches!(progress, ServerProgress::Skipped { .. }));
+    let details: Vec<_> = skipped.map(|(name, progress)| format!("{name} was {}", describe(progress))).collect();
+    let error = Error::failed(format!("{} of {} servers did not get the binary", details.len(), servers.len()));
+    if details.is_empty() { Ok(()) } else { Err(Error { details, ..error }) }
 }
 
 /// Requests an upgrade, and uploads the file if the leader lacks it.
@@ -157,4 +165,20 @@ fn print_status(status: ClusterUpgradeStatus, format: Format) -> Result<()> {
     });
     output::list(Vec::from_iter(upgrade.servers), COLUMNS, &ListArgs { output: format, ..ListArgs::default() })?;
     output::print(&format!("\n{}\n", lines.join("\n")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_skipped_server_fails_the_command_and_an_offline_one_does_not() {
+        let check = |second| {
+            require_none_skipped(&[("s1".parse().unwrap(), ServerProgress::Done), ("s2".parse().unwrap(), second)].into())
+        };
+        assert_eq!(check(ServerProgress::Waiting), Ok(()));
+        let error = check(ServerProgress::Skipped { reason: "its agent is too old".to_owned() }).unwrap_err();
+        assert_eq!(error.message, "1 of 2 servers did not get the binary");
+        assert_eq!(error.details, ["s2 was skipped: its agent is too old"]);
+    }
 }
