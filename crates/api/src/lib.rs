@@ -17,6 +17,7 @@ mod patch;
 pub mod path;
 pub mod plan;
 pub mod primitives;
+pub mod project;
 pub mod prune;
 pub mod rebalance;
 pub mod report;
@@ -24,6 +25,7 @@ pub mod resource;
 pub mod spec;
 pub mod stack;
 pub mod stream;
+pub mod user;
 pub mod view;
 pub mod volume;
 

@@ -47,6 +47,9 @@ pub struct ClusterState {
     pub servers: OrdMap<Name, Arc<ServerSpec>>,
     /// The requested managers and witnesses.
     pub membership: Arc<super::managers::Membership>,
+    pub projects: crate::project::Projects,
+    /// The users, groups and jobs that hold roles, by name.
+    pub users: OrdMap<String, Arc<crate::user::User>>,
     pub jobs: OrdMap<Name, Arc<JobSpec>>,
     /// Standalone containers, which belong to no job.
     pub containers: OrdMap<Name, Arc<ContainerSpec>>,

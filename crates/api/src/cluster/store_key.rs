@@ -68,6 +68,10 @@ pub const KEYRING: &str = "keyring";
 pub const ACME_ACCOUNTS: &str = "acme/account/";
 /// Join tokens by the SHA-256 of their secret.
 pub const TOKENS: &str = "token/";
+/// [`crate::project::Project`] by name.
+pub const PROJECTS: &str = "project/";
+/// [`crate::user::User`] by name.
+pub const USERS: &str = "access/user/";
 /// API tokens by the SHA-256 of their text.
 pub const API_TOKENS: &str = "access/token/";
 /// [`crate::image::registry::ManifestRecord`] by `repository@digest`.

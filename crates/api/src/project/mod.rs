@@ -1,0 +1,91 @@
+//! Projects: separate sets of objects with their own names, quotas and users.
+
+mod id;
+mod names;
+mod settings;
+
+pub use id::{PREFIX_LEN, ProjectId, ProjectScope, local_name};
+pub use names::{NameAction, ObjectNames, visit_keys};
+pub use settings::{Allowance, InboundRule, ProjectSettings, Quota};
+
+use crate::{Name, OrdMap, Timestamp};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The name of the project that a request without one is about.
+pub const DEFAULT: &str = "default";
+/// The request header that names the project.
+pub const HEADER: &str = "roost-project";
+/// The value of [`HEADER`] that selects the whole cluster.
+pub const ALL: &str = "*";
+/// The path of the list of projects.
+pub const PATH: &str = "/v1/projects";
+
+/// A stored project.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Project {
+    /// The project's name.
+    pub name: Name,
+    /// The number from which the stored names of its objects are derived.
+    pub id: ProjectId,
+    /// When the project was created.
+    pub created: Timestamp,
+    /// Its quota and permissions.
+    #[serde(default)]
+    pub settings: ProjectSettings,
+    /// Whether the project is being deleted. It then accepts no new object.
+    #[serde(default)]
+    pub deleting: bool,
+}
+
+/// The stored projects. The default project always exists, but is stored only once it has settings. Cheap to clone.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Projects {
+    by_name: OrdMap<Name, Arc<Project>>,
+    by_id: OrdMap<ProjectId, Arc<Project>>,
+}
+
+impl Projects {
+    pub fn get(&self, id: ProjectId) -> Option<&Arc<Project>> {
+        self.by_id.get(&id)
+    }
+
+    /// Returns the id of the project with this name, which may be `default`.
+    pub fn id_of(&self, name: &str) -> Option<ProjectId> {
+        if name == DEFAULT { Some(ProjectId::DEFAULT) } else { self.by_name.get(name).map(|project| project.id) }
+    }
+
+    /// Returns a project's name, or `None` if the project was deleted.
+    pub fn name_of(&self, id: ProjectId) -> Option<&str> {
+        if id.is_default() { Some(DEFAULT) } else { self.get(id).map(|project| project.name.as_str()) }
+    }
+
+    /// Returns the stored projects, ordered by name.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Project>> {
+        self.by_name.values()
+    }
+
+    /// Whether there is a project other than the default one.
+    pub fn has_others(&self) -> bool {
+        self.by_id.get_max().is_some_and(|(id, _)| !id.is_default())
+    }
+
+    /// Whether `other` is an unmodified clone of this collection. This is a cheap pointer comparison.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.by_id.ptr_eq(&other.by_id)
+    }
+
+    /// Inserts a project, replacing any with the same name.
+    pub fn insert(&mut self, project: Arc<Project>) {
+        self.remove(project.name.as_str());
+        self.by_id.insert(project.id, Arc::clone(&project));
+        self.by_name.insert(project.name.clone(), project);
+    }
+
+    pub fn remove(&mut self, name: &str) {
+        if let Some(project) = self.by_name.remove(name) {
+            self.by_id.remove(&project.id);
+        }
+    }
+}
