@@ -8,8 +8,9 @@ use api::{
         access::{ApiGrant, Role},
         server::Liveness,
     },
+    project::{ProjectId, ProjectScope},
     spec::{JobSpec, OnChange, PodTemplate, Probe},
-    view::{ServiceView, UpgradeRequest},
+    view::{ServerView, ServiceView, UpgradeRequest},
 };
 use serde::{Deserialize, Serialize};
 use std::{borrow::Cow, fmt, sync::Arc};
@@ -37,13 +38,36 @@ pub enum Caller {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Actor {
     pub caller: Caller,
+    /// The caller's role in `scope`.
     pub role: Role,
     repositories: Vec<String>,
+    /// The projects that the request is about.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scope: ProjectScope,
+    /// The person or job whose roles the caller has.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub user: Option<String>,
+    /// The role of the user's token, which limits the user's roles.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) limit: Option<Role>,
+    /// Whether the user is an auditor, whose rights add to those of `role`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) audits: bool,
+    /// Whether the project lets its deployers run what has root on a server.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) root_allowed: bool,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// Formats the identity as events and operations show it, such as `root` or `server:s2`.
 impl fmt::Display for Actor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(user) = &self.user {
+            return if api::user::is_person(user) { write!(f, "user:{user}") } else { f.write_str(user) };
+        }
         match &self.caller {
             Caller::Root => f.write_str("root"),
             Caller::Server(name) => write!(f, "server:{name}"),
@@ -60,7 +84,16 @@ impl Actor {
 
     /// Returns an administrator with this identity.
     pub const fn admin(caller: Caller) -> Self {
-        Self { caller, role: Role::Admin, repositories: Vec::new() }
+        Self {
+            caller,
+            role: Role::Admin,
+            repositories: Vec::new(),
+            scope: ProjectScope::All,
+            user: None,
+            limit: None,
+            audits: false,
+            root_allowed: false,
+        }
     }
 
     /// Returns the actor for a component of the manager, whose name is one lower-case word such as `planner`.
@@ -68,9 +101,31 @@ impl Actor {
         Self::admin(Caller::System(Cow::Borrowed(component)))
     }
 
-    /// Returns the actor for a client with the API token of this id.
+    /// Returns the actor for a client with the API token of this id. A user's token has no role before [`Self::in_scope`].
     pub fn token(id: String, grant: &ApiGrant) -> Self {
-        Self { caller: Caller::Token(id), role: grant.role.clone(), repositories: grant.repositories.clone() }
+        let is_confined = matches!(grant.role, Role::Read | Role::Deploy(_));
+        Self {
+            role: if grant.user.is_some() { Role::User } else { grant.role.clone() },
+            repositories: grant.repositories.clone(),
+            scope: if is_confined { ProjectScope::One(ProjectId::DEFAULT) } else { ProjectScope::All },
+            user: grant.user.clone(),
+            limit: grant.user.is_some().then(|| grant.role.clone()),
+            ..Self::admin(Caller::Token(id))
+        }
+    }
+
+    pub const fn is_admin(&self) -> bool {
+        matches!(self.role, Role::Admin)
+    }
+
+    /// Whether the caller is an administrator or an auditor.
+    pub const fn sees_all_projects(&self) -> bool {
+        self.audits || matches!(self.role, Role::Admin | Role::Auditor)
+    }
+
+    /// Whether the caller may read text that can name the objects of any project.
+    pub fn sees_all_names(&self, state: &ClusterState) -> bool {
+        self.sees_all_projects() || !state.projects.has_others()
     }
 
     /// Returns the server that the caller's command runs on. For a remote client this is the manager's server, as with a remote
@@ -90,13 +145,14 @@ impl Actor {
         match verb.permit(&self.role) {
             Permit::Yes => Ok(()),
             Permit::Own if is_own => Ok(()),
+            _ if self.audits && verb.permit(&Role::Auditor) == Permit::Yes => Ok(()),
             Permit::Own | Permit::No => Err(Error::not_allowed(format!("the role {} may not {}", self.role, verb.action()))),
         }
     }
 
     /// Checks that the caller may use `verb` on any object, not only its own.
     pub fn may(&self, verb: Verb) -> Result<()> {
-        self.decide(verb, false)
+        self.decide(verb, verb == Verb::Root && self.root_allowed)
     }
 
     /// Checks that the caller may call a route. `job` is the job that the route names, if any.
@@ -106,7 +162,11 @@ impl Actor {
 
     /// Whether the caller's token names this repository, exactly or by a prefix that ends in `*`.
     pub fn owns(&self, repository: &str) -> bool {
-        self.repositories.iter().any(|own| own.strip_suffix('*').map_or(own == repository, |head| repository.starts_with(head)))
+        self.scope.contains(repository)
+            && self
+                .repositories
+                .iter()
+                .any(|own| own.strip_suffix('*').map_or(own == repository, |head| repository.starts_with(head)))
     }
 
     /// Checks that the caller may use `verb` in an image repository.
@@ -132,8 +192,10 @@ impl Actor {
     /// after its next upgrade, so the caller must pass [`Self::may_control`] for all of them.
     pub fn may_push(&self, state: &ClusterState, name: &str) -> Result<()> {
         self.may_in(Verb::Push, name)?;
-        let jobs = state.jobs.values().map(|job| &job.template);
-        jobs.chain(state.containers.values().map(|container| &container.template))
+        // Only the default project's images can be shared with other projects.
+        let users = Some(ProjectId::of(name)).filter(|id| !id.is_default()).map_or(ProjectScope::All, ProjectScope::One);
+        let jobs = users.entries(&state.jobs).map(|(_, job)| &job.template);
+        jobs.chain(users.entries(&state.containers).map(|(_, container)| &container.template))
             .filter(|template| template.containers.iter().any(|container| repository(&container.image.name) == name))
             .try_for_each(|template| self.may_control(template))
     }
@@ -141,15 +203,16 @@ impl Actor {
     /// Authorises the image and the other changes that an upgrade requests. Access to the job itself was checked with the route.
     pub fn may_upgrade(&self, state: &ClusterState, job: &JobSpec, request: &UpgradeRequest) -> Result<()> {
         if request.limits.is_some() {
-            self.may(Verb::Administer).map_err(|error| error.detail("only administrators change the limits of a job"))?;
+            self.may(Verb::Deploy)
+                .map_err(|error| error.detail("only deployers and administrators change the limits of a job"))?;
         }
         if request.edit.is_some() {
-            let detail = "only administrators change more of a job than its image, its command and its variables";
-            self.may(Verb::Administer).map_err(|error| error.detail(detail))?;
+            let detail = "only deployers and administrators change more of a job than its image, its command and its variables";
+            self.may(Verb::Deploy).map_err(|error| error.detail(detail))?;
         }
         if request.changes_files() {
-            self.may(Verb::Administer)
-                .map_err(|error| error.detail("only administrators change the secrets and configs of a job"))?;
+            self.may(Verb::Deploy)
+                .map_err(|error| error.detail("only deployers and administrators change the secrets and configs of a job"))?;
         }
         if request.rollback.is_some() || self.may(Verb::Pull).is_ok() {
             return Ok(());
@@ -180,6 +243,14 @@ impl Actor {
             let variables = container.env.values_mut().chain(container.secret_env.values_mut());
             variables.chain(commands).chain(told).chain(checked).for_each(|value| HIDDEN.clone_into(value));
         }
+    }
+
+    /// Hides the text of a server's problems, which can name the containers and volumes of any project.
+    pub fn redact_server(&self, state: &ClusterState, mut view: ServerView) -> ServerView {
+        if !self.sees_all_names(state) {
+            view.problems.fill(HIDDEN.to_owned());
+        }
+        view
     }
 
     /// Hides a probe's command or HTTP request data, unless the caller may read secrets.

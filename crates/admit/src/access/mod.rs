@@ -1,10 +1,14 @@
 //! Authorisation: all rules on which caller may perform which action. Does no I/O.
 
 mod actor;
+mod roles;
+mod routes;
 mod table;
 
 pub use actor::{Actor, Caller};
-pub use table::{Permit, Verb, route};
+pub use roles::no_project;
+pub use routes::{Route, is_open_path, listed_route, names_workloads, route};
+pub use table::{Permit, Verb};
 
 use api::{ClusterState, Error, Result, cluster::server::ServerSpec, path};
 use std::sync::Arc;

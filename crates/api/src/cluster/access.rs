@@ -1,6 +1,6 @@
 //! API access with bearer tokens: roles, and the connection link that `roost context add` takes.
 
-use crate::{Error, Name, Result, Timestamp, path::MANAGER_PORT};
+use crate::{Error, Name, Result, Timestamp, path::MANAGER_PORT, user::ProjectRole};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -17,10 +17,13 @@ const FINGERPRINT_LEN: usize = 64;
 /// The maximum length of a host name (RFC 1035, section 2.3.4).
 const HOST_MAX: usize = 253;
 
-/// The permissions of an API token: `admin`, `read`, `metrics` or `deploy:<job>`.
+/// The permissions of a caller. A token without a user is `admin`, `auditor`, `read`, `metrics` or `deploy:<job>`. A user's token
+/// is `user`, or is limited to `viewer`, `operator`, `deployer`, `owner` or `auditor`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
-#[schemars(extend("pattern" = "^(admin|read|metrics|deploy:[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)$"))]
+#[schemars(extend(
+    "pattern" = "^(admin|auditor|user|viewer|operator|deployer|owner|read|metrics|deploy:[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)$"
+))]
 pub enum Role {
     /// Full access, which includes root on every server.
     Admin,
@@ -30,6 +33,23 @@ pub enum Role {
     Metrics,
     /// Permission to push images for this job and to upgrade it.
     Deploy(Name),
+    /// Read access to the audit log and to all projects, without secret values.
+    Auditor,
+    /// A role in a project.
+    Project(ProjectRole),
+    /// Whatever roles a user holds. By itself it permits only the management of the user's own tokens.
+    User,
+}
+
+impl Role {
+    /// Whether a user's token with this role has all the rights of the same user's token with `other`.
+    pub fn covers(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::User, _) => true,
+            (Self::Project(own), Self::Project(other)) => own >= other,
+            _ => self == other,
+        }
+    }
 }
 
 impl FromStr for Role {
@@ -39,8 +59,13 @@ impl FromStr for Role {
             ("admin", _) => Ok(Self::Admin),
             ("read", _) => Ok(Self::Read),
             ("metrics", _) => Ok(Self::Metrics),
+            ("auditor", _) => Ok(Self::Auditor),
+            ("user", _) => Ok(Self::User),
             (_, Some(job)) => Name::parse("job", job).map(Self::Deploy),
-            _ => Err(Error::usage(format!("{text:?} is not a role: use admin, read, metrics or deploy:<job>"))),
+            _ => ProjectRole::ALL.into_iter().find(|role| role.word() == text).map(Self::Project).ok_or_else(|| {
+                Error::usage(format!("{text:?} is not a role: use admin, read, metrics or deploy:<job>"))
+                    .hint("a user's token may be limited to viewer, operator, deployer, owner or auditor")
+            }),
         }
     }
 }
@@ -52,6 +77,9 @@ impl fmt::Display for Role {
             Self::Read => f.write_str("read"),
             Self::Metrics => f.write_str("metrics"),
             Self::Deploy(job) => write!(f, "deploy:{job}"),
+            Self::Auditor => f.write_str("auditor"),
+            Self::Project(role) => f.write_str(role.word()),
+            Self::User => f.write_str("user"),
         }
     }
 }
@@ -128,6 +156,17 @@ pub struct ApiGrant {
     /// token exists.
     #[serde(default)]
     pub addresses: Vec<ApiAddress>,
+    /// The user to whom the token belongs. It never has more rights than that user has at the time of a request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+}
+
+impl ApiGrant {
+    /// Returns a grant with all the rights of a user.
+    pub fn for_user(user: &str, description: &str) -> Self {
+        let (user, description) = (Some(user.to_owned()), description.to_owned());
+        Self { role: Role::User, description, repositories: Vec::new(), addresses: Vec::new(), user }
+    }
 }
 
 /// An API token, as shown in lists.

@@ -2,7 +2,10 @@
 
 use super::{ApiState, forwarded};
 use admit::access::{self, Actor, Caller, Verb};
-use api::{Error, Name, Result, path};
+use api::{
+    ClusterState, Error, Name, Result, Timestamp, path,
+    project::{self, ProjectScope},
+};
 use axum::{
     Json,
     extract::{Request, State},
@@ -24,7 +27,7 @@ const HOSTS_MAX: usize = 100;
 enum Refusal {
     /// The caller is not authenticated (401).
     Unknown(Error),
-    /// The caller is authenticated but lacks the permission (403).
+    /// The caller is authenticated but lacks the permission (403), or has no role in the project (404).
     Denied(Error),
 }
 
@@ -43,14 +46,18 @@ pub async fn authorise(State(api): State<ApiState>, mut request: Request, next: 
 /// which may be forwarded to an agent.
 fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
     forwarded::restore_caller(&api.cluster, request).map_err(Refusal::Denied)?;
+    if access::is_open_path(request.uri().path()) {
+        return Ok(());
+    }
     let header = request.headers_mut().remove(header::AUTHORIZATION).filter(|_| request.uri().path() != path::JOIN);
     if let Some(header) = header {
         let bearer = secret(&header).and_then(|secret| api.tokens.authenticate(secret));
-        return admit_bearer(bearer.map_err(Refusal::Unknown)?, request).map_err(Refusal::Denied);
+        return admit_bearer(api, bearer.map_err(Refusal::Unknown)?, request).map_err(Refusal::Denied);
     }
     let who = request.extensions().get::<Principal>().unwrap_or(&Principal::Anonymous);
     let refusal = if *who == Principal::Anonymous { Refusal::Unknown } else { Refusal::Denied };
-    access::authorise_without_token(&api.cluster.state(), who, request.uri().path()).map_err(refusal)?;
+    let state = api.cluster.state();
+    access::authorise_without_token(&state, who, request.uri().path()).map_err(refusal)?;
     let caller = match who {
         _ if access::is_join_path(request.uri().path()) => return Ok(()),
         // With several managers, the caller must show which server this is.
@@ -60,8 +67,30 @@ fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
         Principal::User(name) => Caller::User(name.clone()),
         Principal::Token(_) | Principal::Anonymous => return Ok(()),
     };
-    request.extensions_mut().insert(Actor::admin(caller));
-    Ok(())
+    admit_actor(&state, &Actor::admin(caller), request).map(drop).map_err(Refusal::Denied)
+}
+
+/// Finds the rights that a credential has in the request's project, and checks them against the route. The request gets its
+/// [`Actor`] even if it is refused, so that the refusal can be attributed.
+fn admit_actor(state: &ClusterState, credential: &Actor, request: &mut Request) -> Result<Actor> {
+    request.extensions_mut().insert(credential.clone());
+    let (uri, now) = (request.uri().clone(), Timestamp(base::env::now_millis()));
+    let route = access::route(request.method().as_str(), uri.path());
+    let actor = if route.per_project {
+        let selected = request.headers().get(project::HEADER).map(|value| String::from_utf8_lossy(value.as_bytes()));
+        credential.select(state, selected.as_deref(), now)?
+    } else {
+        credential.in_scope(state, ProjectScope::All, now)?
+    };
+    request.extensions_mut().insert(actor.clone());
+    // The handlers of the agents' routes check the certificate themselves.
+    if route.verb != Verb::Agent || matches!(actor.caller, Caller::Token(_)) {
+        actor.may_call(route.verb, route.job)?;
+    }
+    if !actor.sees_all_names(state) && access::names_workloads(uri.path()) {
+        return Err(Error::not_allowed("only administrators and auditors may read this, because it covers all projects"));
+    }
+    Ok(actor)
 }
 
 fn secret(header: &HeaderValue) -> Result<&str> {
@@ -72,18 +101,16 @@ fn secret(header: &HeaderValue) -> Result<&str> {
     secret.ok_or_else(|| Error::not_allowed("the Authorization header must be: Bearer <token>"))
 }
 
-fn admit_bearer(bearer: Bearer, request: &mut Request) -> Result<()> {
-    let actor = bearer.actor();
-    let (verb, job) = access::route(request.method().as_str(), request.uri().path());
-    actor.may_call(verb, job)?;
-    // A token that revokes itself must still receive the response.
-    let revokes = verb == Verb::Tokens && request.method() == "DELETE";
+fn admit_bearer(api: &ApiState, bearer: Bearer, request: &mut Request) -> Result<()> {
+    let actor = admit_actor(&api.cluster.state(), &bearer.actor(), request)?;
+    // A caller that revokes its own token or role must still receive the response.
+    let revokes = matches!(request.method().as_str(), "PUT" | "DELETE")
+        && [path::TOKENS, api::user::PATH].iter().any(|prefix| request.uri().path().starts_with(prefix));
     let extensions = request.extensions_mut();
     if let Some(breaker) = extensions.get::<Breaker>().filter(|_| !revokes) {
-        breaker.arm(&bearer.ended);
+        breaker.arm(&api.tokens.usage.rights_ended(&bearer, &actor, api.cluster.changed()));
     }
     extensions.insert(Principal::Token(id(&bearer.hash)));
-    extensions.insert(actor);
     extensions.insert(bearer);
     Ok(())
 }

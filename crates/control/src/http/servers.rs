@@ -7,7 +7,7 @@ use super::{
 };
 use admit::Actor;
 use api::{
-    Name,
+    ClusterState, Name,
     network::mesh::RotateRequest,
     path,
     view::{ChangeSummary, JoinRequest, JoinResponse, ServerView},
@@ -36,15 +36,18 @@ pub fn routes() -> Router<ApiState> {
         .route(path::ROTATE, post(rotate_keys))
 }
 
-async fn list(State(cluster): State<Cluster>, Query(query): Query<WatchQuery>) -> Response {
+async fn list(State(cluster): State<Cluster>, Extension(actor): Extension<Actor>, Query(query): Query<WatchQuery>) -> Response {
+    let all = move |state: &ClusterState| -> Vec<ServerView> {
+        servers::list(state).into_iter().map(|view| actor.redact_server(state, view)).collect()
+    };
     if query.watch {
-        return watch(&cluster, |cached| Some(servers::list(&cached.state)));
+        return watch(&cluster, move |cached| Some(all(&cached.state)));
     }
-    Json(servers::list(&cluster.state())).into_response()
+    Json(all(&cluster.state())).into_response()
 }
 
-async fn show(State(servers): State<Servers>, Path(name): Path<Name>) -> JsonResult<ServerView> {
-    Ok(Json(servers.show(&name)?))
+async fn show(servers: Acting<Servers>, State(cluster): State<Cluster>, Path(name): Path<Name>) -> JsonResult<ServerView> {
+    Ok(Json(servers.actor.redact_server(&cluster.state(), servers.subject.show(&name)?)))
 }
 
 async fn drain<const DRAINING: bool>(

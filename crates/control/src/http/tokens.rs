@@ -9,6 +9,7 @@ use api::{
 use axum::{
     Extension, Json, Router,
     extract::{Path, Query, State},
+    http::HeaderMap,
     routing::{delete, get},
 };
 use service::tokens::{Grant, Tokens, usage::Bearer};
@@ -29,11 +30,17 @@ async fn whoami(
     Ok(Json(tokens.whoami(&actor, bearer.as_deref())?))
 }
 
-async fn list(State(tokens): State<Tokens>) -> Json<Vec<Token>> {
-    Json(tokens.list())
+async fn list(State(tokens): State<Tokens>, Extension(actor): Extension<Actor>) -> Json<Vec<Token>> {
+    Json(tokens.list(&actor))
 }
 
-async fn create(State(tokens): State<Tokens>, Extension(actor): Extension<Actor>, Body(grant): Body<Grant>) -> JsonResult<Token> {
+async fn create(
+    State(tokens): State<Tokens>,
+    Extension(actor): Extension<Actor>,
+    headers: HeaderMap,
+    Body(grant): Body<Grant>,
+) -> JsonResult<Token> {
+    grant.check_project(headers.get(api::project::HEADER).and_then(|value| value.to_str().ok()))?;
     Ok(Json(tokens.create(&actor, &grant).await?))
 }
 

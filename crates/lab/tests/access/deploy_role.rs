@@ -21,8 +21,8 @@ pub fn a_pipeline_deploys_its_own_job(lab: &Lab, token: &str, admin: &str) {
     assert_eq!(ok(lab, "exec web/1 cat /www/version"), "2");
     deploy("rollbackjob web --dry-run").assert_code(2);
     assert_fails(deploy("upgradejob node --image team/web:2"), 5, "may not upgrade this job");
-    assert_fails(deploy("upgradejob web --memory 1G"), 5, "only administrators change the limits");
-    assert_fails(deploy("upgradejob web --secret-add db"), 5, "only administrators change the secrets");
+    assert_fails(deploy("upgradejob web --memory 1G"), 5, "administrators change the limits");
+    assert_fails(deploy("upgradejob web --secret-add db"), 5, "administrators change the secrets");
     assert_fails(deploy("upgradejob web --image tiny"), 5, "tiny does not match team/web*");
     lab.import("private", RootFs::empty().file("key", "private"));
     let digest = lab.json(&words("image show private"))["digest"].as_str().unwrap().to_owned();

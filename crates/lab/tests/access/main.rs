@@ -7,6 +7,7 @@ mod contexts;
 mod deploy_role;
 mod firewalled_servers;
 mod roles;
+mod users;
 
 use lab::{Lab, OUTSIDE, Output, TestCommand, Window, command_line::words, eventually};
 use std::{fs, time::Duration};

@@ -6,6 +6,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 const ROLES: [&str; 4] = ["admin", "read", "metrics", "deploy:web"];
+const USER_ROLES: [&str; 5] = ["viewer", "operator", "deployer", "owner", "auditor"];
 const CANARY: &str = "canary-5f3a";
 
 /// A request to test, with the verb that it needs in the role table and whether it refers only to resources that the role
@@ -17,22 +18,24 @@ struct Call {
     is_own: bool,
 }
 
-/// Parses the role table in the documentation. Returns each verb's cells in the order of [`ROLES`].
+/// Parses the role table in the documentation. Returns each verb's cells in the order of [`ROLES`] and [`USER_ROLES`].
 fn role_table() -> BTreeMap<&'static str, Vec<&'static str>> {
     let lines = include_str!("../../../../docs/access.md").lines().skip_while(|line| !line.starts_with("| verb |"));
     let rows = lines.skip(2).take_while(|line| line.starts_with('|'));
     let cells = rows.map(|row| row.split('|').map(|cell| cell.trim_matches([' ', '`'])).collect::<Vec<_>>());
-    cells.map(|cells| (cells[1], cells[2..6].to_vec())).collect()
+    cells.map(|cells| (cells[1], cells[2..11].to_vec())).collect()
 }
 
 /// Returns requests for every operation in the OpenAPI document. Reads refer to existing resources. Writes have no body or refer
 /// to a missing resource, so that even the administrator's requests change nothing.
 fn api_calls(document: &Value) -> Vec<Call> {
     let mut calls = Vec::new();
-    for (path, methods) in
-        document["paths"].as_object().unwrap().iter().filter(|(path, _)| !["/v1/join", "/v1/join/renew"].contains(&path.as_str()))
-    {
+    for (path, methods) in document["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
+            // Routes without a verb need no token, and changes of a project are decided by their handlers.
+            if operation.get("x-roost-verb").is_none() || path.starts_with("/v1/projects") && method != "get" {
+                continue;
+            }
             let has_name = path.contains('{');
             let is_harmless = method == "get" || path.starts_with("/v1/jobs/");
             for name in if has_name && is_harmless { &["web", "other"][..] } else { &["other"] } {
@@ -103,8 +106,24 @@ fn check_role_matrix(lab: &Lab, tokens: &[String]) {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert!(send_calls(lab, "roost_0", &calls).0.iter().all(|status| *status == 401));
+    assert!(send_calls(lab, "roost_0", &calls).0.iter().all(|status| [401, 429].contains(status)));
     eprintln!("{} verbs, {} requests for each of {} roles", table.len(), calls.len(), ROLES.len());
+}
+
+fn check_user_roles(lab: &Lab, admin: &str) {
+    let document = serde_json::from_str(&curl(lab, admin, &[&format!("{API}/v1/openapi.json")]).1).unwrap();
+    let (table, calls) = (role_table(), api_calls(&document));
+    for (column, role) in (ROLES.len()..).zip(USER_ROLES) {
+        ok(lab, &format!("user add {role}"));
+        ok(lab, &format!("user grant {role} {role}"));
+        let (statuses, bodies) = send_calls(lab, &add_context(lab, role, &format!("--user {role}")), &calls);
+        assert_eq!(bodies.contains(CANARY), table["secrets"][column] == "yes", "{role}");
+        for (Call { method, url, verb, .. }, status) in calls.iter().zip(statuses) {
+            assert_eq!(status == 403, table[verb.as_str()][column] == "no", "{role}: {method} {url} got {status}");
+        }
+    }
+    laptop(lab, "--context operator exec web/1 true").run().assert_code(0);
+    assert_fails(laptop(lab, "--context owner exec node/1 true").run(), 5, "has root on a server");
 }
 
 /// Regression test: Schemathesis got a 500 response for each of these invalid requests.
@@ -133,6 +152,7 @@ fn every_role_may_do_what_the_table_says_and_nothing_else() {
     ok(&lab, &format!("addcheck told program command /{CANARY}"));
     let tokens = ROLES.map(|role| add_context(&lab, role.split(':').next().unwrap(), &format!("--role {role}")));
     crate::deploy_role::a_pipeline_deploys_its_own_job(&lab, &tokens[3], &tokens[0]);
+    check_user_roles(&lab, &tokens[0]);
     check_role_matrix(&lab, &tokens);
     for line in ["ls", "ps", "jobs", "servers", "images", "show web", "inspect web/1", "logs web", "why web", "lb list"] {
         assert!(!laptop(&lab, &format!("--context read {line}")).run().assert_code(0).stdout.contains(CANARY), "{line}");

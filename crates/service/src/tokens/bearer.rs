@@ -25,13 +25,17 @@ const LIST_MAX: usize = 8;
 /// The maximum length of a token's description, in characters. Descriptions are shown in a table.
 const DESCRIPTION_MAX: usize = 100;
 
-/// Generates an API token.
-pub(super) fn grant(request: &ApiGrant, valid: Option<Span>, managers: &[SocketAddr], authority: String) -> Result<NewToken> {
+/// Returns when a new token with this lifetime expires.
+pub(super) fn expiry(valid: Option<Span>) -> Result<Timestamp> {
     let valid = valid.unwrap_or(DEFAULT_LIFETIME);
     if valid.0 == 0 || valid > MAX_LIFETIME {
         return Err(Error::usage(format!("a token cannot last {valid}: use more than 0 and at most {MAX_LIFETIME}")));
     }
-    let expires = Timestamp(base::env::now_millis()).after(valid);
+    Ok(Timestamp(base::env::now_millis()).after(valid))
+}
+
+/// Generates an API token.
+pub(super) fn grant(request: &ApiGrant, expires: Timestamp, managers: &[SocketAddr], authority: String) -> Result<NewToken> {
     let record = BearerRecord { grant: admit(request.clone())?, expires, last_used: None };
     let secret = format!("{TOKEN_PREFIX}{}", hex::encode(base::env::random_bytes::<32>()));
     let mut addresses = request.addresses.clone();
@@ -54,6 +58,16 @@ fn admit(mut grant: ApiGrant) -> Result<ApiGrant> {
     let is_pattern = |text: &str| text.strip_suffix('*').map_or(is_repository(text), |head| is_repository(&format!("{head}a")));
     if let Some(wrong) = grant.repositories.iter().find(|text| !is_pattern(text)) {
         return Err(Error::usage(format!("{wrong:?} is not a repository: write it without a tag, as in team/web or team/web*")));
+    }
+    match (&grant.role, &grant.user) {
+        (role @ (Role::User | Role::Project(_)), None) => {
+            return Err(Error::usage(format!("a token with the role {role} belongs to a user: add --user")));
+        }
+        (role @ (Role::Admin | Role::Read | Role::Metrics | Role::Deploy(_)), Some(_)) => {
+            return Err(Error::usage(format!("a user's token cannot have the role {role}"))
+                .hint("leave out --role, or limit the token to viewer, operator, deployer, owner or auditor"));
+        }
+        _ => {}
     }
     match (&grant.role, grant.repositories.is_empty()) {
         (Role::Deploy(job), true) => grant.repositories.push(format!("team/{job}*")),

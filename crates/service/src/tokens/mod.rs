@@ -3,19 +3,20 @@
 pub mod bearer;
 pub mod first_boot;
 pub mod join;
+pub(crate) mod personal;
 pub mod registry;
 pub mod usage;
 
 use admit::{Actor, access::Caller};
 use api::{
-    Error, Result, Span,
-    cluster::{event::EventReason, store_key},
+    Error, Result, Span, Timestamp,
+    cluster::{access::ApiGrant, event::EventReason, store_key},
     image::registry::Access,
     object::{ObjectKind, ObjectRef},
     view::{ChangeSummary, Token, Whoami},
 };
 use bytes::Bytes;
-use cluster::{CachedState, Cluster};
+use cluster::{CachedState, Cluster, Transaction};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, sync::Arc};
@@ -40,7 +41,19 @@ pub struct Grant {
     pub registry: Option<Access>,
     /// Create a bearer token for the API with this role.
     #[serde(default)]
-    pub api: Option<api::cluster::access::ApiGrant>,
+    pub api: Option<ApiGrant>,
+}
+
+impl Grant {
+    /// Refuses a token without a user while a project is selected, because it would not be limited to that project.
+    pub fn check_project(&self, selected: Option<&str>) -> Result<()> {
+        let has_no_user = self.api.as_ref().map_or(self.registry.is_some(), |asked| asked.user.is_none());
+        match selected.filter(|name| has_no_user && ![api::project::DEFAULT, api::project::ALL].contains(name)) {
+            Some(name) => Err(Error::usage(format!("a token without a user cannot be limited to project {name}"))
+                .hint("name a user of the project with --user, or add --project default")),
+            None => Ok(()),
+        }
+    }
 }
 
 /// A token that has been generated and is not stored yet.
@@ -78,14 +91,16 @@ impl Tokens {
         Ok(Whoami {
             cluster: cluster.name.clone(),
             role: actor.role.clone(),
+            user: actor.user.as_deref().map(api::user::shown_name),
+            projects: actor.project_roles(&self.cluster.state(), Timestamp(base::env::now_millis())),
             token: bearer.map(|bearer| bearer::view(&bearer.hash, &bearer.record, self.usage.last_used(&bearer.hash))),
             authority: self.authority.trusted(),
         })
     }
 
-    /// Lists every stored token.
-    pub fn list(&self) -> Vec<Token> {
-        let cached = self.cluster.cached();
+    /// Lists every stored token for an administrator, and their own tokens for other users.
+    pub fn list(&self, actor: &Actor) -> Vec<Token> {
+        let cached = personal::managed_by(actor, self.cluster.cached());
         let registry = cached.registry_tokens.iter().map(|(hash, record)| registry::view(hash, record, None));
         let bearers = cached.api_tokens.iter().map(|(hash, record)| bearer::view(hash, record, self.usage.last_used(hash)));
         join::views(&cached).chain(registry).chain(bearers).map(|token| with_metadata(&cached, token)).collect()
@@ -93,28 +108,39 @@ impl Tokens {
 
     /// Creates a token. It is valid as soon as this returns.
     pub async fn create(&self, actor: &Actor, grant: &Grant) -> Result<Token> {
-        let new = self.generate(grant)?;
+        let latest = personal::latest_expiry(actor, &self.cluster.cached(), grant.api.as_ref(), grant.valid)?;
+        let new = self.generate_until(grant, latest)?;
         let stored = self.cluster.transact(actor, false, |txn| {
-            if let Some(asked) = &grant.api {
-                let message = format!("{} made token {} with the role {}", describe(actor), new.view.id, asked.role);
-                txn.event(ObjectRef::new(ObjectKind::Cluster, "tokens"), EventReason::TokenCreated, message);
-            }
-            txn.put_encoded(&new.key, new.record.clone())
+            personal::latest_expiry(actor, &txn.cached(), grant.api.as_ref(), None)?;
+            stage(txn, &new)
         });
         stored.await?;
         Ok(with_metadata(&self.cluster.cached(), new.view))
+    }
+
+    /// Stages a token with all the rights of a user, who must be stored or staged already.
+    pub fn stage_for_user(&self, txn: &mut Transaction, user: &str, valid: Span, description: &str) -> Result<Token> {
+        let new =
+            self.generate(&Grant { valid: Some(valid), api: Some(ApiGrant::for_user(user, description)), ..Grant::default() })?;
+        stage(txn, &new)?;
+        Ok(new.view)
     }
 
     /// Revokes the token whose id starts with `id`.
     pub async fn revoke(&self, actor: &Actor, id: &str, dry_run: bool) -> Result<ChangeSummary> {
         let revoked = self.cluster.transact(actor, dry_run, |txn| {
             txn.note(format!("revoke token {id}"));
-            txn.delete(find(&txn.cached(), id)?)
+            txn.delete(find(&personal::managed_by(actor, txn.cached()), id)?)
         });
         revoked.await
     }
 
     fn generate(&self, grant: &Grant) -> Result<NewToken> {
+        self.generate_until(grant, None)
+    }
+
+    /// Generates a token. An API token expires no later than `latest`.
+    fn generate_until(&self, grant: &Grant, latest: Option<Timestamp>) -> Result<NewToken> {
         let (address, authority) =
             (crate::agents::manager_address(&self.cluster, self.port)?, self.authority.issuer().fingerprint());
         let state = self.cluster.state();
@@ -122,13 +148,27 @@ impl Tokens {
         let others: Vec<SocketAddr> = others.map(|server| SocketAddr::new(server.address, self.port)).collect();
         match (&grant.api, grant.registry) {
             (Some(asked), None) if grant.uses.is_none() => {
-                bearer::grant(asked, grant.valid, &[vec![address], others].concat(), authority)
+                let expires = bearer::expiry(grant.valid)?;
+                bearer::grant(asked, latest.unwrap_or(expires).min(expires), &[vec![address], others].concat(), authority)
             }
             (Some(_), _) => Err(Error::usage("an API token takes neither uses nor registry: its role says what it may do")),
             (None, Some(access)) => registry::grant(access, grant.valid),
             (None, None) => join::grant(grant, address, others, authority),
         }
     }
+}
+
+fn stage(txn: &mut Transaction, new: &NewToken) -> Result<()> {
+    if let Some(asked) = new.view.api.as_ref().map(|token| &token.grant) {
+        let mut object = ObjectRef::new(ObjectKind::Cluster, "tokens");
+        if let Some(user) = &asked.user {
+            personal::make_room(txn, user)?;
+            object = ObjectRef::new(ObjectKind::User, user);
+        }
+        let message = format!("{} made token {} with the role {}", describe(txn.actor()), new.view.id, asked.role);
+        txn.event(object, EventReason::TokenCreated, message);
+    }
+    txn.put_encoded(&new.key, new.record.clone())
 }
 
 /// Names an actor in a sentence, such as `server s2`.
@@ -179,7 +219,10 @@ mod tests {
         for registry in [None, Some(Access::Pull)] {
             let grant = Grant { valid: Some(Span::seconds(60)), registry, ..Grant::default() };
             let token = tokens.create(&Actor::ROOT, &grant).await.unwrap();
-            assert!(tokens.list().iter().any(|known| known.id == token.id && known.metadata.is_some()), "{registry:?}");
+            assert!(
+                tokens.list(&Actor::ROOT).iter().any(|known| known.id == token.id && known.metadata.is_some()),
+                "{registry:?}"
+            );
         }
     }
 }

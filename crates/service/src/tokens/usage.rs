@@ -1,14 +1,15 @@
 //! In-memory state of the API tokens in use: each token's last use, the blobs it has uploaded, and the signal that closes its
 //! connections.
 
-use api::{Error, Result, Timestamp};
+use admit::Actor;
+use api::{Error, Result, Timestamp, project::ProjectId};
 use base::{supervise::Signal, sync::IgnorePoison as _};
 use cluster::{
     CachedState,
     token_record::{BearerRecord, hash},
 };
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard},
 };
 use tokio_util::sync::CancellationToken;
@@ -25,6 +26,8 @@ struct Usage {
     last: Timestamp,
     ended: CancellationToken,
     uploads: VecDeque<String>,
+    /// The rights with which a user's token has made requests, each with the signal that closes those connections.
+    rights: BTreeMap<ProjectId, Vec<(Actor, CancellationToken)>>,
 }
 
 /// A caller that has presented a valid API token.
@@ -38,8 +41,8 @@ pub struct Bearer {
 
 impl Bearer {
     /// Returns the identity and the permissions that the token gives.
-    pub fn actor(&self) -> admit::Actor {
-        admit::Actor::token(cluster::token_record::id(&self.hash), &self.record.grant)
+    pub fn actor(&self) -> Actor {
+        Actor::token(cluster::token_record::id(&self.hash), &self.record.grant)
     }
 }
 
@@ -67,22 +70,45 @@ impl TokenUsage {
         Ok(Bearer { hash, record, ended: entry.ended.clone() })
     }
 
+    /// Returns the signal that a token has ended, or that its user has lost one of the rights of `actor`.
+    pub fn rights_ended(&self, bearer: &Bearer, actor: &Actor, reconciler: &Signal) -> CancellationToken {
+        let mut all = self.lock();
+        let Some(entry) = all.get_mut(&bearer.hash).filter(|_| actor.user.is_some()) else { return bearer.ended.clone() };
+        let known = entry.rights.entry(actor.scope.project()).or_default();
+        if let Some((_, ended)) = known.iter().find(|(rights, _)| rights == actor) {
+            return ended.clone();
+        }
+        let ended = bearer.ended.child_token();
+        known.push((actor.clone(), ended.clone()));
+        // The role may have been lowered since the request read it.
+        reconciler.wake();
+        ended
+    }
+
     /// Returns when this process last authenticated the token.
     pub fn last_used(&self, hash: &str) -> Option<Timestamp> {
         self.lock().get(hash).map(|entry| entry.last)
     }
 
-    /// Closes the connections of tokens that are revoked or expired. Returns the next expiry of a token in use.
+    /// Closes the connections of tokens that are revoked or expired, or whose user has lost a right. Returns the next expiry of
+    /// a token in use, or of the groups of its user.
     pub fn close_invalid_connections(&self, cached: impl FnOnce() -> CachedState, now: Timestamp) -> Option<Timestamp> {
         let mut all = self.lock();
         // Read the state under the lock, because an earlier state could lack a token that was created and used in the meantime.
-        let tokens = cached().api_tokens;
+        let cached = cached();
+        let (tokens, state) = (&cached.api_tokens, &cached.state);
         let valid_until = |hash: &String| tokens.get(hash).map(|record| record.expires).filter(|expires| *expires > now);
         all.iter_mut()
             .filter(|(hash, _)| valid_until(hash).is_none())
             .for_each(|(_, entry)| std::mem::take(&mut entry.ended).cancel());
         all.retain(|hash, _| tokens.contains_key(hash));
-        all.keys().filter_map(valid_until).min()
+        for known in all.values_mut().flat_map(|entry| entry.rights.values_mut()) {
+            known.iter().filter(|(actor, _)| !actor.is_current(state, now)).for_each(|(_, ended)| ended.cancel());
+            known.retain(|(_, ended)| !ended.is_cancelled());
+        }
+        let users = all.keys().filter_map(|hash| state.users.get(tokens.get(hash)?.grant.user.as_ref()?));
+        let groups = users.filter_map(|user| user.external.as_ref()).map(|identity| identity.expires).filter(|at| *at > now);
+        all.keys().filter_map(valid_until).chain(groups).min()
     }
 
     /// Records that a token has uploaded a blob, which proves that the client has the blob's content.

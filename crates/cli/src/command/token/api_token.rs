@@ -10,51 +10,58 @@ use api::{
     path,
     view::Token,
 };
-use clap::Args;
+use clap::{ArgGroup, Args};
 use http::Method;
 use serde::de::IgnoredAny;
 use std::io::IsTerminal as _;
 use wire::client::Client;
 
 #[derive(Args)]
+#[command(group = ArgGroup::new("api_token").args(["role", "user"]).multiple(true))]
 pub struct BearerArgs {
-    /// Create an API token with this role: admin, read, metrics or deploy:<job>
+    /// Create an API token with this role: admin, auditor, read, metrics or deploy:<job>
     #[arg(long, conflicts_with_all = ["uses", "registry", "cloud_init"])]
     role: Option<Role>,
+    /// Create an API token with this user's roles; --role limits it to viewer, operator, deployer, owner or auditor
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["uses", "registry", "cloud_init"])]
+    user: Option<String>,
     /// Print a link for adding a context, instead of the bare token
-    #[arg(long, requires = "role")]
+    #[arg(long, requires = "api_token")]
     link: bool,
     /// A description of the token's purpose or owner
-    #[arg(long, requires = "role", value_name = "TEXT")]
+    #[arg(long, requires = "api_token", value_name = "TEXT")]
     description: Option<String>,
     /// An additional address at which clients reach the manager; it is added to the link and to the manager's certificate
-    #[arg(long = "address", requires = "role", value_name = "HOST[:PORT]")]
+    #[arg(long = "address", requires = "api_token", value_name = "HOST[:PORT]")]
     addresses: Vec<ApiAddress>,
     /// Repositories that a deploy role may push to (default: team/<job>*)
-    #[arg(long = "repository", requires = "role", value_name = "NAME[*]")]
+    #[arg(long = "repository", requires = "api_token", value_name = "NAME[*]")]
     repositories: Vec<String>,
 }
 
 impl BearerArgs {
     /// Whether the flags request an API token.
     pub const fn is_requested(&self) -> bool {
-        self.role.is_some()
+        self.role.is_some() || self.user.is_some()
     }
 }
 
 /// Creates an API token and prints it.
 pub async fn create(client: &Client, args: BearerArgs, valid: Option<Span>, dry_run: bool) -> Result<u8> {
-    let BearerArgs { role, link, description, addresses, repositories } = args;
-    let role = role.ok_or_else(|| Error::usage("an API token needs --role"))?;
+    let BearerArgs { role, user, link, description, addresses, repositories } = args;
+    let role = role.unwrap_or(Role::User);
     if dry_run {
         return print_planned_action(&format!("create a token with the role {role}"));
     }
-    let grant = ApiGrant { role, description: description.unwrap_or_default(), repositories, addresses };
+    let grant = ApiGrant { role, description: description.unwrap_or_default(), repositories, addresses, user };
     let token: Token = client.send(Method::POST, path::TOKENS, &serde_json::json!({"valid": valid, "api": grant})).await?;
     let made = token.api.ok_or_else(|| Error::failed("the manager returned no API token"))?;
     let line = made.link.unwrap_or_default();
     output::print(&format!("{}\n", if link { line.clone() } else { token.token.unwrap_or_default() }))?;
     message::note(&format!("token {}   role {}   expires {}   it is shown only once", token.id, grant.role, token.expires));
+    if let Some(user) = &grant.user {
+        message::note(&format!("  it acts as {user} in all of that user's projects"));
+    }
     if let Role::Deploy(job) = &grant.role {
         message::note(&format!("  it may push to {}", made.grant.repositories.join(", ")));
         // A missing job is only a note and not an error, because a job's first image is pushed before the job exists.

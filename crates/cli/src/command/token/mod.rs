@@ -68,7 +68,13 @@ const COLUMNS: &[Column<Token>] = &[
     column("EXPIRES", |token| token.expires.to_string()),
     column("USES-LEFT", |token| if token.uses_left == 0 { String::new() } else { token.uses_left.to_string() }),
     column("FOR", |token| match token.registry {
-        None => token.api.as_ref().map_or_else(|| "joining".to_owned(), |api| api.grant.role.to_string()),
+        None => token.api.as_ref().map_or_else(
+            || "joining".to_owned(),
+            |api| match &api.grant.user {
+                Some(user) => format!("{} {user}", api.grant.role),
+                None => api.grant.role.to_string(),
+            },
+        ),
         Some(access) => format!("registry, to {access:?}").to_lowercase(),
     }),
     column("LAST-USED", |token| token.api.as_ref().map(|api| or_dash(api.last_used)).unwrap_or_default()),

@@ -166,10 +166,12 @@ impl Operation {
             out["requestBody"] = json!({"required": required, "content": {(media): content}});
         }
         // A joining server has no certificate yet, and authenticates with its join token instead.
-        if [path::JOIN, path::JOIN_RENEW].contains(&self.path) {
+        if [path::JOIN, path::JOIN_RENEW].contains(&self.path) || admit::access::is_open_path(self.path) {
             out["security"] = json!([]);
         } else {
-            out["x-roost-verb"] = admit::access::route(&self.method.to_ascii_uppercase(), self.path).0.word().into();
+            let route = admit::access::route(&self.method.to_ascii_uppercase(), self.path);
+            out["x-roost-verb"] = route.verb.word().into();
+            out["x-roost-per-project"] = route.per_project.into();
         }
         out
     }
