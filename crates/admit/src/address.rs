@@ -79,7 +79,7 @@ fn check_unclaimed(state: &ClusterState, name: &Name, address: Ipv4Addr) -> Resu
         spec.address == Some(address) || spec.template.attachments.iter().any(|one| one.address == Some(address))
     };
     match state.containers.values().find(|other| other.name != *name && asks(other)) {
-        Some(other) => Err(Error::conflict(format!("address {address} is taken by {}", other.name))),
+        Some(other) => Err(Error::conflict(format!("address {address} is taken by {}", name.mention(other.name.as_str())))),
         None => Ok(()),
     }
 }

@@ -114,6 +114,8 @@ const RESERVED_NAMES: [&str; 3] = ["localhost", "gateway", "internal"];
 /// Checks that a name is neither reserved nor used by a server, container, job, managed service or alias. A container or job that
 /// is being removed still holds its name.
 pub fn check_name_available(state: &ClusterState, name: &Name) -> Result<()> {
+    // A name that is derived from this one must not start with the prefix of another project.
+    name.project().qualify(&format!("{name}--"))?;
     if is_reserved(state, name) {
         return Err(Error::usage(format!("{name} means something else on a network: choose another name")));
     }
@@ -133,8 +135,8 @@ pub fn check_name_available(state: &ClusterState, name: &Name) -> Result<()> {
     if state.container_plans.contains_key(name) || state.job_plans.contains_key(name) {
         return Err(Error::conflict(format!("{name} is still being removed")).hint("try again in a moment"));
     }
-    let lone = state.containers.iter().map(|(other, spec)| (other, &spec.template));
-    let all = lone.chain(state.jobs.iter().map(|(other, spec)| (other, &spec.template)));
+    let lone = name.project().entries(&state.containers).map(|(other, spec)| (other, &spec.template));
+    let all = lone.chain(name.project().entries(&state.jobs).map(|(other, spec)| (other, &spec.template)));
     match all.into_iter().find(|(_, template)| template.naming.aliases.contains(name)) {
         Some((other, _)) => Err(Error::conflict(format!("{name} is an alias of {other}: choose another name"))),
         None => Ok(()),
@@ -157,7 +159,7 @@ pub fn check_aliases(state: &ClusterState, name: &Name, template: &PodTemplate) 
 
 fn is_reserved(state: &ClusterState, name: &Name) -> bool {
     let domain = state.cluster.as_ref().map_or("", |cluster| cluster.domain.as_str());
-    RESERVED_NAMES.contains(&name.as_str()) || name.as_str() == domain
+    RESERVED_NAMES.contains(&name.local()) || name.local() == domain
 }
 
 /// Checks that a server exists and is alive.
@@ -188,7 +190,10 @@ fn check_host_names(state: &ClusterState, spec: &ContainerSpec) -> Result<()> {
     }
     let others = || state.containers.values().filter(|other| other.name != spec.name);
     match spec.hosts.iter().find_map(|host| Some((host, others().find(|other| other.hosts.contains(host))?))) {
-        Some((host, other)) => Err(Error::conflict(format!("host name {host} points to container {} already", other.name))),
+        Some((host, other)) => Err(Error::conflict(format!(
+            "host name {host} points to container {} already",
+            spec.name.mention(other.name.as_str())
+        ))),
         None => Ok(()),
     }
 }
@@ -216,7 +221,9 @@ pub(super) fn check_address(state: &ClusterState, spec: &ContainerSpec) -> Resul
         return Err(Error::usage(format!("address {address} is the network's own: use another of {}", home.subnet)));
     }
     match state.placements().find(|(_, placement)| placement.address == address) {
-        Some((owner, _)) => Err(Error::conflict(format!("address {address} is taken by {}", owner.name()))),
+        Some((owner, _)) => {
+            Err(Error::conflict(format!("address {address} is taken by {}", spec.name.mention(owner.name().as_str()))))
+        }
         None => Ok(()),
     }
 }

@@ -89,6 +89,7 @@ fn spec_for_copy(mut spec: ContainerSpec, shared: &[String], created: Timestamp)
 /// Returns the name that `volume` gets in the copied container `container`. The dots in an anonymous volume's name are replaced,
 /// so that the copy is not mistaken for a volume of a job.
 pub fn copy_name(container: &Name, volume: &str) -> String {
+    let volume = api::project::local_name(volume);
     match api::volume::anonymous::Slot::from_volume_name(volume) {
         Some(_) => format!("{container}-{}", volume.replace('.', "-")),
         None => format!("{container}-{volume}"),

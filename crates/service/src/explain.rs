@@ -1,6 +1,7 @@
 //! Explains the state of a container or job, for `roost why`.
 
 use crate::{autoscale::Autoscalers, volumes::Volumes};
+use admit::{Actor, Verb};
 use api::{Result, Target, view::Explanation};
 use cluster::{Cluster, clock};
 
@@ -17,8 +18,13 @@ impl Explainer {
         Self { cluster: cluster.clone(), volumes: volumes.clone(), autoscalers: autoscalers.clone() }
     }
 
-    pub fn why(&self, target: &Target) -> Result<Explanation> {
+    pub fn why(&self, actor: &Actor, target: &Target) -> Result<Explanation> {
         let state = self.cluster.state();
+        // Any other target is a server, a share or a pool, which are the whole cluster's.
+        let is_workload = state.containers.contains_key(&target.name) || state.jobs.contains_key(&target.name);
+        if !is_workload && actor.may(Verb::Inspect).is_err() {
+            return Err(admit::target::no_container(&state, target));
+        }
         let explanation = plan::storage::shared::explain(&state, target, plan::why(&state, target, clock::now()))?;
         let explanation = self.autoscalers.explain(&state, target, explanation);
         Ok(self.volumes.add_problems(&state, target, explanation))

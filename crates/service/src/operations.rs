@@ -1,13 +1,14 @@
 //! Shows, follows and cancels operations on behalf of a caller. An operation is as visible as the object that it works on.
 
-use crate::objects::visibility::may_see;
+use crate::objects::visibility::{is_per_project, may_see_operation};
 use admit::{Actor, access::Verb};
 use api::{
     Error, Result,
     operation::{OperationKind, OperationState, OperationView},
+    project::{ProjectScope, local_name},
     view::ChangeSummary,
 };
-use cluster::Cluster;
+use cluster::{Cluster, operation_record::StoredOperation};
 use futures_util::Stream;
 use operation::{Operations, Runner};
 
@@ -22,16 +23,20 @@ pub struct OperationFilter {
 
 impl OperationFilter {
     fn matches(&self, view: &OperationView) -> bool {
+        let (kind, names) = (view.target.kind, [view.target.name.as_str(), local_name(&view.target.name)]);
         self.kind.is_none_or(|kind| kind == view.kind)
             && self.state.is_none_or(|state| state == view.state)
-            && self.target.as_ref().is_none_or(|target| *target == view.target.name || *target == view.target.path())
+            && self
+                .target
+                .as_deref()
+                .is_none_or(|target| names.into_iter().any(|name| target == name || target == format!("{kind}/{name}")))
     }
 }
 
 /// Whether an actor may read an operation. The errors and notes of a dump or restore can quote a database's rows.
-fn may_read(actor: &Actor, view: &OperationView) -> bool {
-    let quotes_data = matches!(view.kind, OperationKind::DbDump | OperationKind::DbRestore);
-    may_see(actor, &view.target) && (!quotes_data || actor.may(Verb::Secrets).is_ok())
+fn may_read(actor: &Actor, operation: &StoredOperation) -> bool {
+    let quotes_data = matches!(operation.view.kind, OperationKind::DbDump | OperationKind::DbRestore);
+    may_see_operation(actor, operation) && (!quotes_data || actor.may(Verb::Secrets).is_ok())
 }
 
 /// The callers' access to operations of all kinds. Wherever a method takes an id, a unique prefix is enough. Cheap to clone.
@@ -54,7 +59,11 @@ impl OperationAccess {
             let known: Vec<_> = OperationKind::ALL.iter().map(|kind| kind.as_str()).collect();
             return Err(Error::usage(format!("there is no such kind of operation: use one of {}", known.join(", "))));
         }
-        Ok(self.operations.list().into_iter().filter(|view| filter.matches(view) && may_read(actor, view)).collect())
+        let all = self.cluster.cached().operations;
+        let selected = all.values().filter(|one| filter.matches(&one.view) && may_read(actor, one));
+        let mut views: Vec<_> = selected.filter_map(|one| self.operations.get(&one.view.id).ok()).collect();
+        views.sort_by_key(|view| view.started);
+        Ok(views)
     }
 
     pub fn get(&self, actor: &Actor, id: &str) -> Result<OperationView> {
@@ -73,8 +82,13 @@ impl OperationAccess {
 
     /// Cancels an operation, which is then undone in the background.
     pub async fn cancel(&self, actor: &Actor, id: &str, dry_run: bool) -> Result<ChangeSummary> {
-        actor.may(Verb::Administer)?;
+        actor.may(Verb::Deploy)?;
         let id = self.full_id(actor, id)?;
+        let is_cluster_wide =
+            |one: &StoredOperation| one.actor.scope == ProjectScope::All && !is_per_project(one.view.target.kind);
+        if self.cluster.cached().operations.get(&id).is_some_and(|one| is_cluster_wide(one)) {
+            actor.may(Verb::Administer)?;
+        }
         let changed = self.runner.cancel(actor, &id, dry_run).await?;
         Ok(ChangeSummary { operation: Some(id), ..changed })
     }
@@ -82,7 +96,7 @@ impl OperationAccess {
     /// Returns the id of the one operation that starts with `prefix` and that the actor may see.
     fn full_id(&self, actor: &Actor, prefix: &str) -> Result<String> {
         let all = self.cluster.cached().operations;
-        let found = all.iter().filter(|(id, one)| !prefix.is_empty() && id.starts_with(prefix) && may_read(actor, &one.view));
+        let found = all.iter().filter(|(id, one)| !prefix.is_empty() && id.starts_with(prefix) && may_read(actor, one));
         let ids: Vec<&String> = found.map(|(id, _)| id).collect();
         match ids[..] {
             [id] => Ok(id.clone()),

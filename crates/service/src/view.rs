@@ -224,7 +224,7 @@ pub(crate) fn instance_state(liveness: Liveness, wanted: Wanted, report: Option<
 /// Adds the template and the image configuration to a container's view. Returns `None` if the container is being removed and its
 /// spec no longer exists.
 pub fn detail(state: &ClusterState, view: ContainerView) -> Option<ContainerDetail> {
-    let lone = state.containers.values().find(|spec| view.job.is_none() && spec.name.as_str() == view.name);
+    let lone = state.containers.get(view.name.as_str()).filter(|_| view.job.is_none());
     let job = view.job.as_ref().and_then(|job| state.jobs.get(job));
     let template = match (lone, job) {
         (Some(spec), _) => &spec.template,

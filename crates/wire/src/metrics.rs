@@ -31,6 +31,15 @@ pub struct LabelledSeries<'a> {
 }
 
 impl Page {
+    /// Encodes the page in the text format.
+    pub fn to_text(&self) -> api::Result<String> {
+        let mut text = String::new();
+        prometheus_text::encode(&mut text, &self.registry)
+            .map_err(|error| api::Error::failed(format!("metrics cannot be written: {error}")))?;
+        // `# EOF` is only a comment in this format. It lets scripts detect that the response is complete.
+        Ok(text + "# EOF\n")
+    }
+
     /// Returns a writer for series with these labels.
     pub fn with_labels(&mut self, labels: &[(&'static str, &str)]) -> LabelledSeries<'_> {
         LabelledSeries { page: self, labels: labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect() }
@@ -78,11 +87,6 @@ pub fn seconds(at: api::Timestamp) -> f64 {
 
 impl IntoResponse for Page {
     fn into_response(self) -> Response {
-        let mut text = String::new();
-        match prometheus_text::encode(&mut text, &self.registry) {
-            // `# EOF` is only a comment in this format. It lets scripts detect that the response is complete.
-            Ok(()) => (CONTENT_TYPE, text + "# EOF\n").into_response(),
-            Err(error) => ApiError(api::Error::failed(format!("metrics cannot be written: {error}"))).into_response(),
-        }
+        self.to_text().map(|text| (CONTENT_TYPE, text)).map_err(ApiError).into_response()
     }
 }

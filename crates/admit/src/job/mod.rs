@@ -63,7 +63,7 @@ pub fn prepare(state: &ClusterState, request: JobRequest, now: Timestamp) -> Res
 fn check_new(state: &ClusterState, spec: JobSpec, base: &str) -> Result<NewJob> {
     validate::check(validate::job(&spec))?;
     if spec.name.as_str().len() > JobSpec::NAME_MAX {
-        let most = JobSpec::NAME_MAX;
+        let most = JobSpec::NAME_MAX - spec.name.project().prefix().len();
         return Err(Error::usage(format!(
             "{} is too long for a job: its instances have names too, so use at most {most}",
             spec.name
@@ -138,7 +138,7 @@ fn check_job_name_available(state: &ClusterState, name: &Name, base: &str) -> Re
 
 /// Builds a job's template from its base (a container or an image) and the request's changes.
 fn template_from_base(state: &ClusterState, request: &JobRequest) -> Result<PodTemplate> {
-    let lone = state.containers.iter().find(|(name, _)| name.as_str() == request.base).map(|(_, spec)| spec);
+    let lone = state.containers.get(request.base.as_str());
     let mut template = match (&request.template, lone) {
         (Some(template), None) => template.clone(),
         (Some(template), Some(_)) => job_template_from_container(template),
@@ -152,7 +152,7 @@ fn template_from_base(state: &ClusterState, request: &JobRequest) -> Result<PodT
     } else if let Some(first) = template.containers.first_mut() {
         first.image = api::spec::ImageRef { name: request.base.clone(), digest: None };
     }
-    if let Some(job) = state.jobs.keys().find(|job| request.name.is_none() && job.as_str() == request.base) {
+    if let Some(job) = state.jobs.get(request.base.as_str()).filter(|_| request.name.is_none()).map(|job| &job.name) {
         let error = Error::conflict(format!("there is a job {job} already"));
         return Err(error.hint(format!("another number of instances: roost job scale {job} {}", request.count)));
     }
@@ -173,7 +173,7 @@ fn job_template_from_container(template: &PodTemplate) -> PodTemplate {
 
 /// Returns the container that `base` names, if it can be committed to an image. That requires a pod with a single container.
 pub fn base_container(state: &ClusterState, base: &str) -> Option<Target> {
-    let (name, spec) = state.containers.iter().find(|(name, _)| name.as_str() == base)?;
+    let (name, spec) = state.containers.get_key_value(base)?;
     let one = spec.template.containers.len() == 1;
     one.then(|| Target { server: None, name: name.clone(), slot: None })
 }
@@ -205,8 +205,9 @@ pub fn name_of(request: &JobRequest) -> Result<Name> {
 
 /// Derives a job's name from its base: `registry:5000/team/web:1.2` gives `web`.
 fn job_name(base: &str) -> Result<Name> {
+    let (project, base) = api::project::ProjectId::split(base);
     let last = base.split('@').next().unwrap_or(base).rsplit('/').next().unwrap_or(base);
-    Name::parse("job", last.split(':').next().unwrap_or(last))
+    project.qualify_name(&Name::parse("job", last.split(':').next().unwrap_or(last))?)
 }
 
 /// Checks that nothing else publishes the job's ports.

@@ -175,7 +175,7 @@ fn upgraded_template(state: &ClusterState, spec: &JobSpec, base: &PodTemplate, r
         change_files(&mut first.files, request, &spec.name)?;
     }
     image::resolve(state, &mut template)?;
-    if request.edit.is_some() {
+    if request.edit.is_some() || request.changes_files() {
         references::check_no_rendered_files(&template)?;
     }
     references::check(state, &template)?;

@@ -9,6 +9,7 @@ use api::{
     assignment::sections::VOLUMES,
     cluster::server::Liveness,
     object::{ObjectKind, ObjectMeta, ObjectRef},
+    project::{ProjectId, ProjectScope},
     view::VolumeView,
     volume::{SnapshotCost, Storage, Volume, anonymous::Slot, request::NewVolume},
 };
@@ -20,8 +21,17 @@ const SIZE_MIN: Bytes = Bytes(32 << 20);
 
 /// Returns every volume that is recorded in the cluster's store or that a server has reported.
 pub fn views(state: &ClusterState) -> Vec<VolumeView> {
-    let names: BTreeSet<&String> =
-        state.reports.values().flat_map(|report| &report.usage.volumes).chain(state.volumes.keys()).collect();
+    views_in(state, ProjectScope::All)
+}
+
+/// Like [`views`], for the volumes in `scope`.
+pub fn views_in(state: &ClusterState, scope: ProjectScope) -> Vec<VolumeView> {
+    let prefix = scope.project().prefix();
+    let mut names: BTreeSet<&String> = scope.entries(&state.volumes).map(|(name, _)| name).collect();
+    for report in state.reports.values() {
+        let reported = report.usage.volumes.range(prefix.clone()..).take_while(|name| name.starts_with(&prefix));
+        names.extend(reported.filter(|name| scope.contains(name)));
+    }
     names.into_iter().flat_map(|name| views_named(state, name)).collect()
 }
 
@@ -164,6 +174,11 @@ pub fn new(state: &ClusterState, request: &NewVolume, now: Timestamp) -> Result<
     let NewVolume { name, server, storage, labels, settings } = request.clone();
     check_name("volume", &name)?;
     check_storage(&storage)?;
+    // A share can be mounted as a whole, with all the volumes in it, and neither shares nor pools have permissions.
+    if storage.source.is_some() && !ProjectId::DEFAULT.owns(&name) {
+        return Err(Error::not_allowed("only the default project can have volumes in shares and pools")
+            .hint("for a volume that survives its server, use --copies 2"));
+    }
     check_not_busy(state, &name)?;
     if !views_named(state, &name).is_empty() || mounting(state, &name).next().is_some() {
         return Err(Error::conflict(format!("volume {name} exists already")).hint("see: roost volume list"));

@@ -8,7 +8,7 @@ use crate::{
 };
 use api::{
     primitives::name::{InstanceId, Name},
-    spec::{HealthCheck, HttpOptions, Probe},
+    spec::{HealthCheck, HttpOptions, NetworkMode, Probe},
     stream::ExecRequest,
 };
 use base::supervise::Scope;
@@ -142,6 +142,11 @@ impl Check {
 
 /// Runs a probe once.
 pub async fn attempt(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> Result<(), String> {
+    // The address of a pod without a network is the loopback address, at which the agent would reach the server's programs.
+    let is_local = target.address.is_loopback() && !matches!(target.check.probe, Probe::Command(_) | Probe::Off);
+    if is_local && ctx.lock().desired(id).is_some_and(|told| told.template.network == NetworkMode::None) {
+        return Err("a container without a network has no port to check".to_owned());
+    }
     let _permit = ctx.probes.acquire().await;
     let most = target.check.timeout.duration();
     match &target.check.probe {

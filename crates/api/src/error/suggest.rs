@@ -1,6 +1,9 @@
 //! Spelling suggestions for unknown commands, flags and names.
 
-use crate::Error;
+use crate::{
+    Error,
+    project::{ProjectId, local_name},
+};
 
 /// The maximum number of suggestions in one hint.
 const SUGGESTIONS_MAX: usize = 5;
@@ -41,12 +44,14 @@ pub fn similar<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<
     if word.len() > WORD_MAX {
         return Vec::new();
     }
-    let word = word.to_lowercase();
+    // Only names of the same project are suggested, and their common prefix does not make them similar.
+    let (project, word) = (ProjectId::of(word), local_name(word).to_lowercase());
     let allowed = if word.chars().count() >= 8 { 2 } else { 1 };
-    let rank = |other: &'a str| {
+    let rank = |stored: &'a str| {
+        let other = project.owns(stored).then(|| local_name(stored))?;
         let errors = typing_errors(&word, other).filter(|errors| *errors <= allowed);
         let is_prefix = word.len().min(other.len()) >= PREFIX_MIN && (other.starts_with(&word) || word.starts_with(other));
-        errors.or(is_prefix.then_some(usize::MAX)).map(|rank| (rank, other))
+        errors.or(is_prefix.then_some(usize::MAX)).map(|rank| (rank, stored))
     };
     let mut ranked: Vec<(usize, &str)> = known.into_iter().filter_map(rank).collect();
     ranked.sort_unstable();
@@ -65,7 +70,7 @@ impl Error {
     /// hint is unchanged.
     #[must_use]
     pub fn suggest<'a>(self, name: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
-        let known: Vec<&str> = known.into_iter().collect();
+        let known: Vec<&str> = known.into_iter().filter(|other| ProjectId::of(name).owns(other)).collect();
         if let Some(hint) = did_you_mean(&similar(name, known.iter().copied())) {
             return self.hint(hint);
         }

@@ -4,15 +4,17 @@ use super::{
     Acting, ApiState, JsonResult,
     list::{ListQuery, list_response},
     query::{DryRun, RemoveQuery},
+    scoped::{InScope, NamedBody, NamedTarget},
     watch::{WatchQuery, watch},
 };
 use api::{
-    Name, Span, Target, path,
+    Name, Span, path,
+    project::ObjectNames as _,
     view::{ChangeSummary, ContainerDetail, ContainerRequest, LimitsRequest},
 };
 use axum::{
     Json, Router,
-    extract::{Path, Query, State},
+    extract::{Query, State},
     response::{IntoResponse, Response},
     routing::{get, post},
 };
@@ -59,27 +61,28 @@ pub struct WorkloadQuery {
 async fn list(
     State(cluster): State<Cluster>,
     Query(query): Query<ListQuery>,
-    Query(scope): Query<WorkloadQuery>,
+    Query(workloads): Query<WorkloadQuery>,
+    InScope(scope): InScope,
 ) -> Result<Response, ApiError> {
-    if let Some(jobs) = scope.count_of {
-        let jobs = jobs.split(',').map(|job| Name::parse("job", job)).collect::<Result<Vec<_>, _>>()?;
+    if let Some(jobs) = workloads.count_of {
+        let jobs = jobs.split(',').map(|job| Name::parse("job", job)).collect::<Result<Vec<_>, _>>()?.qualified(scope)?;
         let count = move |cached: &CachedState| Some(view::instance_count(&cached.state, &jobs));
         return Ok(if query.watch { watch(&cluster, count) } else { Json(count(&cluster.cached())).into_response() });
     }
     if !query.watch {
         cluster.wait_for_reports().await;
     }
-    let selection = Selection { standalone: scope.standalone, ..Selection::of(scope.of.as_deref(), query.server.clone()) };
+    let selection =
+        Selection { standalone: workloads.standalone, ..Selection::of(scope, workloads.of.as_deref(), query.server.clone()) };
     Ok(list_response(&cluster, query, move |cached| selection.list(&cached.state), |cached, one| one.view(&cached.state)))
 }
 
 async fn show(
     State(cluster): State<Cluster>,
     State(containers): State<Containers>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<WatchQuery>,
 ) -> Result<Response, ApiError> {
-    let target: Target = target.parse()?;
     if query.watch {
         return Ok(watch(&cluster, move |cached| find_view(&cached.state, &target).ok()));
     }
@@ -88,14 +91,14 @@ async fn show(
 
 async fn detail(
     Acting { subject: containers, actor }: Acting<Containers>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
 ) -> JsonResult<ContainerDetail> {
-    Ok(Json(containers.detail(&actor, &target.parse()?).await?))
+    Ok(Json(containers.detail(&actor, &target).await?))
 }
 
 async fn create(
     Acting { subject: containers, actor }: Acting<Containers>,
-    Body(request): Body<ContainerRequest>,
+    NamedBody(request): NamedBody<ContainerRequest>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(containers.create(&actor, &request).await?))
 }
@@ -114,44 +117,44 @@ pub struct StopQuery {
 
 async fn start(
     Acting { subject: containers, actor }: Acting<Containers>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(containers.start(&actor, &target.parse()?, query.dry_run).await?))
+    Ok(Json(containers.start(&actor, &target, query.dry_run).await?))
 }
 
 async fn stop(
     Acting { subject: containers, actor }: Acting<Containers>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<StopQuery>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(containers.stop(&actor, &target.parse()?, query.grace, query.dry_run).await?))
+    Ok(Json(containers.stop(&actor, &target, query.grace, query.dry_run).await?))
 }
 
 async fn restart(
     Acting { subject: containers, actor }: Acting<Containers>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<StopQuery>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(containers.restart(&actor, &target.parse()?, query.grace, query.dry_run).await?))
+    Ok(Json(containers.restart(&actor, &target, query.grace, query.dry_run).await?))
 }
 
 async fn set_frozen(
     Acting { subject: containers, actor }: Acting<Containers>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<DryRun>,
     frozen: bool,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(containers.set_frozen(&actor, &target.parse()?, frozen, query.dry_run).await?))
+    Ok(Json(containers.set_frozen(&actor, &target, frozen, query.dry_run).await?))
 }
 
 async fn limits(
     Acting { subject: containers, actor }: Acting<Containers>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<DryRun>,
     Body(request): Body<LimitsRequest>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(containers.set_limits(&actor, &target.parse()?, &request, query.dry_run).await?))
+    Ok(Json(containers.set_limits(&actor, &target, &request, query.dry_run).await?))
 }
 
 /// A request to rename a container.
@@ -164,17 +167,17 @@ pub struct RenameContainerRequest {
 
 async fn rename(
     Acting { subject: containers, actor }: Acting<Containers>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<DryRun>,
     Body(request): Body<RenameContainerRequest>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(containers.rename(&actor, &target.parse()?, &request.to, query.dry_run).await?))
+    Ok(Json(containers.rename(&actor, &target, &request.to.qualified(actor.scope)?, query.dry_run).await?))
 }
 
 async fn remove(
     Acting { subject: containers, actor }: Acting<Containers>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<RemoveQuery>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(containers.remove(&actor, &target.parse()?, query.force, query.dry_run).await?))
+    Ok(Json(containers.remove(&actor, &target, query.force, query.dry_run).await?))
 }

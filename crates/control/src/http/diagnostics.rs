@@ -1,15 +1,19 @@
 //! The routes for resource usage, the network check and `roost why`.
 
-use super::{ApiState, JsonResult};
+use super::{
+    Acting, ApiState, JsonResult,
+    scoped::{InScope, NamedQuery, NamedTarget},
+};
 use api::{
     Timestamp,
     network::connectivity::{PathCheckQuery, PathCheckView},
     path,
+    project::ObjectNames as _,
     view::{Explanation, StatsView},
 };
 use axum::{
     Json, Router,
-    extract::{Path, Query, State},
+    extract::{Query, State},
     routing::get,
 };
 use schemars::JsonSchema;
@@ -41,15 +45,28 @@ pub struct StatsQuery {
     server: Option<api::Name>,
 }
 
-async fn stats(State(instances): State<Instances>, Query(query): Query<StatsQuery>) -> JsonResult<Vec<StatsView>> {
-    let selection = service::containers::Selection::of(query.of.as_deref(), query.server);
-    Ok(Json(instances.stats(&selection, query.names.as_deref().map(|names| names.split(',').collect()), query.since).await))
+async fn stats(
+    State(instances): State<Instances>,
+    InScope(scope): InScope,
+    Query(query): Query<StatsQuery>,
+) -> JsonResult<Vec<StatsView>> {
+    let selection = service::containers::Selection::of(scope, query.of.as_deref(), query.server);
+    let names = query.names.map(|names| Vec::from_iter(names.split(',').map(str::to_owned))).qualified(scope)?;
+    Ok(Json(
+        instances.stats(&selection, names.as_ref().map(|names| names.iter().map(String::as_str).collect()), query.since).await,
+    ))
 }
 
-async fn check(State(instances): State<Instances>, Query(ends): Query<PathCheckQuery>) -> JsonResult<Vec<PathCheckView>> {
+async fn check(
+    State(instances): State<Instances>,
+    NamedQuery(ends): NamedQuery<PathCheckQuery>,
+) -> JsonResult<Vec<PathCheckView>> {
     Ok(Json(instances.check_network(&ends).await?))
 }
 
-async fn why(State(explainer): State<Explainer>, Path(target): Path<String>) -> JsonResult<Explanation> {
-    Ok(Json(explainer.why(&target.parse()?)?))
+async fn why(
+    Acting { subject: explainer, actor }: Acting<Explainer>,
+    NamedTarget(target): NamedTarget,
+) -> JsonResult<Explanation> {
+    Ok(Json(explainer.why(&actor, &target)?))
 }

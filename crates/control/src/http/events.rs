@@ -1,10 +1,10 @@
 //! The route for the event log.
 
-use super::ApiState;
+use super::{Acting, ApiState};
 use api::{cluster::event::Event, path};
 use axum::{
     Json, Router,
-    extract::{Query, State},
+    extract::Query,
     response::{IntoResponse, Response},
     routing::get,
 };
@@ -12,6 +12,7 @@ use cluster::Cluster;
 use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use service::objects::is_in_scope;
 
 pub fn routes() -> Router<ApiState> {
     Router::new().route(path::EVENTS, get(events))
@@ -29,9 +30,11 @@ pub struct EventsQuery {
     after: u64,
 }
 
-async fn events(State(cluster): State<Cluster>, Query(query): Query<EventsQuery>) -> Response {
+async fn events(Acting { subject: cluster, actor }: Acting<Cluster>, Query(query): Query<EventsQuery>) -> Response {
+    let is_visible = move |event: &Event| is_in_scope(&actor, event.noun, &event.name);
     if !query.follow {
-        return Json(cluster.events().after(query.after).await).into_response();
+        let all = cluster.events().after(query.after).await;
+        return Json(Vec::from_iter(all.into_iter().filter(is_visible))).into_response();
     }
     let lines = stream::unfold((cluster.events().clone(), query.after), |(events, last)| async move {
         events.wait(last).await;
@@ -39,5 +42,5 @@ async fn events(State(cluster): State<Cluster>, Query(query): Query<EventsQuery>
         let last = fresh.last().map_or(last, |event| event.sequence);
         Some((stream::iter(fresh), (events, last)))
     });
-    wire::server::ndjson(lines.flatten()).into_response()
+    wire::server::ndjson(lines.flatten().filter(move |event| std::future::ready(is_visible(event)))).into_response()
 }

@@ -4,10 +4,12 @@ use super::{
     Acting, ApiState, JsonResult,
     list::{ListQuery, list_response},
     query::DryRun,
+    scoped::{Named, NamedBody},
     watch::{WatchQuery, watch_only},
 };
 use api::{
     Error, Name, path,
+    project::ObjectNames as _,
     view::{ChangeSummary, JobCreated, JobRequest, RunRequest, RunView, ScaleRequest, UpgradeRequest},
 };
 use axum::{
@@ -66,18 +68,18 @@ pub fn routes() -> Router<ApiState> {
 }
 
 fn change_state(change: StateChange) -> MethodRouter<ApiState> {
-    post(move |Acting { subject: jobs, actor }: Acting<Jobs>, Path(name): Path<Name>, Query(query): Query<DryRun>| async move {
+    post(move |Acting { subject: jobs, actor }: Acting<Jobs>, Named(name): Named<Name>, Query(query): Query<DryRun>| async move {
         jobs.change_state(&actor, &name, change, query.dry_run).await.map(Json).map_err(ApiError)
     })
 }
 
-async fn list_runs(Acting { subject: jobs, .. }: Acting<Jobs>, Path(name): Path<Name>) -> JsonResult<Vec<RunView>> {
+async fn list_runs(Acting { subject: jobs, .. }: Acting<Jobs>, Named(name): Named<Name>) -> JsonResult<Vec<RunView>> {
     Ok(Json(jobs.runs(&name)?))
 }
 
 async fn start_run(
     Acting { subject: jobs, actor }: Acting<Jobs>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Body(request): Body<RunRequest>,
 ) -> JsonResult<JobCreated> {
     Ok(Json(jobs.start_run(&actor, &name, &request).await?))
@@ -92,8 +94,9 @@ async fn list(
     if !query.watch {
         cluster.wait_for_reports().await;
     }
-    let all = |cached: &CachedState| {
-        let jobs = cached.state.jobs.values().filter(|job| job.run.is_none());
+    let scope = actor.scope;
+    let all = move |cached: &CachedState| {
+        let jobs = scope.entries(&cached.state.jobs).map(|(_, job)| job).filter(|job| job.run.is_none());
         jobs.map(|job| (job.name.to_string(), job.name.clone())).collect()
     };
     Ok(list_response(&cluster, query, all, move |cached, name| redacted_view(&actor, &cached.state, name, listed)))
@@ -101,7 +104,7 @@ async fn list(
 
 async fn show(
     Acting { subject: jobs, actor }: Acting<Jobs>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<WatchQuery>,
     Query(instances): Query<InstancesQuery>,
 ) -> Result<Response, ApiError> {
@@ -113,22 +116,25 @@ async fn show(
     Ok(Json(jobs.show(&actor, &name, listed).await?).into_response())
 }
 
-async fn create(Acting { subject: jobs, actor }: Acting<Jobs>, Body(request): Body<JobRequest>) -> JsonResult<JobCreated> {
+async fn create(
+    Acting { subject: jobs, actor }: Acting<Jobs>,
+    NamedBody(request): NamedBody<JobRequest>,
+) -> JsonResult<JobCreated> {
     Ok(Json(jobs.create(&actor, &request).await?))
 }
 
 async fn scale(
     Acting { subject: jobs, actor }: Acting<Jobs>,
-    Path(name): Path<Name>,
-    Body(request): Body<ScaleRequest>,
+    Named(name): Named<Name>,
+    NamedBody(request): NamedBody<ScaleRequest>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(jobs.scale(&actor, &name, &request).await?))
 }
 
 async fn upgrade(
     Acting { subject: jobs, actor }: Acting<Jobs>,
-    Path(name): Path<Name>,
-    Body(request): Body<UpgradeRequest>,
+    Named(name): Named<Name>,
+    NamedBody(request): NamedBody<UpgradeRequest>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(jobs.upgrade(&actor, &name, request).await?))
 }
@@ -138,12 +144,12 @@ async fn start_empty(
     Path((name, slot)): Path<(Name, u32)>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(jobs.start_empty(&actor, &name, slot, query.dry_run).await?))
+    Ok(Json(jobs.start_empty(&actor, &name.qualified(actor.scope)?, slot, query.dry_run).await?))
 }
 
 async fn delete(
     Acting { subject: jobs, actor }: Acting<Jobs>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(jobs.delete(&actor, &name, query.dry_run).await?))

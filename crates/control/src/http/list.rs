@@ -3,6 +3,7 @@
 use super::watch::watch_only;
 use api::{
     Error, Name, Result,
+    project::{ProjectId, local_name},
     view::{ContainerView, InstanceState, JobView},
 };
 use axum::response::{IntoResponse, Response};
@@ -131,7 +132,8 @@ impl ListQuery {
     }
 
     fn matches_filters<T: Row>(&self, row: &T) -> bool {
-        self.q.as_ref().is_none_or(|text| row.name().contains(text.as_str()))
+        let searched = |text: &str| if ProjectId::DEFAULT.owns(text) { local_name(row.name()) } else { row.name() };
+        self.q.as_deref().is_none_or(|text| searched(text).contains(text))
             && self.state.is_none_or(|state| row.state() == Some(state))
             && self.server.as_ref().is_none_or(|server| row.server() == Some(server))
     }
@@ -147,7 +149,11 @@ impl ListQuery {
         F: Fn(&K) -> Option<T>,
     {
         if let Some(after) = &self.after {
-            all.retain(|(name, _)| sort_key(name) > sort_key(after));
+            // In the list of one project, the client knows the names without their prefix.
+            let project =
+                all.first().map(|(name, _)| ProjectId::of(name)).filter(|one| all.iter().all(|(name, _)| one.owns(name)));
+            let after = project.and_then(|project| project.qualify(after).ok()).unwrap_or_else(|| after.clone());
+            all.retain(|(name, _)| sort_key(name) > sort_key(&after));
         }
         let (length, mut rows) = (all.len(), all.into_iter().filter_map(move |(_, key)| row(&key)));
         // Filtering and sorting use up `rows`, so only one half of the chain has any.

@@ -1,6 +1,6 @@
 //! The routes for Prometheus. The manager proxies the agents' metrics, so one address and one credential cover the whole cluster.
 
-use super::{ApiState, JsonResult};
+use super::{Acting, ApiState, JsonResult};
 use api::{Error, Name, path};
 use axum::{
     Json, Router,
@@ -13,10 +13,7 @@ use service::{
     agents,
     metrics::{Metrics, TargetGroup, scrape_path},
 };
-use wire::{
-    metrics::{CONTENT_TYPE, Page},
-    server::ApiError,
-};
+use wire::{metrics::CONTENT_TYPE, server::ApiError};
 
 pub fn routes() -> Router<ApiState> {
     Router::new()
@@ -26,14 +23,18 @@ pub fn routes() -> Router<ApiState> {
         .route(&scrape_path("servers/{name}"), get(server))
 }
 
-async fn cluster(State(metrics): State<Metrics>) -> Page {
-    metrics.collect().await
+async fn cluster(Acting { subject: metrics, actor }: Acting<Metrics>) -> Result<impl IntoResponse, ApiError> {
+    let text = metrics.collect().await.to_text()?;
+    Ok((CONTENT_TYPE, metrics.select(&actor, text.as_bytes())))
 }
 
-async fn server(State(metrics): State<Metrics>, Path(name): Path<Name>) -> Result<impl IntoResponse, ApiError> {
+async fn server(
+    Acting { subject: metrics, actor }: Acting<Metrics>,
+    Path(name): Path<Name>,
+) -> Result<impl IntoResponse, ApiError> {
     let answer = metrics.agent(&name)?.relay(Method::GET, path::SCRAPE, bytes::Bytes::new()).await;
     match answer.map_err(|error| agents::with_server_name(&name, error))? {
-        (status, text) if status.is_success() => Ok((CONTENT_TYPE, text)),
+        (status, text) if status.is_success() => Ok((CONTENT_TYPE, metrics.select(&actor, &text))),
         (status, _) => Err(Error::unreachable(format!("server {name} has no metrics: its agent answered {status}")).into()),
     }
 }

@@ -1,13 +1,9 @@
 //! The routes that attach running containers and jobs to networks, detach them, and set static addresses.
 
-use super::{Acting, ApiState, JsonResult, query::DryRun};
+use super::{Acting, ApiState, JsonResult, query::DryRun, scoped::NamedTarget};
 use admit::network_attach::Request;
-use api::{Name, path, spec::Attachment, view::ChangeSummary};
-use axum::{
-    Json, Router,
-    extract::{Path, Query},
-    routing::post,
-};
+use api::{Name, path, project::ObjectNames as _, resource::network::DEFAULT, spec::Attachment, view::ChangeSummary};
+use axum::{Json, Router, extract::Query, routing::post};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::containers::{Containers, StaticAddress};
@@ -44,18 +40,21 @@ pub fn routes() -> Router<ApiState> {
 
 async fn handle(
     Acting { subject: containers, actor }: Acting<Containers>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<DryRun>,
     Body(NetworkAttachRequest { attachment, leave }): Body<NetworkAttachRequest>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(containers.attach_network(&actor, &target.parse()?, &Request { attachment, leave }, query.dry_run).await?))
+    let attachment = attachment.qualified(actor.scope)?;
+    Ok(Json(containers.attach_network(&actor, &target, &Request { attachment, leave }, query.dry_run).await?))
 }
 
 async fn set_address(
     Acting { subject: containers, actor }: Acting<Containers>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<DryRun>,
     Body(SetAddressRequest { address, network }): Body<SetAddressRequest>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(containers.set_address(&actor, &target.parse()?, &StaticAddress { address, network }, query.dry_run).await?))
+    let is_default = network.as_ref().is_some_and(|network| network.as_str() == DEFAULT);
+    let network = if is_default { network } else { network.qualified(actor.scope)? };
+    Ok(Json(containers.set_address(&actor, &target, &StaticAddress { address, network }, query.dry_run).await?))
 }

@@ -8,6 +8,7 @@ use super::{
 use api::{
     Reason,
     object::{CHANGES_PATH, ChangeSet, MetadataPatch, ObjectKind, ObjectList, ObjectMeta, ObjectRef, PATH, Selector},
+    project::{ObjectNames as _, ProjectScope},
     view::ChangeSummary,
 };
 use axum::{
@@ -19,7 +20,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::objects::Objects;
+use service::objects::{Objects, is_per_project};
 use wire::server::{ApiError, Body, ndjson_results};
 
 const ONE: &str = "/v1/objects/{kind}/{name}";
@@ -77,8 +78,9 @@ fn parse_kinds(list: &str) -> api::Result<Vec<ObjectKind>> {
 }
 
 /// Parses the kind and name in a path. The kind is not extracted as an enum, whose error would not list the kinds.
-fn parse_object(kind: &str, name: &str) -> api::Result<ObjectRef> {
-    Ok(ObjectRef::new(kind.parse::<ObjectKind>()?, name))
+fn parse_object(scope: ProjectScope, kind: &str, name: String) -> api::Result<ObjectRef> {
+    let kind: ObjectKind = kind.parse()?;
+    Ok(ObjectRef::new(kind, if is_per_project(kind) { name.qualified(scope)? } else { name }))
 }
 
 async fn list(Acting { subject: objects, actor }: Acting<Objects>, Query(query): Query<ObjectQuery>) -> JsonResult<ObjectList> {
@@ -89,7 +91,7 @@ async fn show(
     Acting { subject: objects, actor }: Acting<Objects>,
     Path((kind, name)): Path<(String, String)>,
 ) -> JsonResult<ObjectMeta> {
-    Ok(Json(objects.get(&actor, &parse_object(&kind, &name)?)?))
+    Ok(Json(objects.get(&actor, &parse_object(actor.scope, &kind, name)?)?))
 }
 
 async fn patch(
@@ -98,7 +100,7 @@ async fn patch(
     Query(query): Query<StrictDryRun>,
     Body(patch): Body<MetadataPatch>,
 ) -> JsonResult<ChangeSummary> {
-    let object = parse_object(&kind, &name)?;
+    let object = parse_object(actor.scope, &kind, name)?;
     Ok(Json(objects.patch(&actor, &object, &patch, query.dry_run).await?))
 }
 

@@ -1,13 +1,9 @@
 //! The route that publishes and unpublishes ports of running containers and jobs.
 
-use super::{Acting, ApiState, JsonResult, query::DryRun};
+use super::{Acting, ApiState, JsonResult, query::DryRun, scoped::NamedTarget};
 use admit::published_ports::Request;
 use api::{path, view::ChangeSummary};
-use axum::{
-    Json, Router,
-    extract::{Path, Query},
-    routing::post,
-};
+use axum::{Json, Router, extract::Query, routing::post};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::containers::Containers;
@@ -30,9 +26,9 @@ pub fn routes() -> Router<ApiState> {
 
 async fn handle(
     Acting { subject: containers, actor }: Acting<Containers>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<DryRun>,
     Body(PublishPortRequest { port, remove }): Body<PublishPortRequest>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(containers.publish(&actor, &target.parse()?, Request { port, remove }, query.dry_run).await?))
+    Ok(Json(containers.publish(&actor, &target, Request { port, remove }, query.dry_run).await?))
 }

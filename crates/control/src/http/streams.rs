@@ -1,21 +1,25 @@
 //! The routes that are proxied to the agent that runs a container: exec, attach, logs, files and signals.
 
-use super::{Acting, ApiState};
+use super::{Acting, ApiState, local_names::Verbatim, scoped::NamedTarget};
+use admit::{Actor, Verb};
 use api::{
     Error, path,
-    stream::{CALLER_HEADER, LogQuery},
+    stream::{CALLER_HEADER, ExecRequest, LogQuery},
 };
 use axum::{
     Json, Router,
-    extract::{Path, Query, Request, State},
-    http::Uri,
+    extract::{FromRequest as _, Query, Request, State},
+    http::{Uri, header::CONTENT_LENGTH},
     response::{IntoResponse as _, Response},
     routing::{get, post},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::instances::{Destination, Instances, SIGKILL};
-use wire::{identity::Principal, server::ApiError};
+use wire::{
+    identity::Principal,
+    server::{ApiError, Body},
+};
 
 pub fn routes() -> Router<ApiState> {
     let one = format!("{}/{{target}}", path::CONTAINERS);
@@ -30,30 +34,50 @@ pub fn routes() -> Router<ApiState> {
 }
 
 async fn forward_if_running(
-    State(instances): State<Instances>,
-    Path(target): Path<String>,
+    Acting { subject: instances, actor }: Acting<Instances>,
+    NamedTarget(target): NamedTarget,
     request: Request,
     action: &'static str,
 ) -> Result<Response, ApiError> {
-    send(&instances, instances.locate_running(&target.parse()?, action)?, request).await
+    let destination = instances.locate_running(&target, action)?;
+    destination.authorise_entry(&actor)?;
+    if action != "exec" || actor.may(Verb::Root).is_ok() {
+        return send(&instances, destination, request).await;
+    }
+    let (mut parts, body) = request.into_parts();
+    let command = match Body::<ExecRequest>::from_request(Request::new(body), &()).await {
+        Ok(Body(command)) => command,
+        Err(rejection) => return Ok(rejection.into_response()),
+    };
+    authorise_command(&actor, &command)?;
+    parts.headers.remove(CONTENT_LENGTH);
+    send(&instances, destination, Request::from_parts(parts, Json(command).into_response().into_body())).await
+}
+
+fn authorise_command(actor: &Actor, command: &ExecRequest) -> api::Result<()> {
+    if command.privileged { actor.may(Verb::Root).map_err(|error| error.hint("leave out --privileged")) } else { Ok(()) }
 }
 
 async fn forward(
-    State(instances): State<Instances>,
-    Path(target): Path<String>,
+    Acting { subject: instances, actor }: Acting<Instances>,
+    NamedTarget(target): NamedTarget,
     request: Request,
     action: &'static str,
 ) -> Result<Response, ApiError> {
-    send(&instances, instances.locate(&target.parse()?, action)?, request).await
+    let destination = instances.locate(&target, action)?;
+    if action == "archive" {
+        destination.authorise_entry(&actor)?;
+    }
+    send(&instances, destination, request).await
 }
 
 async fn logs(
     State(instances): State<Instances>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<LogQuery>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    send(&instances, instances.locate_logs(&target.parse()?, &query).await?, request).await
+    send(&instances, instances.locate_logs(&target, &query).await?, request).await
 }
 
 /// Forwards a request with its query to an agent, and returns the agent's response.
@@ -66,7 +90,9 @@ async fn send(instances: &Instances, destination: Destination, mut request: Requ
         request.headers_mut().insert(CALLER_HEADER, caller);
     }
     let response = instances.agent(&destination)?.forward(request).await;
-    Ok(response.map_err(|error| instances.explain_failure(&destination.server, error))?)
+    let mut response = response.map_err(|error| instances.explain_failure(&destination.server, error))?;
+    response.extensions_mut().insert(Verbatim);
+    Ok(response)
 }
 
 /// The query parameters for sending a signal.
@@ -80,11 +106,11 @@ pub struct KillQuery {
 
 async fn kill(
     Acting { subject: instances, actor }: Acting<Instances>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<KillQuery>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let (target, signal) = (target.parse()?, query.signal.unwrap_or(SIGKILL));
+    let signal = query.signal.unwrap_or(SIGKILL);
     let stays_down = instances.prepare_signal(&actor, &target, signal).await?;
     let answer = async { send(&instances, instances.locate(&target, &format!("signal/{signal}"))?, request).await }.await;
     // If the container was marked as stopped, its agent may have killed it before the signal arrived and so rejected the signal.

@@ -3,6 +3,7 @@
 use super::{
     ApiState, JsonResult,
     query::DryRun,
+    scoped::{InScope, NamedBody, NamedTarget},
     watch::{WatchQuery, watch},
 };
 use admit::Actor;
@@ -19,7 +20,7 @@ use axum::{
 };
 use cluster::Cluster;
 use service::transfers::Transfers;
-use wire::server::{ApiError, Body};
+use wire::server::ApiError;
 
 pub fn routes() -> Router<ApiState> {
     Router::new()
@@ -31,25 +32,31 @@ pub fn routes() -> Router<ApiState> {
 async fn start(
     State(transfers): State<Transfers>,
     Extension(actor): Extension<Actor>,
-    Path(target): Path<String>,
-    Body(request): Body<TransferRequest>,
+    NamedTarget(target): NamedTarget,
+    NamedBody(request): NamedBody<TransferRequest>,
 ) -> JsonResult<TransferAccepted> {
-    Ok(Json(transfers.begin(&actor, &target.parse()?, request).await?))
+    Ok(Json(transfers.begin(&actor, &target, request).await?))
 }
 
-async fn list(State(transfers): State<Transfers>, State(cluster): State<Cluster>, Query(query): Query<WatchQuery>) -> Response {
+async fn list(
+    State(transfers): State<Transfers>,
+    State(cluster): State<Cluster>,
+    InScope(scope): InScope,
+    Query(query): Query<WatchQuery>,
+) -> Response {
     if query.watch {
-        return watch(&cluster, move |_| Some(transfers.list()));
+        return watch(&cluster, move |_| Some(transfers.list(scope)));
     }
-    Json(transfers.list()).into_response()
+    Json(transfers.list(scope)).into_response()
 }
 
 async fn show(
     State(transfers): State<Transfers>,
+    InScope(scope): InScope,
     Path(id): Path<String>,
     Query(query): Query<WatchQuery>,
 ) -> Result<Response, ApiError> {
-    let view = transfers.get(&id)?;
+    let view = transfers.get_in(scope, &id)?;
     Ok(if query.watch { wire::server::ndjson(transfers.follow(&id)) } else { Json(view).into_response() })
 }
 

@@ -2,11 +2,14 @@
 
 use super::{
     Acting, ApiState, JsonResult,
+    local_names::keep_path,
     openapi::operation::{self as op, Operation},
     query::DryRun,
+    scoped::{InScope, Named, NamedBody},
 };
 use api::{
-    Name, path,
+    Error, Name, path,
+    project::ObjectNames as _,
     view::{ChangeSummary, VolumeView},
     volume::{
         VolumeSnapshot,
@@ -17,12 +20,14 @@ use api::{
 use axum::{
     Json, Router,
     extract::{Path, Query, State},
+    http::header::CONTENT_TYPE,
+    response::IntoResponse,
     routing::{delete, get, post},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::volumes::{Selector, Volumes};
-use wire::server::Body;
+use wire::server::{ApiError, Body};
 
 /// The OpenAPI operations of the volume routes.
 pub const OPERATIONS: &[Operation] = &[
@@ -107,29 +112,31 @@ pub struct VolumeChangeQuery {
     dry_run: bool,
 }
 
-async fn list(State(volumes): State<Volumes>) -> Json<Vec<VolumeView>> {
-    Json(volumes.list().await)
+async fn list(State(volumes): State<Volumes>, InScope(scope): InScope) -> Json<Vec<VolumeView>> {
+    Json(volumes.list(scope).await)
 }
 
 async fn show(
     State(volumes): State<Volumes>,
-    Path(name): Path<String>,
+    Named(name): Named<String>,
     Query(query): Query<VolumeQuery>,
-) -> JsonResult<VolumeDetails> {
-    Ok(Json(volumes.show(&Selector { name, server: query.server }).await?))
+) -> Result<impl IntoResponse, ApiError> {
+    let details = volumes.show(&Selector { name, server: query.server }).await?;
+    let json = serde_json::to_string(&details).map_err(|error| Error::failed(error.to_string()))?;
+    Ok(([(CONTENT_TYPE, "application/json")], keep_path(&json, details.path.as_deref().unwrap_or_default())))
 }
 
 async fn add(
     Acting { subject: volumes, actor }: Acting<Volumes>,
     Query(query): Query<DryRun>,
-    Body(asked): Body<NewVolume>,
+    NamedBody(asked): NamedBody<NewVolume>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(volumes.add(&actor, &asked, query.dry_run).await?))
 }
 
 async fn set(
     Acting { subject: volumes, actor }: Acting<Volumes>,
-    Path(name): Path<String>,
+    Named(name): Named<String>,
     Query(query): Query<DryRun>,
     Body(asked): Body<VolumeSettings>,
 ) -> JsonResult<ChangeSummary> {
@@ -138,7 +145,7 @@ async fn set(
 
 async fn remove(
     Acting { subject: volumes, actor }: Acting<Volumes>,
-    Path(name): Path<String>,
+    Named(name): Named<String>,
     Query(query): Query<VolumeChangeQuery>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(volumes.remove(&actor, Selector { name, server: query.server }, query.dry_run).await?))
@@ -146,7 +153,7 @@ async fn remove(
 
 async fn start_move(
     Acting { subject: volumes, actor }: Acting<Volumes>,
-    Path(name): Path<String>,
+    Named(name): Named<String>,
     Query(query): Query<DryRun>,
     Body(asked): Body<MoveVolume>,
 ) -> JsonResult<ChangeSummary> {
@@ -155,7 +162,7 @@ async fn start_move(
 
 async fn cancel_move(
     Acting { subject: volumes, actor }: Acting<Volumes>,
-    Path(name): Path<String>,
+    Named(name): Named<String>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(volumes.cancel_move(&actor, &name, query.dry_run).await?))
@@ -163,7 +170,7 @@ async fn cancel_move(
 
 async fn fail_over(
     Acting { subject: volumes, actor }: Acting<Volumes>,
-    Path(name): Path<String>,
+    Named(name): Named<String>,
     Query(query): Query<DryRun>,
     Body(asked): Body<FailOver>,
 ) -> JsonResult<ChangeSummary> {
@@ -172,16 +179,16 @@ async fn fail_over(
 
 async fn clone_volume(
     Acting { subject: volumes, actor }: Acting<Volumes>,
-    Path(name): Path<String>,
+    Named(name): Named<String>,
     Query(query): Query<VolumeChangeQuery>,
-    Body(asked): Body<CloneVolume>,
+    NamedBody(asked): NamedBody<CloneVolume>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(volumes.clone_volume(&actor, &Selector { name, server: query.server }, asked, query.dry_run).await?))
 }
 
 async fn take_snapshot(
     Acting { subject: volumes, actor }: Acting<Volumes>,
-    Path(name): Path<String>,
+    Named(name): Named<String>,
     Query(query): Query<VolumeChangeQuery>,
     Body(asked): Body<NewVolumeSnapshot>,
 ) -> JsonResult<VolumeSnapshot> {
@@ -193,6 +200,7 @@ async fn delete_snapshot(
     Path((name, snapshot)): Path<(String, String)>,
     Query(query): Query<VolumeChangeQuery>,
 ) -> JsonResult<ChangeSummary> {
+    let name = name.qualified(actor.scope)?;
     Ok(Json(volumes.delete_snapshot(&actor, &Selector { name, server: query.server }, &snapshot, query.dry_run).await?))
 }
 
@@ -201,6 +209,7 @@ async fn restore_snapshot(
     Path((name, snapshot)): Path<(String, String)>,
     Query(query): Query<VolumeChangeQuery>,
 ) -> JsonResult<ChangeSummary> {
+    let name = name.qualified(actor.scope)?;
     Ok(Json(volumes.restore_snapshot(&actor, &Selector { name, server: query.server }, &snapshot, query.dry_run).await?))
 }
 

@@ -52,17 +52,21 @@ fn workload_conflicts(state: &ClusterState, wanted: PortRange, requester: &Name,
     for (name, own) in &state.forwards {
         let meets = if let PortScope::On(Some(server)) = reach { own.is_on(server) } else { true };
         if name != requester && meets && own.route.ports().overlap(wanted).is_some() {
-            out.push(Conflict { wanted, other: own.route.ports(), cause: format!("taken by load balancer {name}:") });
+            out.push(Conflict {
+                wanted,
+                other: own.route.ports(),
+                cause: format!("taken by load balancer {}:", requester.mention(name.as_str())),
+            });
         }
     }
     for owner in claimants(state, &state.index()).filter(|owner| owner.name != requester) {
         let Some(other) = overlapping(owner.template(), wanted) else { continue };
         let cause = match owner.port_scope() {
-            PortScope::Everywhere => format!("taken on every server by job {}:", owner.name),
+            PortScope::Everywhere => format!("taken on every server by job {}:", requester.mention(owner.name.as_str())),
             PortScope::On(place) if reach.includes(place) => {
                 let on = place.map_or_else(String::new, |server| format!("on {server} "));
                 let ended = if has_ended(state, owner.name) { ", which has ended: remove it, or" } else { ":" };
-                format!("taken {on}by container {}{ended}", owner.name)
+                format!("taken {on}by container {}{ended}", requester.mention(owner.name.as_str()))
             }
             PortScope::On(_) => continue,
         };

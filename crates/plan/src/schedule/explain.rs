@@ -126,7 +126,7 @@ fn exclusion(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> Exclusio
 
 fn taken_port(view: SchedulingContext<'_, '_>, servers: &[usize], ports: PortRange) -> Exclusion {
     let owners: BTreeSet<&str> = servers.iter().filter_map(|server| view.fleet.port_owner(*server, ports)).collect();
-    let owners = owners.into_iter().take(OWNERS_MAX).map(str::to_owned).collect();
+    let owners = owners.into_iter().take(OWNERS_MAX).map(|owner| view.request.name.mention(owner).to_owned()).collect();
     Exclusion::Ports { first: ports.first, last: ports.last, protocol: ports.protocol, owners }
 }
 

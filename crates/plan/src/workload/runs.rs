@@ -28,7 +28,11 @@ pub fn by_job(state: &ClusterState) -> BTreeMap<&Name, Vec<&JobSpec>> {
 
 /// Returns the runs of one job.
 pub fn of_job<'a>(state: &'a ClusterState, job: &Name) -> Vec<&'a JobSpec> {
-    state.jobs.values().map(AsRef::as_ref).filter(|spec| spec.run.as_ref().is_some_and(|run| run.job == *job)).collect()
+    job.project()
+        .entries(&state.jobs)
+        .map(|(_, spec)| &**spec)
+        .filter(|spec| spec.run.as_ref().is_some_and(|run| run.job == *job))
+        .collect()
 }
 
 /// Whether a run has not ended, or still has an instance that is being stopped.

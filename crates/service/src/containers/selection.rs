@@ -4,6 +4,7 @@ use crate::view;
 use api::{
     ClusterState, Name,
     plan::{JobPlan, Owner, Placement},
+    project::{ObjectNames as _, ProjectScope},
     view::ContainerView,
 };
 use std::collections::BTreeSet;
@@ -29,6 +30,8 @@ impl ContainerRef {
 /// The containers and instances that a list is about. The default is all.
 #[derive(Default)]
 pub struct Selection {
+    /// The projects that are listed if `workloads` is absent.
+    pub scope: ProjectScope,
     /// Only these standalone containers, and the instances of these jobs.
     pub workloads: Option<BTreeSet<Name>>,
     /// Whether instances are left out.
@@ -39,9 +42,10 @@ pub struct Selection {
 
 impl Selection {
     /// Selects the workloads in a list that is separated by commas, or all. An invalid name selects nothing, like an unknown one.
-    pub fn of(names: Option<&str>, server: Option<Name>) -> Self {
-        let workloads = names.map(|names| names.split(',').filter_map(|name| name.parse().ok()).collect());
-        Self { workloads, standalone: false, server }
+    pub fn of(scope: ProjectScope, names: Option<&str>, server: Option<Name>) -> Self {
+        let workloads =
+            names.map(|names| names.split(',').filter_map(|name| name.parse::<Name>().ok()?.qualified(scope).ok()).collect());
+        Self { scope, workloads, standalone: false, server }
     }
 
     /// Returns the selected placements.
@@ -74,7 +78,10 @@ impl Selection {
         };
         match &self.workloads {
             Some(names) => names.iter().filter(exists).collect(),
-            None => state.containers.keys().chain(state.container_plans.keys().filter(exists)).collect(),
+            None => {
+                let planned = self.scope.entries(&state.container_plans).map(|(name, _)| name).filter(exists);
+                self.scope.entries(&state.containers).map(|(name, _)| name).chain(planned).collect()
+            }
         }
     }
 
@@ -82,7 +89,7 @@ impl Selection {
         match &self.workloads {
             _ if self.standalone => Vec::new(),
             Some(names) => names.iter().filter_map(|name| Some((name, state.job_plans.get(name)?.as_ref()))).collect(),
-            None => state.job_plans.iter().map(|(name, plan)| (name, plan.as_ref())).collect(),
+            None => self.scope.entries(&state.job_plans).map(|(name, plan)| (name, plan.as_ref())).collect(),
         }
     }
 }

@@ -6,16 +6,17 @@ mod network_check;
 mod stats;
 
 use crate::agents::{Agents, with_server_name};
-use admit::{Actor, target::resolve};
+use admit::{Actor, Verb, target::resolve};
 use api::{
     ClusterState, Error, InstanceId, Name, Result, Span, Target,
     cluster::server::{INBOUND_LABEL, Liveness},
     path,
-    spec::{ContainerSpec, Power, Restart},
+    plan::Owner,
+    spec::{ContainerSpec, PodTemplate, Power, Restart},
     stream::LogQuery,
 };
 use cluster::Cluster;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use wire::client::Client;
 
 /// The default signal, as in `docker kill`.
@@ -29,11 +30,18 @@ pub struct Destination {
     pub server: Name,
     /// The path in that agent's API, without a query.
     pub path: String,
+    /// The template that the instance runs, if it is known.
+    template: Option<Arc<PodTemplate>>,
 }
 
 impl Destination {
     fn new(server: &Name, id: InstanceId, action: &str) -> Self {
-        Self { server: server.clone(), path: format!("{}/{id}/{action}", path::INSTANCES) }
+        Self { server: server.clone(), path: format!("{}/{id}/{action}", path::INSTANCES), template: None }
+    }
+
+    /// Checks that the caller may enter the instance or copy its files, which gives it all the privileges of the instance.
+    pub fn authorise_entry(&self, actor: &Actor) -> Result<()> {
+        self.template.as_ref().map_or_else(|| actor.may(Verb::Root), |template| actor.may_control(template))
     }
 }
 
@@ -52,8 +60,17 @@ impl Instances {
     /// Returns where an action on an instance is served, such as `diff`.
     pub fn locate(&self, target: &Target, action: &str) -> Result<Destination> {
         let state = self.cluster.state();
-        let (_, placement) = resolve(&state, target)?;
-        Ok(Destination::new(check_reachable(&state, target, &placement.server)?, placement.id, action))
+        let (owner, placement) = resolve(&state, target)?;
+        // The instance of a removed container may still run after another container has taken its name.
+        let is_current = match owner {
+            Owner::Container(name) => admit::transfer::current_placement(&state, name).is_some(),
+            Owner::Job(_) => true,
+        };
+        let template = crate::view::template(&state, owner, placement).filter(|_| is_current).cloned();
+        Ok(Destination {
+            template,
+            ..Destination::new(check_reachable(&state, target, &placement.server)?, placement.id, action)
+        })
     }
 
     /// Like [`Self::locate`], for exec and attach. Rejects a container that is stopped or frozen.
@@ -82,7 +99,7 @@ impl Instances {
             return self.locate(target, "logs");
         }
         match self.find_previous_instance(&state, target).await {
-            Some((server, id)) => Ok(Destination { server, path: format!("{}/{id}/logs", path::PREVIOUS_LOGS) }),
+            Some((server, id)) => Ok(Destination { server, path: format!("{}/{id}/logs", path::PREVIOUS_LOGS), template: None }),
             None if query.previous => Err(Error::not_found(format!("no log is kept of an instance that was {target} before"))),
             None => self.locate(target, "logs"),
         }

@@ -3,6 +3,7 @@
 
 mod instances;
 mod manager;
+mod projects;
 mod shared_storage;
 mod targets;
 
@@ -52,6 +53,11 @@ pub struct Metrics {
 }
 
 impl Metrics {
+    /// Returns the series of a page that the caller may see, labelled with their projects.
+    pub fn select(&self, actor: &admit::Actor, page: &[u8]) -> String {
+        projects::relabel(&String::from_utf8_lossy(page), projects::scope_of(actor), &self.cluster.state().projects)
+    }
+
     /// Collects all cluster metrics into one page.
     pub async fn collect(&self) -> Page {
         // A manager that has just started has no reports yet, and would show that nothing runs.

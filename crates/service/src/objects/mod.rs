@@ -6,6 +6,8 @@ pub(crate) mod edit;
 pub(crate) mod tests;
 pub(crate) mod visibility;
 
+pub use visibility::{is_in_scope, is_per_project};
+
 use admit::{Actor, access::Verb};
 use api::{
     ClusterState, Error, Result,
@@ -29,7 +31,7 @@ impl Objects {
     /// Lists the stored objects of these kinds that match a selector. Without any kind, lists all that the actor may see.
     pub fn list(&self, actor: &Actor, kinds: &[ObjectKind], selector: &Selector) -> Result<ObjectList> {
         let (filter, cached) = (Filter::new(actor, kinds)?, self.cluster.cached());
-        let visible = cached.state.metadata.values().filter(|stored| filter.accepts(&cached, stored));
+        let visible = filter.select(&cached).into_iter();
         let objects = visible.filter_map(|stored| cached.state.metadata_of(&stored.reference()));
         let objects = objects.filter(|metadata| selector.matches(&metadata.labels)).collect();
         Ok(ObjectList { revision: cached.state.revision, objects })
@@ -38,6 +40,9 @@ impl Objects {
     /// Returns the metadata of one object, which may be one that is not stored, such as a job's instance.
     pub fn get(&self, actor: &Actor, object: &ObjectRef) -> Result<ObjectMeta> {
         let (filter, cached) = (Filter::new(actor, &[object.kind])?, self.cluster.cached());
+        if object.kind != ObjectKind::Operation {
+            check_in_scope(actor, object, &with_full_name(&cached.state, object))?;
+        }
         let found = match mounted_volume(&cached.state, object)? {
             Some(metadata) => Ok(metadata),
             None => cached.state.find_metadata(&with_full_name(&cached.state, object)),
@@ -52,9 +57,10 @@ impl Objects {
 
     /// Changes an object's labels and annotations.
     pub async fn patch(&self, actor: &Actor, object: &ObjectRef, patch: &MetadataPatch, dry_run: bool) -> Result<ChangeSummary> {
-        actor.may(Verb::Administer)?;
+        actor.may(if is_per_project(object.kind) { Verb::Deploy } else { Verb::Administer })?;
         let changed = self.cluster.transact(actor, dry_run, |txn| {
-            let object = with_full_name(&txn.state(), object);
+            let (asked, object) = (object, with_full_name(&txn.state(), object));
+            check_in_scope(actor, asked, &object)?;
             if let Some(owner) = mounted_volume(&txn.state(), &object)?.and_then(|metadata| metadata.owner) {
                 return Err(Error::conflict(format!("{object} has its metadata from {owner}, and it cannot be changed")));
             }
@@ -66,6 +72,11 @@ impl Objects {
         });
         changed.await
     }
+}
+
+/// Reports `asked` as missing if the object that it resolves to is outside the request's scope.
+fn check_in_scope(actor: &Actor, asked: &ObjectRef, found: &ObjectRef) -> Result<()> {
+    if is_in_scope(actor, found.kind, &found.name) { Ok(()) } else { Err(Error::not_found(format!("no {asked}"))) }
 }
 
 /// Returns the metadata of a volume that has no record, because a mount created it. Returns `None` for any other object.

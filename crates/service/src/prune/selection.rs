@@ -4,6 +4,7 @@ use crate::view;
 use api::{
     ClusterState, Error, Name, Result,
     object::{Selector, Uid},
+    project::ProjectScope,
     prune::{PruneReport, PruneRequest, PrunedObject},
     report::Phase,
     view::{ContainerView, InstanceState, VolumeView},
@@ -42,17 +43,17 @@ pub struct Candidate {
 }
 
 /// Returns the containers and then the volumes that a request selects.
-pub fn select(state: &ClusterState, request: &PruneRequest) -> Vec<Candidate> {
+pub fn select(state: &ClusterState, scope: ProjectScope, request: &PruneRequest) -> Vec<Candidate> {
     let (mut all, selector) = (Vec::new(), Selector::of_filters(&request.labels));
     if request.containers {
-        let views = state.containers.values().map(|spec| view::container(state, spec));
+        let views = scope.entries(&state.containers).map(|(_, spec)| view::container(state, spec));
         let stopped = views.filter(|view| view.job.is_none() && is_stopped(view) && selector.matches(&view.labels));
         all.extend(stopped.map(container));
     }
     if request.volumes {
         let is_labelled =
             |view: &VolumeView| view.record.as_ref().map_or(request.labels.is_empty(), |record| selector.matches(&record.labels));
-        let views = admit::volume::views(state).into_iter();
+        let views = admit::volume::views_in(state, scope).into_iter();
         let unused = views.filter(|view| view.used_by.is_empty() && !view.is_whole_share() && is_labelled(view));
         all.extend(unused.map(volume));
     }

@@ -21,6 +21,7 @@ use api::{
         server::Liveness,
         transfer::{Transfer, TransferAccepted, TransferProgress, TransferRequest, TransferState, TransferView},
     },
+    project::ProjectScope,
     view::ChangeSummary,
 };
 use base::sync::IgnorePoison as _;
@@ -63,16 +64,22 @@ impl Transfers {
     }
 
     /// Returns the transfers in progress and the retained finished ones, oldest first.
-    pub fn list(&self) -> Vec<TransferView> {
+    pub fn list(&self, scope: ProjectScope) -> Vec<TransferView> {
         let cached = self.cluster.cached();
         let ids = cached.ended_transfers.keys().chain(cached.state.transfers.keys());
-        let mut all: Vec<_> = ids.filter_map(|id| self.view(&cached, id).ok()).collect();
+        let mut all: Vec<_> =
+            ids.filter_map(|id| self.view(&cached, id).ok()).filter(|view| scope.contains(view.container.as_str())).collect();
         all.sort_by_key(|view| view.id);
         all
     }
 
     pub fn get(&self, id: &str) -> Result<TransferView> {
         self.view(&self.cluster.cached(), id)
+    }
+
+    /// Like [`Self::get`], but a transfer outside `scope` is not found.
+    pub fn get_in(&self, scope: ProjectScope, id: &str) -> Result<TransferView> {
+        self.get(id).ok().filter(|view| scope.contains(view.container.as_str())).ok_or_else(|| no_transfer(id))
     }
 
     /// Streams a transfer at a fixed interval until it has ended.
@@ -98,6 +105,7 @@ impl Transfers {
 
     /// Cancels a transfer and its operation. It is undone in the background.
     pub async fn cancel(&self, actor: &Actor, id: &str, dry_run: bool) -> Result<ChangeSummary> {
+        self.get_in(actor.scope, id)?;
         let cancelled = self.cluster.transact(actor, dry_run, |txn| {
             let view = stored_view(&txn.cached(), id)?;
             if view.error.is_some() {
@@ -177,5 +185,9 @@ fn stage_request(txn: &mut Transaction, target: &Target, request: &TransferReque
 fn stored_view(cached: &CachedState, id: &str) -> Result<TransferView> {
     let open = cached.state.transfers.get(id).map(|transfer| &transfer.view);
     let found = open.or_else(|| cached.ended_transfers.get(id).map(AsRef::as_ref));
-    found.cloned().ok_or_else(|| Error::not_found(format!("no transfer {id}")).hint("see: roost transfer list"))
+    found.cloned().ok_or_else(|| no_transfer(id))
+}
+
+fn no_transfer(id: &str) -> Error {
+    Error::not_found(format!("no transfer {id}")).hint("see: roost transfer list")
 }

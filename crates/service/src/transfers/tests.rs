@@ -70,7 +70,7 @@ async fn a_transfer_has_one_operation_and_reserves_one_instance_id() {
     assert_eq!((repeated.id, &repeated.operation), (first.id, &first.operation));
     let [operation] = &services.operations.list()[..] else { panic!("not one operation") };
     assert_eq!((Some(&operation.id), operation.description.as_str()), (first.operation.as_ref(), "move s1:c3 to s2:c3"));
-    assert_eq!(services.transfers.list()[0].operation, first.operation);
+    assert_eq!(services.transfers.list(api::project::ProjectScope::All)[0].operation, first.operation);
 }
 
 #[tokio::test(start_paused = true)]
@@ -141,5 +141,5 @@ async fn a_transfer_from_format_1_is_adopted_once() {
     services.transfers.adopt().await.unwrap();
     services.transfers.adopt().await.unwrap();
     let [operation] = &services.operations.list()[..] else { panic!("not one operation") };
-    assert_eq!(services.transfers.list()[0].operation.as_ref(), Some(&operation.id));
+    assert_eq!(services.transfers.list(api::project::ProjectScope::All)[0].operation.as_ref(), Some(&operation.id));
 }

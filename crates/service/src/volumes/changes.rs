@@ -11,6 +11,7 @@ use api::{
     ClusterState, Error, Name, Result,
     cluster::event::EventReason,
     object::Uid,
+    project::ProjectId,
     view::{ChangeSummary, VolumeView},
     volume::{
         Storage, Volume,
@@ -54,6 +55,7 @@ impl Volumes {
         let (state, own, actor) = (self.cluster.state(), self.clone(), actor.clone());
         let volume = admission::new(&state, asked, clock::now())?;
         let worker = admission::data_server(&state, &volume)?;
+        self.check_quota(&actor, &volume).await?;
         let on = volume.holder.as_ref().map(|holder| format!(" on {holder}")).unwrap_or_default();
         let work = async move {
             let name = &volume.name;
@@ -73,11 +75,20 @@ impl Volumes {
         self.run_detached(work).await
     }
 
+    /// Checks the project's quota before an agent allocates space. The transaction that stores the volume checks it again.
+    async fn check_quota(&self, actor: &Actor, volume: &Volume) -> Result<()> {
+        if self.cluster.state().projects.get(ProjectId::of(&volume.name)).is_none() {
+            return Ok(());
+        }
+        self.cluster.transact(actor, true, |txn| stage_volume(txn, volume.clone())).await.map(drop)
+    }
+
     /// Changes a volume's size, copies or schedule. A volume that was created implicitly by a mount gets a record.
     pub async fn set(&self, actor: &Actor, name: &str, asked: &VolumeSettings, dry_run: bool) -> Result<ChangeSummary> {
         let state = self.state_with_reports().await;
         let before = admission::find_or_new_record(&state, name, clock::now())?;
         let next = admission::settings::apply(&state, before.clone(), asked)?;
+        self.check_quota(actor, &next).await?;
         self.confirm_holder(&before).await?;
         if let Some(server) = admission::data_server(&state, &next)?.filter(|_| asked.size.is_some() && !dry_run) {
             self.call_agent::<()>(&server, "grow", &create_order(&next)).await?;

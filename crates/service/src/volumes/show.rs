@@ -3,14 +3,15 @@
 use super::{Selector, Volumes, failover::failover_problems};
 use api::{
     ClusterState, Name, Result, Target,
+    project::ProjectScope,
     view::{Explanation, VolumeView},
     volume::request::{SnapshotOnServer, VolumeDetails},
 };
 
 impl Volumes {
     /// Returns every volume that has a record or that a server has reported.
-    pub async fn list(&self) -> Vec<VolumeView> {
-        admit::volume::views(&self.state_with_reports().await)
+    pub async fn list(&self, scope: ProjectScope) -> Vec<VolumeView> {
+        admit::volume::views_in(&self.state_with_reports().await, scope)
     }
 
     /// Returns a volume with its snapshots and problems.

@@ -151,7 +151,8 @@ async fn a_volume_without_a_record_has_metadata_from_its_server() {
             Arc::make_mut(cached.state.reports.get_mut(server).unwrap()).usage.volumes.insert("mounted".to_owned());
         }
     });
-    let all: Vec<_> = manager.volumes.list().await.into_iter().map(|view| view.metadata.unwrap()).collect();
+    let all: Vec<_> =
+        manager.volumes.list(api::project::ProjectScope::All).await.into_iter().map(|view| view.metadata.unwrap()).collect();
     let owners: Vec<_> = all.iter().map(|metadata| metadata.owner.as_ref().map(|owner| owner.name.as_str())).collect();
     assert_eq!(owners, [None, Some("s1"), Some("s2")]);
     assert_ne!(all[1].uid, all[2].uid);

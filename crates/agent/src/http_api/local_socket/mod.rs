@@ -18,6 +18,7 @@ use api::{
         name::{InstanceId, Name, Target},
         quantity::Timestamp,
     },
+    project,
     report::Phase,
     stream::LogQuery,
     view::{ContainerDetail, ContainerView, StatsView},
@@ -25,6 +26,7 @@ use api::{
 use axum::{
     Json, Router,
     extract::{Path, Request, State},
+    middleware::{self, Next},
     response::Response,
     routing::{get, post},
 };
@@ -49,6 +51,7 @@ type ApiResult<T> = Result<T, ApiError>;
 
 /// Builds the local socket's router. Any other request fails with the error that the manager is down.
 pub fn router(engine: &Engine, contact: Arc<Contact>, manager: Arc<ManagerLocation>) -> Router {
+    let local = LocalState { ctx: Arc::clone(&engine.0), contact, manager };
     let one = format!("{CONTAINERS}/{{target}}");
     let refuse = |State(local): State<LocalState>| async move { ApiError(local.manager_down()) };
     Router::new()
@@ -62,7 +65,20 @@ pub fn router(engine: &Engine, contact: Arc<Contact>, manager: Arc<ManagerLocati
         .route(STATS, get(stats))
         .fallback(refuse)
         .method_not_allowed_fallback(refuse)
-        .with_state(LocalState { ctx: Arc::clone(&engine.0), contact, manager })
+        .layer(middleware::from_fn_with_state(local.clone(), refuse_projects))
+        .with_state(local)
+}
+
+/// Refuses a request for a project, whose name only the manager can resolve. It would reach the default project's containers.
+async fn refuse_projects(State(local): State<LocalState>, request: Request, next: Next) -> ApiResult<Response> {
+    let has_project = request.headers().get(project::HEADER).is_some_and(|name| name != project::DEFAULT && name != project::ALL);
+    if has_project && request.uri().path() != outage::PATH {
+        return Err(local
+            .manager_down()
+            .detail("without a project, this server lists its containers by their stored names")
+            .into());
+    }
+    Ok(next.run(request).await)
 }
 
 impl LocalState {

@@ -28,9 +28,9 @@ const SERVER_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 impl Instances {
     /// Streams the logs of the jobs in a comma-separated list, which may have been deleted. `caller` identifies the client for the
     /// agents' limits on streams.
-    pub async fn job_logs(&self, jobs: &str, query: JobLogQuery, caller: String) -> Result<BoxStream<'static, JobLogEntry>> {
+    pub async fn job_logs(&self, jobs: Vec<Name>, query: JobLogQuery, caller: String) -> Result<BoxStream<'static, JobLogEntry>> {
         let (state, began) = (self.cluster.state(), Timestamp(base::env::now_millis()));
-        let request = Arc::new(Request { instances: self.clone(), jobs: query.parse_jobs(jobs)?, query, caller, began });
+        let request = Arc::new(Request { instances: self.clone(), jobs, query, caller, began });
         let servers: BTreeSet<Name> = match &request.query.server {
             Some(server) if !state.servers.contains_key(server) => return Err(admit::container::no_server(&state, server)),
             Some(server) => [server.clone()].into(),
