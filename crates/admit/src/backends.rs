@@ -1,6 +1,10 @@
 //! Admission of backends: one that is added to a site or a load balancer must name something that exists.
 
-use api::{ClusterState, Error, Name, Result, resource::Spec};
+use api::{
+    ClusterState, Error, Name, Result,
+    project::{ProjectId, local_name},
+    resource::Spec,
+};
 use plan::MissingBackend;
 
 /// The maximum number of names suggested in a hint.
@@ -16,8 +20,9 @@ pub fn check(state: &ClusterState, discovered: &discovery::State, name: &Name, s
 fn missing_backend_error(missing: &MissingBackend<'_>) -> Error {
     let MissingBackend { place, name, is_service, known, is_other_kind } = missing;
     let (kind, list) = if *is_service { ("service", "roost service list") } else { ("job or container", "roost ls") };
-    let mut near: Vec<_> =
-        known.iter().filter_map(|other| Some((api::error::suggest::typing_errors(name, other)?, *other))).collect();
+    let (project, local) = ProjectId::split(name);
+    let own = known.iter().filter(|other| project.owns(other)).map(|other| local_name(other));
+    let mut near: Vec<_> = own.filter_map(|other| Some((api::error::suggest::typing_errors(local, other)?, other))).collect();
     near.sort_unstable();
     let near: Vec<&str> = near.into_iter().take(SUGGESTIONS_MAX).map(|(_, other)| other).collect();
     let hint = match (is_other_kind, is_service) {

@@ -38,6 +38,8 @@ impl Kind {
 
     /// The kinds that hold shared volumes. A share and a pool cannot have the same name.
     pub const SHARED: [Self; 2] = [Self::Pool, Self::Share];
+    /// The kinds that belong to the whole cluster, and that no other project than `default` can have.
+    pub const CLUSTER_WIDE: [Self; 4] = [Self::Fleet, Self::Pool, Self::Share, Self::Vip];
 
     /// Kinds whose earlier versions are kept.
     pub const VERSIONED: [Self; 2] = [Self::Config, Self::Secret];

@@ -47,6 +47,7 @@ use crate::{
         name::Name,
         quantity::{Bytes, Timestamp},
     },
+    project::ProjectScope,
     spec::{ImageRef, PublishedPort},
 };
 use imbl::OrdMap;
@@ -326,6 +327,11 @@ impl Records {
     /// Returns the records of one kind, ordered by name.
     pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Arc<Record>> {
         self.0.get(&kind).into_iter().flat_map(OrdMap::values)
+    }
+
+    /// Returns the records of a kind that are in a scope, ordered by name. It does not visit those of other projects.
+    pub fn in_scope(&self, kind: Kind, scope: ProjectScope) -> impl Iterator<Item = &Arc<Record>> {
+        self.0.get(&kind).into_iter().flat_map(move |all| scope.entries(all)).map(|(_, record)| record)
     }
 
     /// Returns all records, ordered by kind and name.

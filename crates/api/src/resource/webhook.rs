@@ -4,6 +4,7 @@ use super::{Resource, Seal, Secret};
 use crate::{
     cluster::event::{self, Event},
     primitives::{name::Name, quantity::Timestamp},
+    project::local_name,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -34,7 +35,8 @@ pub struct Webhook {
 impl Webhook {
     /// Whether the event passes the webhook's filters. A job's name also matches its instances.
     pub fn matches_event(&self, event: &Event) -> bool {
-        let is_named = |name: &str| event.name.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        let is_named =
+            |name: &str| local_name(&event.name).strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
         self.events.is_empty() || self.filters().any(|(kind, name)| kind == event.noun.as_str() && name.is_none_or(is_named))
     }
 

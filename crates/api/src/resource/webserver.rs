@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     Bytes, Error, Name, Result,
+    project::ProjectId,
     spec::{ImageRef, PublishedPort},
 };
 use schemars::JsonSchema;
@@ -83,6 +84,9 @@ pub struct Site {
     /// The stack that sets this site's backend and certificate, if that is not the web server's own. The manager sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<SiteOwner>,
+    /// The project that has added this site to a shared web server. It is absent for a web server's own sites. The manager sets it.
+    #[serde(skip_serializing_if = "ProjectId::is_default")]
+    pub project: ProjectId,
 }
 
 /// The stack that a single site of a web server belongs to.

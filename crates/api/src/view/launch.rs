@@ -1,7 +1,7 @@
 //! Launches: requests that create or upgrade a workload, after fetching its images if the cluster lacks them.
 
 use super::{BootstrapRequest, ChangeSummary, ContainerRequest, JobRequest, Login, UpgradeRequest};
-use crate::{image::ImageRecord, primitives::name::Name, spec::PublishedPort};
+use crate::{image::ImageRecord, primitives::name::Name, project::ProjectId, spec::PublishedPort};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -120,13 +120,14 @@ pub struct LaunchResult {
 impl BootstrapRequest {
     /// Returns the request that builds a base system such as `debian/bookworm` from packages, or `None` for any other image name.
     pub fn for_image(image: &str) -> Option<Self> {
-        let (distribution, release) = image.strip_suffix(":latest").unwrap_or(image).split_once('/')?;
+        let (project, local) = ProjectId::split(image);
+        let (distribution, release) = local.strip_suffix(":latest").unwrap_or(local).split_once('/')?;
         let known = matches!(distribution, "debian" | "ubuntu") && release.bytes().all(|b| b.is_ascii_lowercase());
         known.then(|| Self {
             distribution: distribution.to_owned(),
             release: release.to_owned(),
             include: Vec::new(),
-            name: None,
+            name: (!project.is_default()).then(|| image.to_owned()),
             command: Vec::new(),
             server: None,
         })

@@ -34,10 +34,11 @@ impl Part {
     /// Returns the name of the image that this container runs: the image built from packages, or else the one in the catalogue
     /// entry.
     pub fn image(&self) -> String {
-        match self.app.packages.as_ref().filter(|_| self.packages) {
+        let name = match self.app.packages.as_ref().filter(|_| self.packages) {
             Some(packages) => packages.image(&self.app.id),
             None => self.app.image.clone(),
-        }
+        };
+        self.container.project().prefix() + &name
     }
 }
 

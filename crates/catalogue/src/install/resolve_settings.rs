@@ -73,7 +73,7 @@ impl Installation<'_> {
         }
         let known: BTreeSet<String> = settings.keys().cloned().collect();
         let request = Request {
-            name: part.container.to_string(),
+            name: part.container.local().to_owned(),
             url: self.url().filter(|_| main).map(str::to_owned),
             settings,
             database: part.database.as_ref().and_then(|container| accesses.get(container).cloned()),
@@ -89,7 +89,7 @@ impl Installation<'_> {
 
     /// Returns a container's host name in the cluster's DNS.
     fn host(&self, container: &Name) -> String {
-        format!("{container}.{}", self.domain)
+        format!("{}.{}", container.local(), self.domain)
     }
 }
 
@@ -119,7 +119,7 @@ fn add_database_credentials(
     secrets: SecretGenerator<'_>,
 ) {
     // Replace hyphens with underscores, which need no quoting in SQL.
-    let name: String = user.as_str().replace('-', "_").chars().take(MAX_USER_NAME_CHARS).collect();
+    let name: String = user.local().replace('-', "_").chars().take(MAX_USER_NAME_CHARS).collect();
     for setting in provider.database.iter().chain(&provider.user) {
         settings.entry(setting.clone()).or_insert_with(|| name.clone());
     }

@@ -4,6 +4,7 @@ use super::{
     Acting, ApiState, JsonResult,
     openapi::operation::{Operation, post},
     query::DryRun,
+    scoped::{InScope, Named, NamedBody},
 };
 use admit::Actor;
 use api::{
@@ -15,7 +16,7 @@ use api::{
 };
 use axum::{
     Extension, Json, Router,
-    extract::{Path, Query, State},
+    extract::{Query, State},
     response::{AppendHeaders, IntoResponse, Response},
     routing,
 };
@@ -40,20 +41,20 @@ pub fn routes() -> Router<ApiState> {
         .route(INSTALL, routing::post(install))
 }
 
-async fn list(State(apps): State<Apps>) -> Json<Vec<WithMetadata<AppRecord>>> {
-    Json(apps.list())
+async fn list(State(apps): State<Apps>, InScope(scope): InScope) -> Json<Vec<WithMetadata<AppRecord>>> {
+    Json(apps.list(scope))
 }
 
-async fn show(State(apps): State<Apps>, Path(name): Path<Name>) -> JsonResult<WithMetadata<AppRecord>> {
+async fn show(State(apps): State<Apps>, Named(name): Named<Name>) -> JsonResult<WithMetadata<AppRecord>> {
     Ok(Json(apps.show(&name)?))
 }
 
 /// The deprecated `PUT /v1/apps/{name}`: stores the record of an app whose containers the client creates itself.
 async fn put_record(
     Acting { subject: apps, actor }: Acting<Apps>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<DryRun>,
-    Body(record): Body<AppRecord>,
+    NamedBody(record): NamedBody<AppRecord>,
 ) -> impl IntoResponse {
     ([super::deprecated::HEADER], apps.put_record(&actor, &name, &record, query.dry_run).await.map(Json).map_err(ApiError))
 }
@@ -73,7 +74,7 @@ pub struct DeleteAppQuery {
 async fn delete_app(
     State(apps): State<Apps>,
     Extension(actor): Extension<Actor>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<DeleteAppQuery>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(apps.delete(&actor, &name, query.keep_volumes, query.dry_run).await?))
@@ -90,7 +91,7 @@ async fn get_image(
 async fn get(
     State(apps): State<Apps>,
     Extension(actor): Extension<Actor>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Body(request): Body<GetRequest>,
 ) -> Result<Response, ApiError> {
     let InstallStream { operation, lines } = apps.stream_install(&actor, &name, request).await?;
@@ -100,12 +101,12 @@ async fn get(
 async fn install(
     State(apps): State<Apps>,
     Extension(actor): Extension<Actor>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Body(request): Body<GetRequest>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(apps.install(&actor, &name, request).await?))
 }
 
-async fn cancel(State(apps): State<Apps>, Extension(actor): Extension<Actor>, Path(name): Path<Name>) -> JsonResult<()> {
+async fn cancel(State(apps): State<Apps>, Extension(actor): Extension<Actor>, Named(name): Named<Name>) -> JsonResult<()> {
     Ok(Json(apps.cancel_install(&actor, &name).await?))
 }

@@ -1,6 +1,6 @@
 //! The route specific to autoscaling rules: their status.
 
-use super::ApiState;
+use super::{ApiState, scoped::InScope};
 use api::resource::autoscaler::{AutoscalerView, STATUS_PATH};
 use axum::{Json, Router, extract::State, routing::get};
 use service::autoscale::Autoscalers;
@@ -9,6 +9,6 @@ pub fn routes() -> Router<ApiState> {
     Router::new().route(STATUS_PATH, get(status))
 }
 
-async fn status(State(autoscalers): State<Autoscalers>) -> Json<Vec<AutoscalerView>> {
-    Json(autoscalers.list().await)
+async fn status(State(autoscalers): State<Autoscalers>, InScope(scope): InScope) -> Json<Vec<AutoscalerView>> {
+    Json(autoscalers.list(scope).await)
 }

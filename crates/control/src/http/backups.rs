@@ -5,6 +5,7 @@ use super::{
     Acting, ApiState, JsonResult,
     openapi::operation::{Operation, get, post},
     query::DryRun,
+    scoped::{InScope, Named, NamedBody},
     upstream_response,
 };
 use api::{
@@ -14,12 +15,12 @@ use api::{
 };
 use axum::{
     Json, Router,
-    extract::{Path, Query, State},
+    extract::{Query, State},
     response::Response,
     routing,
 };
 use service::backups::Backups;
-use wire::server::{ApiError, Body};
+use wire::server::ApiError;
 
 /// The OpenAPI operations of these routes.
 pub const OPERATIONS: &[Operation] = &[
@@ -52,17 +53,17 @@ pub fn routes() -> Router<ApiState> {
         .route("/v1/backups/{name}/restore", routing::post(restore))
 }
 
-async fn status(State(backups): State<Backups>) -> Json<Vec<BackupView>> {
-    Json(backups.views())
+async fn status(State(backups): State<Backups>, InScope(scope): InScope) -> Json<Vec<BackupView>> {
+    Json(backups.views_in(scope))
 }
 
-async fn points(State(backups): State<Backups>, Path(name): Path<Name>) -> Result<Response, ApiError> {
+async fn points(State(backups): State<Backups>, Named(name): Named<Name>) -> Result<Response, ApiError> {
     upstream_response(backups.points(&name).await)
 }
 
 async fn run(
     Acting { subject: backups, actor }: Acting<Backups>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(backups.run(&actor, &name, query.dry_run).await?))
@@ -70,7 +71,7 @@ async fn run(
 
 async fn prove(
     Acting { subject: backups, actor }: Acting<Backups>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(backups.prove(&actor, &name, query.dry_run).await?))
@@ -78,7 +79,7 @@ async fn prove(
 
 async fn cancel(
     Acting { subject: backups, actor }: Acting<Backups>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(backups.cancel(&actor, &name, query.dry_run).await?))
@@ -86,7 +87,7 @@ async fn cancel(
 
 async fn release(
     Acting { subject: backups, actor }: Acting<Backups>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(backups.release(&actor, &name, query.dry_run).await?))
@@ -94,9 +95,9 @@ async fn release(
 
 async fn restore(
     Acting { subject: backups, actor }: Acting<Backups>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<DryRun>,
-    Body(asked): Body<BackupRestore>,
+    NamedBody(asked): NamedBody<BackupRestore>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(backups.restore(&actor, &name, &asked, query.dry_run).await?))
 }

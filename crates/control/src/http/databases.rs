@@ -3,6 +3,7 @@
 use super::{
     Acting, ApiState, JsonResult,
     openapi::operation::{Operation, post},
+    scoped::Named,
 };
 use admit::Actor;
 use api::{
@@ -12,7 +13,7 @@ use api::{
 };
 use axum::{
     Extension, Json, Router,
-    extract::{Path, Query, Request, State},
+    extract::{Query, Request, State},
     http::header::CONTENT_TYPE,
     response::{IntoResponse as _, Response},
     routing,
@@ -83,7 +84,7 @@ struct PromoteQuery {
 async fn promote(
     State(databases): State<Databases>,
     Extension(actor): Extension<Actor>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<PromoteQuery>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(databases.promote(&actor, &name, query.force, query.dry_run).await?))
@@ -104,7 +105,7 @@ struct UpgradeRequest {
 async fn upgrade(
     State(databases): State<Databases>,
     Extension(actor): Extension<Actor>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Body(request): Body<UpgradeRequest>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(databases.upgrade(&actor, &name, &request.image, request.dry_run).await?))
@@ -122,7 +123,7 @@ struct DumpQuery {
 async fn dump(
     State(databases): State<Databases>,
     Extension(actor): Extension<Actor>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<DumpQuery>,
 ) -> Result<Response, ApiError> {
     let dump = databases.dump(&actor, &name, query.database.as_deref()).await?;
@@ -132,7 +133,7 @@ async fn dump(
 
 async fn restore(
     Acting { subject: databases, actor }: Acting<Databases>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(options): Query<RestoreOptions>,
     request: Request,
 ) -> Result<Response, ApiError> {
@@ -147,7 +148,7 @@ async fn restore(
 
 async fn grant(
     Acting { subject: databases, actor }: Acting<Databases>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Body(request): Body<GrantRequest>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(databases.grant(&actor, &name, &request).await?))
@@ -166,7 +167,7 @@ struct DropQuery {
 
 async fn drop_database(
     Acting { subject: databases, actor }: Acting<Databases>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<DropQuery>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(databases.drop_database(&actor, &name, &query.database, query.dry_run).await?))
@@ -183,7 +184,7 @@ struct ConfirmQuery {
 
 async fn confirm(
     Acting { subject: databases, actor }: Acting<Databases>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<ConfirmQuery>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(databases.confirm(&actor, &name, query.access_only).await?))

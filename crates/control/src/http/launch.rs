@@ -3,11 +3,11 @@
 use super::{
     Acting, ApiState, JsonResult,
     openapi::operation::{Operation, post},
+    scoped::NamedBody,
 };
 use api::view::{LaunchRequest, LaunchResponse};
 use axum::{Json, Router, routing};
 use service::launch::Launch;
-use wire::server::Body;
 
 /// The OpenAPI operations of these routes.
 pub const OPERATIONS: &[Operation] =
@@ -19,6 +19,9 @@ pub fn routes() -> Router<ApiState> {
     Router::new().route(LaunchRequest::PATH, routing::post(launch))
 }
 
-async fn launch(Acting { subject, actor }: Acting<Launch>, Body(request): Body<LaunchRequest>) -> JsonResult<LaunchResponse> {
+async fn launch(
+    Acting { subject, actor }: Acting<Launch>,
+    NamedBody(request): NamedBody<LaunchRequest>,
+) -> JsonResult<LaunchResponse> {
     Ok(Json(subject.launch(&actor, request).await?))
 }

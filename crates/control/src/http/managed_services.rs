@@ -1,7 +1,10 @@
 //! The routes specific to managed services: the state of each hop that a request passes through, certificates, and passwords that
 //! are shown once.
 
-use super::{ApiState, JsonResult};
+use super::{
+    ApiState, JsonResult,
+    scoped::{InScope, Named},
+};
 use admit::Actor;
 use api::{
     Name,
@@ -11,7 +14,7 @@ use api::{
 };
 use axum::{
     Extension, Json, Router,
-    extract::{Path, Query, State},
+    extract::{Query, State},
     routing::{get, post},
 };
 use service::{databases::Databases, managed_services::ManagedServices};
@@ -26,14 +29,15 @@ pub fn routes() -> Router<ApiState> {
 
 async fn chain(
     State(managed): State<ManagedServices>,
-    Path(name): Path<Name>,
+    InScope(scope): InScope,
+    Named(name): Named<Name>,
     Query(query): Query<ChainQuery>,
 ) -> JsonResult<Chain> {
-    Ok(Json(managed.chain_of(&name, query.host.as_deref()).await?))
+    Ok(Json(managed.chain_of(scope, &name, query.host.as_deref()).await?))
 }
 
-async fn certificates(State(managed): State<ManagedServices>) -> Json<Vec<CertificateView>> {
-    Json(managed.certificates())
+async fn certificates(State(managed): State<ManagedServices>, InScope(scope): InScope) -> Json<Vec<CertificateView>> {
+    Json(managed.certificates(scope))
 }
 
 /// Selects the database user whose password is shown.
@@ -47,7 +51,7 @@ pub struct PasswordsQuery {
 async fn passwords(
     State(databases): State<Databases>,
     Extension(actor): Extension<Actor>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<PasswordsQuery>,
 ) -> JsonResult<BTreeMap<String, String>> {
     Ok(Json(databases.take_passwords(&actor, &name, query.user.as_deref()).await?))

@@ -1,9 +1,10 @@
 //! The generic routes that list, show, put and delete every kind of resource in [`api::resource`].
 
 use super::{
-    ApiState, JsonResult,
+    Acting, ApiState, JsonResult,
     list::{ListQuery, list_response},
     openapi::operation::{Operation, PathParameter, delete, get, put},
+    scoped::InScope,
     watch::{WatchQuery, watch},
 };
 use admit::Actor;
@@ -58,33 +59,37 @@ pub struct DeleteResourceQuery {
 pub fn routes() -> Router<ApiState> {
     Kind::ALL.iter().fold(Router::new(), |router, kind| {
         let (kind, all) = (*kind, path::resources(*kind));
+        // The handlers turn this name into the stored one.
         let id = move |Path(name)| ResourceId { kind, name };
-        let one = routing::get(move |cluster, resources, name, query| show(cluster, resources, id(name), query))
+        let one = routing::get(move |cluster, acting, name, query| show(cluster, acting, id(name), query))
             .put(move |resources, actor, name, Query(options): Query<PutOptions>, Body(spec): Body<serde_json::Value>| {
                 replace(resources, actor, PutRequest { id: id(name), spec, options })
             })
             .delete(move |resources, actor, name, query| remove(resources, actor, id(name), query));
-        router.route(&all, routing::get(move |cluster, query| list(kind, cluster, query))).route(&format!("{all}/{{name}}"), one)
+        router
+            .route(&all, routing::get(move |cluster, scope, query| list(kind, cluster, scope, query)))
+            .route(&format!("{all}/{{name}}"), one)
     })
 }
 
-async fn list(kind: Kind, State(cluster): State<Cluster>, Query(query): Query<ListQuery>) -> Response {
-    let all = move |cached: &CachedState| resources::all(&cached.state, kind);
-    list_response(&cluster, query, all, |cached, record| Some(resources::view(&cached.state, record)))
+async fn list(kind: Kind, State(cluster): State<Cluster>, InScope(scope): InScope, Query(query): Query<ListQuery>) -> Response {
+    let all = move |cached: &CachedState| resources::all(&cached.state, kind, scope);
+    list_response(&cluster, query, all, move |cached, record| Some(resources::view_in(&cached.state, record, scope)))
 }
 
 async fn show(
     State(cluster): State<Cluster>,
-    State(resources): State<Resources>,
+    Acting { subject: resources, actor }: Acting<Resources>,
     id: ResourceId,
     Query(query): Query<WatchQuery>,
 ) -> Result<Response, ApiError> {
-    let now = resources.show(&id)?;
+    let (id, scope) = (resources.identify(id.kind, id.name, actor.scope)?, actor.scope);
+    let now = resources.show(&id, scope)?;
     if !query.watch {
         return Ok(Json(now).into_response());
     }
     Ok(watch(&cluster, move |cached| {
-        cached.state.records.get(id.kind, &id.name).map(|record| resources::view(&cached.state, record))
+        cached.state.records.get(id.kind, &id.name).map(|record| resources::view_in(&cached.state, record, scope))
     }))
 }
 
@@ -93,7 +98,8 @@ async fn replace(
     Extension(actor): Extension<Actor>,
     request: PutRequest,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(resources.put(&actor, request).await?))
+    let id = resources.identify(request.id.kind, request.id.name.clone(), actor.scope)?;
+    Ok(Json(resources.put(&actor, PutRequest { id, ..request }).await?))
 }
 
 async fn remove(
@@ -102,5 +108,6 @@ async fn remove(
     id: ResourceId,
     Query(query): Query<DeleteResourceQuery>,
 ) -> JsonResult<ChangeSummary> {
+    let id = ResourceId::new(id.kind, id.name, actor.scope)?;
     Ok(Json(resources.remove(&actor, &id, query.force, query.dry_run).await?))
 }

@@ -4,6 +4,7 @@ use super::{
     Acting, ApiState, JsonResult,
     openapi::operation::{Operation, PathParameter, delete, get, post, put},
     query::StrictDryRun,
+    scoped::Named,
 };
 use api::{
     Name,
@@ -13,11 +14,7 @@ use api::{
     },
     view::ChangeSummary,
 };
-use axum::{
-    Json, Router,
-    extract::{Path, Query},
-    routing,
-};
+use axum::{Json, Router, extract::Query, routing};
 use service::stacks::Stacks;
 use wire::server::Body;
 
@@ -66,13 +63,13 @@ async fn list(Acting { subject, actor }: Acting<Stacks>) -> Json<Vec<StackView>>
     Json(subject.list(&actor).await)
 }
 
-async fn show(Acting { subject, actor }: Acting<Stacks>, Path(name): Path<Name>) -> JsonResult<StackView> {
+async fn show(Acting { subject, actor }: Acting<Stacks>, Named(name): Named<Name>) -> JsonResult<StackView> {
     Ok(Json(subject.show(&actor, &name).await?))
 }
 
 async fn apply(
     Acting { subject, actor }: Acting<Stacks>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<StrictDryRun>,
     Body(request): Body<StackRequest>,
 ) -> JsonResult<StackPlan> {
@@ -81,7 +78,7 @@ async fn apply(
 
 async fn remove(
     Acting { subject, actor }: Acting<Stacks>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<StackDeleteQuery>,
 ) -> JsonResult<StackPlan> {
     Ok(Json(subject.delete(&actor, &name, query).await?))
@@ -89,26 +86,26 @@ async fn remove(
 
 async fn undo(
     Acting { subject, actor }: Acting<Stacks>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<StrictDryRun>,
     Body(request): Body<UndoRequest>,
 ) -> JsonResult<StackPlan> {
     Ok(Json(subject.restore(&actor, &name, &request, query.dry_run).await?))
 }
 
-async fn confirm(Acting { subject, actor }: Acting<Stacks>, Path(name): Path<Name>) -> JsonResult<ChangeSummary> {
+async fn confirm(Acting { subject, actor }: Acting<Stacks>, Named(name): Named<Name>) -> JsonResult<ChangeSummary> {
     Ok(Json(subject.confirm(&actor, &name).await?))
 }
 
 async fn diff(
     Acting { subject, actor }: Acting<Stacks>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<DiffQuery>,
 ) -> JsonResult<Vec<ObjectChange>> {
     Ok(Json(subject.diff(&actor, &name, query).await?))
 }
 
-async fn export(Acting { subject, actor }: Acting<Stacks>, Path(name): Path<Name>) -> JsonResult<Vec<StackObject>> {
+async fn export(Acting { subject, actor }: Acting<Stacks>, Named(name): Named<Name>) -> JsonResult<Vec<StackObject>> {
     Ok(Json(subject.export(&actor, &name).await?))
 }
 

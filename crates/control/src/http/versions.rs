@@ -1,6 +1,6 @@
 //! The routes that list the earlier versions of configs and secrets, and restore one as a new version.
 
-use super::{ApiState, JsonResult};
+use super::{ApiState, JsonResult, scoped::Named};
 use admit::Actor;
 use api::{
     path,
@@ -9,7 +9,7 @@ use api::{
 };
 use axum::{
     Extension, Json, Router,
-    extract::{Path, Query, State},
+    extract::{Query, State},
     routing::{get, post},
 };
 use schemars::JsonSchema;
@@ -19,7 +19,7 @@ use service::resources::{ResourceId, Resources};
 pub fn routes() -> Router<ApiState> {
     Kind::VERSIONED.into_iter().fold(Router::new(), |router, kind| {
         let at = |verb: &str| format!("{}/{{name}}/{verb}", path::resources(kind));
-        let id = move |Path(name)| ResourceId { kind, name };
+        let id = move |Named(name)| ResourceId { kind, name };
         router
             .route(&at("versions"), get(move |resources, name| versions(resources, id(name))))
             .route(&at("rollback"), post(move |resources, actor, name, query| rollback(resources, actor, id(name), query)))

@@ -1,6 +1,9 @@
 //! The routes specific to webhooks: delivery status and test messages.
 
-use super::{Acting, ApiState, JsonResult};
+use super::{
+    Acting, ApiState, JsonResult,
+    scoped::{InScope, Named},
+};
 use api::{
     Name, path,
     resource::{
@@ -10,7 +13,7 @@ use api::{
 };
 use axum::{
     Json, Router,
-    extract::{Path, State},
+    extract::State,
     routing::{get, post},
 };
 use service::webhooks::Webhooks;
@@ -21,10 +24,10 @@ pub fn routes() -> Router<ApiState> {
         .route(&format!("{}/{{name}}/test", path::resources(Kind::Webhook)), post(test))
 }
 
-async fn status(State(webhooks): State<Webhooks>) -> Json<Vec<WebhookStatus>> {
-    Json(webhooks.status())
+async fn status(State(webhooks): State<Webhooks>, InScope(scope): InScope) -> Json<Vec<WebhookStatus>> {
+    Json(webhooks.status_in(scope))
 }
 
-async fn test(Acting { subject: webhooks, actor }: Acting<Webhooks>, Path(name): Path<Name>) -> JsonResult<WebhookTest> {
+async fn test(Acting { subject: webhooks, actor }: Acting<Webhooks>, Named(name): Named<Name>) -> JsonResult<WebhookTest> {
     Ok(Json(webhooks.send_test(&actor, &name).await?))
 }

@@ -61,7 +61,7 @@ pub fn field(owner: &str, field: Field) -> Option<Field> {
         | ("DbTls", "authority" | "issued" | "renew")
         | ("Account", "unseen")
         | ("Acme", "attempt")
-        | ("Site", "owner")
+        | ("Site", "owner" | "project")
         | ("Webhook", "target") => return None,
         ("ContainerTemplate", "volumes") => list_of(&forms::ANONYMOUS_VOLUME),
         ("Lb", "backends") => list_of(&forms::BACKEND),

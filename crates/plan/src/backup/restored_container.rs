@@ -51,7 +51,7 @@ fn strip_checks_and_privileges(member: &mut ContainerTemplate) {
 
 /// Returns the new name of a volume when its container is restored as a copy next to the original.
 pub fn copy_volume_name(container: &Name, volume: &str) -> String {
-    format!("{container}-{volume}")
+    format!("{container}-{}", api::project::local_name(volume))
 }
 
 /// Returns the template for a copy that is restored next to the original. The copy has its own volumes, and none of the

@@ -5,6 +5,7 @@ use crate::{objects::edit, resources::ResourceId};
 use api::{
     Error, Name, Result,
     object::{ApplyObject, MetadataPatch, ObjectKind, ObjectRef},
+    project::{ObjectNames, ProjectScope},
     resource::Kind,
     spec::{ContainerSpec, PodTemplate},
     view::JobRequest,
@@ -112,9 +113,9 @@ fn refers_to(template: &PodTemplate, name: &str) -> bool {
 }
 
 /// Parses the spec of a job or container, with the fields filled in that a request need not have.
-fn parse_workload<T: DeserializeOwned + Serialize>(name: &Name, spec: &Value) -> Result<Box<T>> {
+fn parse_workload<T: DeserializeOwned + Serialize + ObjectNames>(name: &Name, spec: &Value) -> Result<Box<T>> {
     let Value::Object(mut fields) = spec.clone() else { return Err(Error::usage("the spec must be a JSON object")) };
-    if fields.insert("name".to_owned(), json!(name)).is_some_and(|own| own != json!(name)) {
+    if fields.insert("name".to_owned(), json!(name)).is_some_and(|own| own != json!(name) && own != json!(name.local())) {
         return Err(Error::usage("the spec has another name than the object: leave it out"));
     }
     if fields.get("dry_run") == Some(&Value::Bool(true)) {
@@ -127,7 +128,7 @@ fn parse_workload<T: DeserializeOwned + Serialize>(name: &Name, spec: &Value) ->
     let parsed = T::deserialize(&complete).map_err(|error| Error::usage(format!("the spec is not valid: {error}")))?;
     match unknown_fields::find(spec, &complete, &parsed) {
         Some(field) => Err(Error::usage(format!("the spec is not valid: unknown field {field:?}"))),
-        None => Ok(Box::new(parsed)),
+        None => parsed.qualified(ProjectScope::One(name.project())).map(Box::new),
     }
 }
 

@@ -18,6 +18,7 @@ use admit::{Actor, access::Verb};
 use api::{
     ClusterState, Result,
     object::{ApplyRequest, MetadataPatch, ObjectKind},
+    project::ObjectNames as _,
     resource::Kind,
     spec::ContainerSpec,
     view::{ChangeSummary, JobRequest},
@@ -46,8 +47,8 @@ impl Apply {
     /// Creates or updates the resources of a request, and creates its jobs and containers. If one object is rejected, nothing is
     /// stored, and the error names that object.
     pub async fn apply(&self, actor: &Actor, request: ApplyRequest, dry_run: bool) -> Result<ChangeSummary> {
-        actor.may(Verb::Administer)?;
-        let items = item::parse_all(request.objects)?;
+        actor.may(Verb::Deploy)?;
+        let items = item::parse_all(request.qualified(actor.scope)?.objects)?;
         // Preparing a resource may initialise a repository or a directory, which must not happen for a request that is invalid.
         if !dry_run && items.len() > 1 && items.iter().any(|item| involves_servers(item.object.kind)) {
             Box::pin(self.run(actor, &items, true)).await?;

@@ -79,7 +79,9 @@ impl<'a> Creation<'a> {
         }
         let mut exposure = order.exposure()?;
         let host = exposure.hosts.pop().filter(|_| exposure.site);
-        if let Some(host) = host.filter(|host| managed::webserver(&self.apps.cluster.state(), host).is_none()) {
+        if let Some(host) =
+            host.filter(|host| managed::webserver(&self.apps.cluster.state(), self.wanted.name.project(), host).is_none())
+        {
             self.ctx.progress(OperationProgress::message("obtain the image of the web server"));
             self.tell(GetProgress::Note(format!("{host} gets a new web server, which further apps will share"))).await;
             obtained.web_server = Some(provider.image(self.wanted.catalogue.find("nginx")?, Some(Origin::Packages)).await?);
@@ -162,5 +164,12 @@ fn site(order: &Installation<'_>, main: Option<&ConfiguredPart>, obtained: &Obta
     let packaged = main.part.app.packaged().and_then(|app| app.web);
     let port = packaged.filter(|_| main.part.packages).or(main.part.app.web).or(packaged).unwrap_or(80);
     let (backend, acme) = (format!("{}.app:{port}", order.name), order.request.acme.clone());
-    Ok(Some(Site { host, backend, https: exposure.https, acme, image: obtained.web_server.clone() }))
+    Ok(Some(Site {
+        project: order.name.project(),
+        host,
+        backend,
+        https: exposure.https,
+        acme,
+        image: obtained.web_server.clone(),
+    }))
 }

@@ -51,7 +51,12 @@ impl ImageProvider<'_> {
     /// Obtains an app's image and returns its name.
     pub async fn image(&self, app: &App, from: Option<Origin>) -> Result<String> {
         let packages = self.obtain(app, from).await?;
-        Ok(app.packages.as_ref().filter(|_| packages).map_or(app.image.clone(), |packages| packages.image(&app.id)))
+        self.stored(&app.packages.as_ref().filter(|_| packages).map_or(app.image.clone(), |packages| packages.image(&app.id)))
+    }
+
+    /// Returns the name under which the caller's project stores an image that an app file names.
+    fn stored(&self, image: &str) -> Result<String> {
+        self.actor.scope.project().qualify(image)
     }
 
     /// Pulls or builds an app's image, and returns whether it was built from packages. `origin` forces one of the two.
@@ -74,7 +79,7 @@ impl ImageProvider<'_> {
     }
 
     fn has_image(&self, image: &str) -> bool {
-        admit::image::find(&self.cluster.state(), image).is_ok()
+        self.stored(image).is_ok_and(|image| admit::image::find(&self.cluster.state(), &image).is_ok())
     }
 
     async fn pull(&self, app: &App) -> Result<()> {
@@ -82,7 +87,8 @@ impl ImageProvider<'_> {
             return Ok(());
         }
         let login = self.logins.get(&app.image).cloned();
-        let request = PullRequest { login, ..PullRequest::new(&app.image) };
+        let image = self.stored(&app.image)?;
+        let request = PullRequest { login, ..PullRequest::new(&image) };
         let pulled = |progress| async move { self.images.pull_through_outage(self.actor, &request, &progress).await };
         with_progress(self.progress, &app.image, pulled).await
     }
@@ -113,14 +119,15 @@ impl ImageProvider<'_> {
     /// deleted, so that the next attempt uses the server's package sources at that time.
     async fn build_on_base(&self, name: &str, packages: &Packages) -> Result<()> {
         if !self.has_image(&packages.base()) {
-            let made = |progress| async move { self.images.bootstrap(self.actor, base_image_request(packages), &progress).await };
+            let request = BootstrapRequest { name: Some(self.stored(&packages.base())?), ..base_image_request(packages) };
+            let made = |progress| async move { self.images.bootstrap(self.actor, request, &progress).await };
             with_progress(self.progress, &packages.base(), made).await?;
         }
-        let (request, files) = build_request(name, packages)?;
+        let (request, files) = build_request(&self.stored(name)?, packages)?;
         let built = |progress| async move { self.images.build(self.actor, request, files, &progress).await };
         let outcome = with_progress(self.progress, name, built).await;
         if outcome.as_ref().is_err_and(is_fault_of_base) {
-            let record = admit::image::find(&self.cluster.state(), &packages.base()).cloned();
+            let record = admit::image::find(&self.cluster.state(), &self.stored(&packages.base())?).cloned();
             if let Ok(record) = record
                 && let Err(error) = self.images.delete(self.actor, &record, false).await
             {

@@ -6,8 +6,9 @@ use api::{
     cluster::app::AppRecord,
     object::{ObjectKind, ObjectRef},
     primitives::name::database_volume,
+    project::ProjectId,
     resource::{
-        Acme, Db, Kind, Secret, Spec, Tls, Webserver,
+        Acme, Db, Kind, Secret, Tls, Webserver,
         db::{Account, Engine},
     },
     spec::{ContainerSpec, ImageRef, Protocol, PublishedPort},
@@ -27,6 +28,7 @@ pub struct Managed {
 
 /// The web site through which a web server routes requests to an app.
 pub struct Site {
+    pub project: ProjectId,
     pub host: String,
     pub backend: String,
     pub https: bool,
@@ -43,17 +45,11 @@ const fn port(port: u16) -> PublishedPort {
     PublishedPort { host: port, container: port, count: 1, protocol: Protocol::Tcp, address: None }
 }
 
-fn webservers(state: &ClusterState) -> impl Iterator<Item = (&Name, &Webserver)> {
-    state
-        .records
-        .of_kind(Kind::Webserver)
-        .filter_map(|record| if let Spec::Webserver(own) = &record.spec { Some((&record.name, own)) } else { None })
-}
-
 /// Returns the web server that has a site for `host`, or else the first that publishes port 80.
-pub fn webserver<'a>(state: &'a ClusterState, host: &str) -> Option<(&'a Name, &'a Webserver)> {
-    let has = webservers(state).find(|(_, own)| own.sites.contains_key(host));
-    has.or_else(|| webservers(state).find(|(_, own)| own.publish.contains(&port(80))))
+pub fn webserver<'a>(state: &'a ClusterState, project: ProjectId, host: &str) -> Option<(&'a Name, &'a Webserver)> {
+    let usable = admit::sites::candidates(state, project, host);
+    let has = usable.iter().copied().find(|(_, own)| own.sites.contains_key(host));
+    has.or_else(|| usable.iter().copied().find(|(name, own)| name.project() != project || own.publish.contains(&port(80))))
 }
 
 /// Converts one of an app's containers (parts) to a managed database, and records the database's volume in the part.
@@ -114,12 +110,13 @@ impl Site {
     /// Adds the site to a web server. A new web server goes to the first server with free ports, preferring `here`.
     pub fn stage_publish(&self, txn: &mut Transaction, cluster: &Cluster, here: Option<&Name>) -> Result<()> {
         let state = &txn.state();
-        if let Some((name, own)) = webserver(state, &self.host) {
+        if let Some((name, own)) = webserver(state, self.project, &self.host) {
             return stage_upsert(txn, cluster, name, self.add_to_webserver(name, own.clone())?.into());
         }
         let gone = || Error::conflict("the web server was deleted meanwhile").hint("repeat the command");
         let image = ImageRef { name: self.image.clone().ok_or_else(gone)?, digest: None };
-        let mut names = (1..=u16::MAX).filter_map(|number| format!("nginx{number}").parse::<Name>().ok());
+        let mut names =
+            (1..=u16::MAX).filter_map(|number| format!("{}nginx{number}", self.project.prefix()).parse::<Name>().ok());
         let name = names.find(|name| admit::container::check_name_available(state, name).is_ok()).ok_or_else(gone)?;
         let mut on = |server: &Name, ports: &[u16]| {
             let publish = ports.iter().copied().map(port).collect();
@@ -147,12 +144,13 @@ impl Site {
             return Err(Error::conflict(format!("{name} has {host} already, at {}", site.backend))
                 .hint(format!("remove it first: roost site delete {name} {host}")));
         }
+        site.project = admit::sites::tenant(name, self.project);
         (site.backend, site.acme) = (backend.clone(), self.acme.clone().or(site.acme.take()));
         if self.https && site.tls.is_none() && site.acme.is_none() {
             let (certificate, key) = wire::certificates::site::self_signed(host)?;
             site.tls = Some(Tls { certificate: certificate.into(), key: secret(key) });
         }
-        if self.https && !own.publish.contains(&port(443)) {
+        if self.https && name.project() == self.project && !own.publish.contains(&port(443)) {
             own.publish.push(port(443));
         }
         Ok(own)
@@ -167,7 +165,7 @@ pub fn host_of(record: &AppRecord) -> String {
 /// Stages the removal of a deleted app's site. The web server stays for other sites.
 pub fn stage_unpublish(txn: &mut Transaction, cluster: &Cluster, record: &AppRecord) -> Result<()> {
     let (state, host) = (txn.state(), host_of(record));
-    let Some((name, own)) = webserver(&state, &host) else { return Ok(()) };
+    let Some((name, own)) = webserver(&state, record.name.project(), &host) else { return Ok(()) };
     let mut own = own.clone();
     match own.sites.remove(&host) {
         Some(site) if site.backend.starts_with(&format!("{}.app:", record.name)) && site.paths.is_empty() => {

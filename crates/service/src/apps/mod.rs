@@ -35,6 +35,7 @@ use api::{
     image::ImageProgress,
     object::{ObjectRef, WithMetadata},
     path,
+    project::ProjectScope,
     view::{ChangeSummary, Login},
 };
 use base::supervise::Scope;
@@ -72,9 +73,9 @@ pub(crate) struct Local {
 
 impl Apps {
     /// Returns the installed apps, without their secrets.
-    pub fn list(&self) -> Vec<WithMetadata<AppRecord>> {
+    pub fn list(&self, scope: ProjectScope) -> Vec<WithMetadata<AppRecord>> {
         let state = self.cluster.state();
-        state.apps.values().map(|record| with_metadata(&state, record.without_secrets())).collect()
+        scope.entries(&state.apps).map(|(_, record)| with_metadata(&state, record.without_secrets())).collect()
     }
 
     /// Returns an installed app, with its secrets.

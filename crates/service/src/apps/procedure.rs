@@ -46,7 +46,7 @@ impl Procedure for Apps {
             (Step::Site, _, Some(created)) => {
                 if let Some(host) = &created.site {
                     ctx.progress(OperationProgress::message(format!("wait until {host} is served")));
-                    self.wait_for_site(host).await;
+                    self.wait_for_site(&data.name, host).await;
                 }
                 let installed = InstallRequest::new(&data.name, data.request.clone())?.describe_installed(&self.cluster.state());
                 ctx.update(|data| data.installed = Some(installed.clone())).await
@@ -104,7 +104,7 @@ pub fn ensure_operation(txn: &mut Transaction, name: &Name) -> Result<Option<Str
         return Ok(Some(id));
     }
     let host = managed::host_of(record);
-    let has_site = managed::webserver(state, &host).is_some_and(|(_, server)| server.sites.contains_key(&host));
+    let has_site = managed::webserver(state, name.project(), &host).is_some_and(|(_, server)| server.sites.contains_key(&host));
     let Some(created) = Created::of(state, record, has_site.then_some(host))? else {
         return Ok(finished_operation(&cached, name, record.generation));
     };

@@ -21,7 +21,7 @@ pub fn overtaken(name: &Name) -> Error {
 pub fn find<'a>(state: &'a ClusterState, name: &Name) -> Result<&'a Arc<AppRecord>> {
     state.apps.get(name).ok_or_else(|| {
         let error = Error::not_found(format!("no app {name} was got")).hint("get one: roost get <app>");
-        error.suggest(name.as_str(), state.apps.keys().map(Name::as_str))
+        error.suggest(name.local(), name.project().entries(&state.apps).map(|(other, _)| other.local()))
     })
 }
 

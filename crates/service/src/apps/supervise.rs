@@ -75,9 +75,10 @@ impl Apps {
     }
 
     /// Waits until the web server of a site is ready and routes requests to the app.
-    pub(super) async fn wait_for_site(&self, host: &str) {
+    pub(super) async fn wait_for_site(&self, app: &Name, host: &str) {
         let serves = |cached: &CachedState| {
-            let record = managed::webserver(&cached.state, host).and_then(|(name, _)| cached.state.records.managed(name));
+            let record =
+                managed::webserver(&cached.state, app.project(), host).and_then(|(name, _)| cached.state.records.managed(name));
             let containers = record.map(|record| view::record_containers(&cached.state, record));
             containers.iter().flatten().all(ResourceContainer::is_ready_or_lost).then_some(())
         };

@@ -24,11 +24,11 @@ impl Autoscalers {
     }
 
     /// Returns every rule with its status.
-    pub async fn list(&self) -> Vec<AutoscalerView> {
+    pub async fn list(&self, scope: api::project::ProjectScope) -> Vec<AutoscalerView> {
         self.cluster.wait_for_reports().await;
         let state = self.cluster.state();
         let mut views = Vec::new();
-        for record in state.records.of_kind(Kind::Autoscaler) {
+        for record in state.records.in_scope(Kind::Autoscaler, scope) {
             let status = self.status(&state, &record.name);
             views.extend(status.map(|status| AutoscalerView { rule: crate::resources::view(&state, record), status }));
         }

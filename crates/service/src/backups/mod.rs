@@ -29,6 +29,7 @@ use api::{
     cluster::{server::Liveness, store_key},
     object::ObjectRef,
     operation::OperationProgress,
+    project::ProjectScope,
     resource::{Backup, Kind, Record, Secret, Spec},
 };
 use cluster::{CachedState, Cluster, Transaction, clock};
@@ -74,6 +75,13 @@ impl Backups {
     pub fn views(&self) -> Vec<BackupView> {
         let cached = self.cluster.cached();
         self.all(&cached.state).into_iter().map(|job| job.view(&cached)).collect()
+    }
+
+    /// Like [`Self::views`], for the backups in a scope.
+    pub fn views_in(&self, scope: ProjectScope) -> Vec<BackupView> {
+        let cached = self.cluster.cached();
+        let jobs = cached.state.records.in_scope(Kind::Backup, scope).filter_map(|record| self.context_of(record));
+        jobs.map(|job| job.view(&cached)).collect()
     }
 
     /// Lists the restore points of the object that a backup saves, oldest first.

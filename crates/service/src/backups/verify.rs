@@ -1,7 +1,7 @@
 //! Tests (proves) the newest restore point: checks the repository, restores everything, and runs each check in a throw-away
 //! container.
 
-use super::{BackupContext, Completion, definitions::Definitions, instance, session::Session};
+use super::{BackupContext, Completion, SCHEDULER, definitions::Definitions, instance, session::Session};
 use api::{
     ClusterState, Error, Name, Result,
     backup::{
@@ -13,6 +13,7 @@ use api::{
     network::connectivity::{ConnectivityProbe, Outcome, ProbeKind},
     path,
     plan::Placement,
+    project::ProjectId,
     report::Phase,
     spec::{ContainerSpec, PodTemplate, Power, Source},
     stream::ExecRequest,
@@ -101,12 +102,15 @@ async fn start_and_check(session: &mut Session, original: &Workload, mut templat
             member.secret_env.clear();
         }
     }
-    let name = Name::parse("container", &format!("proof-{}", hex::encode(base::env::random_bytes::<6>())))?;
+    // The copy uses the original's secrets and image, so it is in the same project. Only a backup of the cluster has several.
+    let prefix = if job.spec.subject == Subject::Cluster { ProjectId::of(&original.name) } else { job.name.project() }.prefix();
+    let name = Name::parse("container", &format!("{prefix}proof-{}", hex::encode(base::env::random_bytes::<6>())))?;
     let spec = restored_container::stopped_spec(name, template, &session.server, clock::now());
-    job.transact(|txn| txn.put(&spec)).await?;
+    // The manager creates it, because it mounts the restored files from its server.
+    job.cluster().transact(&SCHEDULER, false, |txn| txn.put(&spec)).await?;
     let at = instance::install_files(session, &spec, original).await?;
     let started = ContainerSpec { power: Power::On, ..spec };
-    job.transact(|txn| txn.put(&started)).await?;
+    job.cluster().transact(&SCHEDULER, false, |txn| txn.put(&started)).await?;
     for check in &original.checks {
         retry_check(job, &at, check).await.map_err(|why| Error {
             details: why.details,

@@ -2,7 +2,7 @@
 
 use super::{Images, no_progress};
 use admit::Actor;
-use api::{Error, Result, image::ImageRecord, resource::ROOST_IMAGE};
+use api::{Error, Result, image::ImageRecord};
 use base::supervise::Scope;
 use cluster::Transaction;
 use std::{collections::BTreeSet, fs, io, os::unix::fs::MetadataExt as _};
@@ -14,14 +14,14 @@ const CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/t
 impl Images {
     /// Creates the image that contains this binary, unless the existing one was created after the binary was installed. Existing
     /// containers keep their image.
-    pub async fn ensure_own_image(&self, actor: &Actor) -> Result<()> {
+    pub async fn ensure_own_image(&self, actor: &Actor, name: &str) -> Result<()> {
         let installed = fs::metadata("/proc/self/exe").map_or(0, |file| u64::try_from(file.ctime()).unwrap_or(0));
-        if self.cluster.state().images.get(ROOST_IMAGE).is_some_and(|image| image.created.0 / 1000 >= installed) {
+        if self.cluster.state().images.get(name).is_some_and(|image| image.created.0 / 1000 >= installed) {
             return Ok(());
         }
         let archive = Scope::blocking(archive).await.map_err(Error::failed)?;
         let archive = archive.map_err(|error| Error::failed(format!("cannot read this program: {error}")))?;
-        let incoming = self.start_import(ROOST_IMAGE.to_owned(), None, io::Cursor::new(archive)).await?;
+        let incoming = self.start_import(name.to_owned(), None, io::Cursor::new(archive)).await?;
         self.receive(actor, incoming, &no_progress()).await.map(drop)
     }
 }
@@ -57,11 +57,11 @@ fn libraries(maps: &str) -> BTreeSet<String> {
 }
 
 /// In a dry run, stages a placeholder for the image of Roost's own binary, which a real run would have created first.
-pub fn stage_placeholder(txn: &mut Transaction) -> Result<()> {
-    if !txn.is_dry_run() || txn.state().images.contains_key(ROOST_IMAGE) {
+pub fn stage_placeholder(txn: &mut Transaction, name: &str) -> Result<()> {
+    if !txn.is_dry_run() || txn.state().images.contains_key(name) {
         return Ok(());
     }
-    let (name, (digest, size, config, created)) = (ROOST_IMAGE.to_owned(), Default::default());
+    let (name, (digest, size, config, created)) = (name.to_owned(), Default::default());
     txn.put(&ImageRecord { name, digest, size, config, created, index: None, unusable: None, pulled: None })
 }
 

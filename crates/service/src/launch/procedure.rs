@@ -9,6 +9,7 @@ use api::{
     Error, Result,
     image::{ImageRecord, registry::external::registry_of_image},
     operation::{OperationKind, OperationResult},
+    project::local_name,
     view::{BootstrapRequest, LaunchRequest, LaunchResult, LaunchWorkload, Login, PullRequest},
 };
 use cluster::{CachedState, Transaction};
@@ -102,7 +103,10 @@ impl Launch {
             return follow_fetch(ctx, lines).await;
         }
         // The login must not be sent to the registries of a pod's other containers.
-        let is_own = workload.images().first().is_some_and(|first| registry_of_image(first) == registry_of_image(image));
+        let is_own = workload
+            .images()
+            .first()
+            .is_some_and(|first| registry_of_image(local_name(first)) == registry_of_image(local_name(image)));
         let request = PullRequest { login: ctx.secret::<Login>()?.filter(|_| is_own), ..PullRequest::new(image) };
         let pulled = async { follow_fetch(ctx, self.images.stream_pull(ctx.actor(), request).await?).await };
         pulled.await.map_err(|why| match missing {

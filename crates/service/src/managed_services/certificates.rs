@@ -1,7 +1,9 @@
 //! Lists the TLS certificates of sites, load balancers and databases, with the times at which they expire and are renewed.
 
+use admit::sites;
 use api::{
     ClusterState, Span, Timestamp,
+    project::ProjectScope,
     resource::{
         Kind, Record, Spec,
         db::DbTls,
@@ -15,6 +17,11 @@ const RENEW_BEFORE: Span = Span::seconds(120 * 86_400);
 
 /// Lists the certificates of sites, load balancers and databases.
 pub fn list(state: &ClusterState) -> Vec<CertificateView> {
+    list_in(state, ProjectScope::All)
+}
+
+/// Like [`list`], for the certificates in a scope. They include those of a project's sites on shared web servers.
+pub fn list_in(state: &ClusterState, scope: ProjectScope) -> Vec<CertificateView> {
     let ordered = plan::acme_hosts(state);
     let view = |record: &Record, front: Frontend<'_>| {
         let host = front.host.unwrap_or("*");
@@ -28,17 +35,20 @@ pub fn list(state: &ClusterState) -> Vec<CertificateView> {
             error: renews.and(issued).and_then(|issued| issued.error.clone()),
         }
     };
-    let fronts = state.records.all().flat_map(|record| record.spec.frontends().into_iter().map(move |front| (record, front)));
+    let own = state.records.in_scope(Kind::Lb, scope).chain(state.records.in_scope(Kind::Webserver, scope));
+    let records: Vec<_> =
+        own.chain(sites::shared_with(state, scope.project())).map(|record| sites::restricted(record, scope)).collect();
+    let fronts = records.iter().flat_map(|record| record.spec.frontends().into_iter().map(move |front| (record, front)));
     fronts
         .filter(|(_, front)| front.tls.is_some() || front.acme.is_some())
         .map(|(record, front)| view(record, front))
-        .chain(of_databases(state))
+        .chain(of_databases(state, scope))
         .collect()
 }
 
 /// Lists the TLS certificates that databases present to their clients.
-fn of_databases(state: &ClusterState) -> impl Iterator<Item = CertificateView> {
-    state.records.of_kind(Kind::Db).filter_map(move |record| {
+fn of_databases(state: &ClusterState, scope: ProjectScope) -> impl Iterator<Item = CertificateView> {
+    state.records.in_scope(Kind::Db, scope).filter_map(move |record| {
         let Spec::Db(db) = &record.spec else { return None };
         let tls = &db.tls;
         Some(CertificateView {

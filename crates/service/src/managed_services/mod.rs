@@ -13,6 +13,7 @@ use api::{
     },
     path,
     plan::Placement,
+    project::ProjectScope,
     resource::{Record, frontend::https::CertificateView},
     stream::ExecRequest,
 };
@@ -48,8 +49,8 @@ impl ManagedServices {
     }
 
     /// Lists the certificates of sites, load balancers and databases.
-    pub fn certificates(&self) -> Vec<CertificateView> {
-        certificates::list(&self.cluster.state())
+    pub fn certificates(&self, scope: ProjectScope) -> Vec<CertificateView> {
+        certificates::list_in(&self.cluster.state(), scope)
     }
 
     /// Starts a managed container's control script with these arguments, and returns the stream to it.
@@ -72,9 +73,10 @@ impl ManagedServices {
     }
 
     /// Like [`Self::chain`], for the managed service with this name.
-    pub async fn chain_of(&self, name: &Name, host: Option<&str>) -> Result<Chain> {
+    pub async fn chain_of(&self, scope: ProjectScope, name: &Name, host: Option<&str>) -> Result<Chain> {
         let absent = || Error::not_found(format!("no load balancer, web server, database or floating IP {name}"));
-        let record = self.cluster.state().records.managed(name).cloned().ok_or_else(absent)?;
+        let stored = admit::sites::resolve(&self.cluster.state(), scope, name.clone());
+        let record = admit::sites::restricted(self.cluster.state().records.managed(&stored).ok_or_else(absent)?, scope);
         self.cluster.wait_for_reports().await;
         Ok(self.chain(&self.cluster.state(), &record, host).await)
     }

@@ -6,6 +6,7 @@ pub mod promotion;
 use admit::references::no_resource;
 use api::{
     ClusterState, Error, Name, Timestamp,
+    project::ProjectId,
     resource::{Db, Kind, Record, Spec},
     spec::validate,
 };
@@ -28,6 +29,11 @@ pub fn stored_db<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Db> {
     db_spec(state.records.get(Kind::Db, name)?)
 }
 
+/// Whether the project of a stored name has an image with this digest.
+pub(crate) fn has_digest(state: &ClusterState, stored: &str, digest: &str) -> bool {
+    ProjectId::of(stored).entries(&state.images).any(|(_, image)| image.digest == digest)
+}
+
 /// Fills in the digests of a resource's images. An image that the stored resource already had keeps its digest even if its tag
 /// has moved, because only an upgrade changes an image.
 pub fn with_digests(state: &ClusterState, mut spec: Spec, before: Option<&Record>) -> api::Result<Spec> {
@@ -35,7 +41,12 @@ pub fn with_digests(state: &ClusterState, mut spec: Spec, before: Option<&Record
     let known: Vec<_> = before.iter_mut().flat_map(Spec::images).collect();
     for image in spec.images().into_iter().filter(|image| !known.contains(image)) {
         // The rollback of an upgrade names its old image by digest.
-        if !image.digest.as_ref().is_some_and(|digest| state.reports.values().any(|report| report.images.contains(digest))) {
+        let is_usable = |digest: &String| {
+            // That a server has an image does not entitle every project to it.
+            (!state.projects.has_others() || has_digest(state, &image.name, digest))
+                && state.reports.values().any(|report| report.images.contains(digest))
+        };
+        if !image.digest.as_ref().is_some_and(is_usable) {
             image.digest = Some(admit::image::find(state, &image.name)?.digest.clone());
         }
     }
@@ -76,6 +87,7 @@ pub fn upserted(cluster: &Cluster, state: &ClusterState, name: &Name, spec: Spec
 /// Stages the creation or update of the named resource with this spec. Stages nothing if it fails, so the caller may try another
 /// spec.
 pub fn stage_upsert(txn: &mut Transaction, cluster: &Cluster, name: &Name, spec: Spec) -> api::Result<()> {
+    admit::resource_rights::check(&txn.state(), txn.actor(), name, &spec)?;
     let next = upserted(cluster, &txn.state(), name, spec)?;
     txn.put(&next)
 }

@@ -22,7 +22,8 @@ use api::{
     ClusterState, Error, Name, Result,
     cluster::{event::EventReason, store_key},
     object::ObjectRef,
-    resource::{Kind, Record, RecordView},
+    project::{ObjectNames as _, ProjectScope},
+    resource::{Kind, Record, RecordView, network},
     view::ChangeSummary,
 };
 use cluster::{Cluster, Transaction};
@@ -49,6 +50,12 @@ pub struct ResourceId {
 }
 
 impl ResourceId {
+    /// Returns the resource that a request in `scope` means by a name.
+    pub fn new(kind: Kind, name: Name, scope: ProjectScope) -> Result<Self> {
+        let is_global = Kind::CLUSTER_WIDE.contains(&kind) || kind == Kind::Network && name.as_str() == network::DEFAULT;
+        Ok(Self { kind, name: if is_global { name } else { name.qualified(scope)? } })
+    }
+
     fn object(&self) -> ObjectRef {
         ObjectRef::new(self.kind, &self.name)
     }
@@ -59,8 +66,11 @@ impl ResourceId {
 }
 
 /// Returns the built-in and the stored resources of one kind, each with its name.
-pub fn all(state: &ClusterState, kind: Kind) -> Vec<(String, Arc<Record>)> {
-    let (builtin, stored) = (plan::builtin(state, kind).map(Arc::new), state.records.of_kind(kind).cloned());
+pub fn all(state: &ClusterState, kind: Kind, scope: ProjectScope) -> Vec<(String, Arc<Record>)> {
+    let (builtin, stored) = (plan::builtin(state, kind).map(Arc::new), state.records.in_scope(kind, scope));
+    let shared = (kind == Kind::Webserver).then(|| admit::sites::shared_with(state, scope.project())).into_iter().flatten();
+    let is_hidden = |name: &Name| scope.project().qualify_name(name).is_ok_and(|own| state.records.managed(&own).is_some());
+    let stored = stored.chain(shared.filter(|record| !is_hidden(&record.name))).cloned();
     builtin.into_iter().chain(stored).map(|record| (record.name.to_string(), record)).collect()
 }
 
@@ -79,11 +89,29 @@ pub fn view(state: &ClusterState, record: &Record) -> RecordView {
     }
 }
 
+/// Like [`view`], without what belongs to projects outside `scope`.
+pub fn view_in(state: &ClusterState, record: &Arc<Record>, scope: ProjectScope) -> RecordView {
+    let mut shown = view(state, &admit::sites::restricted(record, scope));
+    shown.used_by.retain(|user| scope.contains(user.as_str()));
+    shown.metadata.take_if(|_| !scope.contains(record.name.as_str()));
+    shown
+}
+
 impl Resources {
+    /// Like [`ResourceId::new`], but the name may also be that of a web server that is shared with the project.
+    pub fn identify(&self, kind: Kind, name: Name, scope: ProjectScope) -> Result<ResourceId> {
+        let id = ResourceId::new(kind, name, scope)?;
+        Ok(if kind == Kind::Webserver {
+            ResourceId { kind, name: admit::sites::resolve(&self.cluster.state(), scope, id.name) }
+        } else {
+            id
+        })
+    }
+
     /// Returns the stored or built-in resource with this kind and name.
-    pub fn show(&self, id: &ResourceId) -> Result<RecordView> {
+    pub fn show(&self, id: &ResourceId, scope: ProjectScope) -> Result<RecordView> {
         let state = self.cluster.state();
-        Ok(view(&state, records::find(&state, id.kind, &id.name)?.as_ref()))
+        Ok(view_in(&state, &records::find(&state, id.kind, &id.name)?, scope))
     }
 
     /// Deletes a resource that nothing uses. With `force`, a share or pool loses the records of its volumes too.
@@ -95,7 +123,7 @@ impl Resources {
 /// Stages what [`Resources::remove`] commits.
 pub fn stage_remove(txn: &mut Transaction, id: &ResourceId, force: bool) -> Result<()> {
     let (state, kind, name, word) = (txn.state(), id.kind, &id.name, id.kind.as_str());
-    records::find(&state, kind, name)?;
+    admit::resource_rights::check_removal(&state, txn.actor(), records::find(&state, kind, name)?.as_ref())?;
     if id.stored(&state).is_none() {
         return Err(Error::usage(format!("{word} {name} comes with the cluster, and stays as long as it")));
     }

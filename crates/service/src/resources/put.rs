@@ -14,6 +14,7 @@ use admit::Actor;
 use api::{
     ClusterState, Error, Result,
     cluster::{event::EventReason, store_key},
+    project::{NameAction, ObjectNames as _, ProjectId, local_name},
     resource::{Kind, Network, ROOST_IMAGE, Record, Secret, Spec, network},
     spec::validate,
     view::ChangeSummary,
@@ -55,10 +56,12 @@ pub struct PutRequest {
 /// A resource that has passed the checks that cannot run inside a transaction. Its secrets are encrypted.
 pub struct Prepared {
     id: ResourceId,
+    /// The project whose sites are replaced, if the resource is a shared web server.
+    tenant: ProjectId,
     spec: Spec,
     options: PutOptions,
-    /// Whether the resource runs the image of Roost's own binary.
-    runs_own_image: bool,
+    /// The stored name of the image of Roost's own binary, if the resource runs it.
+    own_image: Option<String>,
     /// The promotion of a database's replica that was checked or forced.
     promotion: Option<Promotion>,
     restart: Restart,
@@ -76,7 +79,8 @@ impl Prepared {
     /// Returns the next version of the resource's record, before admission.
     fn next(&self, state: &ClusterState) -> Result<Record> {
         let before = self.id.stored(state);
-        next_version(before, &self.id.name, records::with_digests(state, self.spec.clone(), before)?, self.options.generation)
+        let spec = admit::sites::merged(self.tenant, self.spec.clone(), before)?;
+        next_version(before, &self.id.name, records::with_digests(state, spec, before)?, self.options.generation)
     }
 
     /// Returns the new settings, if the request changes the default network. They are part of the cluster's own spec.
@@ -87,9 +91,13 @@ impl Prepared {
 }
 
 /// Parses, normalises and validates a requested spec.
-fn parse(id: &ResourceId, body: serde_json::Value, stored: Option<&Record>) -> Result<Spec> {
+fn parse(id: &ResourceId, tenant: ProjectId, body: serde_json::Value, stored: Option<&Record>) -> Result<Spec> {
     let spec = serde_json::from_value::<Spec>(serde_json::json!({"kind": id.kind, "spec": body}));
-    let spec = spec.map_err(|error| Error::usage(format!("this is no {}: {error}", id.kind.as_str())))?;
+    let mut spec = spec.map_err(|error| Error::usage(format!("this is no {}: {error}", id.kind.as_str())))?;
+    match &mut spec {
+        Spec::Webserver(shared) if !tenant.is_default() => shared.visit_names(NameAction::Qualify(tenant))?,
+        own => own.visit_names(NameAction::Qualify(id.name.project()))?,
+    }
     let spec = admit::https::normalise(spec, &id.name, stored)?;
     validate::check(spec.validate())?;
     // This is not part of `validate`, so that a backup with such a secret can still be restored.
@@ -111,7 +119,8 @@ impl Resources {
 
     async fn put_storage(&self, actor: &Actor, PutRequest { id, spec, options }: PutRequest) -> Result<ChangeSummary> {
         let state = self.cluster.state();
-        let spec = parse(&id, spec, id.stored(&state))?;
+        let spec = parse(&id, ProjectId::DEFAULT, spec, id.stored(&state))?;
+        admit::resource_rights::check(&state, actor, &id.name, &spec)?;
         let next = |now: &ClusterState| next_version(id.stored(now), &id.name, spec.clone(), options.generation);
         let changed = self.storage.put(actor, options.dry_run, next).await?;
         if changed.revision > 0 {
@@ -132,20 +141,29 @@ impl Resources {
             return Err(error.hint("create it in a request of its own"));
         }
         let stored = id.stored(staged.unwrap_or(&state));
-        let mut spec = keyring::encrypt_secrets(&self.cluster, parse(&id, spec, stored)?)?;
-        let runs_own_image = spec.images().iter().any(|image| image.name == ROOST_IMAGE);
+        let tenant = admit::sites::tenant(&id.name, actor.scope.project());
+        let mut spec = keyring::encrypt_secrets(&self.cluster, parse(&id, tenant, spec, stored)?)?;
+        // The transaction checks this again, but the checks below already make servers act on the spec.
+        admit::resource_rights::check(
+            staged.unwrap_or(&state),
+            actor,
+            &id.name,
+            &admit::sites::merged(tenant, spec.clone(), stored)?,
+        )?;
+        let own_image = spec.images().into_iter().map(|image| image.name.clone()).find(|name| local_name(name) == ROOST_IMAGE);
         let mut prepared = Prepared {
             notes: admit::secret_values::warnings(&spec, stored, self.cluster.keys(), clock::now()),
             fleet: Box::pin(self.fleets.check(&id.name, &spec)).await?,
-            runs_own_image,
+            own_image,
             id,
+            tenant,
             spec,
             options,
             promotion: None,
             restart: Restart::default(),
         };
-        if runs_own_image && !options.dry_run {
-            self.images.ensure_own_image(actor).await?;
+        if let Some(image) = prepared.own_image.as_deref().filter(|_| !options.dry_run) {
+            self.images.ensure_own_image(actor, image).await?;
         }
         let kind = prepared.id.kind;
         if kind == Kind::Backup {
@@ -160,7 +178,8 @@ impl Resources {
     /// Returns the spec that a request would store, without contacting any server.
     pub fn preview(&self, state: &ClusterState, PutRequest { id, spec, .. }: &PutRequest) -> Result<Spec> {
         let stored = id.stored(state);
-        let spec = keyring::encrypt_secrets(&self.cluster, parse(id, spec.clone(), stored)?)?;
+        let spec = keyring::encrypt_secrets(&self.cluster, parse(id, ProjectId::DEFAULT, spec.clone(), stored)?)?;
+        let spec = admit::sites::merged(ProjectId::DEFAULT, spec, stored)?;
         let next = next_version(stored, &id.name, records::with_digests(state, spec, stored)?, None)?;
         Ok(records::admit_content(&self.cluster, state, next)?.spec)
     }
@@ -173,14 +192,15 @@ impl Resources {
         staged: Option<&ClusterState>,
     ) -> Result<(ClusterState, Record)> {
         let mut current = self.cluster.state_with_liveness().await;
-        if prepared.runs_own_image && prepared.options.dry_run {
-            let assumed = self.cluster.transact_with(actor, true, |txn| own_binary::stage_placeholder(txn).map(|()| txn.state()));
+        if let Some(image) = prepared.own_image.as_deref().filter(|_| prepared.options.dry_run) {
+            let assumed =
+                self.cluster.transact_with(actor, true, |txn| own_binary::stage_placeholder(txn, image).map(|()| txn.state()));
             current = assumed.await?.0;
         }
         let mut state = staged.unwrap_or(&current).clone();
         // The image of Roost's own binary may be newer than `staged`.
-        if let Some(image) = current.images.get(ROOST_IMAGE) {
-            state.images.insert(ROOST_IMAGE.to_owned(), image.clone());
+        if let Some(image) = prepared.own_image.as_deref().and_then(|name| current.images.get(name)) {
+            state.images.insert(image.name.clone(), image.clone());
         }
         let record = records::admit_record(&self.cluster, &state, prepared.next(&state)?)?;
         Ok((state, record))
@@ -212,8 +232,8 @@ impl Resources {
     /// Admits a prepared resource against what the transaction has staged so far, and stages it with its event and its lines of
     /// the summary. The resource's new containers and jobs join the transaction's trial placement.
     pub fn stage(&self, txn: &mut Transaction, prepared: &Prepared) -> Result<()> {
-        if prepared.runs_own_image {
-            own_binary::stage_placeholder(txn)?;
+        if let Some(image) = &prepared.own_image {
+            own_binary::stage_placeholder(txn, image)?;
         }
         let (id, state) = (&prepared.id, txn.state());
         let is_changed = match prepared.default_network() {
@@ -240,7 +260,9 @@ impl Resources {
     fn stage_record(&self, txn: &mut Transaction, prepared: &Prepared) -> Result<bool> {
         let (id, name, word) = (&prepared.id, &prepared.id.name, prepared.id.kind.as_str());
         let state = txn.state();
-        let fresh = records::admit_content(&self.cluster, &state, prepared.next(&state)?)?;
+        let next = prepared.next(&state)?;
+        admit::resource_rights::check(&state, txn.actor(), name, &next.spec)?;
+        let fresh = records::admit_content(&self.cluster, &state, next)?;
         let workloads = admit::resource::check_without_trial(&state, &fresh, txn.now())?;
         let fresh = prepared.restart.applied_to(fresh);
         if Kind::MANAGED.contains(&id.kind) && id.stored(&state).is_some_and(|before| before.spec == fresh.spec) {

@@ -19,7 +19,7 @@ fn request(id: &ResourceId, spec: Value) -> PutRequest {
 #[tokio::test]
 async fn a_resource_keeps_its_uid_until_it_is_deleted() {
     let (resources, config) = (Services::sample().await.resources(), id(Kind::Config, "site"));
-    let uid = || resources.show(&config).unwrap().metadata.unwrap().uid;
+    let uid = || resources.show(&config, Actor::ROOT.scope).unwrap().metadata.unwrap().uid;
     let made = resources.put(&ROOT, request(&config, json!({"text": "a"}))).await.unwrap();
     assert_eq!(made.summary, ["make config site"]);
     let first = uid();
@@ -35,7 +35,7 @@ async fn a_resource_keeps_its_uid_until_it_is_deleted() {
 #[tokio::test]
 async fn the_default_network_has_metadata_and_cannot_be_deleted() {
     let (resources, network) = (Services::sample().await.resources(), id(Kind::Network, api::resource::network::DEFAULT));
-    assert!(resources.show(&network).unwrap().metadata.is_some());
+    assert!(resources.show(&network, Actor::ROOT.scope).unwrap().metadata.is_some());
     assert_eq!(resources.remove(&ROOT, &network, false, false).await.unwrap_err().kind, api::Kind::Usage);
 }
 
@@ -48,5 +48,5 @@ async fn prepared_resources_are_admitted_against_each_other() {
         resources.prepare(&ROOT, PutRequest { options, ..request(&config, json!({"text": "a"})) }, None).await.unwrap();
     let twice = services.cluster.transact(&ROOT, false, |txn| (0..2).try_for_each(|_| resources.stage(txn, &prepared))).await;
     assert_eq!(twice.unwrap_err().kind, api::Kind::Conflict);
-    assert_eq!(resources.show(&config).unwrap_err().kind, api::Kind::NotFound);
+    assert_eq!(resources.show(&config, Actor::ROOT.scope).unwrap_err().kind, api::Kind::NotFound);
 }

@@ -20,6 +20,7 @@ use api::{
     ClusterState, Error, Name, Result,
     image::{ImageConfig, ImageRecord, normalise},
     object::{ObjectKind, ObjectRef},
+    project::local_name,
     resource::{Kind, Spec},
     spec::{JobSpec, OnChange},
     stack::{Action, ObjectChange, Stack, StackObject, StackRequest},
@@ -187,7 +188,8 @@ impl Stacks {
                 .ok_or_else(|| missing().hint(format!("create it first: {}", Kind::Secret.command("add", name))));
         }
         if let ItemSpec::Site(site) = &item.spec {
-            let (webserver, spec) = sites::merged(txn, sites::Wanted { stack: change.name, host: &object.name, site })?;
+            let (webserver, spec) =
+                sites::merged(txn, sites::Wanted { stack: change.name, host: local_name(&object.name), site })?;
             if change.purpose == Purpose::Apply {
                 admit::backends::check(&state, &self.resources.discovery.feed().current(), &webserver, &spec)?;
             }

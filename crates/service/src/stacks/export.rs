@@ -7,6 +7,7 @@ use super::sites;
 use api::{
     ClusterState, Error, Result,
     object::{ObjectKind, ObjectMeta, ObjectRef},
+    project::ProjectId,
     resource::{Acme, Kind, Secret, Spec},
     spec::{JobDefinition, JobSpec, PodTemplate},
     stack::StackObject,
@@ -80,8 +81,13 @@ pub(super) fn owner_of<'a>(state: &ClusterState, metadata: &'a ObjectMeta) -> Op
 }
 
 /// Returns the stored objects whose owner is accepted, ordered by kind and name.
-pub(super) fn owned(state: &ClusterState, accept: impl Fn(Option<&ObjectRef>) -> bool) -> Vec<ObjectRef> {
-    let found = state.metadata.values().filter(|metadata| accept(owner_of(state, metadata)));
+pub(super) fn owned(state: &ClusterState, project: ProjectId, accept: impl Fn(Option<&ObjectRef>) -> bool) -> Vec<ObjectRef> {
+    let of_kind = |kind: ObjectKind| {
+        let start = ObjectRef::new(kind, project.prefix()).path();
+        state.metadata.range(start.clone()..).take_while(move |(path, _)| path.starts_with(&start)).map(|(_, metadata)| metadata)
+    };
+    let found =
+        ObjectKind::all().flat_map(of_kind).filter(|metadata| project.owns(&metadata.name) && accept(owner_of(state, metadata)));
     let mut all: Vec<_> = found.map(|metadata| ObjectRef::new(metadata.kind, &metadata.name)).collect();
     all.sort();
     all
@@ -89,9 +95,10 @@ pub(super) fn owned(state: &ClusterState, accept: impl Fn(Option<&ObjectRef>) ->
 
 /// Returns the objects of a stack, ordered by kind and name.
 pub(super) fn members(state: &ClusterState, stack: &api::Name) -> Vec<ObjectRef> {
-    let mut all =
-        owned(state, |owner| owner.is_some_and(|owner| owner.kind == ObjectKind::Stack && owner.name == stack.as_str()));
-    all.extend(sites::owned(state, |owner| owner == stack));
+    let mut all = owned(state, stack.project(), |owner| {
+        owner.is_some_and(|owner| owner.kind == ObjectKind::Stack && owner.name == stack.as_str())
+    });
+    all.extend(sites::owned(state, stack.project(), |owner| owner == stack));
     all.sort();
     all
 }
@@ -151,7 +158,7 @@ pub(super) fn resource(mut spec: Spec, detail: Detail<'_>) -> Spec {
         Spec::Lb(lb) => lb.vip.iter_mut().for_each(|vip| vip.router = 0),
         Spec::Webserver(webserver) => {
             webserver.vip.iter_mut().for_each(|vip| vip.router = 0);
-            webserver.sites.retain(|_, site| site.owner.is_none());
+            webserver.sites.retain(|_, site| site.owner.is_none() && site.project.is_default());
         }
         Spec::Db(db) => {
             db.image = db.upgrades.active().map_or(&db.image, |upgrade| &upgrade.image).clone();

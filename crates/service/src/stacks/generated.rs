@@ -3,6 +3,7 @@
 use api::{
     ClusterState, Error, Name, Result,
     object::{ObjectKind, ObjectRef},
+    project::ProjectId,
     resource::{Kind, Spec},
     stack::{
         StackObject,
@@ -57,7 +58,9 @@ pub(super) fn complete(state: &ClusterState, keys: &Keys, objects: &mut [StackOb
     };
     for object in objects.iter_mut().filter(|object| object.kind == ObjectKind::Other(Kind::Db)) {
         let Some(source) = object.annotations.get(PASSWORD_FROM).cloned() else { continue };
-        set_password(&mut object.spec, &source, value_of).map_err(|error| about(object, error))?;
+        let project = ProjectId::of(&object.name);
+        set_password(&mut object.spec, &source, |secret| value_of(&project.qualify(secret)?))
+            .map_err(|error| about(object, error))?;
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ pub(super) fn stack_ref(name: &Name) -> ObjectRef {
 pub(super) fn find(cached: &CachedState, name: &Name) -> Result<Stack> {
     let missing = || {
         let error = Error::not_found(format!("no stack {name}")).hint("see: roost stack list");
-        error.suggest(name.as_str(), cached.stacks.keys().map(Name::as_str))
+        error.suggest(name.local(), name.project().entries(&cached.stacks).map(|(other, _)| other.local()))
     };
     cached.stacks.get(name).map(|stack| Stack::clone(stack)).ok_or_else(missing)
 }

@@ -4,6 +4,7 @@ use crate::{apply::unknown_fields, objects::edit, resources::ResourceId};
 use api::{
     Error, Name, Result,
     object::{MetadataPatch, ObjectKind, ObjectRef},
+    project::{ObjectNames, ProjectId, ProjectScope, local_name},
     resource::{Kind, ROOST_IMAGE, Secret, Spec},
     spec::{ContainerDefinition, JobDefinition, PodTemplate},
     stack::{MAX_OBJECTS, StackObject, StackSite},
@@ -58,13 +59,14 @@ fn about(object: &ObjectRef, source: Option<&str>, error: Error) -> Error {
 impl Item {
     fn parse(requested: &StackObject) -> Result<Self> {
         let StackObject { kind, spec, mut labels, annotations, source, .. } = requested.clone();
-        let name = || Name::parse(kind.as_str(), &requested.name);
+        let (project, local) = ProjectId::split(&requested.name);
+        let name = || project.qualify_name(&Name::parse(kind.as_str(), local)?);
         let spec = match kind {
-            ObjectKind::Job => ItemSpec::Job(name()?, parse_strictly(&spec)?),
-            ObjectKind::Container => ItemSpec::Container(name()?, parse_strictly(&spec)?),
+            ObjectKind::Job => ItemSpec::Job(name()?, parse_strictly(project, &spec)?),
+            ObjectKind::Container => ItemSpec::Container(name()?, parse_strictly(project, &spec)?),
             ObjectKind::Volume => {
                 admit::volume::check_name("volume", &requested.name)?;
-                let mut volume: Box<NewVolume> = parse_strictly(&with_field(spec, "name", json!(requested.name)))?;
+                let mut volume: Box<NewVolume> = parse_strictly(project, &with_field(spec, "name", json!(requested.name)))?;
                 if volume.name != requested.name {
                     return Err(Error::usage("the spec has another name than the object: leave it out"));
                 }
@@ -75,8 +77,8 @@ impl Item {
                 return Err(Error::usage("a site cannot have labels or annotations"));
             }
             ObjectKind::Site => {
-                let site: Box<StackSite> = parse_strictly(&spec)?;
-                super::sites::check(&requested.name, &site)?;
+                let site: Box<StackSite> = parse_strictly(project, &spec)?;
+                super::sites::check(local, &site)?;
                 ItemSpec::Site(site)
             }
             ObjectKind::Other(Kind::Pool | Kind::Share) => {
@@ -113,7 +115,12 @@ impl Item {
     pub fn images(&self) -> Vec<api::spec::ImageRef> {
         if let ItemSpec::Resource(_, spec) = &self.spec {
             let mut spec = Spec::clone(spec);
-            return spec.images().into_iter().filter(|image| image.name != ROOST_IMAGE).map(|image| image.clone()).collect();
+            return spec
+                .images()
+                .into_iter()
+                .filter(|image| local_name(&image.name) != ROOST_IMAGE)
+                .map(|image| image.clone())
+                .collect();
         }
         self.template().iter().flat_map(|template| &template.containers).map(|container| container.image.clone()).collect()
     }
@@ -147,11 +154,11 @@ fn with_field(mut spec: Value, key: &str, value: Value) -> Value {
     spec
 }
 
-fn parse_strictly<T: DeserializeOwned + Serialize>(spec: &Value) -> Result<Box<T>> {
+fn parse_strictly<T: DeserializeOwned + Serialize + ObjectNames>(project: ProjectId, spec: &Value) -> Result<Box<T>> {
     let parsed = T::deserialize(spec).map_err(|error| Error::usage(format!("the spec is not valid: {error}")))?;
     match unknown_fields::find(spec, spec, &parsed) {
         Some(field) => Err(Error::usage(format!("the spec is not valid: unknown field {field:?}"))),
-        None => Ok(Box::new(parsed)),
+        None => parsed.qualified(ProjectScope::One(project)).map(Box::new),
     }
 }
 
@@ -162,10 +169,11 @@ fn parse_resource(id: ResourceId, spec: Value) -> Result<ItemSpec> {
         Kind::Vip => with_field(spec, "password", json!({})),
         _ => spec,
     };
-    let spec = serde_json::from_value(json!({"kind": id.kind, "spec": spec}));
+    let scope = ProjectScope::One(id.name.project());
+    let spec = serde_json::from_value::<Spec>(json!({"kind": id.kind, "spec": spec}));
     Ok(match spec.map_err(|error| Error::usage(format!("the spec is not valid: {error}")))? {
         Spec::Secret(secret) if secret == Secret::default() => ItemSpec::SecretReference(id.name),
-        spec => ItemSpec::Resource(id, Box::new(spec)),
+        spec => ItemSpec::Resource(id, Box::new(spec.qualified(scope)?)),
     })
 }
 

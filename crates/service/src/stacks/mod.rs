@@ -75,7 +75,7 @@ impl Stacks {
     pub async fn list(&self, actor: &Actor) -> Vec<StackView> {
         self.cluster.wait_for_reports().await;
         let cached = self.cluster.cached();
-        cached.stacks.values().map(|stack| view(actor, &cached, Stack::clone(stack))).collect()
+        actor.scope.entries(&cached.stacks).map(|(_, stack)| view(actor, &cached, Stack::clone(stack))).collect()
     }
 
     pub async fn show(&self, actor: &Actor, name: &Name) -> Result<StackView> {
@@ -118,10 +118,12 @@ impl Stacks {
 
     /// Returns every object that a stack could hold. It leaves out those that belong to another object, such as an app.
     pub fn export_all(&self, actor: &Actor) -> Result<Vec<StackObject>> {
-        actor.may(Verb::Administer)?;
+        actor.may(Verb::Secrets)?;
         let state = self.cluster.state();
-        let mut all = export::owned(&state, |owner| owner.is_none_or(|owner| owner.kind == ObjectKind::Stack));
-        all.extend(sites::owned(&state, |_| true));
+        let mut all =
+            export::owned(&state, actor.scope.project(), |owner| owner.is_none_or(|owner| owner.kind == ObjectKind::Stack));
+        all.extend(sites::owned(&state, actor.scope.project(), |_| true));
+        all.retain(|object| crate::objects::visibility::may_see(actor, object));
         export::objects(&state, &all, Detail::Portable)
     }
 }

@@ -8,7 +8,10 @@ use super::{
     removal::STOP_TIMEOUT,
     resource, sites,
 };
-use crate::resources::{PutOptions, PutRequest, ResourceId};
+use crate::{
+    records,
+    resources::{PutOptions, PutRequest, ResourceId},
+};
 use admit::Actor;
 use api::{
     ClusterState, Name, Reason, Result,
@@ -29,13 +32,12 @@ struct Resource<'a> {
 
 /// Returns the images that the cluster lacks, or that the policy wants pulled anyway.
 pub(super) fn images_to_fetch(state: &ClusterState, items: &[Item], pull: PullPolicy) -> Vec<String> {
-    let digests: BTreeSet<&String> = state.images.values().map(|image| &image.digest).collect();
     let wanted = items.iter().flat_map(Item::images).filter(|image| {
         let found = admit::image::find(state, &image.name);
         let is_missing = found.as_ref().is_err_and(|error| error.reason == Some(Reason::NoImage));
         // An image that was built or imported here has no registry to ask.
         let is_pulled = found.is_ok_and(|record| record.pulled.is_some()) && BootstrapRequest::for_image(&image.name).is_none();
-        let is_pinned = image.digest.as_ref().is_some_and(|digest| digests.contains(digest));
+        let is_pinned = image.digest.as_ref().is_some_and(|digest| records::has_digest(state, &image.name, digest));
         !is_pinned && (is_missing && pull != PullPolicy::Never || is_pulled && pull == PullPolicy::Always)
     });
     wanted.map(|image| image.name).collect::<BTreeSet<_>>().into_iter().collect()

@@ -17,6 +17,7 @@ use api::{
     cluster::event::EventReason,
     image::registry::external::registry_of_image,
     operation::{OperationKind, OperationProgress, OperationResult},
+    project::local_name,
     stack::{RevisionState, StackRequest, StackRevision},
     view::{BootstrapRequest, PullRequest},
 };
@@ -173,7 +174,7 @@ impl Stacks {
             let lines = match BootstrapRequest::for_image(image) {
                 Some(request) => self.images.stream_bootstrap(ctx.actor(), request).await,
                 None => {
-                    let login = request_of(ctx)?.logins.remove(registry_of_image(image));
+                    let login = request_of(ctx)?.logins.remove(registry_of_image(local_name(image)));
                     self.images.stream_pull(ctx.actor(), PullRequest { login, ..PullRequest::new(image) }).await
                 }
             };

@@ -14,6 +14,7 @@ use api::{
     Error, Name, Result, Span,
     cluster::event::EventReason,
     operation::OperationState,
+    project::{NameAction, ObjectNames as _},
     stack::{RevisionState, StackDeleteQuery, StackPlan, StackRequest, UndoRequest},
     view::ChangeSummary,
 };
@@ -57,14 +58,15 @@ fn plan_of(name: &Name, from_revision: u32, staged: &Staged) -> StackPlan {
 impl Stacks {
     /// Makes a stack equal to the objects of a request.
     pub async fn apply(&self, actor: &Actor, name: &Name, mut request: StackRequest, dry_run: bool) -> Result<StackPlan> {
-        actor.may(Verb::Administer)?;
+        actor.may(Verb::Deploy)?;
+        request.visit_names(NameAction::Qualify(name.project()))?;
         generated::complete(&self.cluster.state(), self.cluster.keys(), &mut request.objects)?;
         Box::pin(self.submit(actor, Target { name, restores: None }, request, dry_run)).await
     }
 
     /// Returns a stack to an earlier revision. Without a revision, a change in progress is cancelled instead.
     pub async fn restore(&self, actor: &Actor, name: &Name, request: &UndoRequest, dry_run: bool) -> Result<StackPlan> {
-        actor.may(Verb::Administer)?;
+        actor.may(Verb::Deploy)?;
         let cached = self.cluster.cached();
         if let Some(operation) = operation_of(&cached, name).filter(|_| request.revision.is_none()) {
             return self.cancel(actor, name, &operation.view.id, dry_run).await;
@@ -167,7 +169,7 @@ impl Stacks {
 
     /// Confirms the revision that waits for it, so that it is not undone.
     pub async fn confirm(&self, actor: &Actor, name: &Name) -> Result<ChangeSummary> {
-        actor.may(Verb::Administer)?;
+        actor.may(Verb::Deploy)?;
         let confirmed = self.cluster.transact(actor, false, |txn| {
             let cached = txn.cached();
             let stack = history::find(&cached, name)?;
@@ -193,7 +195,7 @@ impl Stacks {
 
     /// Deletes a stack with its objects. Its data stays, unless the query says otherwise.
     pub async fn delete(&self, actor: &Actor, name: &Name, query: StackDeleteQuery) -> Result<StackPlan> {
-        actor.may(Verb::Administer)?;
+        actor.may(Verb::Deploy)?;
         let request = StackRequest { remove_data: query.remove_data, ..StackRequest::default() };
         let tried = self.cluster.transact_with(actor, true, |txn| {
             let revision = history::find(&txn.cached(), name)?.revision;

@@ -3,10 +3,12 @@
 //! Such a site is stored in its web server like any other, with the stack's name. It has no metadata of its own.
 
 use crate::records;
+use admit::sites::{candidates, tenant, unavailable, webservers};
 use api::{
     ClusterState, Error, Name, Result,
     cluster::event::EventReason,
     object::{ObjectKind, ObjectRef},
+    project::ProjectId,
     resource::{Kind, Resource as _, Secret, Site, Spec, Tls, Webserver, webserver::SiteOwner},
     spec::{Protocol, PublishedPort, validate},
     stack::StackSite,
@@ -28,27 +30,25 @@ pub(super) struct Wanted<'a> {
     pub site: &'a StackSite,
 }
 
-fn webservers(state: &ClusterState) -> impl Iterator<Item = (&Name, &Webserver)> {
-    let all = state.records.of_kind(Kind::Webserver);
-    all.filter_map(|record| if let Spec::Webserver(own) = &record.spec { Some((&record.name, own)) } else { None })
-}
-
 /// Returns the web server on which a stack has this site.
-fn serving<'a>(state: &'a ClusterState, host: &str) -> Option<(&'a Name, &'a Webserver)> {
-    webservers(state).find(|(_, own)| own.sites.get(host).is_some_and(|site| site.owner.is_some()))
+fn serving<'a>(state: &'a ClusterState, project: ProjectId, host: &str) -> Option<(&'a Name, &'a Webserver)> {
+    candidates(state, project, host).into_iter().find(|(_, own)| own.sites.get(host).is_some_and(|site| site.owner.is_some()))
 }
 
 /// Returns the sites of the stacks that are accepted.
-pub(super) fn owned(state: &ClusterState, accept: impl Fn(&Name) -> bool) -> Vec<ObjectRef> {
-    let all = webservers(state).flat_map(|(_, own)| &own.sites);
-    let own = all.filter(|(_, site)| site.owner.as_ref().is_some_and(|owner| accept(&owner.stack)));
-    own.map(|(host, _)| ObjectRef::new(ObjectKind::Site, host)).collect()
+pub(super) fn owned(state: &ClusterState, project: ProjectId, accept: impl Fn(&Name) -> bool) -> Vec<ObjectRef> {
+    let all = webservers(state, project).flat_map(|(_, own)| &own.sites);
+    let own =
+        all.filter(|(_, site)| site.owner.as_ref().is_some_and(|owner| owner.stack.project() == project && accept(&owner.stack)));
+    // As an object of a stack, a site has its project's prefix like any other.
+    own.map(|(host, _)| ObjectRef::new(ObjectKind::Site, project.prefix() + host)).collect()
 }
 
 /// Returns a site as its stack lists it. `export` converts a web server's spec to the form that a request would give.
 pub(super) fn listed(state: &ClusterState, host: &str, export: impl FnOnce(Spec) -> Spec) -> Option<StackSite> {
-    let (_, webserver) = serving(state, host)?;
-    let mut site = webserver.sites.get(host)?.clone();
+    let (project, host) = ProjectId::split(host);
+    let (_, webserver) = serving(state, project, host)?;
+    let mut site = Site { project: ProjectId::DEFAULT, ..webserver.sites.get(host)?.clone() };
     let self_signed = site.owner.take()?.self_signed;
     let alone = Webserver { sites: [(host.to_owned(), site)].into(), ..webserver.clone() };
     let Spec::Webserver(mut exported) = export(alone.into()) else { return None };
@@ -69,7 +69,9 @@ pub(super) fn check(host: &str, site: &StackSite) -> Result<()> {
 
 /// Returns the web server for a site: the one that has it, or else the first at port 80, or else the first.
 fn choose<'a>(state: &'a ClusterState, Wanted { stack, host, .. }: Wanted<'_>) -> Result<(&'a Name, &'a Webserver)> {
-    let having = serving(state, host).or_else(|| webservers(state).find(|(_, own)| own.sites.contains_key(host)));
+    let usable = candidates(state, stack.project(), host);
+    let having =
+        serving(state, stack.project(), host).or_else(|| usable.iter().copied().find(|(_, own)| own.sites.contains_key(host)));
     if let Some((name, own)) = having {
         return match own.sites.get(host).and_then(|site| site.owner.as_ref()) {
             Some(owner) if owner.stack == *stack => Ok((name, own)),
@@ -78,9 +80,12 @@ fn choose<'a>(state: &'a ClusterState, Wanted { stack, host, .. }: Wanted<'_>) -
                 .hint(format!("use another host name, or remove it first: roost site delete {name} {host}"))),
         };
     }
-    let public = webservers(state).find(|(_, own)| own.publish.iter().any(|port| port.host == HTTP_PORT));
+    if usable.is_empty() && webservers(state, stack.project()).next().is_some() {
+        return Err(unavailable(host));
+    }
+    let public = usable.iter().copied().find(|(_, own)| own.publish.iter().any(|port| port.host == HTTP_PORT));
     let missing = || Error::not_found("the cluster has no web server").hint("create one first: roost webserver add <server>");
-    public.or_else(|| webservers(state).next()).ok_or_else(missing)
+    public.or_else(|| usable.first().copied()).ok_or_else(missing)
 }
 
 /// Returns the certificate that a site is to have. An omitted key is the stored one.
@@ -107,10 +112,11 @@ pub(super) fn merged(txn: &Transaction, wanted: Wanted<'_>) -> Result<(Name, Spe
     own.tls = tls_of(txn, wanted, own)?;
     own.acme = wanted.site.acme.clone().map(|acme| api::resource::Acme { attempt, ..acme });
     own.backend.clone_from(&wanted.site.backend);
+    own.project = tenant(name, wanted.stack.project());
     own.owner = Some(SiteOwner { stack: wanted.stack.clone(), self_signed: wanted.site.self_signed });
     // A web server without any published port is meant to be reached inside the cluster.
     let lacks_https = !stored.publish.is_empty() && stored.publish.iter().all(|port| port.container != HTTPS_PORT);
-    if wanted.site.is_secure() && lacks_https {
+    if wanted.site.is_secure() && lacks_https && name.project() == wanted.stack.project() {
         let port = PublishedPort { host: HTTPS_PORT, container: HTTPS_PORT, count: 1, protocol: Protocol::Tcp, address: None };
         webserver.publish.push(port);
     }
@@ -125,6 +131,7 @@ pub(super) fn stage(txn: &mut Transaction, cluster: &Cluster, name: &Name, spec:
     if stored == Some(&spec) {
         return Ok(Vec::new());
     }
+    admit::resource_rights::check(&state, txn.actor(), name, &spec)?;
     let next = records::upserted(cluster, &state, name, spec)?;
     if stored == Some(&next.spec) {
         return Ok(Vec::new());
@@ -138,7 +145,8 @@ pub(super) fn stage(txn: &mut Transaction, cluster: &Cluster, name: &Name, spec:
 /// Stages the removal of a site. Its web server stays.
 pub(super) fn stage_remove(txn: &mut Transaction, host: &str) -> Result<()> {
     let state = txn.state();
-    let Some((name, stored)) = serving(&state, host) else { return Ok(()) };
+    let (project, host) = ProjectId::split(host);
+    let Some((name, stored)) = serving(&state, project, host) else { return Ok(()) };
     let mut webserver = stored.clone();
     webserver.sites.remove(host);
     let before = state.records.get(Kind::Webserver, name).map(AsRef::as_ref);
@@ -148,7 +156,8 @@ pub(super) fn stage_remove(txn: &mut Transaction, host: &str) -> Result<()> {
 
 /// Fails if a web server, which its own stack is about to remove, has a site of another stack.
 pub(super) fn check_unshared(state: &ClusterState, webserver: &Name) -> Result<()> {
-    let mut sites = webservers(state).filter(|(name, _)| *name == webserver).flat_map(|(_, own)| &own.sites);
+    let all = webservers(state, webserver.project()).filter(|(name, _)| *name == webserver).flat_map(|(_, own)| &own.sites);
+    let mut sites = all.filter(|(_, site)| site.project.is_default());
     match sites.find_map(|(host, site)| Some((host, &site.owner.as_ref()?.stack))) {
         Some((host, stack)) => Err(Error::conflict(format!("webserver {webserver} serves {host} for stack {stack}"))
             .hint("remove that site from its stack first")),
@@ -160,7 +169,7 @@ pub(super) fn check_unshared(state: &ClusterState, webserver: &Name) -> Result<(
 pub(super) fn keep_shared(spec: &mut Spec, stored: Option<&Spec>) -> Result<bool> {
     let (Spec::Webserver(listed), Some(Spec::Webserver(stored))) = (spec, stored) else { return Ok(false) };
     let mut has_any = false;
-    for (host, site) in stored.redacted().sites {
+    for (host, site) in stored.redacted().sites.into_iter().filter(|(_, site)| site.project.is_default()) {
         let Some(stack) = site.owner.as_ref().map(|owner| owner.stack.clone()) else { continue };
         if listed.sites.insert(host.clone(), site).is_some() {
             return Err(Error::conflict(format!("the site {host} belongs to stack {stack}")));

@@ -15,6 +15,7 @@ use api::{
     ClusterState, Name, Timestamp,
     cluster::event::{Event, EventReason},
     object::{ObjectMeta, ObjectRef},
+    project::ProjectScope,
     resource::{
         Kind, Spec,
         webhook::{Deliveries, WebhookStatus, WebhookTest},
@@ -49,11 +50,16 @@ impl Webhooks {
 
     /// Returns the delivery status of every webhook.
     pub fn status(&self) -> Vec<WebhookStatus> {
+        self.status_in(ProjectScope::All)
+    }
+
+    /// Like [`Self::status`], for the webhooks in a scope.
+    pub fn status_in(&self, scope: ProjectScope) -> Vec<WebhookStatus> {
         let one = |name: &Name| WebhookStatus {
             name: name.clone(),
             deliveries: self.deliveries().get(name).cloned().unwrap_or_default(),
         };
-        self.cluster.state().records.of_kind(Kind::Webhook).map(|record| one(&record.name)).collect()
+        self.cluster.state().records.in_scope(Kind::Webhook, scope).map(|record| one(&record.name)).collect()
     }
 
     /// Starts the supervisor that runs one worker for each webhook.
@@ -103,7 +109,9 @@ impl Webhooks {
         };
         let body = body(cluster.as_ref().map(|cluster| &cluster.name), event, verb);
         let receiver = Receiver::open(webhook, self.cluster.keys()).map_err(|error| error.message)?;
-        receiver.send(&format!("msg_{}_{}", event.at.0, event.sequence), body.to_string()).await
+        // The receiver knows objects by their names in the project.
+        let body = body.to_string().replace(&name.project().prefix(), "");
+        receiver.send(&format!("msg_{}_{}", event.at.0, event.sequence), body).await
     }
 }
 

@@ -99,7 +99,8 @@ impl Worker<'_> {
 
     async fn catch_up(&mut self, record: &Record) {
         for event in self.webhooks.cluster.events().after(self.cursor.sequence).await {
-            let is_wanted = matches!(&record.spec, Spec::Webhook(webhook) if webhook.matches_event(&event));
+            let is_wanted = record.name.project().owns(&event.name)
+                && matches!(&record.spec, Spec::Webhook(webhook) if webhook.matches_event(&event));
             if is_wanted && !self.deliver(&event).await {
                 self.cursor.disabled = Some(record.generation);
                 return self.save().await;

@@ -13,9 +13,9 @@ pub type Settings = BTreeMap<String, String>;
 pub const TABLE_NAME_CASE: &str = "lower_case_table_names";
 
 /// The smallest memory limit that is enough for either engine with its default buffers.
-const MEMORY_MIN: Bytes = Bytes(256 << 20);
+pub const MEMORY_MIN: Bytes = Bytes(256 << 20);
 /// The smallest CPU limit at which an engine starts and passes its health check in time.
-const CPU_MIN: Cpu = Cpu(100);
+pub const CPU_MIN: Cpu = Cpu(100);
 /// The maximum number of settings per instance.
 const SETTINGS_MAX: usize = 200;
 /// The longest name of a setting, in bytes.

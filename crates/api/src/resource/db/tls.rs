@@ -75,6 +75,7 @@ impl DbTls {
 
     /// All names that the issued certificate of an instance needs, with the main name first.
     pub fn hosts(&self, instance: &Name, domain: &str) -> Vec<String> {
+        let instance = instance.local();
         let own = [format!("{instance}.{domain}"), instance.to_string()];
         let replica = [format!("{instance}-replica.{domain}"), format!("{instance}-replica")];
         own.into_iter().chain(replica).chain(self.names.iter().cloned()).collect()

@@ -117,7 +117,9 @@ pub async fn ps(client: &Client, NamedListArgs { name, list }: &NamedListArgs) -
 async fn containers(client: &Client, name: &Name) -> Result<Vec<ls::Row>> {
     let members = fetch(client, name).await?.objects.into_iter();
     let members: BTreeSet<ObjectRef> = members.map(|member| ObjectRef::new(member.object.kind, member.object.name)).collect();
-    let kinds: Vec<Kind> = Kind::MANAGED.into_iter().chain([Kind::Endpoint]).collect();
+    // Not every caller may list every kind.
+    let is_used = |kind: &Kind| members.iter().any(|member| member.kind == ObjectKind::Other(*kind));
+    let kinds: Vec<Kind> = Kind::MANAGED.into_iter().chain([Kind::Endpoint]).filter(is_used).collect();
     let mut services = fetch_all(client, &kinds).await?;
     services.retain(|view| members.contains(&ObjectRef::new(view.record.spec.kind(), &view.record.name)));
     let managed: BTreeSet<String> = services.iter().flat_map(|view| &view.runs).map(|runs| runs.name.to_string()).collect();

@@ -46,6 +46,13 @@ pub fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option
     }
     spec.allow.sort();
     spec.allow.dedup();
+    if let Some(project) = state.projects.get(name.project()) {
+        // An instance that has run without a limit stays without one.
+        let cpu = project.settings.default_cpu.filter(|_| before.is_none_or(|before| before.limits.cpu.is_some()));
+        let memory = project.settings.default_memory.filter(|_| before.is_none_or(|before| before.limits.memory.is_some()));
+        spec.limits.cpu = spec.limits.cpu.or(cpu.map(|cpu| cpu.max(settings::CPU_MIN)));
+        spec.limits.memory = spec.limits.memory.or(memory.map(|memory| memory.max(settings::MEMORY_MIN)));
+    }
     let Some(before) = before else {
         let history = History { primary: now, replica: now, ..History::default() };
         return Ok(Db { history, upgrades: Default::default(), ..spec });

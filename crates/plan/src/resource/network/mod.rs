@@ -92,7 +92,7 @@ pub(super) fn default_network(state: &ClusterState) -> Option<Record> {
 
 /// Validates a new or changed network. A new one gets its number, and any subnets that the user did not specify.
 pub(super) fn admit(state: &ClusterState, name: &Name, mut spec: Network, before: Option<&Network>) -> Result<Network> {
-    if RESERVED_NAMES.contains(&name.as_str()) {
+    if RESERVED_NAMES.contains(&name.local()) {
         return Err(Error::conflict(format!("{name} is a reserved network name: choose another name")));
     }
     check_servers(state, &spec)?;
@@ -101,11 +101,11 @@ pub(super) fn admit(state: &ClusterState, name: &Name, mut spec: Network, before
         return admit_change(state, name, spec, before);
     }
     spec.subnet = Some(match spec.subnet {
-        Some(subnet) => match describe_overlap(state, subnet, spec.lan.is_some()) {
+        Some(subnet) => match describe_overlap(state, name, subnet, spec.lan.is_some()) {
             Some(other) => return Err(Error::conflict(format!("subnet {subnet} of network {name} overlaps {other}"))),
             None => subnet,
         },
-        None => allocate_subnet(state, spec.kind.default_prefix_len())?,
+        None => allocate_subnet(state, name, spec.kind.default_prefix_len())?,
     });
     if spec.has_ipv6() {
         (spec.ipv6, spec.subnet6) = (true, Some(allocate_prefix(state, name, spec.subnet6)?));
@@ -180,7 +180,7 @@ fn admit_change(state: &ClusterState, name: &Name, spec: Network, before: &Netwo
 
 /// Describes the network or server whose addresses overlap `subnet`, if any. A LAN's subnet may overlap the servers' own
 /// addresses.
-fn describe_overlap(state: &ClusterState, subnet: Ipv4Net, is_lan: bool) -> Option<String> {
+fn describe_overlap(state: &ClusterState, asking: &Name, subnet: Ipv4Net, is_lan: bool) -> Option<String> {
     let meets = |other: Ipv4Net| subnet.contains(&other) || other.contains(&subnet);
     let range = state.cluster.as_ref().map(|cluster| cluster.range).filter(|range| meets(*range));
     if let Some(range) = range {
@@ -188,11 +188,11 @@ fn describe_overlap(state: &ClusterState, subnet: Ipv4Net, is_lan: bool) -> Opti
     }
     let mut others = all(state).filter_map(|(name, network)| Some((name, network.subnet.filter(|other| meets(*other))?)));
     if let Some((name, other)) = others.next() {
-        return Some(format!("{other} of network {name}"));
+        return Some(format!("{other} of {}", describe_network(asking, name)));
     }
     let mut kept = state.recovery_strays().into_iter().flat_map(|stray| stray.networks);
     if let Some((name, other)) = kept.find(|(_, other)| meets(other.range)) {
-        return Some(format!("{} of network {name}, which a stray container still uses", other.range));
+        return Some(format!("{} of {}, which a stray container still uses", other.range, describe_network(asking, &name)));
     }
     let servers = || state.servers.values().filter(|_| !is_lan);
     if let Some(server) = servers().find(|server| matches!(server.address, IpAddr::V4(address) if subnet.contains(&address))) {
@@ -202,10 +202,10 @@ fn describe_overlap(state: &ClusterState, subnet: Ipv4Net, is_lan: bool) -> Opti
     Some(format!("{own}, which server {} is connected to", server.name))
 }
 
-fn allocate_subnet(state: &ClusterState, prefix: u8) -> Result<Ipv4Net> {
+fn allocate_subnet(state: &ClusterState, name: &Name, prefix: u8) -> Result<Ipv4Net> {
     let pool: Option<Ipv4Net> = SUBNET_POOL.parse().ok();
     let mut subnets = pool.and_then(|pool| pool.subnets(prefix).ok()).into_iter().flatten();
-    let free = subnets.find(|subnet| describe_overlap(state, *subnet, false).is_none());
+    let free = subnets.find(|subnet| describe_overlap(state, name, *subnet, false).is_none());
     free.ok_or_else(|| Error::conflict(format!("no /{prefix} is left in {SUBNET_POOL}: pass --subnet")))
 }
 
@@ -214,25 +214,30 @@ fn allocate_subnet(state: &ClusterState, prefix: u8) -> Result<Ipv4Net> {
 fn allocate_prefix(state: &ClusterState, name: &Name, requested: Option<Prefix>) -> Result<Prefix> {
     if let Some(prefix) = requested {
         let refusal = |other| Err(Error::conflict(format!("subnet {prefix} of network {name} overlaps {other}")));
-        return describe_overlap6(state, prefix).map_or(Ok(prefix), refusal);
+        return describe_overlap6(state, name, prefix).map_or(Ok(prefix), refusal);
     }
     let mut all = state.cluster.iter().flat_map(|cluster| Prefix::unique_local(cluster.created));
-    let free = all.find(|prefix| describe_overlap6(state, *prefix).is_none());
+    let free = all.find(|prefix| describe_overlap6(state, name, *prefix).is_none());
     free.ok_or_else(|| Error::conflict("no IPv6 subnet is left in the cluster's range: pass --subnet"))
 }
 
 /// Describes the network or server whose addresses overlap an IPv6 subnet, if any.
-fn describe_overlap6(state: &ClusterState, prefix: Prefix) -> Option<String> {
+fn describe_overlap6(state: &ClusterState, asking: &Name, prefix: Prefix) -> Option<String> {
     if let Some(first) = state.cluster.as_ref().and_then(|cluster| cluster.ipv6).filter(|first| first.overlaps(prefix)) {
         return Some(format!("{first} of network {DEFAULT}"));
     }
     let mut others = all(state).filter_map(|(name, network)| Some((name, network.subnet6?)));
     if let Some((name, other)) = others.find(|(_, other)| other.overlaps(prefix)) {
-        return Some(format!("{other} of network {name}"));
+        return Some(format!("{other} of {}", describe_network(asking, name)));
     }
     let mut servers = state.servers.values();
     let server = servers.find(|server| matches!(server.address, IpAddr::V6(address) if prefix.0.contains(&address)))?;
     Some(format!("the address {} of server {}", server.address, server.name))
+}
+
+/// Names a network in a message about the network `asking`, unless they are in different projects.
+fn describe_network(asking: &Name, other: &Name) -> String {
+    if asking.project() == other.project() { format!("network {other}") } else { "another project".to_owned() }
 }
 
 fn allocate_number(state: &ClusterState) -> Result<u32> {

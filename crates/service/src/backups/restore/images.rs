@@ -6,6 +6,7 @@ use api::{
     Result,
     backup::{Point, contents, session::Order},
     image::ImageRecord,
+    project::ProjectId,
     spec::PodTemplate,
 };
 use plan::backup::contents as backup_contents;
@@ -13,13 +14,14 @@ use plan::backup::contents as backup_contents;
 pub async fn restore(session: &mut Session, point: &Point, user: &str, template: &PodTemplate) -> Result<()> {
     for digest in backup_contents::digests(template).collect::<Vec<_>>() {
         let state = session.job.cluster_state();
-        let is_named = state.images.values().any(|image| image.digest == digest);
+        let is_named = crate::records::has_digest(&state, user, &digest);
         let is_alive = |server| admit::container::check_server_alive(&state, server).is_ok();
         if is_named && state.reports.values().any(|report| report.images.contains(&digest) && is_alive(&report.server)) {
             continue;
         }
         fetch(session, snapshot_of(point, &point.lead)?, vec![contents::image(&digest)]).await?;
-        let name = format!("restored/{user}:{:.12}", digest.trim_start_matches("sha256:"));
+        let (project, local) = ProjectId::split(user);
+        let name = format!("{}restored/{local}:{:.12}", project.prefix(), digest.trim_start_matches("sha256:"));
         let image = ImageRecord { name, ..session.order(Order::Import(digest)).await? };
         session.job.transact(|txn| txn.put(&image)).await?;
     }

@@ -20,6 +20,7 @@ use api::{
     Error, Name, Result,
     backup::{BackupRestore, Point, Subject},
     object::ObjectRef,
+    project::ProjectId,
     resource::Kind,
 };
 use files::FileRestore;
@@ -71,6 +72,9 @@ impl Restore {
         let subject = asked.only.as_ref().unwrap_or(&job.spec.subject);
         check::options(subject, asked)?;
         let target = target(subject, asked.name.clone())?;
+        if !ProjectId::of(subject.name()).owns(target.name()) {
+            return Err(Error::usage("an object is restored in the project in which it was saved"));
+        }
         let source = Source::read(job, subject, asked).await?;
         let scope = match subject {
             _ if asked.path.is_some() => Scope::Files(Box::new(FileRestore::plan(job, &source, asked)?)),

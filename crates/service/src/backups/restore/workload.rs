@@ -269,7 +269,11 @@ impl WorkloadRestore {
         let base = if self.shares_name && state.containers.contains_key(&spec.name) {
             spec.name.to_string()
         } else {
-            format!("restored@{}", backup_contents::digests(&spec.template).next().unwrap_or_default())
+            format!(
+                "{}restored@{}",
+                spec.name.project().prefix(),
+                backup_contents::digests(&spec.template).next().unwrap_or_default()
+            )
         };
         let is_free = |vip: &Vip| plan::virtual_address(&state, vip.clone(), &spec.template).is_ok();
         let request = JobRequest {

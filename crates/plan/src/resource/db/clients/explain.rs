@@ -111,7 +111,9 @@ pub(crate) fn refusal(state: &ClusterState, container: &Name, client: &Target) -
 
 /// Explains in one sentence why the firewall of the container at `address` drops connections from `client`, if it does.
 pub(crate) fn refusal_at(state: &ClusterState, address: Ipv4Addr, client: &Name) -> Option<String> {
-    let (owner, _) = state.placements().find(|(_, placement)| placement.address == address)?;
+    let (owner, _) = state
+        .placements()
+        .find(|(owner, placement)| placement.address == address && owner.name().project() == client.project())?;
     let Refusal { message, hint } = refusal(state, owner.name(), &Target { server: None, name: client.clone(), slot: None })?;
     Some(format!("{message}; {hint}"))
 }
@@ -123,7 +125,8 @@ pub(crate) fn with_refusals(state: &ClusterState, target: &Target, mut why: Expl
         return why;
     };
     let text = template(state, owner, placement).and_then(|own| serde_json::to_string(own.as_ref()).ok()).unwrap_or_default();
-    let mut names: Vec<&Name> = databases(state).map(|(name, _)| name).collect();
+    let mut names: Vec<&Name> =
+        databases(state).map(|(name, _)| name).filter(|name| name.project() == target.name.project()).collect();
     names.sort_by_key(|name| !text.contains(name.as_str()));
     let refusals = names.into_iter().filter_map(|name| refusal(state, name, target)).take(EXAMPLES_MAX);
     why.facts.extend(refusals.map(|Refusal { message, hint }| format!("database {message}; if it is a client: {hint}")));
@@ -136,7 +139,9 @@ pub(crate) fn links(state: &ClusterState, name: &Name, db: &Db) -> Vec<Link> {
     let link = |(entry, meaning): (String, Option<String>)| {
         Link::new(Part::Firewall, entry, format!("{}may connect", meaning.map(|meaning| meaning + " ").unwrap_or_default()))
     };
-    let unmanaged = state.placements().filter(|(owner, _)| !state.owners.contains_key(owner.name()));
+    let unmanaged = state
+        .placements()
+        .filter(|(owner, _)| owner.name().project() == name.project() && !state.owners.contains_key(owner.name()));
     let blocked = unmanaged.filter_map(|(owner, at)| blocked_instance(state, firewall(state, name)?, owner, at));
     let examples: Vec<String> = blocked.take(EXAMPLES_MAX).map(|one| format!("{} at {}", one.label, one.address)).collect();
     let examples = if examples.is_empty() { String::new() } else { format!(", such as {}", examples.join(", ")) };

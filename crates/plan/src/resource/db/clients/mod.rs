@@ -16,6 +16,7 @@ use api::{
     ClusterState, Error, Name, Result,
     cluster::server::ServerSpec,
     plan::{Owner, Placement},
+    project::ProjectId,
     resource::{Db, DbClient, Kind, Record, Spec, network::DEFAULT},
     spec::{Attachment, NetworkMode, PodTemplate},
 };
@@ -55,15 +56,16 @@ pub fn database_allowing<'a>(state: &'a ClusterState, container: &Name) -> Optio
 
 /// Resolves a database's named clients, then validates and completes the rest of its spec.
 pub(crate) fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option<&Db>) -> Result<Db> {
-    spec.clients = resolve(state, &spec, before)?;
+    spec.clients = resolve(state, record.name.project(), &spec, before)?;
     db::admit(state, record, spec, before)
 }
 
 /// Determines whether each client name means a job, container, network or server, and returns the clients sorted. Rejects a new
 /// client that does not exist. A client that was allowed earlier and has since been deleted does not block other changes.
-fn resolve(state: &ClusterState, spec: &Db, before: Option<&Db>) -> Result<Vec<DbClient>> {
+fn resolve(state: &ClusterState, project: ProjectId, spec: &Db, before: Option<&Db>) -> Result<Vec<DbClient>> {
     let is_known = |client: &DbClient| before.is_some_and(|before| before.clients.contains(client));
-    let resolved = |client: &DbClient| if is_known(client) { Ok(client.clone()) } else { resolve_one(state, spec, client) };
+    let resolved =
+        |client: &DbClient| if is_known(client) { Ok(client.clone()) } else { resolve_one(state, project, spec, client) };
     let clients: Vec<_> = spec.clients.iter().map(resolved).collect::<Result<BTreeSet<_>>>()?.into_iter().collect();
     let joined = networks_to_join(state, &spec.server, &clients).len();
     if joined > Attachment::MAX_PER_POD && !clients.iter().all(is_known) {
@@ -75,8 +77,11 @@ fn resolve(state: &ClusterState, spec: &Db, before: Option<&Db>) -> Result<Vec<D
     Ok(clients)
 }
 
-fn resolve_one(state: &ClusterState, spec: &Db, client: &DbClient) -> Result<DbClient> {
+fn resolve_one(state: &ClusterState, project: ProjectId, spec: &Db, client: &DbClient) -> Result<DbClient> {
     let Some(name) = client.name() else { return Ok(client.clone()) };
+    // Servers and the default network have the same name in every project.
+    let (local, name) = (Name::parse("client", name.local())?, &project.qualify_name(name)?);
+    let network_name = if local.as_str() == DEFAULT { &local } else { name };
     let is_job = state.jobs.contains_key(name);
     let is_container = state.containers.contains_key(name) || state.records.managed(name).is_some();
     let is_bare = matches!(client, DbClient::Named(_));
@@ -84,8 +89,8 @@ fn resolve_one(state: &ClusterState, spec: &Db, client: &DbClient) -> Result<DbC
         (is_job, DbClient::Job(name.clone())),
         // A job may have the name of the container that it was made from. A name without a kind then means the job.
         (is_container && !(is_job && is_bare), DbClient::Container(name.clone())),
-        (network_range(state, name).is_some(), DbClient::Network(name.clone())),
-        (state.servers.contains_key(name), DbClient::Server(name.clone())),
+        (network_range(state, network_name).is_some(), DbClient::Network(network_name.clone())),
+        (state.servers.contains_key(&local), DbClient::Server(local.clone())),
     ];
     let existing: Vec<_> = kinds.into_iter().filter(|(exists, _)| *exists).map(|(_, kind)| kind).collect();
     match (existing.iter().filter(|kind| is_bare || *kind == client).collect::<Vec<_>>().as_slice(), existing.first()) {
