@@ -14,6 +14,7 @@ pub mod limits;
 pub mod managers;
 mod mounts;
 pub mod network_attach;
+pub mod project;
 pub mod published_ports;
 pub mod references;
 pub mod resource;

@@ -55,6 +55,7 @@ kinds! {
     Rebalance "rebalance" "Moves job instances to servers that have fewer of them.";
     Rollout "rollout" "Follows a job's rolling upgrade until it has succeeded or has been rolled back.";
     StackApply "stack_apply" "Applies, undoes or deletes a stack, and returns it to its previous revision if that fails.";
+    ProjectDelete "project_delete" "Deletes a project with all its objects and their data.";
 }
 
 impl fmt::Display for OperationKind {

@@ -187,7 +187,7 @@ async fn a_cluster_of_every_format_opens_with_all_its_objects() {
         assert_eq!(all.iter().map(|metadata| metadata.uid).collect::<BTreeSet<_>>().len(), all.len());
         let absent: Vec<_> = ObjectKind::all().filter(|kind| all.iter().all(|metadata| metadata.kind != *kind)).collect();
         // These kinds are newer than the fixture.
-        let newer = [ObjectKind::Stack, Kind::Autoscaler.into(), Kind::Fleet.into()];
+        let newer = [ObjectKind::Stack, ObjectKind::Project, ObjectKind::User, Kind::Autoscaler.into(), Kind::Fleet.into()];
         assert_eq!(absent, newer.into_iter().chain((format == 1).then_some(ObjectKind::Operation)).collect::<Vec<_>>());
         let owner = state.find_metadata(&ObjectRef::new(ObjectKind::Container, "notes")).unwrap().owner.unwrap();
         assert_eq!(owner, state.find_metadata(&ObjectRef::new(ObjectKind::App, "notes")).unwrap().reference());

@@ -18,6 +18,7 @@ pub mod fleets;
 pub mod managers;
 pub mod network;
 pub mod planner;
+pub mod quota;
 pub mod rebalance;
 mod resource;
 mod schedule;

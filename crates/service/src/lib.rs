@@ -28,6 +28,7 @@ pub mod managers;
 pub mod metrics;
 pub mod objects;
 pub mod operations;
+pub mod projects;
 pub mod prune;
 pub mod rebalance;
 pub mod records;

@@ -25,6 +25,7 @@ use crate::{
     metrics::{Meters, Metrics},
     objects::Objects,
     operations::OperationAccess,
+    projects::Projects,
     prune::Prune,
     rebalance::Rebalance,
     registry::Registry,
@@ -167,6 +168,7 @@ impl Services {
             .with(self.prune())
             .with(Rebalance::new(&self.cluster))
             .with(self.stacks())
+            .with(self.projects())
             .with(Rollout::new(&self.cluster));
         self.databases.add_procedures(self.backups.register(runner))
     }
@@ -235,6 +237,16 @@ impl Services {
             images: self.images.clone(),
             containers: self.containers.clone(),
             jobs: self.jobs.clone(),
+        }
+    }
+
+    pub fn projects(&self) -> Projects {
+        Projects {
+            cluster: self.cluster.clone(),
+            agents: self.agents.clone(),
+            images: self.images.clone(),
+            volumes: self.volumes.clone(),
+            discovery: self.discovery.clone(),
         }
     }
 

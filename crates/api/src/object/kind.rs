@@ -32,6 +32,10 @@ pub enum ObjectKind {
     Stack,
     /// A site that a stack has on a web server which it does not own. Only stacks list it: it is stored in its web server.
     Site,
+    /// A project.
+    Project,
+    /// A user, or a group or job that has roles.
+    User,
     /// One of the resource kinds in [`crate::resource`].
     #[serde(untagged)]
     Other(Kind),
@@ -40,9 +44,19 @@ pub enum ObjectKind {
 impl ObjectKind {
     /// Returns the kinds that events can be about.
     pub fn with_events() -> impl Iterator<Item = Self> {
-        [Self::Cluster, Self::Server, Self::Job, Self::Container, Self::Image, Self::Volume, Self::Stack]
-            .into_iter()
-            .chain(Kind::ALL.iter().copied().map(Self::Other))
+        [
+            Self::Cluster,
+            Self::Server,
+            Self::Job,
+            Self::Container,
+            Self::Image,
+            Self::Volume,
+            Self::Stack,
+            Self::Project,
+            Self::User,
+        ]
+        .into_iter()
+        .chain(Kind::ALL.iter().copied().map(Self::Other))
     }
 
     /// Returns every kind that has metadata.
@@ -64,6 +78,8 @@ impl ObjectKind {
             Self::Operation => "operation",
             Self::Stack => "stack",
             Self::Site => "site",
+            Self::Project => "project",
+            Self::User => "user",
             Self::Other(kind) => kind.as_str(),
         }
     }

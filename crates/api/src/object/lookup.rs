@@ -4,6 +4,7 @@ use super::{ObjectKind, ObjectMeta, ObjectRef};
 use crate::{
     ClusterState, Error, Result, Timestamp,
     plan::{Owner, Placement},
+    project::{self, ProjectId},
     resource::{Kind, network},
 };
 use std::collections::BTreeMap;
@@ -18,10 +19,16 @@ impl ClusterState {
         Some(metadata)
     }
 
+    /// Returns the value of [`ObjectMeta::project`] for the objects of a project.
+    pub fn project_in_metadata(&self, id: ProjectId) -> String {
+        self.projects.name_of(id).unwrap_or(project::DEFAULT).to_owned()
+    }
+
     /// Like [`Self::metadata_of`], but fails if there is no such object.
     pub fn find_metadata(&self, object: &ObjectRef) -> Result<ObjectMeta> {
         self.metadata_of(object).ok_or_else(|| {
-            let others = self.metadata.values().filter(|other| other.kind == object.kind);
+            let project = ProjectId::of(&object.name);
+            let others = self.metadata.values().filter(|other| other.kind == object.kind && project.owns(&other.name));
             Error::not_found(format!("no {object}")).suggest(&object.name, others.map(|other| other.name.as_str()))
         })
     }
@@ -61,6 +68,8 @@ impl ClusterState {
             ObjectKind::Container => self.containers.get(name).map(|container| container.created),
             ObjectKind::Volume => self.volumes.get(name).map(|volume| volume.created),
             ObjectKind::App => self.apps.get(name).map(|app| app.got),
+            ObjectKind::Project => self.projects.get(self.projects.id_of(name)?).map(|project| project.created),
+            ObjectKind::User => self.users.get(name).map(|user| user.created),
             ObjectKind::Other(kind) => self.records.get(kind, &object.parsed_name()?).map(|record| record.created),
             // An image records when it was built, which may be long before it entered the cluster.
             ObjectKind::Image | ObjectKind::Token | ObjectKind::Operation | ObjectKind::Stack | ObjectKind::Site => None,

@@ -19,8 +19,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, ops::Deref};
 
-/// The project of every object.
-pub const DEFAULT_PROJECT: &str = "default";
 /// The number of leading characters of a token's hash that form its public id, which is also its name.
 pub const TOKEN_ID_LENGTH: usize = 12;
 
@@ -49,7 +47,7 @@ impl ObjectRef {
 
     /// Returns the object that is stored under a key, or `None` if the key holds something else, such as a plan.
     pub fn of_store_key(key: &str) -> Option<Self> {
-        const NAMED: [(&str, ObjectKind); 8] = [
+        const NAMED: [(&str, ObjectKind); 10] = [
             (store_key::SERVERS, ObjectKind::Server),
             (store_key::JOBS, ObjectKind::Job),
             (store_key::CONTAINERS, ObjectKind::Container),
@@ -58,6 +56,8 @@ impl ObjectRef {
             (store_key::APPS, ObjectKind::App),
             (store_key::OPERATIONS, ObjectKind::Operation),
             (store_key::STACKS, ObjectKind::Stack),
+            (store_key::PROJECTS, ObjectKind::Project),
+            (store_key::USERS, ObjectKind::User),
         ];
         const TOKENS: [&str; 3] = [store_key::TOKENS, store_key::API_TOKENS, store_key::REGISTRY_TOKENS];
         if key == store_key::CLUSTER {
@@ -105,7 +105,7 @@ impl fmt::Display for ObjectRef {
 pub struct ObjectMeta {
     /// The object's kind.
     pub kind: ObjectKind,
-    /// The project that the object belongs to. It is always `default`.
+    /// The project that the object belongs to. It is `default` for servers and other objects of the whole cluster.
     pub project: String,
     /// The object's name, which is unique within its kind.
     pub name: String,
@@ -134,7 +134,7 @@ impl ObjectMeta {
     pub fn new(object: &ObjectRef, uid: Uid, created: Timestamp) -> Self {
         Self {
             kind: object.kind,
-            project: DEFAULT_PROJECT.to_owned(),
+            project: crate::project::DEFAULT.to_owned(),
             name: object.name.clone(),
             uid,
             labels: BTreeMap::new(),
@@ -156,7 +156,12 @@ impl ObjectMeta {
     #[must_use]
     pub fn child(&self, object: &ObjectRef, created: Timestamp, incarnation: u64) -> Self {
         let uid = self.uid.derive(&object.path(), incarnation);
-        Self { owner: Some(self.reference()), revision: self.revision, ..Self::new(object, uid, created) }
+        Self {
+            owner: Some(self.reference()),
+            revision: self.revision,
+            project: self.project.clone(),
+            ..Self::new(object, uid, created)
+        }
     }
 }
 

@@ -3,10 +3,12 @@
 mod id;
 mod names;
 mod settings;
+mod view;
 
 pub use id::{PREFIX_LEN, ProjectId, ProjectScope, local_name};
 pub use names::{NameAction, ObjectNames, visit_keys};
 pub use settings::{Allowance, InboundRule, ProjectSettings, Quota};
+pub use view::{AllowedProject, ProjectRequest, ProjectUsage, ProjectView};
 
 use crate::{Name, OrdMap, Timestamp};
 use schemars::JsonSchema;
@@ -64,6 +66,11 @@ impl Projects {
     /// Returns the stored projects, ordered by name.
     pub fn all(&self) -> impl Iterator<Item = &Arc<Project>> {
         self.by_name.values()
+    }
+
+    /// Whether no project is stored.
+    pub fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
     }
 
     /// Whether there is a project other than the default one.

@@ -9,13 +9,32 @@ use wire::client::Client;
 /// The environment variable with the path of the cluster's socket. An empty value counts as unset.
 const SOCKET_VARIABLE: &str = "ROOST_SOCKET";
 
+/// The environment variable that names the project. An empty value counts as unset.
+const PROJECT_VARIABLE: &str = "ROOST_PROJECT";
+
 /// Returns the API client for the selected cluster. All calls of one command share it.
 pub fn client(global: &Global) -> Result<Client> {
     let client = match selected_context(global)?.as_ref().map(contexts::link).transpose()?.flatten() {
         Some(link) => Client::from_link(link)?,
         None => Client::unix(socket(global)?),
     };
+    let client = match (global.all_projects, &global.project) {
+        (true, Some(_)) => return Err(Error::usage("--project and --all-projects cannot be used together")),
+        (true, None) => client.in_all_projects(),
+        (false, _) => client.in_project(selected_project(global)?.as_ref()),
+    };
     Ok(global.client.get_or_init(|| client).clone())
+}
+
+/// Returns the project of the flag, the environment variable or the context, in this order.
+pub fn selected_project(global: &Global) -> Result<Option<Name>> {
+    if global.project.is_some() {
+        return Ok(global.project.clone());
+    }
+    match std::env::var(PROJECT_VARIABLE).ok().filter(|name| !name.is_empty()) {
+        Some(name) => Name::parse("project", &name).map(Some),
+        None => selected_context(global)?.as_ref().map_or(Ok(None), contexts::project),
+    }
 }
 
 /// Whether an error is the answer of a manager without a quorum, and not a failure to reach a manager.

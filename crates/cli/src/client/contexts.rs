@@ -101,6 +101,20 @@ pub fn save_managers(name: &Name, addresses: &[SocketAddr]) {
     }
 }
 
+fn project_file(name: &Name) -> String {
+    format!(".{name}.project")
+}
+
+/// Returns the project that a context's commands work in, if one was saved.
+pub fn project(name: &Name) -> Result<Option<Name>> {
+    read(&project_file(name))?.map(|text| Name::parse("project", text.trim())).transpose()
+}
+
+/// Saves a context's project. `None` keeps the saved one.
+pub fn save_project(name: &Name, project: Option<&Name>) -> Result<()> {
+    project.map_or(Ok(()), |project| write(&project_file(name), project.as_str()))
+}
+
 /// Saves a context, or replaces it.
 pub fn save(name: &Name, link: &Link) -> Result<()> {
     write(name.as_str(), &link.reveal())
@@ -119,6 +133,7 @@ pub fn replace_authority(former: &str, successor: &str) {
 /// Removes a context. If it was the current one, no context is current afterwards.
 pub fn remove(name: &Name) -> Result<()> {
     let _ = fs::remove_file(path(&managers_file(name))?);
+    let _ = fs::remove_file(path(&project_file(name))?);
     let is_current = read(CURRENT_FILE)?.is_some_and(|current| current.trim() == name.as_str());
     is_current.then_some(CURRENT_FILE).into_iter().chain([name.as_str()]).try_for_each(|file| {
         let path = path(file)?;

@@ -107,7 +107,7 @@ async fn rebalance(client: &Client, args: &RebalanceArgs) -> Result<u8> {
         return if args.prints_text() { output::print(&format!("{id}\n")) } else { print(&response, "move", args) }.map(|()| 0);
     }
     let watch = Watch { id: &id, name: "rebalance", timeout: Some(args.change.timeout), until_step: None };
-    let ended = operation_progress::follow(client, watch).await?;
+    let ended = operation_progress::follow(&client.in_all_projects(), watch).await?;
     if let Some(result) = ended.result.clone() {
         response.change.summary.clone_from(&result.summary);
         response.report = RebalanceReport::of_result(result)?;

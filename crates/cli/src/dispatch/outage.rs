@@ -29,6 +29,10 @@ pub async fn choose_client(manager: Client, command: &mut Command) -> Result<Cli
     let Some(agent) = socket.filter(|_| !matches!(command, Command::Version(_))).map(Client::unix) else { return Ok(manager) };
     let detected = detect(&manager, &agent).await.map_err(|error| sandbox_server_down(&manager).unwrap_or(error))?;
     let Some(Outage { server, error }) = detected else { return Ok(manager) };
+    // The agent knows only stored names, so `web` would mean the default project's container.
+    if manager.project().is_some_and(|name| name != api::project::DEFAULT && name != api::project::ALL) {
+        return Err(error.detail("with --all-projects, ls, ps, logs and exec work on this server's containers"));
+    }
     let note = format!("{}: showing only the containers of this server, {server}", error.message);
     match command {
         Command::Ls(args) if args.list.watch => return Err(error),

@@ -7,6 +7,7 @@ mod flag_table;
 pub mod ignored_flags;
 pub mod state;
 
+use crate::parser::flat_commands::command_index;
 use clap::{Arg, Command};
 use std::ffi::OsString;
 
@@ -16,9 +17,12 @@ const DOCKER_ORDER_COMMANDS: [&str; 2] = ["run", "create"];
 /// Rewrites a `run` or `create` command line for clap: inserts `--` after the flags, and normalises forms such as `--rm=true`.
 /// Other command lines are returned unchanged.
 pub fn normalise_args(args: Vec<OsString>) -> Vec<OsString> {
-    let Some(verb) = args.iter().position(|word| DOCKER_ORDER_COMMANDS.iter().any(|verb| word == verb)) else { return args };
+    let verb = command_index(&args);
+    if !args.get(verb).is_some_and(|word| DOCKER_ORDER_COMMANDS.iter().any(|verb| word == verb)) {
+        return args;
+    }
     let texts: Option<Vec<String>> = args[verb + 1..].iter().map(|word| word.to_str().map(str::to_owned)).collect();
-    let (true, Some(texts)) = (is_global_prefix(&args[1..verb]), texts) else { return args };
+    let Some(texts) = texts else { return args };
     let Some(command) = args[verb].to_str().and_then(crate::subcommand_definition) else { return args };
     let SplitArgs { flags, words } = split(&texts, &command, UnknownFlag::AsFlag);
     let head = args.into_iter().take(verb + 1);
@@ -28,18 +32,8 @@ pub fn normalise_args(args: Vec<OsString>) -> Vec<OsString> {
 
 /// Returns the flags of a command line that [`normalise_args`] has rewritten.
 pub fn extract_flags(args: &[OsString]) -> Vec<String> {
-    let behind = args.iter().skip_while(|word| !DOCKER_ORDER_COMMANDS.iter().any(|verb| word == verb)).skip(1);
+    let behind = args.iter().skip(command_index(args) + 1);
     behind.take_while(|word| *word != "--").filter_map(|word| word.to_str().map(str::to_owned)).collect()
-}
-
-/// Whether the words before the command are empty, or are just one `--socket` or `--context` flag.
-fn is_global_prefix(words: &[OsString]) -> bool {
-    match words {
-        [] => true,
-        [one] => one.to_str().is_some_and(|word| word.starts_with("--socket=") || word.starts_with("--context=")),
-        [flag, _] => flag == "--socket" || flag == "--context",
-        _ => false,
-    }
 }
 
 /// How [`split`] treats an unknown flag.

@@ -2,7 +2,7 @@
 
 use api::{cluster::managers::MemberRole, primitives::quantity::Span};
 use clap::Args;
-use std::{path::PathBuf, sync::OnceLock};
+use std::{ffi::OsString, path::PathBuf, sync::OnceLock};
 use wire::client::Client;
 
 /// The flags that every command accepts.
@@ -14,9 +14,28 @@ pub struct Global {
     /// Context to connect to, instead of ROOST_CONTEXT or the current one
     #[arg(long, global = true, value_name = "NAME", conflicts_with = "socket")]
     pub context: Option<api::Name>,
+    /// Project to work in (default: ROOST_PROJECT, the context's project, or default)
+    #[arg(long, global = true, value_name = "NAME")]
+    pub project: Option<api::Name>,
+    /// Work on all projects, with the stored names of their objects
+    #[arg(long, global = true)]
+    pub all_projects: bool,
     /// The client of the selected cluster, once the command has asked for it.
     #[arg(skip)]
     pub client: OnceLock<Client>,
+}
+
+/// Returns how many of the leading words are global flags and their values.
+pub fn count_global_words(words: &[OsString]) -> usize {
+    let mut count = 0;
+    while let Some(word) = words.get(count).and_then(|word| word.to_str()) {
+        count += match (word, word.split_once('=')) {
+            ("--socket" | "--context" | "--project", _) => 2,
+            ("--all-projects", _) | (_, Some(("--socket" | "--context" | "--project", _))) => 1,
+            _ => break,
+        };
+    }
+    count
 }
 
 /// The `--dry-run` flag, for changes that take effect immediately.

@@ -124,13 +124,9 @@ pub fn typed_command(args: &[OsString]) -> Vec<String> {
     args.iter().skip(command_index(args)).map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
-/// Returns the index of the command's name, skipping a leading `--socket` or `--context` flag.
-fn command_index(args: &[OsString]) -> usize {
-    match args.get(1).and_then(|word| word.to_str()) {
-        Some("--socket" | "--context") => 3,
-        Some(word) if word.starts_with("--socket=") || word.starts_with("--context=") => 2,
-        _ => 1,
-    }
+/// Returns the index of the command's name, skipping leading global flags.
+pub fn command_index(args: &[OsString]) -> usize {
+    1 + super::flags::count_global_words(args.get(1..).unwrap_or_default())
 }
 
 /// Returns every resource name that a one-word command such as `addjob` can contain: [`RESOURCES`] and the API's resource kinds.

@@ -128,6 +128,13 @@ impl CachedState {
             set_by_string(&mut self.ended_transfers, key, id, value)?;
         } else if let Some(place) = key.strip_prefix(store_key::RESOURCES) {
             set_record(&mut s.records, key, place, value)?;
+        } else if let Some(name) = key.strip_prefix(store_key::USERS) {
+            set_by_string(&mut s.users, key, name, value)?;
+        } else if let Some(name) = key.strip_prefix(store_key::PROJECTS) {
+            match value {
+                Some(bytes) => s.projects.insert(Arc::new(decode(key, bytes)?)),
+                None => s.projects.remove(name),
+            }
         } else if let Some(host) = key.strip_prefix(store_key::ISSUED) {
             set_by_string(&mut s.issued, key, host, value)?;
         } else {

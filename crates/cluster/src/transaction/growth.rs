@@ -30,7 +30,7 @@ impl Transaction {
     /// Leaves out the objects that are needed to delete others, to get access and to replace a server.
     fn is_limited(&self, object: &ObjectRef) -> bool {
         match object.kind {
-            ObjectKind::Cluster | ObjectKind::Server | ObjectKind::Token | ObjectKind::Operation => false,
+            ObjectKind::Cluster | ObjectKind::Server | ObjectKind::Token | ObjectKind::User | ObjectKind::Operation => false,
             ObjectKind::Volume => self.staged.state.volumes.get(object.name.as_str()).is_none_or(|volume| !volume.deleting),
             _ => true,
         }

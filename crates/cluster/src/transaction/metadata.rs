@@ -6,6 +6,7 @@ use api::{
     Error, Name, Result,
     cluster::app::AppRecord,
     object::{ObjectKind, ObjectMeta, ObjectRef, Uid},
+    project::ProjectId,
     volume::Volume,
 };
 use std::sync::Arc;
@@ -38,7 +39,9 @@ impl Transaction {
         let Some(current) = self.stored_metadata(object) else {
             let created = self.staged.state.spec_created(object).unwrap_or(self.now);
             let fresh = ObjectMeta::new(object, Uid::random(base::env::random_bytes()), created);
-            return self.stage_metadata(object, ObjectMeta { generation: own.unwrap_or(1), ..fresh });
+            let id = if object.kind == ObjectKind::Operation { self.actor.scope.project() } else { ProjectId::of(&object.name) };
+            let project = self.staged.state.project_in_metadata(id);
+            return self.stage_metadata(object, ObjectMeta { generation: own.unwrap_or(1), project, ..fresh });
         };
         // An object that is staged several times in one transaction gains one generation.
         let before = self.base.state.metadata.get(&object.path()).filter(|before| before.uid == current.uid);
@@ -91,6 +94,8 @@ fn is_same(before: &CachedState, after: &CachedState, object: &ObjectRef) -> boo
         ObjectKind::App => old.apps.get(name) == new.apps.get(name),
         ObjectKind::Operation => before.operations.get(name) == after.operations.get(name),
         ObjectKind::Stack => before.stacks.get(name) == after.stacks.get(name),
+        ObjectKind::Project => new.projects.id_of(name).is_some_and(|id| old.projects.get(id) == new.projects.get(id)),
+        ObjectKind::User => old.users.get(name) == new.users.get(name),
         // What a token grants never changes. Only its uses are counted.
         ObjectKind::Token => true,
         // A site is stored in its web server, and has no metadata.

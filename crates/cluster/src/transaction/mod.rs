@@ -6,6 +6,7 @@
 mod commit;
 mod growth;
 mod metadata;
+mod projects;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -217,6 +218,7 @@ impl Transaction {
 
     /// Runs the checks that apply to the staged objects together.
     fn admit(&self) -> Result<()> {
+        self.check_projects()?;
         // Only a transfer's own steps, which also write its record, may change the container that it moves or copies.
         if !self.writes.keys().any(|key| key.starts_with(store_key::TRANSFERS)) {
             let mut containers = self.writes.keys().filter_map(|key| key.strip_prefix(store_key::CONTAINERS));

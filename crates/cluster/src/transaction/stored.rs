@@ -4,9 +4,11 @@ use crate::operation_record::StoredOperation;
 use api::{
     cluster::{app::AppRecord, keyring::Keyring, managers::Membership, server::ServerSpec, store_key, transfer::Transfer},
     image::ImageRecord,
+    project::Project,
     resource::Record,
     spec::{ClusterSpec, ContainerSpec, JobSpec},
     stack::Stack,
+    user::User,
     volume::Volume,
 };
 use serde::Serialize;
@@ -33,6 +35,8 @@ stored! {
     Keyring: |_| store_key::KEYRING.to_owned();
     Membership: |_| store_key::MEMBERSHIP.to_owned();
     ServerSpec: |server| store_key::for_name(store_key::SERVERS, &server.name);
+    Project: |project| store_key::for_name(store_key::PROJECTS, &project.name);
+    User: |user| format!("{}{}", store_key::USERS, user.name);
     JobSpec: |job| store_key::for_name(store_key::JOBS, &job.name);
     ContainerSpec: |container| store_key::for_name(store_key::CONTAINERS, &container.name);
     AppRecord: |app| store_key::for_name(store_key::APPS, &app.name);

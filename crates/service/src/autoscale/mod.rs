@@ -89,7 +89,11 @@ impl Autoscalers {
         let (job, trackers) = (autoscale::observe(state, spec, rule), self.trackers());
         let kept = trackers.get(&spec.name).and_then(|tracker| tracker.history.as_ref());
         let history = kept.filter(|(known, created, _)| known == rule && *created == spec.created).map(|(_, _, history)| history);
-        let decision = autoscale::decide(rule, &job, history, clock::now());
+        let mut decision = autoscale::decide(rule, &job, history, clock::now());
+        if let Some((count, reason)) = plan::quota::limit_count(state, spec, decision.count) {
+            let message = format!("{}; limited to {count}, because {reason}", decision.message);
+            decision = Decision { count, state: ScalingState::AtMaximum, message, ..decision };
+        }
         (job, decision)
     }
 

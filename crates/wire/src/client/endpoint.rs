@@ -18,11 +18,13 @@ pub(crate) struct Call {
     pub path: String,
     /// The most bytes of the response that are read into memory.
     pub max_response: usize,
+    /// The value of [`api::project::HEADER`].
+    pub project: Option<http::HeaderValue>,
 }
 
 impl Call {
     pub fn new(method: Method, path: &str) -> Self {
-        Self { method, path: path.to_owned(), max_response: MAX_RESPONSE_BYTES }
+        Self { method, path: path.to_owned(), max_response: MAX_RESPONSE_BYTES, project: None }
     }
 
     fn uri(&self) -> Result<Uri> {
@@ -75,6 +77,9 @@ impl Endpoint {
         *request.uri_mut() = call.uri()?;
         request.headers_mut().insert(header::HOST, self.host());
         request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        if let Some(project) = &call.project {
+            request.headers_mut().insert(api::project::HEADER, project.clone());
+        }
         if let Self::Linked(linked) = self {
             request.headers_mut().insert(header::AUTHORIZATION, linked.authorization.clone());
         }

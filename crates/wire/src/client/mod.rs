@@ -58,6 +58,7 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Client {
     pool: Arc<Pool>,
     timeout: Duration,
+    project: Option<HeaderValue>,
 }
 
 impl Client {
@@ -96,7 +97,7 @@ impl Client {
 
     /// Like [`Client::get`]. The outer error means that there was no response, and the inner one is the server's.
     pub async fn get_answer<T: DeserializeOwned>(&self, path: &str) -> Result<Result<T>> {
-        let call = Call::new(Method::GET, path);
+        let call = self.call(Method::GET, path);
         let (status, answer) = self.exchange(&call, Bytes::new()).await?;
         Ok(Self::decode(&call, status, &answer))
     }
@@ -105,7 +106,7 @@ impl Client {
     pub fn tls_until(address: SocketAddr, identity: &impl ToLiveIdentity, closed: CancellationToken) -> Result<Self> {
         let mut pool = Pool::new(Endpoint::Tls(Remote::manager(address, identity, None, Arc::default())?));
         pool.closed = Some(closed);
-        Ok(Self { pool: Arc::new(pool), timeout: RESPONSE_TIMEOUT })
+        Ok(Self { pool: Arc::new(pool), timeout: RESPONSE_TIMEOUT, project: None })
     }
 
     /// Creates an mTLS client that accepts only managers whose keys have these fingerprints, or any manager if there are none. A
@@ -164,7 +165,7 @@ impl Client {
     }
 
     pub(crate) fn new(endpoint: Endpoint) -> Self {
-        Self { pool: Arc::new(Pool::new(endpoint)), timeout: RESPONSE_TIMEOUT }
+        Self { pool: Arc::new(Pool::new(endpoint)), timeout: RESPONSE_TIMEOUT, project: None }
     }
 
     /// Sets the timeout for non-streaming requests.
@@ -172,6 +173,27 @@ impl Client {
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
+    }
+
+    /// Returns a client whose requests name this project. It shares this client's connections.
+    #[must_use]
+    pub fn in_project(&self, project: Option<&Name>) -> Self {
+        Self { project: project.and_then(|name| HeaderValue::from_str(name.as_str()).ok()), ..self.clone() }
+    }
+
+    /// Returns a client whose requests are about all projects, and use stored names.
+    #[must_use]
+    pub fn in_all_projects(&self) -> Self {
+        Self { project: Some(HeaderValue::from_static(api::project::ALL)), ..self.clone() }
+    }
+
+    /// Returns the project that requests name, which may be [`api::project::ALL`].
+    pub fn project(&self) -> Option<&str> {
+        self.project.as_ref()?.to_str().ok()
+    }
+
+    fn call(&self, method: Method, path: &str) -> Call {
+        Call { project: self.project.clone(), ..Call::new(method, path) }
     }
 
     /// Returns the age of the data in the last response that this client or a clone got from a manager without a quorum.
@@ -194,23 +216,23 @@ impl Client {
 
     /// Sends a `GET` request and decodes the JSON response.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
-        self.request_json(&Call::new(Method::GET, path), Bytes::new()).await
+        self.request_json(&self.call(Method::GET, path), Bytes::new()).await
     }
 
     /// Like [`Client::get`], for a list that has a row for each instance of the cluster.
     pub async fn get_list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>> {
-        self.request_json(&Call { max_response: MAX_LIST_BYTES, ..Call::new(Method::GET, path) }, Bytes::new()).await
+        self.request_json(&Call { max_response: MAX_LIST_BYTES, ..self.call(Method::GET, path) }, Bytes::new()).await
     }
 
     /// Sends a JSON body and decodes the JSON response. `()` stands for an empty body in either direction.
     pub async fn send<B: Serialize + Sync, T: DeserializeOwned>(&self, method: Method, path: &str, body: &B) -> Result<T> {
-        self.request_json(&Call::new(method, path), encode(body)?).await
+        self.request_json(&self.call(method, path), encode(body)?).await
     }
 
     /// Relays a small request over a pooled connection. An error response is returned as `Ok`, and `Err` means that there was no
     /// response.
     pub async fn relay(&self, method: Method, path: &str, body: Bytes) -> Result<(StatusCode, Bytes)> {
-        self.exchange(&Call::new(method, path), body).await
+        self.exchange(&self.call(method, path), body).await
     }
 
     async fn exchange(&self, call: &Call, body: Bytes) -> Result<(StatusCode, Bytes)> {
@@ -242,7 +264,7 @@ impl Client {
         body: Option<Bytes>,
         headers: &[(&str, String)],
     ) -> Result<Lines<T>> {
-        let call = Call::new(method, path);
+        let call = self.call(method, path);
         let mut request = self.request(&call, body.map_or_else(Body::empty, Body::from))?;
         for (name, value) in headers {
             let bad = || Error::usage(format!("{name:?} cannot be sent as a header"));
@@ -259,21 +281,21 @@ impl Client {
         path: &str,
         body: impl AsyncRead + Send + Unpin + 'static,
     ) -> Result<Lines<T>> {
-        let call = Call::new(method, path);
+        let call = self.call(method, path);
         let request = self.binary_request(&call, body)?;
         Ok(Lines::new(self.stream(&call, request).await?.into_body(), call))
     }
 
     /// Downloads a stream of bytes with `GET`.
     pub async fn download(&self, path: &str) -> Result<Download> {
-        let call = Call::new(Method::GET, path);
+        let call = self.call(Method::GET, path);
         let request = self.request(&call, Body::empty())?;
         Ok(Download::new(self.stream(&call, request).await?.into_body()))
     }
 
     /// `PUT`s a stream of bytes and waits until it is accepted.
     pub async fn put_stream(&self, path: &str, body: impl AsyncRead + Send + Unpin + 'static) -> Result<()> {
-        let call = Call::new(Method::PUT, path);
+        let call = self.call(Method::PUT, path);
         let request = self.binary_request(&call, body)?;
         let answer = self.stream(&call, request).await?;
         pool::collect(&call, &self.pool.endpoint, answer).await.map(|_| ())
@@ -281,7 +303,7 @@ impl Client {
 
     /// Sends a JSON body with `POST`, and upgrades the connection to a bidirectional stream ([`api::stream`]).
     pub async fn upgrade<B: Serialize + Sync>(&self, path: &str, body: &B) -> Result<Upgraded> {
-        let call = Call::new(Method::POST, path);
+        let call = self.call(Method::POST, path);
         let mut request = self.request(&call, Body::from(encode(body)?))?;
         request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
         request.headers_mut().insert(header::UPGRADE, HeaderValue::from_static(PROTOCOL));
@@ -299,7 +321,7 @@ impl Client {
         let upgrade =
             request.headers().contains_key(header::UPGRADE).then(|| request.extensions_mut().remove::<OnUpgrade>()).flatten();
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
-        let call = Call::new(request.method().clone(), &path);
+        let call = self.call(request.method().clone(), &path);
         let (parts, body) = request.into_parts();
         let mut onward = self.request(&call, body)?;
         *onward.headers_mut() = end_to_end_headers(parts.headers, upgrade.is_some());

@@ -1,6 +1,6 @@
 //! One function for each request method, so that callers need no HTTP types.
 
-use super::{Call, Client, Download, Lines, encode};
+use super::{Client, Download, Lines, encode};
 use api::Result;
 use axum::body::Body;
 use http::Method;
@@ -49,7 +49,7 @@ impl Client {
 
     /// Sends an empty `POST` that starts an operation, and returns the id of that operation with the stream of bytes that follows.
     pub async fn post_download(&self, path: &str) -> Result<(Option<String>, Download)> {
-        let call = Call::new(Method::POST, path);
+        let call = self.call(Method::POST, path);
         let answer = self.stream(&call, self.request(&call, Body::empty())?).await?;
         let id = answer.headers().get(api::operation::HEADER).and_then(|id| id.to_str().ok()).map(str::to_owned);
         Ok((id, Download::new(answer.into_body())))

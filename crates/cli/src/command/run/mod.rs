@@ -131,7 +131,7 @@ pub fn parse_server_and_name(name: &str, server_flag: Option<Name>) -> Result<(O
 /// Runs `roost create`.
 pub async fn create(client: &Client, args: CreateArgs) -> Result<u8> {
     let subject = args.subject.resolve(client, "create", args.dry_run, &args.making).await?;
-    let args = match reordered_command_line("create", &args.subject, &subject) {
+    let args = match reordered_command_line("create", &args.subject, &subject)? {
         Some(words) => crate::parse_create_args(words)?,
         None => args,
     };
@@ -156,11 +156,16 @@ pub async fn create(client: &Client, args: CreateArgs) -> Result<u8> {
 
 /// Rebuilds the command line so that it can be parsed again, moving any flags that followed the image in front of the image.
 /// Returns `None` if there were no such flags.
-fn reordered_command_line(verb: &str, typed: &PositionalArgs, subject: &Positionals) -> Option<Vec<String>> {
+fn reordered_command_line(verb: &str, typed: &PositionalArgs, subject: &Positionals) -> Result<Option<Vec<String>>> {
+    // The project was chosen before these flags were found.
+    if subject.flags.iter().any(|flag| matches!(flag.split('=').next(), Some("--project" | "--all-projects"))) {
+        let error = api::Error::usage("the project must be selected before the container's name");
+        return Err(error.hint("if the flag is for the container's program, put -- before it"));
+    }
     let head = ["roost", verb].map(str::to_owned);
     let flags = typed.flags.iter().chain(&subject.flags).cloned();
     let whole = head.into_iter().chain(flags).chain(["--".to_owned(), subject.image.clone()]);
-    (!subject.flags.is_empty()).then(|| whole.collect())
+    Ok((!subject.flags.is_empty()).then(|| whole.collect()))
 }
 
 fn default_spec(name: Name, template: PodTemplate, power: Power) -> ContainerSpec {
@@ -197,7 +202,7 @@ pub async fn run(client: &Client, args: RunArgs) -> Result<u8> {
         args.console.check()?;
     }
     let subject = args.subject.resolve(client, "run", args.dry_run, &args.making).await?;
-    let args = match reordered_command_line("run", &args.subject, &subject) {
+    let args = match reordered_command_line("run", &args.subject, &subject)? {
         Some(words) => crate::parse_run_args(words)?,
         None => args,
     };

@@ -88,6 +88,8 @@ fn create(lab: &Lab, kind: ObjectKind) -> String {
             lab.ok(&["operation", "wait", started["operation"].as_str().unwrap()]);
         }
         ObjectKind::Token => drop(ok(lab, "token create --role read")),
+        ObjectKind::Project => drop(ok(lab, "project add one")),
+        ObjectKind::User => drop(ok(lab, "user add one")),
         ObjectKind::Site => unreachable!("a site has no metadata"),
         ObjectKind::Operation => {
             let started = send(lab, Method::POST, api::prune::PATH, json!({"images": "unnamed"}));
@@ -115,6 +117,8 @@ fn commands(kind: ObjectKind) -> (Option<String>, Option<String>) {
         ObjectKind::Container => (Some("show".to_owned()), Some("rm".to_owned())),
         ObjectKind::App => (Some("apps got".to_owned()), Some("apps delete".to_owned())),
         ObjectKind::Token => (None, Some("token revoke".to_owned())),
+        ObjectKind::Project => (show, delete),
+        ObjectKind::User => (None, delete),
         ObjectKind::Operation => (show, None),
         ObjectKind::Job | ObjectKind::Image | ObjectKind::Volume | ObjectKind::Stack | ObjectKind::Other(_) => (show, delete),
     }

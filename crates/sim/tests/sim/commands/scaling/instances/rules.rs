@@ -85,6 +85,18 @@ fn the_maximum_is_reported_once_with_the_count_that_is_needed() {
 }
 
 #[test]
+fn scaling_stops_at_the_quota_and_says_so() {
+    with_tiny(1, |lab| {
+        ok(lab, "project set default --instances 3");
+        let mut load = Load::start(lab, 2, "--max 9 --warmup 1s");
+        load.run(2_500, 30);
+        assert_eq!(load.counts, [2, 3]);
+        let why = ok(lab, "why web").stdout;
+        assert!(why.contains("the quota of project default for instances is 3") && !why.contains("--max"), "{why}");
+    });
+}
+
+#[test]
 fn a_count_without_room_is_stored_and_falls_again() {
     with_tiny(2, |lab| {
         ok(lab, "job add tiny 2 --name web --cpus 1 -r 1 -- /bin/sleep 600");

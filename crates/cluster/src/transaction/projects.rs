@@ -1,0 +1,155 @@
+//! Keeps every transaction within the bounds of projects, whichever subject has staged it.
+
+use super::Transaction;
+use api::{
+    Error, Result,
+    cluster::store_key,
+    object::{ObjectKind, ObjectRef},
+    project::{NameAction, ObjectNames, ProjectId, ProjectScope},
+    resource::{Kind, Spec},
+    spec::PodTemplate,
+};
+use std::{collections::BTreeSet, sync::Arc};
+
+/// The prefixes of the keys that are not objects, and that continue with the stored name of one.
+const PARTS: [&str; 7] = [
+    store_key::CONTAINER_PLANS,
+    store_key::JOB_PLANS,
+    store_key::JOB_PLAN_PIECES,
+    store_key::SCHEDULES,
+    store_key::STACK_REVISIONS,
+    store_key::REGISTRY_MANIFESTS,
+    api::backup::KEY_PREFIX,
+];
+
+/// Returns the object that a key stores, or whose metadata it stores.
+fn object_of(key: &str) -> Option<ObjectRef> {
+    key.strip_prefix(store_key::METADATA).map_or_else(|| ObjectRef::of_store_key(key), ObjectRef::of_path)
+}
+
+/// Returns the project of a key, or `None` if a request in any project may write it.
+fn project_of(key: &str) -> Option<ProjectId> {
+    match object_of(key) {
+        Some(ObjectRef { kind: ObjectKind::Operation | ObjectKind::Token | ObjectKind::User, .. }) => None,
+        Some(object) => Some(ProjectId::of(&object.name)),
+        None => PARTS.iter().find_map(|prefix| key.strip_prefix(prefix)).map(ProjectId::of),
+    }
+}
+
+fn check_names<T: ObjectNames + Clone>(value: Option<&Arc<T>>, project: ProjectId) -> Result<()> {
+    value.map_or(Ok(()), |value| T::clone(value).visit_names(NameAction::Check(project)))
+}
+
+impl Transaction {
+    /// Checks the actor's scope, the references between objects, root on servers, port ranges and quotas.
+    pub(super) fn check_projects(&self) -> Result<()> {
+        let (before, staged) = (&self.base.state, &self.staged.state);
+        if staged.projects.is_empty() && before.users.is_empty() && self.actor.scope.project().is_default() {
+            return Ok(());
+        }
+        let mut changed = BTreeSet::new();
+        for (key, value) in &self.writes {
+            let Some(project) = project_of(key) else { continue };
+            self.check_scope(key, project)?;
+            if value.is_none() || key.starts_with(store_key::METADATA) {
+                continue;
+            }
+            if !self.base.revisions.contains_key(key) {
+                admit::project::check_open(staged, project)?;
+            }
+            // A server that joins must not be refused because a global job would run on it.
+            if let Some(object) = ObjectRef::of_store_key(key).filter(|object| object.kind != ObjectKind::Server) {
+                self.check_object(&object, project)?;
+                changed.insert(project);
+            }
+        }
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let after = &self.view().state;
+        plan::quota::check_new_ports(before, after)?;
+        changed.into_iter().try_for_each(|project| plan::quota::check(before, after, project))
+    }
+
+    fn check_scope(&self, key: &str, project: ProjectId) -> Result<()> {
+        match self.actor.scope {
+            ProjectScope::One(own) if own != project && !self.changes_only_own_sites(key, own) => {
+                tracing::warn!(key, actor = %self.actor, "a request would have changed another project");
+                Err(Error::not_allowed("this would change an object outside the project"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a key belongs to a web server of the default project on which all other projects keep their sites and backends.
+    fn changes_only_own_sites(&self, key: &str, own: ProjectId) -> bool {
+        let webserver = object_of(key).filter(|object| object.kind == ObjectKind::Other(Kind::Webserver));
+        let Some(name) = webserver.and_then(|object| object.parsed_name()) else { return false };
+        let [old, new] = [&self.base, &self.staged].map(|cached| {
+            let Spec::Webserver(spec) = &cached.state.records.get(Kind::Webserver, &name)?.spec else { return None };
+            let others = spec.sites.iter().filter(|(_, site)| site.project != own);
+            Some(others.map(|(host, site)| (host, site.project, &site.backend, &site.paths)).collect::<Vec<_>>())
+        });
+        name.project().is_default() && old.is_some() && old == new
+    }
+
+    fn check_object(&self, object: &ObjectRef, project: ProjectId) -> Result<()> {
+        let (old, new, name) = (&self.base.state, &self.staged.state, object.name.as_str());
+        match object.kind {
+            ObjectKind::Job => {
+                check_names(new.jobs.get(name), project)?;
+                self.check_control([old, new].map(|state| state.jobs.get(name).map(|job| &job.template)))
+            }
+            ObjectKind::Container => {
+                check_names(new.containers.get(name), project)?;
+                self.check_control([old, new].map(|state| state.containers.get(name).map(|container| &container.template)))
+            }
+            ObjectKind::Volume => check_names(new.volumes.get(name), project),
+            ObjectKind::Other(kind) => check_names(object.parsed_name().and_then(|name| new.records.get(kind, &name)), project),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_control(&self, [old, new]: [Option<&Arc<PodTemplate>>; 2]) -> Result<()> {
+        new.filter(|_| !self.actor.is_admin() && old != new).map_or(Ok(()), |template| self.actor.may_control(template))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Cluster, sample};
+    use admit::Actor;
+    use api::{
+        Kind, Timestamp,
+        project::{Project, ProjectId, ProjectScope, ProjectSettings},
+        spec::JobSpec,
+    };
+    use serde_json::json;
+
+    /// Stores a job that mounts a volume, without the checks of any subject.
+    async fn put(cluster: &Cluster, scope: ProjectScope, name: &str, volume: &str) -> Result<(), Kind> {
+        let image = json!({"name": ProjectId::of(name).prefix() + "web"});
+        let main = json!({"name": "main", "image": image, "mounts": [{"source": volume, "target": "/data"}]});
+        let job = json!({"name": name, "count": 1, "revision": 1, "created": 9, "template": {"containers": [main]}});
+        let (job, mut actor) = (serde_json::from_value::<JobSpec>(job).unwrap(), Actor::ROOT);
+        actor.scope = scope;
+        cluster.transact(&actor, false, |txn| txn.put(&job)).await.map(drop).map_err(|error| error.kind)
+    }
+
+    #[tokio::test]
+    async fn a_transaction_cannot_cross_projects() {
+        let (cluster, id, settings) = (sample::cluster().await, ProjectId::from_random([0, 0, 1]), ProjectSettings::default());
+        let mut shop = Project { name: "shop".parse().unwrap(), id, created: Timestamp(1), settings, deleting: false };
+        cluster.transact(&Actor::ROOT, false, |txn| txn.put(&shop)).await.unwrap();
+        let (inside, all) = (ProjectScope::One(id), ProjectScope::All);
+        assert_eq!(put(&cluster, inside, "0p000001--a", "0p000001--v").await, Ok(()));
+        assert_eq!(cluster.state().metadata["job/0p000001--a"].project, "shop");
+        assert_eq!(put(&cluster, inside, "a", "v").await, Err(Kind::NotAllowed));
+        assert_eq!(put(&cluster, all, "0p000001--a", "v").await, Err(Kind::NotFound));
+        assert_eq!(put(&cluster, all, "a", "0p000001--v").await, Err(Kind::NotFound));
+        assert_eq!(put(&cluster, all, "0p000002--a", "0p000002--v").await, Err(Kind::NotFound));
+        shop.deleting = true;
+        cluster.transact(&Actor::ROOT, false, |txn| txn.put(&shop)).await.unwrap();
+        assert_eq!(put(&cluster, inside, "0p000001--b", "0p000001--v").await, Err(Kind::Conflict));
+    }
+}
