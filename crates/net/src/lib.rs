@@ -6,7 +6,7 @@
 //! on any server, and the client's address is preserved. The pod's server records the ingress server in the connection mark, and
 //! routes replies back through it.
 //!
-//! *Invariant:* the crate changes only objects that belong to Roost: the tables `inet roost` and `bridge roost`; the links
+//! *Invariant:* the crate changes only objects that belong to Roost: the tables `roost` and `roost-projects`; the links
 //! `roost0`, `roost-vx`, `roost-wg`, `rv…`, `rw…`, `rx…`, `rn…`, `rt…` and `rb…`; routes and policy rules with protocol number
 //! 82; and files in its own directory. It enables sysctls where needed (`net.ipv4.ip_forward`) and never disables them. For IPv6
 //! routes between servers, it adds two addresses with Roost's prefixes to the server's own interface.
@@ -42,7 +42,7 @@ use api::{
 use base::sync::IgnorePoison as _;
 use bgp::bird::Bird;
 use error::Result;
-use firewall::table::Table;
+use firewall::{projects::ProjectRules, table::Table};
 use kernel::{events::Events, netlink::Netlink};
 use optional_feature::{FeatureActions, OptionalFeature};
 use pods::{Pods, namespace::ParentNamespace};
@@ -170,13 +170,18 @@ impl KernelNetwork {
         let links = self.apply_links(&mut state, dataplane)?
             + self.apply_encrypted(&mut state, dataplane)
             + self.apply_bgp(&mut state, dataplane);
-        let rules = state.table.ensure(Ruleset::new(dataplane, &self.options.control_ports))?;
+        let rules = state.table.ensure(Ruleset::new(dataplane, &self.options.control_ports), ProjectRules::new(dataplane))?;
         Ok(Applied { links, rules })
+    }
+
+    /// Whether the kernel has everything that the firewall between projects needs.
+    pub fn can_isolate_projects(&self) -> bool {
+        firewall::table::can_isolate_projects(&self.options.nft)
     }
 
     fn apply_links(&self, state: &mut State, dataplane: &Dataplane) -> Result<usize> {
         let now = base::env::instant();
-        let mut wanted = Dataplane { routes: Vec::new(), ..dataplane.clone() };
+        let mut wanted = Dataplane { routes: Vec::new(), projects: None, ..dataplane.clone() };
         // Skip networks on a physical LAN, whose only interfaces on the server are those of their pods.
         wanted.segments.retain(|segment| segment.lan().is_none());
         state.disturbed |= self.events.take_changed() || self.has_lost_links();

@@ -6,7 +6,7 @@ use crate::{
     files::projected,
     health::{self, service_status::ServiceChecks},
     manager::outage::withheld_backends::{PeerRecord, Withheld},
-    network::{dataplane, stack_members::StackMembers},
+    network::{dataplane, isolation, stack_members::StackMembers},
     pod::{
         Pod,
         boot_order::{self, BootEntry, PredecessorState},
@@ -154,7 +154,7 @@ impl State {
         if changed && pod.link() == LinkState::Ready { LinkState::Unverified } else { pod.link() }
     }
 
-    /// Whether the bridges of all the pod's networks exist.
+    /// Whether the bridges of all the pod's networks exist, and the firewall knows the pod's project.
     fn has_bridges(&self, id: InstanceId) -> bool {
         let joined = self.desired(id).map(|told| &told.pod.leases[..]).unwrap_or_default();
         let made = |lease: &Lease| {
@@ -165,7 +165,9 @@ impl State {
             let key = |segment: &Segment| (segment.number, segment.subnet);
             wanted.is_none_or(|wanted| applied.binary_search_by_key(&key(wanted), key).is_ok())
         };
-        self.is_bridge_ready() && joined.iter().all(made)
+        let filter = self.applied.as_ref().and_then(|(applied, _)| applied.projects.as_deref());
+        let is_isolated = self.desired(id).is_none_or(|told| isolation::is_enforced(filter, id, told.pod));
+        self.is_bridge_ready() && is_isolated && joined.iter().all(made)
     }
 
     fn observed<'a>(&'a self, id: InstanceId, pod: &'a Pod, now: Instant) -> Observed<'a> {

@@ -36,6 +36,8 @@ pub fn dataplane(assignment: &Assignment) -> Dataplane {
         mesh: Mesh { members: Default::default(), ..network.mesh.clone() },
         speaker: network.speaker.clone(),
         fences: fences(assignment),
+        // The reconciler adds this, because it also depends on the pods that are being removed.
+        projects: None,
     }
 }
 

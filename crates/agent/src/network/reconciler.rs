@@ -1,6 +1,9 @@
 //! Keeps the kernel's network in line with the assignment: immediately after a change, and periodically to repair drift.
 
-use crate::{engine::context::AgentContext, network::dataplane};
+use crate::{
+    engine::context::AgentContext,
+    network::{dataplane, isolation},
+};
 use api::{
     network::{
         dataplane::{Dataplane, RESERVED_PORTS},
@@ -101,7 +104,11 @@ impl Reconciler {
     fn next_pass(&self, ctx: &AgentContext) -> Option<Pass> {
         let state = ctx.lock();
         let assignment = state.assignment.as_ref()?;
-        let mut wanted = Arc::clone(self.lock().assigned.get_or_insert_with(|| Arc::new(dataplane::dataplane(assignment))));
+        let pods = isolation::local_pods(assignment, &state.pods);
+        self.lock().assigned.take_if(|assigned| !isolation::is_current(assigned, &pods));
+        let compute =
+            || Arc::new(Dataplane { projects: isolation::filter(assignment, pods), ..dataplane::dataplane(assignment) });
+        let mut wanted = Arc::clone(self.lock().assigned.get_or_insert_with(compute));
         if !state.withheld.is_empty() {
             state.withheld.filter_routes(&mut Arc::make_mut(&mut wanted).routes);
         }

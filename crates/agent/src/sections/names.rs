@@ -7,6 +7,7 @@ use crate::{
         section::{Change, Progress, Section, Status, Task},
         state::State,
     },
+    network::isolation,
     pod::Pod,
 };
 use api::{
@@ -54,7 +55,10 @@ impl Section for Names {
     fn depends_on_pods(&self, state: &State, assignment: &Assignment) -> bool {
         // With a partial table, the DNS server learns a client's networks from the pods.
         let table = &assignment.names;
-        !state.stack_members.is_empty() || !table.stacks.is_empty() || (table.covered.is_some() && !table.networks.is_empty())
+        !state.stack_members.is_empty()
+            || !table.stacks.is_empty()
+            || (table.covered.is_some() && !table.networks.is_empty())
+            || !assignment.network.projects.is_empty()
     }
 
     fn clear(&self, assignment: &mut Assignment) {
@@ -95,11 +99,13 @@ fn follow_demand(ctx: Arc<AgentContext>) -> impl Future<Output = Result<(), Stri
 /// served. That is cheap, because the callback visits only the names that have changed.
 pub fn publish(ctx: &AgentContext, state: &State) {
     let Some(assignment) = &state.assignment else { return };
-    let mut names = match (state.withheld.is_empty(), state.stack_members.is_empty()) {
+    let clients = isolation::dns_clients(assignment, &state.pods);
+    let mut names = match (state.withheld.is_empty(), state.stack_members.is_empty() && clients.is_none()) {
         (true, true) => return (ctx.drivers.names)(assignment),
         (true, false) => NameTable::clone(&assignment.names),
         (false, _) => state.withheld.filter_names(&assignment.names),
     };
+    names.clients = clients;
     state.stack_members.add_to(&mut names);
     (ctx.drivers.names)(&Assignment { names: Arc::new(names), ..Assignment::clone(assignment) });
 }

@@ -6,7 +6,7 @@ use crate::{
         section::{Change, Progress, Section, Status, Task},
         state::State,
     },
-    network::reconciler::Reconciler,
+    network::{isolation, reconciler::Reconciler},
 };
 use api::{
     assignment::{Assignment, sections::NETWORKS},
@@ -31,6 +31,11 @@ impl Section for Networks {
     fn changed(&self, ctx: &AgentContext, _state: &mut State, change: Change<'_>) {
         self.0.lock().record_change(change.previous.map_or(0, |previous| previous.generation));
         ctx.network.wake();
+    }
+
+    fn depends_on_pods(&self, state: &State, assignment: &Assignment) -> bool {
+        let pods = isolation::local_pods(assignment, &state.pods);
+        state.applied.as_ref().is_some_and(|(applied, _)| !isolation::is_current(applied, &pods))
     }
 
     fn clear(&self, assignment: &mut Assignment) {

@@ -65,6 +65,7 @@ pub fn assignment(generation: u64) -> Assignment {
             peers: Default::default(),
             mesh: Default::default(),
             speaker: None,
+            projects: Default::default(),
         },
         networks: BTreeMap::new(),
         pods: BTreeMap::new(),

@@ -14,6 +14,7 @@ use crate::{
     cluster::managers::ManagerAddress,
     network::{
         ipv6::Prefix,
+        isolation::{DnsClients, ProjectNetwork, ProjectNetworks},
         mesh::Mesh,
         segment::{BgpSpeaker, Segment},
         wireguard::PublicKey,
@@ -186,6 +187,10 @@ pub struct NetworkAssignment {
     /// The BGP sessions of the default network, if its type is `bgp`.
     #[serde(default)]
     pub speaker: Option<BgpSpeaker>,
+    /// The projects whose addresses or rules the server needs, by id. Empty in a cluster without projects.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    #[schemars(with = "BTreeMap<String, ProjectNetwork>")]
+    pub projects: ProjectNetworks,
 }
 
 /// Another server in the cluster network.
@@ -250,6 +255,9 @@ pub struct NameTable {
     /// never serialised.
     #[serde(skip)]
     pub members: BTreeMap<Ipv4Addr, Arc<StackMember>>,
+    /// The projects of one server's clients. The agent sets them for its own DNS server. This field is never serialised.
+    #[serde(skip)]
+    pub clients: Option<Arc<DnsClients>>,
 }
 
 /// A pod that resolves the names of a stack.

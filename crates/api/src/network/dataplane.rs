@@ -47,6 +47,9 @@ pub struct Dataplane {
     /// The allowed source ranges of pods that restrict incoming TCP connections, by pod address.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub fences: std::collections::BTreeMap<Ipv4Addr, Vec<ipnet::Ipv4Net>>,
+    /// The firewall between projects. `None` in a cluster without projects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub projects: Option<std::sync::Arc<super::isolation::ProjectFilter>>,
 }
 
 impl Dataplane {

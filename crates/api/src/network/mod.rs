@@ -5,6 +5,7 @@ pub(crate) mod bgp;
 pub mod connectivity;
 pub mod dataplane;
 pub mod ipv6;
+pub mod isolation;
 pub mod mesh;
 pub(crate) mod network_type;
 pub mod request_chain;

@@ -55,6 +55,7 @@ fn respond(zone: &Zone, question: &Question<'_>, transport: Transport, content: 
             });
         }
         Some(Content::Pointer(to)) if matches_type(wanted, kind::PTR) => {
+            let to = zone.name_for_client(to);
             reply.add(Section::Answer, Owner::Question, kind::PTR, &encode_name(&format!("{to}.{}", zone.domain())));
         }
         Some(Content::Apex) if matches_type(wanted, kind::SOA) => reply.add_authority(Section::Answer, zone.domain()),

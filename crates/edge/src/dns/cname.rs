@@ -5,6 +5,7 @@ use super::{
     forward::Forwarder,
     question::{SAFE_UDP_LEN, Transport, question_end},
 };
+use api::project::ProjectId;
 use hickory_proto::{
     op::{Message, Query},
     rr::{RData, RecordType},
@@ -22,7 +23,7 @@ pub fn has_external_target(reply: &[u8]) -> bool {
 pub async fn complete(forwarder: &Forwarder, reply: Vec<u8>, how: Transport) -> Vec<u8> {
     let completed = async {
         let mut message = Message::from_vec(&reply).ok()?;
-        let found = forwarder.forward(&next_question(&message)?, how).await;
+        let found = forwarder.forward(&next_question(&message)?, how, ProjectId::DEFAULT).await;
         message.answers.extend(Message::from_vec(&found).ok()?.answers);
         let limit = message.max_payload().min(SAFE_UDP_LEN);
         message.to_vec().ok().filter(|bytes| matches!(how, Transport::Tcp) || bytes.len() <= usize::from(limit))

@@ -7,6 +7,7 @@ use super::{
     resolver_health::ResolverHealth,
     tcp_framing::{read_message, write_message},
 };
+use api::project::ProjectId;
 use base::sync::IgnorePoison as _;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use hickory_proto::op::ResponseCode;
@@ -71,6 +72,8 @@ pub struct Forwarder {
 
 /// A domain whose queries are forwarded to dedicated servers.
 struct Domain {
+    /// The project whose clients use these servers.
+    project: ProjectId,
     /// The domain in DNS wire format: each label preceded by its length, then a zero byte.
     suffix: Vec<u8>,
     servers: Arc<[SocketAddr]>,
@@ -113,9 +116,10 @@ impl Forwarder {
     /// Sets the domains whose queries are forwarded to dedicated servers, each with the addresses of those servers.
     pub fn set_domains(&self, domains: &BTreeMap<String, Vec<Ipv4Addr>>) {
         let domain = |(name, servers): (&String, &Vec<Ipv4Addr>)| {
+            let (project, name) = ProjectId::split(name);
             let mut suffix: Vec<u8> = name.split('.').flat_map(|part| [&[part.len() as u8], part.as_bytes()].concat()).collect();
             suffix.push(0);
-            Domain { suffix, servers: servers.iter().map(|server| SocketAddr::new((*server).into(), PORT)).collect() }
+            Domain { project, suffix, servers: servers.iter().map(|server| SocketAddr::new((*server).into(), PORT)).collect() }
         };
         *self.domains.write().ignore_poison() = domains.iter().map(domain).collect();
     }
@@ -135,9 +139,9 @@ impl Forwarder {
     }
 
     /// Returns the servers to forward this query to: those of its domain, or else the upstream resolvers.
-    fn servers_for(&self, question: &[u8]) -> Arc<[SocketAddr]> {
+    fn servers_for(&self, question: &[u8], project: ProjectId) -> Arc<[SocketAddr]> {
         let domains = self.domains.read().ignore_poison();
-        match domains.iter().find(|domain| domain.matches(question)) {
+        match domains.iter().find(|domain| domain.project == project && domain.matches(question)) {
             Some(domain) => Arc::clone(&domain.servers),
             None => self.resolvers(),
         }
@@ -150,8 +154,8 @@ impl Forwarder {
 
     /// Forwards a query and returns the first usable answer. If none arrives, the reply is `SERVFAIL`, or `REFUSED` if there are
     /// no resolvers. An unanswered single-label name gets `NXDOMAIN` instead, so that the client does not keep retrying it.
-    pub async fn forward(&self, question: &[u8], transport: Transport) -> Vec<u8> {
-        let resolvers = self.servers_for(question);
+    pub async fn forward(&self, question: &[u8], transport: Transport, project: ProjectId) -> Vec<u8> {
+        let resolvers = self.servers_for(question, project);
         if let Some(answer) = self.query_in_order(&resolvers, question, transport).await {
             return self.without_withheld(question, answer);
         }
@@ -344,12 +348,21 @@ mod tests {
     }
 
     #[test]
+    fn each_project_has_its_own_servers_for_a_domain() {
+        let forwarder = Forwarder::new(Upstreams::Fixed(Vec::new()), Vec::new());
+        forwarder.set_domains(&[("0p000001--consul".to_owned(), vec![Ipv4Addr::new(10, 0, 4, 10)])].into());
+        let question = b"\x01\x02\x01\0\0\x01\0\0\0\0\0\0\x06consul\0\0\x01\0\x01";
+        assert_eq!(forwarder.servers_for(question, ProjectId::from_random([0, 0, 1])).len(), 1);
+        assert!(forwarder.servers_for(question, ProjectId::DEFAULT).is_empty());
+    }
+
+    #[test]
     fn domains_have_servers_of_their_own() {
         let forwarder = Forwarder::new(Upstreams::Fixed(vec!["192.0.2.1:53".parse().unwrap()]), Vec::new());
         forwarder.set_domains(&[("consul".to_owned(), vec![Ipv4Addr::new(10, 0, 4, 10)])].into());
         let asked = |name: &[u8]| {
             let question = [b"\x01\x02\x01\0\0\x01\0\0\0\0\0\0", name, b"\0\0\x01\0\x01"].concat();
-            forwarder.servers_for(&question)[0].ip().to_string()
+            forwarder.servers_for(&question, ProjectId::DEFAULT)[0].ip().to_string()
         };
         for (name, server) in [
             (&b"\x04blog\x06consul"[..], "10.0.4.10"),

@@ -27,7 +27,7 @@ mod zone;
 
 pub use forward::Upstreams;
 
-use api::assignment::NameTable;
+use api::{assignment::NameTable, project::ProjectId};
 use base::{supervise::Scope, sync::IgnorePoison as _};
 use driver::NameDemand;
 use forward::Forwarder;
@@ -109,6 +109,10 @@ impl serve::QueryHandler for Shared {
 
     fn hold(&self, uncovered: &Uncovered, from: IpAddr) -> Option<Hold> {
         self.held.hold(self.zone().demand(), uncovered, from)
+    }
+
+    fn project_of(&self, from: IpAddr) -> ProjectId {
+        self.zone().project_of(from)
     }
 
     fn forwarder(&self) -> &Forwarder {

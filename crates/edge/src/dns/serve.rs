@@ -10,6 +10,7 @@ use super::{
     tcp_framing::{read_message, write_message},
     udp_batch::{Batch, Socket},
 };
+use api::project::ProjectId;
 use base::supervise::{Scope, block_for};
 use futures_util::FutureExt as _;
 use hickory_proto::op::ResponseCode;
@@ -48,6 +49,11 @@ pub trait QueryHandler: Send + Sync + 'static {
     /// Asks for the key of a [`Verdict::Hold`], and returns the query's permit to wait for it, if it may wait.
     fn hold(&self, _uncovered: &Uncovered, _from: IpAddr) -> Option<Hold> {
         None
+    }
+
+    /// Returns the project of the client at `from`, which selects the servers of delegated domains.
+    fn project_of(&self, _from: IpAddr) -> ProjectId {
+        ProjectId::DEFAULT
     }
 
     /// Returns the forwarder for queries that cannot be answered locally.
@@ -134,7 +140,9 @@ impl<A: QueryHandler> UdpServer<A> {
         };
         let (server, question) = (Arc::clone(self), question.to_vec());
         self.scope.job(async move {
-            let reply = forward(server.handler.forwarder(), &verdict, &question, Transport::Udp).await;
+            let project = server.handler.project_of(from.ip());
+            let reply =
+                final_reply(&verdict, &question, server.handler.forwarder().forward(&question, Transport::Udp, project).await);
             drop(turn);
             server.handler.on_forwarded(&question, &reply);
             server.socket.send_reply(&reply, from);
@@ -163,9 +171,8 @@ async fn wait_until_covered(mut hold: Hold, handle: impl Fn() -> Verdict) -> Ver
     }
 }
 
-/// Forwards a query. For an uncovered name, `NXDOMAIN` becomes `SERVFAIL`, because the cluster may have that name.
-async fn forward(forwarder: &Forwarder, verdict: &Verdict, question: &[u8], transport: Transport) -> Vec<u8> {
-    let reply = forwarder.forward(question, transport).await;
+/// Returns the reply to a forwarded query. For an uncovered name, `NXDOMAIN` becomes `SERVFAIL`, because the cluster may have it.
+fn final_reply(verdict: &Verdict, question: &[u8], reply: Vec<u8>) -> Vec<u8> {
     let is_denied = reply.get(3).is_some_and(|flags| flags & 0x0f == NXDOMAIN);
     if is_denied && matches!(verdict, Verdict::Hold(_)) { error_reply(question, ResponseCode::ServFail) } else { reply }
 }
@@ -217,7 +224,10 @@ async fn serve_connection(mut stream: TcpStream, from: IpAddr, shared: &impl Que
             Verdict::Ignore => return Ok(()),
             Verdict::Hold(Uncovered { may_be_external: false, .. }) => error_reply(&question, ResponseCode::ServFail),
             Verdict::Forward | Verdict::Hold(_) => match shared.forwarder().try_acquire() {
-                Some(_turn) => forward(shared.forwarder(), &verdict, &question, Transport::Tcp).await,
+                Some(_turn) => {
+                    let reply = shared.forwarder().forward(&question, Transport::Tcp, shared.project_of(from)).await;
+                    final_reply(&verdict, &question, reply)
+                }
                 None => error_reply(&question, ResponseCode::ServFail),
             },
         };

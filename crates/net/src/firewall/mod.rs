@@ -1,5 +1,6 @@
 //! The server's nftables firewall and NAT: renders the rules, applies them, and reports conflicts with other firewalls.
 
 pub mod conflicts;
+pub mod projects;
 pub mod rules;
 pub mod table;

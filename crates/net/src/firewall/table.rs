@@ -2,7 +2,10 @@
 
 use crate::{
     error::{Error, Result},
-    firewall::rules::{CLEAR_BRIDGE, Ruleset, render_changes, render_whole},
+    firewall::{
+        projects::{self, ProjectRules},
+        rules::{CLEAR_BRIDGE, Ruleset, render_changes, render_whole},
+    },
     kernel::netfilter::Netfilter,
 };
 use std::{
@@ -29,6 +32,7 @@ pub struct Table {
 
 struct AppliedRules {
     ruleset: Ruleset,
+    projects: Option<ProjectRules>,
     /// The nftables generation after Roost's last transaction.
     generation: u32,
     /// The kernel's handle for the table, which changes if the table is recreated.
@@ -45,8 +49,12 @@ impl Table {
 
     /// Whether rewriting Roost's rules can wait after another program has changed nftables, as many firewalls do constantly. It
     /// can wait if the last transaction is recent, `wanted` is unchanged and the table still exists.
-    fn can_defer_rewrite(&mut self, wanted: &Ruleset) -> Result<bool> {
+    fn can_defer_rewrite(&mut self, wanted: &Ruleset, projects: Option<&ProjectRules>) -> Result<bool> {
         let Some(applied) = &self.applied else { return Ok(false) };
+        if applied.projects.as_ref() != projects || projects.is_some() && self.netfilter.table_handle(projects::TABLE)?.is_none()
+        {
+            return Ok(false);
+        }
         let same = applied.ruleset == *wanted && base::env::instant().duration_since(applied.at) < self.rewrite_delay;
         Ok(same && applied.handle.is_some() && self.netfilter.table_handle("roost")? == applied.handle)
     }
@@ -55,9 +63,11 @@ impl Table {
     ///
     /// If no other program has changed any rules since the last transaction, only the differences are sent. Changing a port then
     /// costs the same however many others there are. Otherwise the whole table is replaced, which does not affect connections.
-    pub fn ensure(&mut self, wanted: Ruleset) -> Result<bool> {
+    pub fn ensure(&mut self, wanted: Ruleset, projects: Option<ProjectRules>) -> Result<bool> {
         let generation = self.netfilter.generation()?;
-        if self.applied.as_ref().is_some_and(|applied| applied.generation != generation) && self.can_defer_rewrite(&wanted)? {
+        if self.applied.as_ref().is_some_and(|applied| applied.generation != generation)
+            && self.can_defer_rewrite(&wanted, projects.as_ref())?
+        {
             return Ok(false);
         }
         let applied = self.applied.take().filter(|applied| applied.generation == generation);
@@ -65,6 +75,11 @@ impl Table {
             Some(applied) => render_changes(&applied.ruleset, &wanted),
             None => Some(render_whole(&wanted)),
         };
+        let isolation = match &applied {
+            Some(applied) => projects::changes(applied.projects.as_ref(), projects.as_ref()),
+            None => self.clear_projects()? + &projects::changes(None, projects.as_ref()),
+        };
+        let text = if isolation.is_empty() { text } else { Some(text.unwrap_or_default() + &isolation) };
         let former = applied.as_ref().map(|applied| &applied.ruleset);
         match &text {
             Some(text) if former.is_none_or(|former| former.needs_rebuild(&wanted)) => {
@@ -83,11 +98,21 @@ impl Table {
         let handle = self.netfilter.table_handle("roost")?;
         self.applied = (now == generation.wrapping_add(steps)).then(|| AppliedRules {
             ruleset: wanted,
+            projects,
             generation: now,
             handle,
             at: base::env::instant(),
         });
         Ok(steps > 0)
+    }
+
+    /// Returns the commands that remove whatever tables for projects the kernel has.
+    fn clear_projects(&mut self) -> Result<String> {
+        Ok(match self.netfilter.table_handle(projects::TABLE)? {
+            Some(_) if can_isolate_projects(&self.nft) => projects::clear("inet") + &projects::clear("bridge"),
+            Some(_) => projects::clear("inet"),
+            None => String::new(),
+        })
     }
 
     /// Applies the `inet` rules in `text` and the `bridge` rules in one transaction. If that fails, applies `text` alone, because
@@ -112,8 +137,14 @@ impl Table {
     /// Removes Roost's nftables tables.
     pub fn clear(&mut self) -> Result<()> {
         self.applied = None;
-        self.replace("add table inet roost\ndelete table inet roost\n", CLEAR_BRIDGE)
+        let text = self.clear_projects()? + "add table inet roost\ndelete table inet roost\n";
+        self.replace(&text, CLEAR_BRIDGE)
     }
+}
+
+/// Whether the kernel would accept the bridge rules for projects. Nothing is changed.
+pub fn can_isolate_projects(nft: &Path) -> bool {
+    run(nft, &["--check", "-f", "-"], &projects::probe()).is_ok()
 }
 
 /// Runs one transaction in the calling thread's network namespace.

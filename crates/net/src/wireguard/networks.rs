@@ -108,6 +108,7 @@ mod tests {
         let bridge = Bridge { name: "roost0".into(), address: [10, 88, 1, 1].into(), subnet: "10.88.1.0/24".parse().unwrap() };
         Dataplane {
             fences: Default::default(),
+            projects: None,
             bridge,
             overlay: None,
             range: "10.88.0.0/16".parse().unwrap(),

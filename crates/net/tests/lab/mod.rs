@@ -208,6 +208,7 @@ pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
     Dataplane {
         ipv6: None,
         fences: Default::default(),
+        projects: None,
         bridge: Bridge { name: BRIDGE.into(), address: [10, 88, number as u8, 1].into(), subnet: subnet(number) },
         overlay: Some(overlay),
         range: "10.88.0.0/16".parse().unwrap(),

@@ -4,6 +4,7 @@ pub(crate) mod address;
 pub(crate) mod address_change;
 pub(crate) mod dns_names;
 pub(crate) mod ipv6;
+pub(crate) mod isolation;
 pub(crate) mod job_vip;
 pub mod key_rotation;
 pub(crate) mod lan;

@@ -82,6 +82,11 @@ impl JobRoutes {
         Arc::new(finish(table))
     }
 
+    /// Returns the routes that every server has.
+    pub fn shared(&self) -> &[Route] {
+        &self.shared
+    }
+
     fn merged(&self) -> RouteTable {
         let mut table = RouteTable::new();
         for (port, claim) in self.by_job.values().flatten() {

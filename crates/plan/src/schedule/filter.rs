@@ -5,6 +5,7 @@ use crate::{network::address::is_usable, schedule::fleet::Unschedulable, storage
 use api::{
     Name,
     image::Platform,
+    network::isolation,
     spec::{PortRange, PublishedPort},
 };
 
@@ -14,6 +15,8 @@ pub(crate) enum Reason<'r> {
     Unschedulable(Unschedulable),
     /// The server is not one of those that the user allowed.
     NotListed,
+    /// The instance is outside the default project, and the server cannot isolate it.
+    NoIsolation,
     /// The server's platform cannot run one of the images.
     Platform(&'r Requirement, &'r Platform),
     /// The instance's volumes are on another server, which has this index.
@@ -98,6 +101,9 @@ fn check_network<'v>(view: SchedulingContext<'v, '_>, server: usize) -> Result<(
         return Err(Reason::Port(port.host_ports()));
     }
     let host = &fleet.hosts[server];
+    if !request.name.project().is_default() && !host.spec.facts.features.iter().any(|own| own == isolation::FEATURE) {
+        return Err(Reason::NoIsolation);
+    }
     match request.address {
         Some(address) if !is_usable(host.spec, address) => Err(Reason::AddressOutside),
         Some(address) if host.addresses.is_taken(address) => Err(Reason::AddressTaken),

@@ -5,11 +5,13 @@ use crate::{
     assignment::{NameTable, NetworkAssignment, Peers},
     network::{
         ipv6::Prefix,
+        isolation::{ProjectNetwork, ProjectNetworks},
         mesh::{Mesh, Relay, Rotation},
         segment::{BgpSpeaker, CrossNetworkRule, EncryptedPeer, Segment, Uplink},
         wireguard::PublicKey,
     },
     patch::{Gap, MapPatch, Patchable, patch_fields, replace_whole},
+    project::InboundRule,
     resource::{NetworkType, network::Router},
 };
 use imbl::OrdMap;
@@ -33,7 +35,13 @@ patch_fields!(NetworkAssignment => NetworkPatch {
         kind: NetworkType,
         domain: String,
     }
-    patched { peers: Peers, mesh: Mesh, speaker: Option<BgpSpeaker> }
+    patched { peers: Peers, mesh: Mesh, speaker: Option<BgpSpeaker>, projects: ProjectNetworks }
+    ignored {}
+});
+
+patch_fields!(ProjectNetwork => ProjectNetworkPatch {
+    replaced { name: String, inbound: Vec<InboundRule>, proxies: BTreeSet<Ipv4Addr> }
+    patched { addresses: OrdMap<Ipv4Addr, bool> }
     ignored {}
 });
 
@@ -80,7 +88,7 @@ patch_fields!(NameTable => NameTablePatch {
         lease_servers: OrdMap<Ipv4Addr, Name>,
         stacks: BTreeMap<Name, BTreeMap<String, Vec<Ipv4Addr>>>,
     }
-    ignored { withheld, members }
+    ignored { withheld, members, clients }
 });
 
 /// The changed entries of an uplink, or a new uplink if anything else changed.

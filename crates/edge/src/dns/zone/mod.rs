@@ -2,11 +2,12 @@
 //! records that its key is in use.
 
 mod key;
+mod projects;
 mod reverse;
 mod selection;
 
 use super::question::{Question, Uncovered};
-use api::{Name, assignment::NameTable};
+use api::{Name, assignment::NameTable, project::ProjectId};
 use driver::NameDemand;
 use imbl::ordmap::DiffItem;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
@@ -46,6 +47,8 @@ pub struct Zone {
     client_networks: Vec<Option<Ipv4Net>>,
     /// The stack that the querying client belongs to.
     client_stack: Option<Name>,
+    /// The address of the querying client. It is set only in a cluster with projects.
+    client: Ipv4Addr,
 }
 
 /// The data that is computed from a name table on first use.
@@ -106,6 +109,7 @@ impl Zone {
             rotations: Arc::new([const { AtomicU32::new(0) }; ROTATION_COUNTERS]),
             client_networks: vec![None],
             client_stack: None,
+            client: Ipv4Addr::UNSPECIFIED,
         }
     }
 
@@ -137,9 +141,17 @@ impl Zone {
         Self { names: Some(names), derived: Arc::new(Derived { reverse, ..Derived::default() }), ..self.clone() }
     }
 
-    /// Returns the zone as seen by the client at `address`, whose stack and networks determine which addresses it gets.
+    /// Returns the zone as seen by the client at `address`, whose project, stack and networks determine which addresses it gets.
     pub fn for_client(self: Arc<Self>, address: IpAddr) -> Arc<Self> {
         let IpAddr::V4(address) = address.to_canonical() else { return self };
+        let mut zone = self.for_networks_of(address);
+        if zone.clients().is_some() {
+            Arc::make_mut(&mut zone).client = address;
+        }
+        zone
+    }
+
+    fn for_networks_of(self: Arc<Self>, address: Ipv4Addr) -> Arc<Self> {
         if let Some(member) = self.names.as_ref().and_then(|table| table.members.get(&address)) {
             let networks = member.addresses.iter().map(|own| self.network_of(*own)).collect();
             return self.with_client(networks, Some(member.stack.clone()));
@@ -220,7 +232,7 @@ impl Zone {
     /// `NAME.app` if `NAME` exists in the cluster, which is Flockport's naming convention. All other `.app` names are forwarded.
     fn find_host(&self, name: &str) -> ZoneLookup<'_> {
         let Some(table) = &self.names else { return ZoneLookup::Elsewhere };
-        match (table.hosts.get(name), name.strip_suffix(".app")) {
+        match (self.host_key(name).and_then(|key| table.hosts.get(&*key)), name.strip_suffix(".app")) {
             (Some(addresses), _) => ZoneLookup::Known(Content::Addresses(addresses, 0)),
             (None, Some(container)) => match self.find_key(table, container) {
                 Ok(addresses) => self.rotate(container, self.find_in_stack(container).unwrap_or(addresses)),
@@ -242,7 +254,9 @@ impl Zone {
     }
 
     /// Returns the addresses of a cluster-wide name, or else whether it is unknown or uncovered.
-    fn find_key<'a>(&self, table: &'a NameTable, key: &str) -> Result<&'a [Ipv4Addr], ZoneLookup<'a>> {
+    fn find_key<'a>(&self, table: &'a NameTable, name: &str) -> Result<&'a [Ipv4Addr], ZoneLookup<'a>> {
+        let stored = self.stored_key(name).ok_or(ZoneLookup::Unknown)?;
+        let key: &str = &stored;
         let found = table.names.get(key);
         if let Some(covered) = table.covered.as_ref().filter(|_| found.is_some() || key::is_possible(key)) {
             if found.is_none() && !covered.contains(key) {
@@ -288,6 +302,7 @@ impl Zone {
             }
             self.demand.record_use(&key, found.is_some());
         }
+        let found = found.filter(|(name, _)| self.may_resolve(ProjectId::of(name.rsplit('.').next().unwrap_or_default())));
         found.map_or(ZoneLookup::Unknown, |(name, _)| ZoneLookup::Known(Content::Pointer(name)))
     }
 

@@ -37,6 +37,7 @@ fn dataplane(remotes: Vec<Remote>, routes: Vec<Route>) -> Dataplane {
     Dataplane {
         ipv6: None,
         fences: Default::default(),
+        projects: None,
         bridge: Bridge { name: "roost0".into(), address: [10, 88, 1, 1].into(), subnet: "10.88.1.0/24".parse().unwrap() },
         overlay: Some(Overlay {
             name: "roost-vx".into(),

@@ -54,8 +54,8 @@ fn instance_name(job: &Name, slot: u32) -> String {
 /// The DNS domain for service discovery. It is forwarded only if the cluster has a discovery endpoint.
 const SERVICE_DOMAIN: &str = "consul";
 
-/// Maps the service discovery domain to the addresses of the ready discovery endpoints. The map is empty if the cluster has no
-/// endpoints.
+/// Maps the service discovery domain to the addresses of the ready discovery endpoints. Each project that has endpoints has an
+/// entry, under its prefix.
 fn forwarded_domains(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
     let state = view.state;
     let endpoints = state.records.of_kind(Kind::Endpoint).map(|record| &record.name);
@@ -63,13 +63,16 @@ fn forwarded_domains(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> 
         let placement = state.container_plans.get(name)?.placement.as_ref()?;
         is_routable(view, placement).then_some(placement.address)
     };
-    let all: Vec<_> = endpoints.map(serves).collect();
-    if all.is_empty() { BTreeMap::new() } else { [(SERVICE_DOMAIN.to_owned(), all.into_iter().flatten().collect())].into() }
+    let mut domains: BTreeMap<String, Vec<Ipv4Addr>> = BTreeMap::new();
+    for name in endpoints {
+        domains.entry(name.project().prefix() + SERVICE_DOMAIN).or_default().extend(serves(name));
+    }
+    domains
 }
 
 /// Maps each external host name of a container to addresses: those of the web server that has a site of that name, or else that
 /// of the container's server. If the container is not ready, the name is listed without addresses, so that queries for it are not
-/// forwarded upstream.
+/// forwarded upstream. A name has the prefix of its container's project.
 fn host_names(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
     let state = view.state;
     let claimants = view.placements().claimants().filter_map(|one| state.containers.get_key_value(one.container()?));
@@ -91,7 +94,7 @@ fn host_names(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
             (None, IpAddr::V6(_)) => None,
         }
     };
-    named.map(|(name, host)| (host.clone(), address(name, host).unwrap_or_default())).collect()
+    named.filter_map(|(name, host)| Some((name.project().qualify(host).ok()?, address(name, host).unwrap_or_default()))).collect()
 }
 
 /// Returns the instance of each slot that receives traffic: the newest one that is ready and meant to run.

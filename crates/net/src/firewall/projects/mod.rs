@@ -1,0 +1,136 @@
+//! The firewall between projects, in tables of its own. A cluster without projects has none of it. This module does no I/O.
+
+mod bridge;
+mod forward;
+
+use api::network::{dataplane::Dataplane, ipv6::Prefix, isolation::ProjectFilter};
+use ipnet::Ipv4Net;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+    net::Ipv4Addr,
+    sync::Arc,
+};
+
+/// The name of the table, in the families `inet` and `bridge`.
+pub const TABLE: &str = "roost-projects";
+
+/// All inputs from which the tables are rendered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProjectRules {
+    filter: Arc<ProjectFilter>,
+    gateway: Ipv4Addr,
+    subnet: Ipv4Net,
+    /// The ranges of this server's networks, except physical LANs, each with its IPv6 subnet.
+    networks: BTreeMap<Ipv4Net, Option<Prefix>>,
+    /// The tunnel addresses of the other servers. Each is followed by its server's gateway address.
+    servers: Vec<Ipv4Addr>,
+}
+
+impl ProjectRules {
+    /// Returns `None` in a cluster without projects.
+    pub fn new(dataplane: &Dataplane) -> Option<Self> {
+        let filter = dataplane.projects.clone()?;
+        let further = dataplane.segments.iter().filter(|one| one.lan().is_none()).map(|one| (one.range.trunc(), one.ipv6));
+        Some(Self {
+            filter,
+            gateway: dataplane.bridge.address,
+            subnet: dataplane.bridge.subnet,
+            networks: further.chain([(dataplane.range.trunc(), dataplane.ipv6)]).collect(),
+            servers: dataplane.overlay.iter().flat_map(|overlay| &overlay.remotes).map(|remote| remote.address).collect(),
+        })
+    }
+}
+
+/// The content of one table. The default value stands for no table.
+#[derive(Default)]
+struct Content {
+    /// The commands that create the sets, chains and rules. If they change, the whole table is replaced.
+    frame: String,
+    /// The elements of each set and map.
+    elements: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Content {
+    fn insert(&mut self, set: &str, element: String) {
+        self.elements.entry(set.to_owned()).or_default().insert(element);
+    }
+
+    /// Renders the commands that turn this table of a family into `new`.
+    fn changes(mut self, family: &str, new: &Self) -> String {
+        let mut out = String::new();
+        if self.frame != new.frame {
+            out = clear(family) + &new.frame;
+            self.elements.clear();
+        }
+        let none = BTreeSet::new();
+        for (verb, from, but) in [("delete", &self, new), ("add", new, &self)] {
+            for (set, own) in &from.elements {
+                let elements: Vec<_> = own.difference(but.elements.get(set).unwrap_or(&none)).map(String::as_str).collect();
+                if !elements.is_empty() {
+                    let _ = writeln!(out, "{verb} element {family} {TABLE} {set} {{ {} }}", elements.join(", "));
+                }
+            }
+        }
+        out
+    }
+}
+
+/// Renders the commands that turn `old` into `new`.
+pub fn changes(old: Option<&ProjectRules>, new: Option<&ProjectRules>) -> String {
+    if old == new {
+        return String::new();
+    }
+    let table = |family: &str, render: fn(&ProjectRules) -> Content| {
+        old.map(render).unwrap_or_default().changes(family, &new.map(render).unwrap_or_default())
+    };
+    table("inet", forward::render) + &table("bridge", bridge::render)
+}
+
+/// Renders the commands that delete the table of a family, whether or not it exists.
+pub fn clear(family: &str) -> String {
+    format!("add table {family} {TABLE}\ndelete table {family} {TABLE}\n")
+}
+
+/// Renders a transaction that needs the kernel features which only the firewall between projects requires.
+pub fn probe() -> String {
+    bridge::chains(Ipv4Addr::UNSPECIFIED)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::{InstanceId, network::isolation::LocalPod, project::ProjectId};
+
+    /// Returns the rules of the server with 10.88.1.0/24, given the addresses of one project.
+    fn rules(addresses: &[[u8; 4]]) -> ProjectRules {
+        let (project, subnet) = (ProjectId::from_random([0, 0, 10]), "10.88.1.0/24".parse::<Ipv4Net>().unwrap());
+        let mut filter = ProjectFilter::default();
+        for (address, id) in addresses.iter().copied().map(Ipv4Addr::from).zip(1..) {
+            filter.members.insert(address, project);
+            if subnet.contains(&address) {
+                filter.pods.insert(InstanceId(id), LocalPod { project, addresses: [address].into() });
+            }
+        }
+        let networks = [("10.88.0.0/16".parse().unwrap(), Some(Prefix("fd00::/64".parse().unwrap())))].into();
+        ProjectRules { filter: Arc::new(filter), gateway: [10, 88, 1, 1].into(), subnet, networks, servers: Vec::new() }
+    }
+
+    #[test]
+    fn tables_exist_only_where_they_are_needed() {
+        assert_eq!(changes(None, None), "");
+        assert!(!changes(None, Some(&rules(&[[10, 88, 2, 2]]))).contains("bridge"));
+        assert_eq!(changes(Some(&rules(&[[10, 88, 1, 2]])), None), clear("inet") + &clear("bridge"));
+    }
+
+    #[test]
+    fn a_further_pod_changes_only_elements() {
+        let (one, two) = (rules(&[[10, 88, 1, 2]]), rules(&[[10, 88, 1, 2], [10, 88, 1, 3]]));
+        let added = changes(Some(&one), Some(&two));
+        assert!(added.lines().all(|line| line.starts_with("add element")) && !added.contains("10.88.1.2"), "{added}");
+        for part in ["ip-of-00000a { 10.88.1.3 }", "ip6-of-00000a { fd00::a58:103 }", "macs-00000a { 02:52:0a:58:01:03 }"] {
+            assert!(added.contains(part), "{added}");
+        }
+        assert_eq!(changes(Some(&two), Some(&one)), added.replace("add ", "delete "));
+    }
+}

@@ -1,0 +1,147 @@
+//! Follows the addresses and rules of projects, and selects those that a server needs for its firewall and its DNS server.
+
+use crate::resource::proxy::instances;
+use api::{
+    ClusterState, OrdMap,
+    assignment::Route,
+    network::isolation::{ProjectNetwork, ProjectNetworks},
+    plan::WorkloadId,
+    project::{DEFAULT, ProjectId},
+    resource::{Kind, Spec},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+};
+
+/// The addresses and rules of all projects.
+#[derive(Clone, Default)]
+pub(crate) struct ProjectIndex {
+    /// The number of a project's workloads that have an address. The default project is not counted.
+    uses: BTreeMap<(Ipv4Addr, ProjectId), usize>,
+    addresses: BTreeMap<ProjectId, OrdMap<Ipv4Addr, bool>>,
+    /// Every project, without addresses.
+    rules: BTreeMap<ProjectId, ProjectNetwork>,
+    /// The projects that share a rule with each project, in either direction.
+    partners: BTreeMap<ProjectId, BTreeSet<ProjectId>>,
+    /// What every server gets.
+    common: ProjectNetworks,
+}
+
+impl ProjectIndex {
+    /// Follows the changed workloads, and returns the projects whose servers are affected.
+    pub fn update_addresses(
+        &mut self,
+        old: &ClusterState,
+        new: &ClusterState,
+        changed: &BTreeSet<WorkloadId>,
+    ) -> BTreeSet<ProjectId> {
+        let mut differing = BTreeSet::new();
+        for workload in changed.iter().filter(|workload| !workload.name().project().is_default()) {
+            let (project, before, after) = (workload.name().project(), addresses(old, workload), addresses(new, workload));
+            for address in before.symmetric_difference(&after) {
+                self.count(project, *address, after.contains(address));
+                differing.insert(project);
+            }
+        }
+        differing.into_iter().flat_map(|project| self.related(project)).collect()
+    }
+
+    fn count(&mut self, project: ProjectId, address: Ipv4Addr, is_added: bool) {
+        let before = self.uses.remove(&(address, project)).unwrap_or(0);
+        let uses = if is_added { before + 1 } else { before.saturating_sub(1) };
+        let mut own = self.addresses.remove(&project).unwrap_or_default();
+        if uses == 0 {
+            own.remove(&address);
+        } else {
+            own.insert(address, true);
+            self.uses.insert((address, project), uses);
+        }
+        self.addresses.extend((!own.is_empty()).then_some((project, own)));
+    }
+
+    /// Reads the rules again, after [`Self::update_addresses`]. Returns whether any server may be affected.
+    pub fn update_rules(&mut self, state: &ClusterState, job_routes: &[Route]) -> bool {
+        if !state.projects.has_others() && self.uses.is_empty() {
+            return !std::mem::take(self).rules.is_empty();
+        }
+        let rules = rules(state);
+        let is_common = |id: ProjectId, own: &ProjectNetwork| {
+            id.is_default() || !own.proxies.is_empty() || own.inbound.iter().any(|rule| rule.from.is_default())
+        };
+        let mut common: ProjectNetworks =
+            rules.iter().filter(|(id, own)| is_common(**id, own)).map(|(id, own)| (*id, own.clone())).collect();
+        // A server may masquerade what it forwards to a backend, so it cannot leave the decision to the backend's server.
+        let routes = job_routes.iter().chain(state.forwards.values().map(|forward| &forward.route));
+        for address in routes.flat_map(|route| &route.targets).map(|target| *target.address.ip()) {
+            let Some(project) = self.project_at(address) else { continue };
+            let own = common.entry(project).or_insert_with(|| rules.get(&project).cloned().unwrap_or_default());
+            own.addresses.insert(address, true);
+        }
+        if rules == self.rules && common == self.common {
+            return false;
+        }
+        self.partners.clear();
+        for (to, own) in &rules {
+            for rule in &own.inbound {
+                self.partners.entry(*to).or_default().insert(rule.from);
+                self.partners.entry(rule.from).or_default().insert(*to);
+            }
+        }
+        (self.rules, self.common) = (rules, common);
+        true
+    }
+
+    fn project_at(&self, address: Ipv4Addr) -> Option<ProjectId> {
+        let ((found, project), _) = self.uses.range((address, ProjectId::DEFAULT)..).next()?;
+        (*found == address).then_some(*project)
+    }
+
+    /// Returns the projects whose addresses the servers of `project` need. The relation is symmetric.
+    ///
+    /// An unknown address counts as the default project's. The partners of that project must therefore know each other, or one
+    /// that may connect to it would reach one that admits it.
+    fn related(&self, project: ProjectId) -> BTreeSet<ProjectId> {
+        let mut all = self.partners.get(&project).cloned().unwrap_or_default();
+        if all.contains(&ProjectId::DEFAULT) {
+            all.extend(self.partners.get(&ProjectId::DEFAULT).into_iter().flatten());
+        }
+        all.insert(project);
+        all.remove(&ProjectId::DEFAULT);
+        all
+    }
+
+    /// Returns what a server with pods of these projects gets. The lists of addresses are shared between servers.
+    pub fn on(&self, local: &BTreeSet<ProjectId>) -> ProjectNetworks {
+        let mut all = self.common.clone();
+        let needed: BTreeSet<ProjectId> = local.iter().filter(|id| !id.is_default()).flat_map(|id| self.related(*id)).collect();
+        for project in needed {
+            let addresses = self.addresses.get(&project).cloned().unwrap_or_default();
+            all.insert(project, ProjectNetwork { addresses, ..self.rules.get(&project).cloned().unwrap_or_default() });
+        }
+        all
+    }
+}
+
+/// Returns the addresses of all instances of a workload, including those that are starting or stopping.
+fn addresses(state: &ClusterState, workload: &WorkloadId) -> BTreeSet<Ipv4Addr> {
+    let placements = state.placements_of(workload.owner()).iter();
+    placements.flat_map(|one| one.leases.iter().map(|lease| lease.address).chain([one.address])).collect()
+}
+
+fn rules(state: &ClusterState) -> BTreeMap<ProjectId, ProjectNetwork> {
+    let mut all = BTreeMap::from([(ProjectId::DEFAULT, ProjectNetwork { name: DEFAULT.to_owned(), ..Default::default() })]);
+    for project in state.projects.all() {
+        let (name, inbound) = (project.name.to_string(), project.settings.inbound.clone());
+        all.insert(project.id, ProjectNetwork { name, inbound, ..Default::default() });
+    }
+    for record in state.records.of_kind(Kind::Webserver).filter(|record| record.name.project().is_default()) {
+        let Spec::Webserver(webserver) = &record.spec else { continue };
+        let proxies: Vec<_> =
+            webserver.all_servers().iter().filter_map(|server| instances::address(state, record, server)).collect();
+        for project in webserver.sites.values().map(|site| site.project).filter(|project| !project.is_default()) {
+            all.entry(project).and_modify(|own| own.proxies.extend(&proxies));
+        }
+    }
+    all
+}
