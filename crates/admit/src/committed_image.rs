@@ -3,6 +3,7 @@
 use api::{
     ClusterState, Name, Target,
     image::{COMMIT_IMAGE_PREFIX, ImageRecord, SNAPSHOT_IMAGE_PREFIX},
+    project::ProjectId,
     spec::{ImageRef, PodTemplate},
 };
 use std::sync::Arc;
@@ -13,12 +14,13 @@ const DIGITS: usize = 12;
 /// Returns the name of an image that is committed for a clone or a job. Identical content gives the same name.
 pub fn commit_image_name(subject: &str, digest: &str) -> String {
     let hex: String = digest.trim_start_matches("sha256:").chars().take(DIGITS).collect();
-    format!("{COMMIT_IMAGE_PREFIX}{}:{hex}", subject.replace('/', "-"))
+    let (project, subject) = ProjectId::split(subject);
+    format!("{}{COMMIT_IMAGE_PREFIX}{}:{hex}", project.prefix(), subject.replace('/', "-"))
 }
 
 /// Returns the name of a snapshot's image.
 pub fn snapshot_name(container: &Name, snapshot: &str) -> String {
-    format!("{SNAPSHOT_IMAGE_PREFIX}{container}:{snapshot}")
+    format!("{}{SNAPSHOT_IMAGE_PREFIX}{}:{snapshot}", container.project().prefix(), container.local())
 }
 
 /// Returns a copy of the template in which the first container uses `image`.
@@ -33,6 +35,6 @@ pub fn with_image(template: &PodTemplate, image: &ImageRecord) -> Arc<PodTemplat
 /// Returns the container that a template's image was committed from, if the image has a generated commit name.
 pub fn base_of(state: &ClusterState, template: &PodTemplate) -> Option<Target> {
     let image = &template.containers.first()?.image;
-    let record = state.images.get(&image.name).filter(|record| record.name.starts_with(COMMIT_IMAGE_PREFIX))?;
+    let record = state.images.get(&image.name).filter(|record| record.is_generated_commit())?;
     record.source_container()?.parse().ok()
 }

@@ -3,25 +3,29 @@
 use api::{
     ClusterState, Error, Result,
     image::{ImageRecord, normalise},
-    spec::{ContainerKind, PodTemplate},
+    project::{ProjectId, ProjectScope, local_name},
+    spec::{ContainerKind, ImageRef, PodTemplate},
 };
 
-/// Finds an image by a reference that the user typed: a name with an optional tag, or the digest of a known image.
+/// Finds an image by a reference that the user typed: a name with an optional tag, or the digest of a known image. The
+/// prefix of `text` selects the project, which may also use shared images.
 pub fn find<'a>(state: &'a ClusterState, text: &str) -> Result<&'a ImageRecord> {
     let name = normalise(text)?;
-    if let Some(record) = state.images.get(&name) {
+    let (project, text) = ProjectId::split(text);
+    if let Some(record) = state.image_named(&name) {
         return Ok(record);
     }
     if let Some((_, digest)) = text.split_once('@')
-        && let Some(record) = state.images.values().find(|record| record.digest == digest)
+        && let Some(record) = state.visible_images(project).find(|record| record.digest == digest)
     {
         return Ok(record);
     }
-    if let Some(record) = by_id(state, text) {
+    if let Some(record) = by_id(state, project, text) {
         return Ok(record);
     }
     let near = similar_name(state, &name);
-    let error = Error::not_found(format!("no image {text} in this cluster")).with_reason(api::Reason::NoImage);
+    let place = if project.is_default() { "cluster" } else { "project" };
+    let error = Error::not_found(format!("no image {text} in this {place}")).with_reason(api::Reason::NoImage);
     Err(match near {
         Some(near) => error.hint(format!("did you mean {near}?")),
         None => error.hint("see: roost image list"),
@@ -32,30 +36,40 @@ pub fn find<'a>(state: &'a ClusterState, text: &str) -> Result<&'a ImageRecord> 
 const SHORT_ID_LEN: usize = 12;
 
 /// Finds an image by the id that `build -q` and lists print: a digest, or an unambiguous prefix of one.
-fn by_id<'a>(state: &'a ClusterState, text: &str) -> Option<&'a ImageRecord> {
+fn by_id<'a>(state: &'a ClusterState, project: ProjectId, text: &str) -> Option<&'a ImageRecord> {
     let digits = text.strip_prefix("sha256:").unwrap_or(text);
     if digits.len() < SHORT_ID_LEN || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return None;
     }
-    let is_it =
-        |record: &&std::sync::Arc<ImageRecord>| record.digest.strip_prefix("sha256:").is_some_and(|own| own.starts_with(digits));
-    let first = state.images.values().find(is_it)?;
-    state.images.values().filter(is_it).all(|other| other.digest == first.digest).then_some(first.as_ref())
+    let is_it = |record: &&ImageRecord| record.digest.strip_prefix("sha256:").is_some_and(|own| own.starts_with(digits));
+    let mut found = state.visible_images(project).filter(is_it);
+    let first = found.next()?;
+    found.all(|other| other.digest == first.digest).then_some(first)
 }
 
 fn similar_name(state: &ClusterState, name: &str) -> Option<String> {
-    let bare = name.trim_end_matches(":latest");
-    let close = |known: &&String| known.contains(bare) || bare.contains(known.split(':').next().unwrap_or(known));
-    state.images.keys().find(close).cloned()
+    let (project, bare) = ProjectId::split(name.trim_end_matches(":latest"));
+    let close = |known: &&str| known.contains(bare) || bare.contains(known.split(':').next().unwrap_or(known));
+    state.visible_images(project).map(|record| local_name(&record.name)).find(close).map(str::to_owned)
 }
 
-/// Describes a container or job that needs the image's content, unless another image name refers to the same content. A job's
-/// earlier revisions count too.
+/// Whether a reference may keep its digest: its project may use an image with that content, or already runs it.
+pub fn may_pin(state: &ClusterState, image: &ImageRef) -> bool {
+    let scope = ProjectScope::One(ProjectId::of(&image.name));
+    let is_used = |digest: &str| needed_in(state, scope, digest).is_some();
+    !state.projects.has_others() || state.pinned_image(image).is_some() || image.digest.as_deref().is_some_and(is_used)
+}
+
+/// Describes a container or job that needs the image's content, unless another of its project's image names refers to the same
+/// content. A job's earlier revisions count too.
 pub fn deletion_blocker(state: &ClusterState, record: &ImageRecord) -> Option<String> {
-    if state.images.values().any(|other| other.digest == record.digest && other.name != record.name) {
+    if record.shared {
+        return Some("other projects until it is unshared".to_owned());
+    }
+    if state.visible_images(record.project()).any(|other| other.digest == record.digest && other.name != record.name) {
         return None;
     }
-    needed_by(state, &record.digest)
+    needed_in(state, ProjectScope::One(record.project()), &record.digest)
 }
 
 /// Returns the digests of the images that database instances could be rolled back to, each with the instance's name.
@@ -68,13 +82,20 @@ pub fn rollback_images(state: &ClusterState) -> impl Iterator<Item = (&api::Name
 
 /// Describes a container, job or database that needs the image with this digest, under any name.
 pub fn needed_by(state: &ClusterState, digest: &str) -> Option<String> {
+    needed_in(state, ProjectScope::All, digest)
+}
+
+/// Like [`needed_by`], for the workloads in a scope.
+pub fn needed_in(state: &ClusterState, scope: ProjectScope, digest: &str) -> Option<String> {
     let uses = |template: &PodTemplate| template.containers.iter().any(|c| c.image.digest.as_deref() == Some(digest));
-    let lone = state.containers.values().find(|spec| uses(&spec.template)).map(|spec| format!("container {}", spec.name));
-    let kept = rollback_images(state).find(|(_, own)| *own == digest);
+    let lone =
+        scope.entries(&state.containers).find(|(_, spec)| uses(&spec.template)).map(|(name, _)| format!("container {name}"));
+    let kept = rollback_images(state).find(|(name, own)| *own == digest && scope.contains(name.as_str()));
     let lone = lone.or(kept.map(|(name, _)| format!("db {name} until its upgrade is finalized")));
     lone.or_else(|| {
-        let job = state.jobs.values().find(|job| uses(&job.template) || job.history.iter().any(|old| uses(&old.template)));
-        job.map(|job| format!("job {}", job.name))
+        let job =
+            scope.entries(&state.jobs).find(|(_, job)| uses(&job.template) || job.history.iter().any(|old| uses(&old.template)));
+        job.map(|(name, _)| format!("job {name}"))
     })
 }
 
@@ -91,11 +112,7 @@ const fn container_kind(requested: ContainerKind, image: ContainerKind, has_comm
 /// Resolves every image of a template to its digest and kind.
 pub fn resolve(state: &ClusterState, template: &mut PodTemplate) -> Result<()> {
     for container in &mut template.containers {
-        let record = match &container.image.digest {
-            Some(digest) => state.images.values().find(|record| record.digest == *digest).map(AsRef::as_ref),
-            None => None,
-        };
-        let record = match record {
+        let record = match state.pinned_image(&container.image) {
             Some(record) => record,
             None => find(state, &container.image.name)?,
         };

@@ -2,7 +2,10 @@
 
 use super::container;
 use crate::committed_image;
-use api::{ClusterState, Error, Name, Result, Target, Timestamp, image::ImageRecord, spec::ContainerSpec};
+use api::{
+    ClusterState, Error, Name, Result, Target, Timestamp, image::ImageRecord, spec::ContainerSpec,
+    volume::agent_request::Snapshots,
+};
 use std::sync::Arc;
 
 /// The maximum length of a snapshot's name, which is part of an image tag and appears in lists.
@@ -32,9 +35,14 @@ pub fn list<'a>(state: &'a ClusterState, container: &Name) -> Vec<&'a Arc<ImageR
     let own = |record: &&Arc<ImageRecord>| {
         record.is_internal() && record.snapshot().is_some() && record.source_container() == Some(container.as_str())
     };
-    let mut all: Vec<_> = state.images.values().filter(own).collect();
+    let mut all: Vec<_> = container.project().entries(&state.images).map(|(_, record)| record).filter(own).collect();
     all.sort_by_key(|record| record.created);
     all
+}
+
+/// Returns the volume snapshots that belong to a container snapshot. Labels that name another project's volumes are ignored.
+pub fn volumes(image: &ImageRecord) -> Option<Snapshots> {
+    Snapshots::from_labels(&image.config.labels).filter(|order| order.volumes.iter().all(|volume| image.project().owns(volume)))
 }
 
 /// Finds a container's snapshot by name. The error suggests similar names.

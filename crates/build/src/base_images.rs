@@ -3,7 +3,7 @@
 
 use crate::{
     Drivers,
-    cache::{Cache, Entry, key},
+    cache::{Cache, Entry, project_key},
     error::{Error, Result},
     image_config::{self, BaseMetadata},
 };
@@ -78,14 +78,16 @@ impl Bases {
 
 impl ImageResolver<'_> {
     fn resolve(&self, name: &str) -> driver::Result<LocalImage> {
-        let pinned = name.split_once('@').map(|(_, digest)| digest);
+        let reusable: Option<Vec<String>> = self.request.project.map(|_| self.request.images.values().cloned().collect());
+        let is_visible = |digest: &&str| reusable.as_ref().is_none_or(|all| all.iter().any(|known| known == digest));
+        let pinned = name.split_once('@').map(|(_, digest)| digest).filter(is_visible);
         if let Some(digest) = self.request.images.get(name).map(String::as_str) {
             return self.drivers.images.ensure(digest, self.source, self.progress);
         }
         if let Some(image) = pinned.map(|digest| self.drivers.images.find(digest)).transpose()?.flatten() {
             return Ok(image);
         }
-        let noted = key(&["base", name]);
+        let noted = project_key(self.request.project, &["base", name]);
         if !self.request.no_cache
             && let Some(entry) = self.cache.get(&noted)
             && let Some(image) = self.drivers.images.find(&entry.image)?
@@ -98,6 +100,7 @@ impl ImageResolver<'_> {
             mirrors: way.mirrors,
             insecure: way.insecure,
             login: login.cloned(),
+            reusable,
             ..PullRequest::new(name)
         };
         let image = self.drivers.images.pull(&request, self.progress)?;

@@ -4,7 +4,7 @@ use crate::{
     error::{Error, Result, io_context},
     filesystem::work_dir,
 };
-use api::Timestamp;
+use api::{Timestamp, project::ProjectId};
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -16,7 +16,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// A cache key, in hexadecimal digits.
+/// A cache key, in hexadecimal digits, which may follow a project's prefix.
 pub type Key = String;
 
 /// Hashes a list of strings into a cache key. Each string is length-prefixed, so different lists give different keys.
@@ -27,6 +27,11 @@ pub fn key(parts: &[&str]) -> Key {
         hash.update(part.as_bytes());
     }
     hex::encode(hash.finalize())
+}
+
+/// Like [`key`], for an entry that only the builds of one project may use.
+pub fn project_key(project: Option<ProjectId>, parts: &[&str]) -> Key {
+    format!("{}{}", project.unwrap_or_default().prefix(), key(parts))
 }
 
 /// The cached result of a build step.
@@ -90,8 +95,8 @@ impl Cache {
     }
 
     /// Returns the directory that holds all copies of the cache mount `id`, creating it if necessary.
-    pub fn mount(&self, id: &str) -> Result<PathBuf> {
-        let directory = self.mounts.join(key(&[id]));
+    pub fn mount(&self, project: Option<ProjectId>, id: &str) -> Result<PathBuf> {
+        let directory = self.mounts.join(project_key(project, &[id]));
         work_dir::create_private_dir(&directory)?;
         Ok(directory)
     }
@@ -162,6 +167,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn each_project_has_its_own_cache_mounts() {
+        let state = tempfile::tempdir().unwrap();
+        let cache = Cache::open(state.path()).unwrap();
+        let mount = |project| cache.mount(project, "apt").unwrap();
+        assert_eq!(mount(None), mount(Some(ProjectId::DEFAULT)));
+        assert_ne!(mount(None), mount(Some(ProjectId::from_random([1, 2, 3]))));
+    }
+
+    #[test]
     fn different_lists_have_different_keys() {
         assert_ne!(key(&["a", "bc"]), key(&["ab", "c"]));
         assert_ne!(key(&["a"]), key(&["a", ""]));
@@ -176,7 +190,7 @@ mod tests {
         assert_eq!(cache.get(&own), None);
         cache.put(&own, &entry);
         assert_eq!(Cache::open(state.path()).unwrap().get(&own), Some(entry));
-        let (free, used) = (cache.mount("free").unwrap().join("0"), cache.mount("used").unwrap().join("0"));
+        let (free, used) = (cache.mount(None, "free").unwrap().join("0"), cache.mount(None, "used").unwrap().join("0"));
         for directory in [&free, &used] {
             work_dir::create_private_dir(directory).unwrap();
             fs::write(directory.join("file"), vec![1; 10_000]).unwrap();

@@ -1,7 +1,7 @@
 //! Builds one stage as a chain of layers, each cached under a key of all its inputs.
 
 use crate::{
-    cache::{Entry, Key, key},
+    cache::{Entry, Key, key, project_key},
     error::{Error, Result},
     filesystem::work_dir::WorkDir,
     image_config,
@@ -121,7 +121,7 @@ impl BuildSession<'_> {
         };
         let inputs = self.inputs(effect, &text, &fetched, &work)?;
         let parts: Vec<&str> = [chain.key.as_str(), text.as_str()].into_iter().chain(inputs.iter().map(String::as_str)).collect();
-        let own = key(&parts);
+        let own = project_key(self.input.request.project, &parts);
         let (image, made, cached) = match self.cached_step(&own)? {
             Some((image, made)) => (image, made, true),
             None => {

@@ -66,7 +66,9 @@ fn followed_images(state: &ClusterState) -> BTreeMap<String, (&ImageRecord, Dura
     let mut all = BTreeMap::new();
     for job in state.jobs.values() {
         let Some(follow) = &job.follow else { continue };
-        for image in plan::workload::follow_tag::tagged_images(state, job).filter(|image| image.upstream().is_some()) {
+        // A project does not cause pulls of a shared image.
+        let is_polled = |image: &&ImageRecord| image.upstream().is_some() && image.project() == job.name.project();
+        for image in plan::workload::follow_tag::tagged_images(state, job).filter(is_polled) {
             let (_, every) = all.entry(image.name.clone()).or_insert((image, Duration::MAX));
             *every = follow.every.duration().min(*every);
         }

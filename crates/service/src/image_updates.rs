@@ -16,6 +16,7 @@ use api::{
     },
     object::{ObjectKind, ObjectRef},
     path,
+    project::ProjectScope,
     spec::{Follow, JobSpec, PodTemplate},
     view::{ChangeSummary, Login, PullRequest, UpgradeRequest},
 };
@@ -65,10 +66,10 @@ impl ImageUpdates {
         self.images.pull(actor, pull, &no_progress()).await.map(drop)
     }
 
-    /// Lists the images of all jobs and containers, and asks their registries whether their tags have changed.
-    pub async fn outdated(&self, request: &OutdatedRequest) -> Vec<ImageUse> {
+    /// Lists the images of a scope's jobs and containers, and asks their registries whether their tags have changed.
+    pub async fn outdated(&self, scope: ProjectScope, request: &OutdatedRequest) -> Vec<ImageUse> {
         let state = self.cluster.state();
-        let mut rows = image_uses(&state);
+        let mut rows = image_uses(&state, scope);
         let names: BTreeSet<&String> = rows.iter().filter(|row| row.latest.is_some()).map(|row| &row.image).collect();
         let images: Vec<_> = names.into_iter().filter_map(|name| state.images.get(name)).collect();
         let mut checked = BTreeMap::new();
@@ -147,8 +148,8 @@ fn pull_server(state: &ClusterState, manager: &Name, image: &ImageRecord) -> Opt
     able.min_by_key(|name| (*name != manager, state.liveness(name) != Liveness::Alive)).cloned()
 }
 
-/// Lists the images of all jobs and containers, each with the digest that its tag resolves to in the cluster.
-fn image_uses(state: &ClusterState) -> Vec<ImageUse> {
+/// Lists the images of a scope's jobs and containers, each with the digest that its tag resolves to in the cluster.
+fn image_uses(state: &ClusterState, scope: ProjectScope) -> Vec<ImageUse> {
     let rows = |name: &Name, template: &PodTemplate, job: Option<&JobSpec>| -> Vec<ImageUse> {
         let images =
             template.containers.iter().map(|container| (&container.image, follow_tag::resolve_tag(state, &container.image)));
@@ -164,8 +165,9 @@ fn image_uses(state: &ClusterState) -> Vec<ImageUse> {
         });
         rows.collect()
     };
-    let jobs = state.jobs.values().flat_map(|job| rows(&job.name, follow_tag::effective_template(state, job), Some(job)));
-    jobs.chain(state.containers.values().flat_map(|spec| rows(&spec.name, &spec.template, None))).collect()
+    let jobs =
+        scope.entries(&state.jobs).flat_map(|(_, job)| rows(&job.name, follow_tag::effective_template(state, job), Some(job)));
+    jobs.chain(scope.entries(&state.containers).flat_map(|(_, spec)| rows(&spec.name, &spec.template, None))).collect()
 }
 
 fn set_freshness(state: &ClusterState, row: &mut ImageUse, answer: &Result<Option<String>>) {

@@ -4,6 +4,7 @@
 use crate::{
     error::{Error, Result},
     image::registry::RegistrySettings,
+    project::ProjectId,
     spec::{ContainerKind, DnsOptions, HostEntry, HostSharing, Limits, NetworkMode, Privileges, Tuning},
     view::Login,
 };
@@ -61,7 +62,13 @@ pub struct BuildRequest {
     /// Digests of the cluster's images by name. The manager fills it in.
     #[serde(default)]
     pub images: BTreeMap<String, String>,
+    /// The build's project, if the cluster has several. The manager fills it in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<ProjectId>,
 }
+
+/// The prefix of the secret id with which a step requests the server's apt settings and network.
+pub const SERVER_APT_SECRET: &str = "roost-server-apt.";
 
 /// Settings that apply to every command of a build. They are not stored in the image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -10,6 +10,7 @@ pub use platform::Platform;
 use crate::{
     error::{Error, Result, sanitise_message},
     primitives::quantity::{Bytes, Timestamp},
+    project::{ProjectId, local_name},
     spec::{ContainerKind, HealthCheck},
 };
 use schemars::JsonSchema;
@@ -39,6 +40,9 @@ pub struct ImageRecord {
     /// The registry reference that the image was pulled from. Absent if it was not pulled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pulled: Option<Pulled>,
+    /// Whether an administrator has shared this image of the default project with all projects.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared: bool,
 }
 
 /// The source of a pulled image.
@@ -51,6 +55,15 @@ pub struct Pulled {
 }
 
 impl ImageRecord {
+    pub fn project(&self) -> ProjectId {
+        ProjectId::of(&self.name)
+    }
+
+    /// Whether Roost created and named the image for a clone or job.
+    pub fn is_generated_commit(&self) -> bool {
+        local_name(&self.name).starts_with(COMMIT_IMAGE_PREFIX) && self.source_container().is_some()
+    }
+
     /// Returns the registry reference that this image was pulled from. An image that was built or tagged in the cluster has none,
     /// although a registry may have an unrelated image with the same name.
     pub fn upstream(&self) -> Option<&Pulled> {
@@ -132,20 +145,25 @@ pub const EXPIRE_LABEL: &str = "roost.snapshot.expire";
 pub const ORIGIN_LABELS: [&str; 4] = [COMMIT_LABEL, SNAPSHOT_LABEL, VOLUMES_LABEL, EXPIRE_LABEL];
 
 impl ImageRecord {
-    /// Returns the name of the container that the image was committed from, if any.
+    /// Returns the name of the container that the image was committed from, if any. Users can set any label, so a
+    /// container of another project does not count.
     pub fn source_container(&self) -> Option<&str> {
-        self.config.labels.get(COMMIT_LABEL).map(String::as_str)
+        self.config.labels.get(COMMIT_LABEL).map(String::as_str).filter(|container| self.project().owns(container))
     }
 
     /// Returns the snapshot's name, if the image is a container snapshot. A container restored from a snapshot uses the same
     /// content under another image name.
     pub fn snapshot(&self) -> Option<&str> {
-        self.config.labels.get(SNAPSHOT_LABEL).filter(|_| self.name.starts_with(SNAPSHOT_IMAGE_PREFIX)).map(String::as_str)
+        self.config
+            .labels
+            .get(SNAPSHOT_LABEL)
+            .filter(|_| local_name(&self.name).starts_with(SNAPSHOT_IMAGE_PREFIX))
+            .map(String::as_str)
     }
 
     /// Whether Roost created and named the image for a snapshot, clone or job. Lists hide such images by default.
     pub fn is_internal(&self) -> bool {
-        self.snapshot().is_some() || self.name.starts_with(COMMIT_IMAGE_PREFIX) && self.source_container().is_some()
+        self.snapshot().is_some() || self.is_generated_commit()
     }
 }
 
@@ -197,8 +215,13 @@ pub struct HistoryEntry {
 /// The maximum length of an image name, including tag and digest.
 const MAX_NAME_LEN: usize = 255;
 
-/// Validates an image reference, and appends `:latest` if it has neither a tag nor a digest.
+/// Validates an image reference, and appends `:latest` if it has neither a tag nor a digest. A project's prefix is kept.
 pub fn normalise(text: &str) -> Result<String> {
+    let (project, local) = ProjectId::split(text);
+    Ok(format!("{}{}", project.prefix(), normalise_local(local)?))
+}
+
+fn normalise_local(text: &str) -> Result<String> {
     let bad = |why: &str| Err(Error::usage(sanitise_message(format!("{text:?} is not an image name: {why}"))));
     if text.is_empty() || text.len() > MAX_NAME_LEN {
         return bad(&format!("use 1 to {MAX_NAME_LEN} characters"));

@@ -27,6 +27,9 @@ pub struct PullRequest {
     /// The trusted certificates and the proxy that are set for the registry. The manager fills them in.
     #[serde(default, skip_serializing_if = "RegistryConnection::is_default")]
     pub connection: RegistryConnection,
+    /// The digests of the images whose layers need not be downloaded again. Default: all on the server. The manager fills it in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reusable: Option<Vec<String>>,
 }
 
 impl PullRequest {

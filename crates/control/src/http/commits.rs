@@ -1,10 +1,17 @@
 //! The routes that create images, clones and snapshots from a container's current files.
 
-use super::{Acting, ApiState, JsonResult, images::progress_response, query::DryRun};
+use super::{
+    Acting, ApiState, JsonResult,
+    images::progress_response,
+    query::DryRun,
+    scoped::{NamedBody, NamedTarget},
+};
 use api::{
+    Target,
     image::ImageRecord,
     object::WithMetadata,
     path,
+    project::ObjectNames as _,
     view::{ChangeSummary, CloneRequest, CommitRequest, SnapshotRequest},
     volume::request::ContainerSchedule,
 };
@@ -37,30 +44,30 @@ fn accepted_response(accepted: Accepted) -> Response {
 
 async fn commit(
     Acting { subject: commits, actor }: Acting<Commits>,
-    Path(target): Path<String>,
-    Body(request): Body<CommitRequest>,
+    NamedTarget(target): NamedTarget,
+    NamedBody(request): NamedBody<CommitRequest>,
 ) -> Result<Response, ApiError> {
-    Ok(accepted_response(commits.commit(&actor, &target.parse()?, &request)?))
+    Ok(accepted_response(commits.commit(&actor, &target, &request)?))
 }
 
 async fn clone(
     Acting { subject: commits, actor }: Acting<Commits>,
-    Path(target): Path<String>,
-    Body(request): Body<CloneRequest>,
+    NamedTarget(target): NamedTarget,
+    NamedBody(request): NamedBody<CloneRequest>,
 ) -> Result<Response, ApiError> {
-    Ok(accepted_response(commits.clone_container(&actor, &target.parse()?, request).await?))
+    Ok(accepted_response(commits.clone_container(&actor, &target, request).await?))
 }
 
-async fn list(State(commits): State<Commits>, Path(target): Path<String>) -> JsonResult<Vec<WithMetadata<ImageRecord>>> {
-    Ok(Json(commits.snapshots(&target.parse()?)?))
+async fn list(State(commits): State<Commits>, NamedTarget(target): NamedTarget) -> JsonResult<Vec<WithMetadata<ImageRecord>>> {
+    Ok(Json(commits.snapshots(&target)?))
 }
 
 async fn add(
     Acting { subject: commits, actor }: Acting<Commits>,
-    Path(target): Path<String>,
-    Body(request): Body<SnapshotRequest>,
+    NamedTarget(target): NamedTarget,
+    NamedBody(request): NamedBody<SnapshotRequest>,
 ) -> Result<Response, ApiError> {
-    Ok(accepted_response(commits.start_snapshot(&actor, &target.parse()?, &request)?))
+    Ok(accepted_response(commits.start_snapshot(&actor, &target, &request)?))
 }
 
 async fn remove(
@@ -68,7 +75,7 @@ async fn remove(
     Path((target, name)): Path<(String, String)>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(commits.remove_snapshot(&actor, &target.parse()?, &name, query.dry_run).await?))
+    Ok(Json(commits.remove_snapshot(&actor, &target.parse::<Target>()?.qualified(actor.scope)?, &name, query.dry_run).await?))
 }
 
 async fn restore(
@@ -76,18 +83,18 @@ async fn restore(
     Path((target, name)): Path<(String, String)>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(commits.restore_snapshot(&actor, &target.parse()?, &name, query.dry_run).await?))
+    Ok(Json(commits.restore_snapshot(&actor, &target.parse::<Target>()?.qualified(actor.scope)?, &name, query.dry_run).await?))
 }
 
-async fn schedule(State(commits): State<Commits>, Path(target): Path<String>) -> JsonResult<ContainerSchedule> {
-    Ok(Json(commits.schedule(&target.parse()?)?))
+async fn schedule(State(commits): State<Commits>, NamedTarget(target): NamedTarget) -> JsonResult<ContainerSchedule> {
+    Ok(Json(commits.schedule(&target)?))
 }
 
 async fn set_schedule(
     Acting { subject: commits, actor }: Acting<Commits>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<DryRun>,
     Body(plan): Body<ContainerSchedule>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(commits.set_schedule(&actor, &target.parse()?, &plan, query.dry_run).await?))
+    Ok(Json(commits.set_schedule(&actor, &target, &plan, query.dry_run).await?))
 }

@@ -1,7 +1,11 @@
 //! The routes for image updates: listing outdated images, and setting which jobs are upgraded automatically when their image's
 //! tag changes.
 
-use super::{Acting, ApiState, JsonResult, query::DryRun};
+use super::{
+    Acting, ApiState, JsonResult,
+    query::DryRun,
+    scoped::{InScope, Named},
+};
 use api::{
     Name,
     image::updates::{FollowRequest, ImageUse, OutdatedRequest},
@@ -10,7 +14,7 @@ use api::{
 };
 use axum::{
     Json, Router,
-    extract::{Path, Query, State},
+    extract::{Query, State},
     routing::post,
 };
 use service::image_updates::ImageUpdates;
@@ -24,13 +28,17 @@ pub fn routes() -> Router<ApiState> {
 
 async fn set(
     Acting { subject: updates, actor }: Acting<ImageUpdates>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<DryRun>,
     Body(request): Body<FollowRequest>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(updates.set_follow(&actor, &name, &request, query.dry_run).await?))
 }
 
-async fn outdated(State(updates): State<ImageUpdates>, Body(request): Body<OutdatedRequest>) -> Json<Vec<ImageUse>> {
-    Json(updates.outdated(&request).await)
+async fn outdated(
+    State(updates): State<ImageUpdates>,
+    InScope(scope): InScope,
+    Body(request): Body<OutdatedRequest>,
+) -> Json<Vec<ImageUse>> {
+    Json(updates.outdated(scope, &request).await)
 }

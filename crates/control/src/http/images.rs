@@ -1,17 +1,23 @@
 //! The image routes.
 
-use super::{Acting, ApiState, JsonResult, query::DryRun, upstream_response};
+use super::{
+    Acting, ApiState, JsonResult,
+    query::DryRun,
+    scoped::{InScope, Named, NamedBody},
+    upstream_response,
+};
 use api::{
     Error, Name,
     image::{HistoryEntry, ImageRecord},
     object::WithMetadata,
     path,
+    project::ObjectNames as _,
     view::{ArchiveFormat, BootstrapRequest, ChangeSummary, Pruned, PullRequest, PushRequest},
 };
 use axum::{
     Json, Router,
     body::Body as HttpBody,
-    extract::{DefaultBodyLimit, Path, Query, Request, State},
+    extract::{DefaultBodyLimit, Query, Request, State},
     response::Response,
     routing::{get, post},
 };
@@ -43,6 +49,7 @@ pub fn routes() -> Router<ApiState> {
         .route(&format!("{}/{{name}}/export", path::IMAGES), get(export))
         .route(&format!("{}/{{name}}/history", path::IMAGES), get(history))
         .route(&format!("{}/{{name}}/tag", path::IMAGES), post(tag))
+        .route(&format!("{}/{{name}}/share", path::IMAGES), post(share))
         .route(&format!("{}/{{name}}", path::IMAGES), get(show).delete(remove))
 }
 
@@ -55,11 +62,11 @@ fn reader(body: HttpBody) -> impl AsyncRead + Send + Unpin + 'static {
     StreamReader::new(body.into_data_stream().map_err(std::io::Error::other))
 }
 
-async fn list(State(images): State<Images>) -> Json<Vec<WithMetadata<ImageRecord>>> {
-    Json(images.list())
+async fn list(State(images): State<Images>, InScope(scope): InScope) -> Json<Vec<WithMetadata<ImageRecord>>> {
+    Json(images.list(scope))
 }
 
-async fn show(State(images): State<Images>, Path(name): Path<String>) -> JsonResult<WithMetadata<ImageRecord>> {
+async fn show(State(images): State<Images>, Named(name): Named<String>) -> JsonResult<WithMetadata<ImageRecord>> {
     Ok(Json(images.show(&name)?))
 }
 
@@ -119,11 +126,11 @@ async fn tags(State(images): State<Images>, Body(request): Body<PullRequest>) ->
     upstream_response(images.tags(request).await)
 }
 
-async fn push(State(images): State<Images>, Body(request): Body<PushRequest>) -> StreamResult {
+async fn push(State(images): State<Images>, NamedBody(request): NamedBody<PushRequest>) -> StreamResult {
     Ok(ndjson_results(images.push(request).await?))
 }
 
-async fn history(State(images): State<Images>, Path(name): Path<String>) -> JsonResult<Vec<HistoryEntry>> {
+async fn history(State(images): State<Images>, Named(name): Named<String>) -> JsonResult<Vec<HistoryEntry>> {
     Ok(Json(images.history(&name).await?))
 }
 
@@ -136,7 +143,7 @@ pub struct ExportQuery {
     format: ArchiveFormat,
 }
 
-async fn export(State(images): State<Images>, Path(name): Path<String>, Query(query): Query<ExportQuery>) -> StreamResult {
+async fn export(State(images): State<Images>, Named(name): Named<String>, Query(query): Query<ExportQuery>) -> StreamResult {
     let ExportSource { server, agent, path } = images.export_source(&name, query.format)?;
     let request = Request::builder().uri(&path).body(HttpBody::empty()).map_err(|error| Error::failed(error.to_string()))?;
     Ok(agent.forward(request).await.map_err(|error| with_server_name(&server, error))?)
@@ -152,16 +159,32 @@ pub struct TagImageRequest {
 
 async fn tag(
     Acting { subject: images, actor }: Acting<Images>,
-    Path(name): Path<String>,
+    Named(name): Named<String>,
     Query(query): Query<DryRun>,
     Body(request): Body<TagImageRequest>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(images.tag(&actor, &name, &request.to, query.dry_run).await?))
+    Ok(Json(images.tag(&actor, &name, &request.to.qualified(actor.scope)?, query.dry_run).await?))
+}
+
+/// A request to share an image of the default project, or to stop sharing it.
+#[derive(Deserialize, JsonSchema)]
+pub struct ShareImageRequest {
+    /// Whether all projects may use the image.
+    shared: bool,
+}
+
+async fn share(
+    Acting { subject: images, actor }: Acting<Images>,
+    Named(name): Named<String>,
+    Query(query): Query<DryRun>,
+    Body(request): Body<ShareImageRequest>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(images.share(&actor, &name, request.shared, query.dry_run).await?))
 }
 
 async fn remove(
     Acting { subject: images, actor }: Acting<Images>,
-    Path(name): Path<String>,
+    Named(name): Named<String>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(images.delete_named(&actor, &name, query.dry_run).await?))

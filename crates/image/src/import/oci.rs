@@ -89,6 +89,7 @@ fn name(descriptor: &Descriptor) -> Option<String> {
 fn import_image(work: &Work<'_>, files: &Files<'_>, start: Descriptor) -> Result<LocalImage> {
     let open = |digest: &Digest| fetch::read_verified(files, digest, MAX_MANIFEST, &format!("a manifest of {}", files.what));
     let (digest, bytes) = fetch::resolve(start, &open, &format!("index.json of {}", files.what))?;
+    fetch::verify_source(work.store, &bytes, files, &[])?;
     let _busy = match work.store.claim_image(&digest) {
         ImageClaim::Stored(image) => return Ok(*image),
         ImageClaim::Acquired(busy) => busy,

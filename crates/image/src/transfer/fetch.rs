@@ -3,7 +3,7 @@
 use crate::{
     error::{Error, Result, io_error},
     format::{
-        digest::Digest,
+        digest::{Digest, HashWriter},
         manifest::{self, Configuration, Descriptor, Document, MAX_CONFIG, MAX_MANIFEST},
     },
     import::layer::{self, BlobMode, Expected},
@@ -13,6 +13,7 @@ use api::image::LocalImage;
 use base::{backoff::Backoff, sync::IgnorePoison as _};
 use driver::image::{BlobSource, Progress};
 use std::{
+    collections::BTreeSet,
     fs::File,
     io::{self, Read, Seek as _, SeekFrom},
     path::PathBuf,
@@ -115,6 +116,25 @@ pub fn fetch_image(work: &Work<'_>, bytes: &[u8], source: &dyn Source) -> Result
     let jobs: Vec<(&Descriptor, &Digest)> = manifest.layers.iter().zip(&diff_ids).collect();
     let parts = run_parallel(&jobs, work, |(descriptor, diff_id)| fetch_layer(work, descriptor, diff_id, source))?;
     work.commit(bytes, &config, parts)
+}
+
+/// Checks that `source` really has those blobs of a manifest that would be taken from the store, except the blobs of the images
+/// in `reusable`. Otherwise a manifest that only lists their digests would obtain the layers of another project.
+pub fn verify_source(store: &ContentStore, manifest: &[u8], source: &dyn Source, reusable: &[String]) -> Result<()> {
+    let blobs = |bytes: &[u8]| -> Result<BTreeSet<Digest>> {
+        Ok(Document::parse(bytes, "the manifest")?.descriptors().map(|blob| blob.digest.clone()).collect())
+    };
+    let known = reusable.iter().filter_map(|image| blobs(&store.read(&image.parse::<Digest>().ok()?, MAX_MANIFEST).ok()?).ok());
+    let known: BTreeSet<Digest> = known.flatten().collect();
+    for digest in blobs(manifest)?.difference(&known) {
+        let Some(size) = store.blob_size(digest) else { continue };
+        let (mut reader, mut hashed) = (ResumingReader::open(source, digest, size)?.take(size), HashWriter::new(io::sink()));
+        io::copy(&mut reader, &mut hashed).map_err(|e| Error::Remote(format!("reading {digest}: {e}")))?;
+        if hashed.hash.finish() != *digest {
+            return Err(Error::content(format!("a blob is damaged: its content has another digest than {digest}")));
+        }
+    }
+    Ok(())
 }
 
 fn fetch_layer(work: &Work<'_>, descriptor: &Descriptor, diff_id: &Digest, source: &dyn Source) -> Result<Part> {

@@ -93,6 +93,9 @@ fn pull_from(store: &ContentStore, request: &PullRequest, endpoint: Endpoint<'_>
     let registry = Registry::connect(&store.options().registry, endpoint, Access::Pull, progress)?;
     let top = registry.manifest(registry.target())?;
     let (digest, manifest) = resolve(&registry, &top, request)?;
+    if let Some(reusable) = &request.reusable {
+        fetch::verify_source(store, &manifest, &registry, reusable)?;
+    }
     let image = match store.claim_image(&digest) {
         ImageClaim::Stored(image) => *image,
         ImageClaim::Acquired(_busy) => {

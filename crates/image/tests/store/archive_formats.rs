@@ -276,3 +276,16 @@ fn archives_from_umoci_and_skopeo_are_imported() {
     let told = run_tool("skopeo", &["inspect", "--format", "{{.Digest}}", &format!("oci-archive:{}", at("oci.tar"))]);
     assert_eq!(told.trim(), oci.digest);
 }
+
+#[test]
+fn an_archive_does_not_obtain_a_stored_layer_by_its_digest() {
+    let (mut blobs, store, layer) = (Blobs::default(), test_store(), small_root());
+    let (digest, blob) = (blobs.image(std::slice::from_ref(&layer)), sha(&gzip(&layer)));
+    for _ in 0..2 {
+        store.import(&blobs.layout(&digest)).unwrap();
+    }
+    blobs.0.get_mut(&blob).unwrap().fill(0);
+    assert!(store.import(&blobs.layout(&digest)).unwrap_err().contains("damaged"));
+    blobs.0.remove(&blob);
+    assert!(store.import(&blobs.layout(&digest)).unwrap_err().contains("incomplete"));
+}

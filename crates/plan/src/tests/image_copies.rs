@@ -49,6 +49,7 @@ fn add_image(world: &mut World, image: &str, created: u64) {
         index: None,
         unusable: None,
         pulled: None,
+        shared: false,
     };
     world.state.images.insert(image.to_owned(), Arc::new(record));
 }

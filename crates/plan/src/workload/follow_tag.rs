@@ -17,7 +17,7 @@ pub fn effective_template<'a>(state: &ClusterState, job: &'a JobSpec) -> &'a Pod
 /// Returns the image to which a tag currently points in the cluster. Returns `None` for a reference by digest, and for an image
 /// that was committed from a container.
 pub fn resolve_tag<'a>(state: &'a ClusterState, image: &ImageRef) -> Option<&'a ImageRecord> {
-    let record = state.images.get(&normalise(&image.name).ok()?)?;
+    let record = state.image_named(&normalise(&image.name).ok()?)?;
     (!image.name.contains('@') && !record.is_internal()).then_some(record)
 }
 

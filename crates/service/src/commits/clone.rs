@@ -192,7 +192,7 @@ impl ClonePlan {
 fn image_of(state: &ClusterState, subject: &Subject) -> Result<ImageRecord> {
     let image = &subject.template.containers.first().ok_or_else(|| Error::failed("the pod has no containers"))?.image;
     let digest = image.digest.clone().unwrap_or_default();
-    let known = state.images.values().find(|record| record.digest == digest).map(|record| record.as_ref().clone());
+    let known = state.pinned_image(image).cloned();
     Ok(known.unwrap_or_else(|| ImageRecord {
         name: image.name.clone(),
         digest,
@@ -202,5 +202,6 @@ fn image_of(state: &ClusterState, subject: &Subject) -> Result<ImageRecord> {
         index: None,
         unusable: None,
         pulled: None,
+        shared: false,
     }))
 }

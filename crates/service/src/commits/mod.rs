@@ -17,7 +17,8 @@ use crate::{
 use admit::Actor;
 use api::{
     Error, Name, Result, Target,
-    image::{ImageRecord, normalise},
+    image::{COMMIT_LABEL, ImageRecord, normalise},
+    project::local_name,
     view::{ChangeSummary, CommitRequest},
 };
 use cluster::Cluster;
@@ -55,6 +56,8 @@ impl Commits {
             return Ok(Accepted::dry_run(vec![format!("make image {name} of {}", subject.name)]));
         }
         let mut order = commit_order(&subject, None, request.pause);
+        // This image may leave the cluster.
+        order.change.labels.insert(COMMIT_LABEL.to_owned(), local_name(&subject.name).to_owned());
         order.change.history.iter_mut().for_each(|line| line.comment.clone_from(&request.comment));
         let (images, actor) = (self.images.clone(), actor.clone());
         Ok(Accepted::Started(self.images.stream_image_task(|progress| async move {

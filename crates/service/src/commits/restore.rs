@@ -17,7 +17,7 @@ impl Commits {
     pub async fn restore_snapshot(&self, actor: &Actor, target: &Target, name: &str, dry_run: bool) -> Result<ChangeSummary> {
         let cached = self.cluster.cached();
         let before = find_standalone(&cached, target)?;
-        let volumes = Snapshots::from_labels(&admit::snapshot::find(&cached.state, &before.name, name)?.config.labels);
+        let volumes = admit::snapshot::volumes(admit::snapshot::find(&cached.state, &before.name, name)?);
         let saved = volumes.as_ref().map(|order| order.volumes.clone()).unwrap_or_default();
         let warnings = plan::storage::locality::warnings::restore_snapshot(&cached.state, &before, &saved)?;
         let volumes = volumes.filter(|_| !dry_run);

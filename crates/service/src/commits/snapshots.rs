@@ -16,7 +16,7 @@ use api::{
     image::{EXPIRE_LABEL, ImageRecord, VOLUMES_LABEL},
     object::WithMetadata,
     view::{ChangeSummary, CommitOrder, SnapshotRequest},
-    volume::{agent_request::Snapshots, request::ContainerSchedule},
+    volume::request::ContainerSchedule,
 };
 use cluster::CachedState;
 use std::collections::BTreeSet;
@@ -96,7 +96,7 @@ impl Commits {
 
     /// Deletes a container snapshot and the volume snapshots that belong to it.
     pub async fn delete_snapshot(&self, actor: &Actor, image: &ImageRecord, dry_run: bool) -> Result<ChangeSummary> {
-        if let Some(order) = Snapshots::from_labels(&image.config.labels).filter(|_| !dry_run) {
+        if let Some(order) = admit::snapshot::volumes(image).filter(|_| !dry_run) {
             // The volume snapshots must stay if the image cannot be deleted.
             self.images.delete(actor, image, true).await?;
             let state = self.cluster.state();

@@ -1,17 +1,19 @@
 //! Image builds. The client sends a tar archive whose first entry is the build request. The manager adds the list of the
 //! cluster's images to that request, and forwards the archive to an agent.
 
-use super::{Images, Progress, ProgressLines, PruneBlocker};
+use super::{Images, Progress, ProgressLines, PruneBlocker, names::by_local_name};
 use crate::agents::with_server_name;
-use admit::Actor;
+use admit::{Actor, Verb};
 use api::{
     ClusterState, Error, Kind, Name, Result,
     image::{
         ImageProgress, ImageRecord,
-        build::{BLOCK, BuildRequest, REQUEST_MEMBER, encode_request_member, member_size, padding},
+        build::{BLOCK, BuildRequest, REQUEST_MEMBER, SERVER_APT_SECRET, encode_request_member, member_size, padding},
         normalise,
     },
     path,
+    project::{ObjectNames as _, ProjectId},
+    spec::{ContainerTemplate, ImageRef, PodTemplate},
 };
 use std::{collections::BTreeMap, io::Cursor};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -35,7 +37,7 @@ impl Images {
         files: impl AsyncRead + Send + Unpin + 'static,
         progress: &Progress,
     ) -> Result<ImageRecord> {
-        let running = self.start_build(None, request, files).await?;
+        let running = self.start_build(None, request.qualified(actor.scope)?, files).await?;
         self.finish_build(actor, running, progress).await
     }
 
@@ -46,7 +48,8 @@ impl Images {
         server: Option<&Name>,
         mut archive: impl AsyncRead + Send + Unpin + 'static,
     ) -> Result<ProgressLines> {
-        let request = read_request(&mut archive).await?;
+        let request = read_request(&mut archive).await?.qualified(actor.scope)?;
+        check_privileges(actor, &request)?;
         let running = self.start_build(server, request, archive).await?;
         let (images, actor) = (self.clone(), actor.clone());
         Ok(self.stream_image_task(|progress| async move { images.finish_build(&actor, running, &progress).await }))
@@ -64,7 +67,9 @@ impl Images {
         let cached = self.cluster.cached();
         let server = self.agents.choose_server(&cached.state, server)?.name.clone();
         let agent = self.agents.of(&cached.state, &server)?;
-        request.images = runnable_images(&cached.state);
+        let project = ProjectId::of(&name);
+        request.project = cached.state.projects.has_others().then_some(project);
+        request.images = runnable_images(&cached.state, project);
         request.registries = cached.registry;
         let archive = Cursor::new(encode_request_member(&cluster::codec::encode(&request)?)?).chain(files);
         let target = format!("{}:build", path::IMAGES);
@@ -77,6 +82,17 @@ impl Images {
         let image = forward_progress(running.lines, &running.server, progress).await?;
         self.store_record(actor, ImageRecord { name: running.name, ..image }).await
     }
+}
+
+/// Checks that the caller could run a container with the settings of the build's commands.
+fn check_privileges(actor: &Actor, request: &BuildRequest) -> Result<()> {
+    if request.secrets.keys().any(|id| id.starts_with(SERVER_APT_SECRET)) {
+        actor.may(Verb::Root).map_err(|error| error.detail("the build asks for the server's network and apt settings"))?;
+    }
+    let commands = request.commands.clone();
+    let plain = ContainerTemplate::new("build".parse()?, ImageRef { name: request.name.clone(), digest: None });
+    let container = ContainerTemplate { rights: commands.rights, tuning: commands.tuning, ..plain };
+    actor.may_control(&PodTemplate { network: commands.network, ..PodTemplate::new(container) })
 }
 
 /// Reads the build request from the tar archive's first entry.
@@ -92,10 +108,10 @@ async fn read_request(reader: &mut (impl AsyncRead + Unpin)) -> Result<BuildRequ
     serde_json::from_slice(json).map_err(|error| Error::usage(format!("what was sent is no build: {REQUEST_MEMBER}: {error}")))
 }
 
-/// Returns the digest of every runnable image, by name.
-fn runnable_images(state: &ClusterState) -> BTreeMap<String, String> {
-    let usable = state.images.values().filter(|record| record.unusable.is_none());
-    usable.map(|record| (record.name.clone(), record.digest.clone())).collect()
+/// Returns the digest of every image that a project can run, by local name.
+fn runnable_images(state: &ClusterState, project: ProjectId) -> BTreeMap<String, String> {
+    let usable = by_local_name(state, project).into_iter().filter(|(_, record)| record.unusable.is_none());
+    usable.map(|(name, record)| (name.to_owned(), record.digest.clone())).collect()
 }
 
 /// Forwards the agent's progress lines. If the client disconnects, the stream from the agent is dropped, which cancels the build.
@@ -120,6 +136,19 @@ async fn forward_progress(mut lines: Lines<ImageProgress>, server: &Name, progre
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_build_with_access_to_the_server_needs_root() {
+        let mut deployer = Actor::ROOT;
+        deployer.role = api::cluster::access::Role::Project(api::user::ProjectRole::Deployer);
+        let (mut privileged, mut apt) = (BuildRequest::default(), BuildRequest::default());
+        check_privileges(&deployer, &apt).unwrap();
+        privileged.commands.rights.privileged = true;
+        apt.secrets.insert(SERVER_APT_SECRET.to_owned(), api::image::build::Secret(String::new()));
+        for request in [privileged, apt] {
+            assert!(check_privileges(&deployer, &request).is_err() && check_privileges(&Actor::ROOT, &request).is_ok());
+        }
+    }
 
     #[tokio::test]
     async fn the_first_member_is_read_and_the_rest_is_left() {

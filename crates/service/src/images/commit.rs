@@ -6,7 +6,7 @@ use admit::{Actor, committed_image::commit_image_name};
 use api::{
     ClusterState, Error, InstanceId, Kind, Name, Result, Target,
     cluster::server::Liveness,
-    image::{COMMIT_IMAGE_PREFIX, COMMIT_LABEL, ConfigChange, HistoryLine, ImageProgress, ImageRecord, SNAPSHOT_LABEL},
+    image::{COMMIT_LABEL, ConfigChange, HistoryLine, ImageProgress, ImageRecord, SNAPSHOT_LABEL},
     path,
     spec::PodTemplate,
     view::CommitOrder,
@@ -94,6 +94,5 @@ pub fn unused_images(state: &ClusterState) -> Vec<String> {
 }
 
 fn is_unused_commit(state: &ClusterState, record: &ImageRecord) -> bool {
-    let is_commit = record.is_internal() && record.name.starts_with(COMMIT_IMAGE_PREFIX);
-    is_commit && admit::image::needed_by(state, &record.digest).is_none()
+    record.is_generated_commit() && admit::image::needed_by(state, &record.digest).is_none()
 }

@@ -78,14 +78,3 @@ pub(super) fn needed_digests(cached: &CachedState) -> BTreeSet<String> {
 fn digests(template: &PodTemplate) -> impl Iterator<Item = String> + '_ {
     template.containers.iter().filter_map(|container| container.image.digest.clone())
 }
-
-/// Whether a container, job or database uses this digest or could be rolled back to it.
-pub(super) fn in_use(cached: &CachedState, digest: &str) -> bool {
-    let state = &cached.state;
-    let lone = state.containers.values().any(|spec| digests(&spec.template).any(|used| used == digest));
-    let lone = lone || admit::image::rollback_images(state).any(|(_, kept)| kept == digest);
-    lone || state.jobs.values().any(|job| {
-        let old = job.history.iter().any(|old| digests(&old.template).any(|used| used == digest));
-        old || digests(&job.template).any(|used| used == digest)
-    })
-}

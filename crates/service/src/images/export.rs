@@ -6,6 +6,7 @@ use api::{
     ClusterState, Name, Result,
     image::{HistoryEntry, ImageProgress, ImageRecord},
     path,
+    project::local_name,
     view::{ArchiveFormat, PushRequest},
 };
 use futures_util::{Stream, stream};
@@ -50,7 +51,7 @@ impl Images {
             ArchiveFormat::Oci => "oci",
             ArchiveFormat::DockerArchive => "docker-archive",
         };
-        let (digest, name) = (path::segment(readable_digest(&state, record)), path::segment(&record.name));
+        let (digest, name) = (path::segment(readable_digest(&state, record)), path::segment(local_name(&record.name)));
         let path = format!("{}/{digest}/export?name={name}&format={format}", path::IMAGES);
         Ok(ExportSource { agent: self.agents.of(&state, &server)?, server, path })
     }
@@ -70,7 +71,11 @@ impl Images {
 }
 
 /// Returns the digest by which an image is read from its holder. The index of a pulled image is only on the server that pulled it,
-/// which may be that of an earlier leader.
+/// which may be that of an earlier leader. It may also list the manifests of other projects.
 fn readable_digest<'a>(state: &ClusterState, record: &'a ImageRecord) -> &'a str {
-    if record.pulled.is_some() && state.has_had_other_managers() { record.digest.as_str() } else { record.target() }
+    if record.pulled.is_some() && (state.has_had_other_managers() || state.projects.has_others()) {
+        record.digest.as_str()
+    } else {
+        record.target()
+    }
 }

@@ -1,12 +1,13 @@
 //! Brings images into the cluster: pulls them from a registry, imports archives, and bootstraps base images from packages.
 
-use super::{Images, Progress, ProgressLines, PruneBlocker, stream_task, task::failed_line};
+use super::{Images, Progress, ProgressLines, PruneBlocker, stage_image, stream_task, task::failed_line};
 use crate::agents::with_server_name;
 use admit::Actor;
 use api::{
     Error, Kind, Name, Reason, Result,
     image::{ImageProgress, ImageRecord, Pulled, normalise},
     path,
+    project::{ObjectNames as _, ProjectId, local_name},
     view::{BootstrapRequest, PullRequest},
 };
 use base::backoff::Backoff;
@@ -31,13 +32,13 @@ pub(super) struct IncomingImage {
 impl Images {
     /// Pulls an image and stores its name.
     pub async fn pull(&self, actor: &Actor, request: PullRequest, progress: &Progress) -> Result<ImageRecord> {
-        let incoming = self.start_pull(request).await?;
+        let incoming = self.start_pull(request.qualified(actor.scope)?).await?;
         self.receive(actor, incoming, progress).await
     }
 
     /// Like [`Self::pull`], in a task of its own. Returns once the server has accepted the request.
     pub async fn stream_pull(&self, actor: &Actor, request: PullRequest) -> Result<ProgressLines> {
-        Ok(self.stream_incoming(actor, self.start_pull(request).await?))
+        Ok(self.stream_incoming(actor, self.start_pull(request.qualified(actor.scope)?).await?))
     }
 
     /// Pulls an image, and retries temporary failures for ten seconds. A plain pull fails at once when the registry refuses
@@ -46,7 +47,7 @@ impl Images {
         let began = base::env::instant();
         let mut backoff = Backoff::new(Duration::from_secs(1), OUTAGE_WAIT);
         loop {
-            let incoming = self.start_pull(request.clone()).await?;
+            let incoming = self.start_pull(request.clone().qualified(actor.scope)?).await?;
             let error = match self.receive(actor, incoming, progress).await {
                 Err(error) if error.reason == Some(Reason::Temporary) && began.elapsed() < OUTAGE_WAIT => error,
                 outcome => return outcome,
@@ -65,6 +66,8 @@ impl Images {
         let cached = self.cluster.cached();
         let (request, state) = (with_registry_settings(&cached, request), cached.state);
         let server = &self.agents.choose_server(&state, request.server.as_ref())?.name;
+        let visible = || state.visible_images(ProjectId::of(&name)).map(|image| image.digest.clone()).collect();
+        let request = PullRequest { reusable: state.projects.has_others().then(visible), ..request };
         let lines = self.start_on_agent(&state, server, "pull", &request).await?;
         Ok(IncomingImage { _prune_blocker: blocker, name, lines, pulled })
     }
@@ -81,13 +84,13 @@ impl Images {
 
     /// Builds a base image from a distribution's packages and stores its name.
     pub async fn bootstrap(&self, actor: &Actor, request: BootstrapRequest, progress: &Progress) -> Result<ImageRecord> {
-        let incoming = self.start_bootstrap(request).await?;
+        let incoming = self.start_bootstrap(request.qualified(actor.scope)?).await?;
         self.receive(actor, incoming, progress).await
     }
 
     /// Like [`Self::bootstrap`], in a task of its own that also waits until other servers have the image.
     pub async fn stream_bootstrap(&self, actor: &Actor, request: BootstrapRequest) -> Result<ProgressLines> {
-        let incoming = self.start_bootstrap(request).await?;
+        let incoming = self.start_bootstrap(request.qualified(actor.scope)?).await?;
         let (images, actor) = (self.clone(), actor.clone());
         Ok(self.stream_image_task(|progress| async move {
             let image = images.receive(&actor, incoming, &progress).await?;
@@ -128,7 +131,7 @@ impl Images {
         server: Option<&Name>,
         archive: impl AsyncRead + Send + Unpin + 'static,
     ) -> Result<ProgressLines> {
-        Ok(self.stream_incoming(actor, self.start_import(normalise(name)?, server, archive).await?))
+        Ok(self.stream_incoming(actor, self.start_import(normalise(name)?.qualified(actor.scope)?, server, archive).await?))
     }
 
     pub(super) async fn start_import(
@@ -170,7 +173,7 @@ impl Images {
     ) -> Result<Lines<ImageProgress>> {
         let state = self.cluster.state();
         let server = &self.agents.choose_server(&state, server)?.name;
-        let path = format!("{}:{verb}?name={}", path::IMAGES, path::segment(name));
+        let path = format!("{}:{verb}?name={}", path::IMAGES, path::segment(local_name(name)));
         self.agents.of(&state, server)?.post_upload(&path, archive).await.map_err(|error| with_server_name(server, error))
     }
 
@@ -199,8 +202,13 @@ impl Images {
     async fn receive_all(&self, actor: &Actor, mut lines: Lines<ImageProgress>, progress: &Progress) -> Result<ImageProgress> {
         while let Some(line) = lines.next().await {
             match line? {
-                ImageProgress::Loaded { images } => {
-                    self.cluster.transact(actor, false, |txn| images.iter().try_for_each(|image| txn.put(image))).await?;
+                ImageProgress::Loaded { mut images } => {
+                    for image in &mut images {
+                        image.name = actor.scope.project().qualify(&image.name)?;
+                    }
+                    self.cluster
+                        .transact(actor, false, |txn| images.iter().try_for_each(|image| stage_image(txn, image)))
+                        .await?;
                     self.wait_for_second_copies(&images).await;
                     return Ok(ImageProgress::Loaded { images });
                 }
@@ -212,10 +220,18 @@ impl Images {
     }
 }
 
-/// Adds the cluster's settings for the image's registry (connection, mirrors, TLS) to a pull request.
+/// Adds the cluster's settings for the image's registry (connection, mirrors, TLS) to a pull request, and removes the
+/// project's prefix from the image's name.
 pub fn with_registry_settings(cached: &CachedState, request: PullRequest) -> PullRequest {
     let way = cached.registry.for_image(&request.image);
-    PullRequest { connection: way.connection(), mirrors: way.mirrors, insecure: way.insecure || request.insecure, ..request }
+    let image = local_name(&request.image).to_owned();
+    PullRequest {
+        image,
+        connection: way.connection(),
+        mirrors: way.mirrors,
+        insecure: way.insecure || request.insecure,
+        ..request
+    }
 }
 
 /// Whether a pull that failed with this error may succeed later without any change.

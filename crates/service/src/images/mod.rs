@@ -10,7 +10,11 @@ mod incoming;
 mod names;
 pub mod own_binary;
 mod prune;
+mod sharing;
 mod task;
+#[cfg(test)]
+mod tests;
+mod uploads;
 
 pub use content::PruneBlocker;
 pub use copy::SECOND_COPY_TIMEOUT;
@@ -19,6 +23,7 @@ pub use follow::follow_fetch;
 pub use incoming::{is_temporary, with_registry_settings};
 pub use names::with_metadata;
 pub use prune::{PruneLock, stage_unused_names};
+pub use sharing::stage_image;
 pub use task::{PROGRESS_BUFFER, Progress, ProgressLines, no_progress, stream_task};
 
 use crate::agents::{Agents, with_server_name};
@@ -38,12 +43,19 @@ pub struct Images {
     scope: Scope,
     /// Held for reading while content arrives that has no name yet, and for writing while unused content is removed.
     prune_lock: Arc<RwLock<()>>,
+    pub(crate) uploads: Arc<uploads::RecentUploads>,
 }
 
 impl Images {
     /// Creates the service. Work that outlives a request runs in `scope`.
     pub fn new(cluster: &Cluster, agents: &Agents, scope: &Scope) -> Self {
-        Self { cluster: cluster.clone(), agents: agents.clone(), scope: scope.clone(), prune_lock: Arc::default() }
+        Self {
+            cluster: cluster.clone(),
+            agents: agents.clone(),
+            scope: scope.clone(),
+            prune_lock: Arc::default(),
+            uploads: Arc::default(),
+        }
     }
 
     /// Starts long-running image work on a server's agent, and returns its stream of progress lines.

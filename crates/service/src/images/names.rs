@@ -1,20 +1,25 @@
 //! The names of images: lists, stores, adds and deletes their records.
 
-use super::Images;
+use super::{Images, stage_image};
 use admit::Actor;
 use api::{
     ClusterState, Error, Result,
     image::{ImageRecord, normalise},
     object::{ObjectKind, ObjectRef, WithMetadata},
+    project::{ProjectId, ProjectScope, local_name},
     view::ChangeSummary,
 };
 use cluster::Transaction;
+use std::collections::BTreeMap;
 
 impl Images {
-    /// Returns all images, in order of name.
-    pub fn list(&self) -> Vec<WithMetadata<ImageRecord>> {
+    /// Returns the images in a scope in order of name, with the shared ones whose names the project does not use itself.
+    pub fn list(&self, scope: ProjectScope) -> Vec<WithMetadata<ImageRecord>> {
         let state = self.cluster.state();
-        state.images.values().map(|record| with_metadata(&state, record)).collect()
+        let ProjectScope::One(project) = scope else {
+            return state.images.values().map(|record| with_metadata(&state, record)).collect();
+        };
+        by_local_name(&state, project).into_values().map(|record| with_metadata(&state, record)).collect()
     }
 
     /// Returns the image that a name or digest refers to.
@@ -25,7 +30,7 @@ impl Images {
 
     /// Stores an image record, which gives the content a name.
     pub async fn store_record(&self, actor: &Actor, image: ImageRecord) -> Result<ImageRecord> {
-        self.cluster.transact(actor, false, |txn| txn.put(&image)).await?;
+        self.cluster.transact(actor, false, |txn| stage_image(txn, &image)).await?;
         self.wait_for_second_copies(std::slice::from_ref(&image)).await;
         Ok(image)
     }
@@ -50,6 +55,12 @@ impl Images {
 
     /// Deletes an image, unless a container, job or database needs it.
     pub async fn delete(&self, actor: &Actor, record: &ImageRecord, dry_run: bool) -> Result<ChangeSummary> {
+        if !actor.scope.contains(&record.name) {
+            return Err(Error::not_allowed(format!(
+                "image {} is shared with this project, and cannot be deleted here",
+                record.name
+            )));
+        }
         let changed = self.cluster.transact(actor, dry_run, |txn| {
             let state = txn.state();
             admit::image::find(&state, &record.name)?;
@@ -69,6 +80,15 @@ impl Images {
     }
 }
 
+/// Returns the image that each name means in a project.
+pub(super) fn by_local_name(state: &ClusterState, project: ProjectId) -> BTreeMap<&str, &ImageRecord> {
+    let mut images = BTreeMap::new();
+    for record in state.visible_images(project) {
+        images.entry(local_name(&record.name)).or_insert(record);
+    }
+    images
+}
+
 /// Returns an image's record with its metadata.
 pub fn with_metadata(state: &ClusterState, record: &ImageRecord) -> WithMetadata<ImageRecord> {
     WithMetadata { object: record.clone(), metadata: state.metadata_of(&ObjectRef::new(ObjectKind::Image, &record.name)) }
@@ -83,5 +103,5 @@ fn stage_tag(txn: &mut Transaction, name: &str, to: &str) -> Result<()> {
     }
     let record = ImageRecord { name: to.to_owned(), created: txn.now(), ..image.clone() };
     txn.note(format!("give image {} the name {to}", image.name));
-    txn.put(&record)
+    stage_image(txn, &record)
 }

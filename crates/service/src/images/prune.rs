@@ -2,13 +2,14 @@
 
 use super::{
     Images,
-    content::{SWEEP_TIMEOUT, in_use, needed_digests},
+    content::{SWEEP_TIMEOUT, needed_digests},
 };
 use api::{
     Bytes, Error, Result,
     cluster::store_key,
     image::{TRANSFERS_IN_PROGRESS, registry::ManifestRecord},
     primitives::quantity::Span,
+    project::{ProjectId, ProjectScope},
 };
 use cluster::Transaction;
 use futures_util::future::join_all;
@@ -99,20 +100,27 @@ impl Images {
     }
 }
 
-/// Stages the deletion of unused manifests and, with `all`, of unused image names. Returns the number of deletions.
+/// Stages the deletion of unused manifests and, with `all`, of unused image names, in the actor's scope. Returns the number
+/// of deletions.
 pub fn stage_unused_names(txn: &mut Transaction, all: bool) -> Result<usize> {
     let cached = &txn.cached();
     let state = &cached.state;
     let (mut manifests, mut gone) = (0, BTreeSet::new());
-    let unused = state.images.values().filter(|record| {
-        all && !record.is_internal() && !in_use(cached, &record.digest) && admit::image::deletion_blocker(state, record).is_none()
+    let scope = txn.actor().scope;
+    let in_use =
+        |name: &str, digest: &str| admit::image::needed_in(state, ProjectScope::One(ProjectId::of(name)), digest).is_some();
+    let images = || scope.entries(&state.images).map(|(_, record)| record);
+    let unused = images().filter(|record| {
+        all && !record.is_internal()
+            && !in_use(&record.name, &record.digest)
+            && admit::image::deletion_blocker(state, record).is_none()
     });
     for record in unused {
         txn.remove(record)?;
         gone.insert(record.name.as_str());
     }
     let now = txn.now();
-    let left = state.images.values().filter(|record| !gone.contains(record.name.as_str()));
+    let left = images().filter(|record| !gone.contains(record.name.as_str()));
     let mut needed: BTreeSet<&str> = left.flat_map(|record| [record.digest.as_str(), record.target()]).collect();
     // Retain the manifests that a retained index lists, and those whose OCI `subject` is retained.
     for _ in 0..3 {
@@ -120,13 +128,14 @@ pub fn stage_unused_names(txn: &mut Transaction, all: bool) -> Result<usize> {
             let held = &record.held;
             needed.contains(held.digest.as_str()) || held.subject.as_deref().is_some_and(|subject| needed.contains(subject))
         };
-        let more: Vec<&Arc<ManifestRecord>> = cached.manifests.values().filter(|record| stays(record, &needed)).collect();
+        let more: Vec<&Arc<ManifestRecord>> =
+            scope.entries(&cached.manifests).map(|(_, record)| record).filter(|record| stays(record, &needed)).collect();
         needed.extend(more.iter().flat_map(|r| r.held.manifests.iter().map(String::as_str).chain([r.held.digest.as_str()])));
     }
-    for (name, record) in &cached.manifests {
+    for (name, record) in scope.entries(&cached.manifests) {
         let fresh = record.pushed.after(UNTAGGED_RETENTION) > now;
         let digest = record.held.digest.as_str();
-        if !needed.contains(digest) && !in_use(cached, digest) && (all || !fresh) {
+        if !needed.contains(digest) && !in_use(name, digest) && (all || !fresh) {
             txn.delete(format!("{}{name}", store_key::REGISTRY_MANIFESTS))?;
             manifests += 1;
         }

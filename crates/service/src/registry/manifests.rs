@@ -1,6 +1,7 @@
 //! Records and deletes the registry's manifests and tags. A tag is stored as a cluster image named `repository:tag`.
 
 use super::{Registry, registry_error, repositories::tagged_images};
+use crate::images::stage_image;
 use admit::Actor;
 use api::{
     Bytes, Error, Timestamp,
@@ -33,7 +34,7 @@ impl Registry {
             let record = ManifestRecord { held: held.clone(), pushed: txn.now(), content: content.clone() };
             txn.put_at(format!("{}{name}@{}", store_key::REGISTRY_MANIFESTS, held.digest), &record)?;
             match reference {
-                Reference::Tag(tag) => txn.put(&image(format!("{name}:{tag}"), held, record.pushed)),
+                Reference::Tag(tag) => stage_image(txn, &image(format!("{name}:{tag}"), held, record.pushed)),
                 Reference::Digest(_) => Ok(()),
             }
         });
@@ -69,6 +70,7 @@ fn image(name: String, held: &HeldManifest, created: Timestamp) -> ImageRecord {
             index: (*digest != held.digest).then(|| held.digest.clone()),
             unusable: None,
             pulled: None,
+            shared: false,
         },
         Runnable::Nothing(why) => ImageRecord {
             name,
@@ -79,6 +81,7 @@ fn image(name: String, held: &HeldManifest, created: Timestamp) -> ImageRecord {
             index: None,
             unusable: Some(why.clone()),
             pulled: None,
+            shared: false,
         },
     }
 }

@@ -5,14 +5,17 @@
 //! pushed content is copied to the server of each.
 
 mod access;
+mod content;
 mod copies;
 mod manifests;
+mod projects;
 mod repositories;
 mod settings;
 
 pub use access::{Action, RegistryCaller};
 pub use copies::ManifestCopy;
 pub use manifests::{PushedManifest, referenced_digests};
+pub use projects::check_prefix_is_free;
 pub use settings::RegistryChange;
 
 use crate::{

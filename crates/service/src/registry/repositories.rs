@@ -5,19 +5,15 @@ use api::image::{
     ImageRecord,
     registry::{Code, HeldManifest, ManifestRecord, OciError, is_repository, is_tag, route::Reference},
 };
+use api::project::{ProjectId, Projects};
 use cluster::CachedState;
 use std::{collections::BTreeSet, sync::Arc};
 
 impl Registry {
-    /// Returns the names of all non-empty repositories, in order.
-    pub fn repositories(&self) -> Vec<String> {
-        repositories(&self.cluster.cached()).into_iter().map(str::to_owned).collect()
-    }
-
     /// Returns the tags of a repository, in order.
     pub fn tags(&self, name: &str) -> Result<Vec<String>, OciError> {
         let cached = self.cluster.cached();
-        if !repositories(&cached).contains(name) {
+        if !repositories(&cached, ProjectId::of(name)).contains(name) {
             return Err(OciError::new(Code::NameUnknown, format!("there is no repository {name}")));
         }
         Ok(tagged_images(&cached, name).map(|(tag, _)| tag.to_owned()).collect())
@@ -47,7 +43,8 @@ impl Registry {
                 (is.then(|| digest.clone()), digest)
             }
         };
-        let why = if repositories(cached).contains(name) { "has nothing under" } else { "is not there, nor" };
+        let why =
+            if repositories(cached, ProjectId::of(name)).contains(name) { "has nothing under" } else { "is not there, nor" };
         found.ok_or_else(|| OciError::new(Code::ManifestUnknown, format!("repository {name} {why} {shown}")))
     }
 
@@ -66,16 +63,22 @@ impl Registry {
     }
 }
 
+/// Splits the name that a client gives a repository into its project and its name there.
+pub(super) fn split_repository<'a>(projects: &Projects, name: &'a str) -> (ProjectId, &'a str) {
+    let split = name.split_once('/').and_then(|(first, rest)| Some((projects.id_of(first)?, rest)));
+    split.filter(|(project, _)| !project.is_default()).unwrap_or((ProjectId::DEFAULT, name))
+}
+
 /// Splits an image name into repository and tag. Returns `None` for a name that is invalid in this registry, such as one with
 /// another registry's port.
 fn split_name(name: &str) -> Option<(&str, &str)> {
     name.rsplit_once(':').filter(|(repository, tag)| is_repository(repository) && is_tag(tag))
 }
 
-/// Returns the names of all non-empty repositories.
-pub(super) fn repositories(cached: &CachedState) -> BTreeSet<&str> {
-    let tagged = cached.state.images.keys().filter_map(|name| Some(split_name(name)?.0));
-    tagged.chain(cached.manifests.keys().filter_map(|key| Some(key.split_once('@')?.0))).collect()
+/// Returns the stored names of a project's non-empty repositories.
+pub(super) fn repositories(cached: &CachedState, project: ProjectId) -> BTreeSet<&str> {
+    let tagged = project.entries(&cached.state.images).filter_map(|(name, _)| Some(split_name(name)?.0));
+    tagged.chain(project.entries(&cached.manifests).filter_map(|(key, _)| Some(key.split_once('@')?.0))).collect()
 }
 
 /// Returns the images of one repository, each with its tag.
@@ -89,7 +92,10 @@ pub(super) fn tagged_images<'a>(
 }
 
 /// Returns the manifests that were pushed to one repository.
-fn pushed_manifests<'a>(cached: &'a CachedState, name: &str) -> impl Iterator<Item = &'a Arc<ManifestRecord>> + use<'a> {
+pub(super) fn pushed_manifests<'a>(
+    cached: &'a CachedState,
+    name: &str,
+) -> impl Iterator<Item = &'a Arc<ManifestRecord>> + use<'a> {
     let prefix = format!("{name}@");
     cached.manifests.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, record)| record)
 }

@@ -11,6 +11,7 @@ use api::{
         external::{self, ExternalRegistry},
     },
     path,
+    project::ProjectId,
     view::{ChangeSummary, LoginRequest},
 };
 use schemars::JsonSchema;
@@ -48,7 +49,7 @@ impl Registry {
             loopback: Self::LOOPBACK.to_string(),
             authority: self.authority.trusted(),
             settings: cached.registry.clone(),
-            repositories: repositories(&cached).len(),
+            repositories: repositories(&cached, ProjectId::DEFAULT).len(),
         })
     }
 

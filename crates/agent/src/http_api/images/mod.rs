@@ -263,6 +263,7 @@ pub fn register_image(ctx: &Arc<AgentContext>, name: String, image: LocalImage) 
         index: image.index.clone(),
         unusable: None,
         pulled: None,
+        shared: false,
     };
     ctx.lock().images.insert(image.digest.clone(), Arc::new(image));
     ctx.dirty.wake();

@@ -1,6 +1,9 @@
 //! External registries: their names and connection settings.
 
-use crate::error::{Error, Result};
+use crate::{
+    error::{Error, Result},
+    project::local_name,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -93,7 +96,7 @@ fn validate_proxy(url: &str) -> Result<()> {
 /// Returns the registry of an image name. As in the distribution project, the first path component is a registry if it has a dot
 /// or a port, or is `localhost`.
 pub fn registry_of_image(name: &str) -> &str {
-    match name.split_once('/') {
+    match local_name(name).split_once('/') {
         Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => first,
         _ => HUB,
     }

@@ -22,7 +22,7 @@ pub enum RegistryRoute {
     },
     /// `/v2/<name>/blobs/<digest>`
     Blob {
-        /// The repository's name. All repositories share the same blobs.
+        /// The repository's name. The repositories of a project share the same blobs.
         name: String,
         digest: String,
     },
@@ -55,6 +55,19 @@ pub enum Reference {
 }
 
 impl RegistryRoute {
+    /// Returns the repository that the path names.
+    pub fn repository(&self) -> Option<&str> {
+        match self {
+            Self::Base | Self::Catalog => None,
+            Self::Tags { name }
+            | Self::Manifest { name, .. }
+            | Self::Blob { name, .. }
+            | Self::Uploads { name }
+            | Self::Upload { name, .. }
+            | Self::Referrers { name, .. } => Some(name),
+        }
+    }
+
     /// Parses a request path.
     pub fn parse(path: &str) -> Result<Self, OciError> {
         let unknown = || OciError::new(Code::Unsupported, format!("there is no {path} in the registry"));

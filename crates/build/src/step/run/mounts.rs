@@ -162,7 +162,7 @@ impl MountBuilder<'_> {
     fn cache(&mut self, mount: &Mount) -> Result<PathBuf> {
         let (session, work) = (self.session, self.work);
         let Mount::Cache { id, from, source, sharing, mode, uid, gid, .. } = mount else { return work.create_subdir() };
-        let all = session.builder.cache.mount(id)?;
+        let all = session.builder.cache.mount(session.input.request.project, id)?;
         let shared = all.join("shared");
         let (path, held) = match sharing {
             Sharing::Shared => poll_until_locked(session, || {

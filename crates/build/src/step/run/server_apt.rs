@@ -5,6 +5,7 @@
 //! settings becomes part of the layer.
 
 use crate::session::BuildSession;
+use api::image::build::SERVER_APT_SECRET;
 use recipe::effect::{Mount, Run};
 use std::{
     fs,
@@ -13,8 +14,6 @@ use std::{
     sync::Arc,
 };
 
-/// The prefix of the secret id with which a step requests the server's apt settings. `catalogue::Packages` generates such steps.
-const SECRET_PREFIX: &str = "roost-server-apt.";
 /// The directory at which the apt settings are mounted in the step's container.
 pub const TARGET: &str = "/run/roost-apt";
 
@@ -25,7 +24,7 @@ pub type AptSettings = Arc<dyn Fn(&Path, &Path) -> driver::Result<Vec<PathBuf>> 
 /// Whether `mount` is a secret mount that is granted the server's apt settings. The build request must include the same secret,
 /// so a Dockerfile alone cannot obtain the settings.
 pub fn is_granted(session: &BuildSession<'_>, mount: &Mount) -> bool {
-    matches!(mount, Mount::Secret { id, .. } if id.starts_with(SECRET_PREFIX) && session.input.request.secrets.contains_key(id))
+    matches!(mount, Mount::Secret { id, .. } if id.starts_with(SERVER_APT_SECRET) && session.input.request.secrets.contains_key(id))
 }
 
 /// Whether a step gets the server's apt settings.

@@ -46,6 +46,14 @@ pub enum ImageCommand {
     History(history::HistoryArgs),
     Bootstrap(BootstrapArgs),
     Tag(names::TagArgs),
+    /// Let all projects use an image of the default project
+    ///
+    /// Example: roost image share web
+    Share(names::ShareArgs),
+    /// Stop sharing an image; existing containers keep it
+    ///
+    /// Example: roost image unshare web
+    Unshare(names::ShareArgs),
     #[command(visible_alias = "rm")]
     Delete(names::DeleteArgs),
     Prune(PruneArgs),
@@ -191,6 +199,8 @@ pub async fn run(client: &Client, command: ImageCommand) -> Result<u8> {
         ImageCommand::Import(args) => return archives::import(client, args).await,
         ImageCommand::Bootstrap(args) => return bootstrap(client, args).await,
         ImageCommand::Tag(args) => return names::tag(client, args).await,
+        ImageCommand::Share(args) => return names::share(client, args, true).await,
+        ImageCommand::Unshare(args) => return names::share(client, args, false).await,
         ImageCommand::Delete(args) => return names::delete(client, args).await,
     }
     Ok(0)

@@ -1,4 +1,4 @@
-//! `roost image tag` and `roost image delete`: add and remove image names.
+//! `roost image tag`, `share`, `unshare` and `delete`: add, share and remove image names.
 
 use crate::{
     client::change::{Route, apply_change},
@@ -29,6 +29,20 @@ pub struct TagArgs {
 pub async fn tag(client: &Client, args: TagArgs) -> Result<u8> {
     let path = format!("{}/{}/tag", path::IMAGES, path::segment(&args.image));
     apply_change(client, Route::post(&path), &json!({ "to": args.to }), args.change.dry_run).await
+}
+
+#[derive(Args)]
+pub struct ShareArgs {
+    /// Name of the image
+    pub image: String,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Runs `roost image share` or `roost image unshare`.
+pub async fn share(client: &Client, args: ShareArgs, shared: bool) -> Result<u8> {
+    let path = format!("{}/{}/share", path::IMAGES, path::segment(&args.image));
+    apply_change(client, Route::post(&path), &json!({ "shared": shared }), args.change.dry_run).await
 }
 
 /// Delete an image

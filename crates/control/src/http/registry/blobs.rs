@@ -2,7 +2,7 @@
 
 use super::{DIGEST, Reply, forward, request};
 use api::{
-    image::registry::OciError,
+    image::registry::{MANIFEST_MAX, OciError},
     path::{BLOBS, segment},
 };
 use axum::{
@@ -11,7 +11,7 @@ use axum::{
     http::{HeaderValue, Method, StatusCode, header},
     response::Response,
 };
-use service::registry::{BlobSource, Registry, registry_error, unknown_blob};
+use service::registry::{BlobSource, Registry, RegistryCaller, referenced_digests, registry_error, unknown_blob};
 use sha2::{Digest as _, Sha256};
 
 /// Handles `GET` and `HEAD` of a blob, including range requests.
@@ -34,6 +34,21 @@ pub async fn get(sources: Vec<BlobSource>, digest: &str, incoming: Request) -> R
         }
     }
     Err(unknown_blob(digest).into())
+}
+
+/// Whether a caller may read a blob, mount it, or refer to it in a manifest.
+pub async fn may_use(registry: &Registry, caller: &RegistryCaller, digest: &str) -> bool {
+    if registry.may_use_blob(caller, digest) {
+        return true;
+    }
+    let sources = registry.blob_sources(&caller.repository);
+    for manifest in registry.unindexed_manifests(caller) {
+        let Ok(Some(bytes)) = read_small(&sources, &manifest, MANIFEST_MAX).await else { continue };
+        if manifest == digest || referenced_digests(&bytes).unwrap_or_default().iter().any(|named| named == digest) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Handles `DELETE` of a blob.

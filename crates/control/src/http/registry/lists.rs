@@ -10,7 +10,7 @@ use axum::{
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
-use service::registry::Registry;
+use service::registry::{Registry, RegistryCaller};
 
 /// The maximum number of entries in one response. The client may ask for fewer.
 const PAGE_MAX: usize = 1000;
@@ -54,15 +54,15 @@ fn page_response(body: serde_json::Value, link: Option<String>) -> Response {
 }
 
 /// `GET /v2/_catalog`
-pub fn catalog(registry: &Registry, uri: &Uri) -> Reply {
-    let all = registry.repositories();
+pub fn catalog(registry: &Registry, caller: &RegistryCaller, uri: &Uri) -> Reply {
+    let all = registry.catalogue(caller);
     let (repositories, link) = page(all.iter().map(String::as_str), &query(uri), uri.path())?;
     Ok(page_response(json!({"repositories": repositories}), link))
 }
 
 /// `GET /v2/<name>/tags/list`
-pub fn tags(registry: &Registry, name: &str, uri: &Uri) -> Reply {
-    let all = registry.tags(name)?;
+pub fn tags(registry: &Registry, caller: &RegistryCaller, name: &str, uri: &Uri) -> Reply {
+    let all = registry.tags(&caller.repository)?;
     let (tags, link) = page(all.iter().map(String::as_str), &query(uri), uri.path())?;
     Ok(page_response(json!({"name": name, "tags": tags}), link))
 }

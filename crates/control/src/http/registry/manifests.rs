@@ -64,7 +64,9 @@ pub async fn put(
     let kind =
         kind.ok_or_else(|| OciError::new(Code::ManifestInvalid, "a manifest is pushed with its media type as Content-Type"))?;
     let bytes = read(incoming.into_body()).await?;
-    registry.check_manifest(caller, &bytes)?;
+    if registry.is_confined(caller) {
+        check_references(registry, caller, &bytes).await?;
+    }
     let content = referenced_digests(&bytes).unwrap_or_default();
     let digest = format!("sha256:{}", hex::encode(Sha256::digest(&bytes)));
     if let Reference::Digest(wanted) = reference
@@ -79,8 +81,8 @@ pub async fn put(
         return Ok(answer);
     }
     let pushed = PushedManifest { held: parse_agent_response(answer).await?, content };
-    copies::make_second_copy(registry, name, &pushed.held).await;
-    registry.record_manifest(&caller.actor, name, reference, &pushed).await?;
+    copies::make_second_copy(registry, &caller.repository, &pushed.held).await;
+    registry.record_manifest(&caller.actor, &caller.repository, reference, &pushed).await?;
     let held = pushed.held;
     let shown = match reference {
         Reference::Tag(tag) => tag,
@@ -91,6 +93,21 @@ pub async fn put(
         response.headers_mut().insert(SUBJECT, value);
     }
     Ok(response)
+}
+
+/// Checks that a caller may use all content that a manifest or index refers to.
+async fn check_references(registry: &Registry, caller: &RegistryCaller, bytes: &[u8]) -> Result<(), OciError> {
+    let invalid = || OciError::new(Code::ManifestInvalid, "the manifest is no JSON object with descriptors");
+    let digests = referenced_digests(bytes).ok_or_else(invalid)?;
+    let is_index = serde_json::from_slice::<serde_json::Value>(bytes).is_ok_and(|document| !document["manifests"][0].is_null());
+    for digest in digests {
+        let is_allowed =
+            if is_index { registry.may_use_manifest(caller, &digest) } else { blobs::may_use(registry, caller, &digest).await };
+        if !is_allowed {
+            return Err(OciError::new(Code::ManifestBlobUnknown, format!("the manifest names {digest}: upload it first")));
+        }
+    }
+    Ok(())
 }
 
 /// Reads the body of a pushed manifest, up to the size limit.

@@ -22,6 +22,7 @@ use api::{
         route::{self, RegistryRoute},
     },
     path,
+    project::ProjectId,
     stream::CALLER_HEADER,
     view::{ChangeSummary, LoginRequest},
 };
@@ -100,7 +101,10 @@ async fn authorise_and_serve(registry: &Registry, request: Request) -> Reply {
     if let Some((breaker, ended)) = request.extensions().get::<Breaker>().zip(caller.token_ended()) {
         breaker.arm(ended);
     }
-    let response = serve_one(registry, &caller, asked, request).await?;
+    let response = serve_one(registry, &caller, asked, request).await.map_err(|RegistryError(error)| OciError {
+        message: error.message.replace(&ProjectId::of(&caller.repository).prefix(), ""),
+        ..error
+    })?;
     let created = response.headers().get(DIGEST).filter(|_| response.status() == StatusCode::CREATED);
     if let Some(digest) = created.and_then(|digest| digest.to_str().ok()) {
         registry.record_upload(&caller, digest);
@@ -131,25 +135,29 @@ fn credentials(headers: &HeaderMap) -> Result<Option<String>, OciError> {
 }
 
 async fn serve_one(registry: &Registry, caller: &RegistryCaller, asked: RegistryRoute, request: Request) -> Reply {
-    let method = request.method().clone();
+    let (method, stored) = (request.method().clone(), caller.repository.as_str());
+    if let RegistryRoute::Blob { digest, .. } = &asked
+        && !blobs::may_use(registry, caller, digest).await
+    {
+        return Err(unknown_blob(digest).into());
+    }
     match (asked, method.as_str()) {
         (RegistryRoute::Base, "GET" | "HEAD") => Ok(Json(serde_json::json!({})).into_response()),
-        (RegistryRoute::Catalog, "GET") => lists::catalog(registry, request.uri()),
-        (RegistryRoute::Tags { name }, "GET") => lists::tags(registry, &name, request.uri()),
-        (RegistryRoute::Referrers { name, digest }, "GET") => Ok(lists::referrers(registry, &name, &digest, request.uri())),
-        (RegistryRoute::Manifest { name, reference }, "GET" | "HEAD") => {
-            manifests::get(registry, &name, &reference, &method).await
+        (RegistryRoute::Catalog, "GET") => lists::catalog(registry, caller, request.uri()),
+        (RegistryRoute::Tags { name }, "GET") => lists::tags(registry, caller, &name, request.uri()),
+        (RegistryRoute::Referrers { digest, .. }, "GET") => Ok(lists::referrers(registry, stored, &digest, request.uri())),
+        (RegistryRoute::Manifest { reference, .. }, "GET" | "HEAD") => {
+            manifests::get(registry, stored, &reference, &method).await
         }
         (RegistryRoute::Manifest { name, reference }, "PUT") => {
             manifests::put(registry, caller, manifests::Location { name: &name, reference: &reference }, request).await
         }
-        (RegistryRoute::Manifest { name, reference }, "DELETE") => {
-            registry.delete_manifest(&caller.actor, &name, &reference).await?;
+        (RegistryRoute::Manifest { reference, .. }, "DELETE") => {
+            registry.delete_manifest(&caller.actor, stored, &reference).await?;
             Ok(StatusCode::ACCEPTED.into_response())
         }
-        (RegistryRoute::Blob { digest, .. }, _) if !registry.may_use_blob(caller, &digest) => Err(unknown_blob(&digest).into()),
-        (RegistryRoute::Blob { name, digest }, "GET" | "HEAD") => {
-            blobs::get(registry.blob_sources_for(caller, &name, action_of(&method)), &digest, request).await
+        (RegistryRoute::Blob { digest, .. }, "GET" | "HEAD") => {
+            blobs::get(registry.blob_sources_for(caller, stored, action_of(&method)), &digest, request).await
         }
         (RegistryRoute::Blob { digest, .. }, "DELETE") => blobs::delete(registry, &digest, request).await,
         (RegistryRoute::Uploads { name }, "POST") => uploads::start(registry, caller, &name, request).await,

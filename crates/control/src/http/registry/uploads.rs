@@ -46,7 +46,10 @@ pub async fn start(registry: &Registry, caller: &RegistryCaller, name: &str, inc
     let query = Query::<StartQuery>::try_from_uri(incoming.uri()).map(|Query(query)| query).unwrap_or_default();
     // A forbidden mount is ignored with the rest of its query. The request then starts an upload, as the OCI specification
     // requires when a mount fails.
-    let is_allowed = query.mount.as_ref().is_none_or(|digest| registry.may_use_blob(caller, digest));
+    let is_allowed = match &query.mount {
+        Some(digest) => blobs::may_use(registry, caller, digest).await,
+        None => true,
+    };
     let query = if is_allowed { query } else { StartQuery::default() };
     if let Some(mount) = query.mount {
         let digest = super::route::parse_digest(&mount)?;

@@ -1,0 +1,56 @@
+//! Shares images with all projects, and decides who may point a name to other content.
+
+use super::Images;
+use admit::{Actor, Verb};
+use api::{
+    ClusterState, Error, Result,
+    image::{ImageRecord, normalise},
+    spec::PodTemplate,
+    view::ChangeSummary,
+};
+use cluster::Transaction;
+
+impl Images {
+    /// Sets whether all projects may use an image of the default project.
+    pub async fn share(&self, actor: &Actor, name: &str, shared: bool, dry_run: bool) -> Result<ChangeSummary> {
+        let changed = self.cluster.transact(actor, dry_run, |txn| {
+            let state = txn.state();
+            let image = admit::image::find(&state, name)?;
+            if !actor.scope.project().is_default() || !image.project().is_default() {
+                return Err(Error::usage("images are shared and unshared only in the project default"));
+            }
+            if shared && image.is_internal() {
+                return Err(Error::usage(format!("image {} belongs to a container or job: tag it first", image.name)));
+            }
+            txn.note(format!("{} image {} with all projects", if shared { "share" } else { "stop sharing" }, image.name));
+            if image.shared == shared { Ok(()) } else { txn.put(&ImageRecord { shared, ..image.clone() }) }
+        });
+        changed.await
+    }
+}
+
+/// Stages an image under a name that a user chose. A shared name stays shared, and a new name is never shared.
+pub fn stage_image(txn: &mut Transaction, image: &ImageRecord) -> Result<()> {
+    let state = txn.state();
+    let image = ImageRecord { shared: state.images.get(&image.name).is_some_and(|old| old.shared), ..image.clone() };
+    if !txn.actor().is_admin() {
+        check_may_name(&state, txn.actor(), &image)?;
+    }
+    txn.put(&image)
+}
+
+/// Whoever sets a name chooses the code that its users run after their next upgrade.
+fn check_may_name(state: &ClusterState, actor: &Actor, image: &ImageRecord) -> Result<()> {
+    if image.shared {
+        return Err(Error::not_allowed(format!("image {} is shared, so only an administrator may replace it", image.name)));
+    }
+    if actor.may(Verb::Root).is_ok() {
+        return Ok(());
+    }
+    let uses = |template: &&PodTemplate| {
+        template.containers.iter().any(|container| normalise(&container.image.name).is_ok_and(|name| name == image.name))
+    };
+    let jobs = image.project().entries(&state.jobs).map(|(_, job)| &*job.template);
+    let containers = image.project().entries(&state.containers).map(|(_, spec)| &*spec.template);
+    jobs.chain(containers).filter(uses).try_for_each(|template| actor.may_control(template))
+}
