@@ -1,0 +1,87 @@
+//! Decides which requests the audit log records, and what it keeps of their paths.
+
+use crate::access::{Verb, is_open_path};
+use api::{
+    cluster::{
+        access::TOKEN_PREFIX,
+        audit::{ANONYMOUS, AuditChain, AuditRecord, AuditResult},
+    },
+    object::TOKEN_ID_LENGTH,
+    path,
+};
+
+/// The longest text that is kept of anything that the caller chooses, in bytes.
+const MAX_TEXT: usize = 200;
+
+/// When the requests of a route are recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Coverage {
+    /// Not at all, because a refusal is an ordinary step of the protocol.
+    Never,
+    /// Only if they are refused.
+    Refusals,
+    /// With each commit, or else when they end.
+    Change,
+    /// Like a change, but success without a commit is not one.
+    SignIn,
+    /// Before they proceed, because they act outside a transaction.
+    Before(AuditChain),
+}
+
+/// Whether a request comes from root or from a server. These have no rate limits.
+pub fn is_from_host(record: &AuditRecord) -> bool {
+    record.actor == "root" || record.actor.starts_with("server:")
+}
+
+impl Coverage {
+    /// Returns the coverage of a request to the API.
+    pub fn of_api(verb: Verb, record: &AuditRecord) -> Self {
+        let (is_read, route) = (matches!(record.method.as_str(), "GET" | "HEAD"), record.path.as_str());
+        match verb {
+            // A web server asks for every request of every visitor.
+            _ if is_open_path(route) && is_read && !route.ends_with("/callback") => Self::Never,
+            _ if is_open_path(route) => Self::SignIn,
+            Verb::Exec | Verb::Secrets => Self::Before(AuditChain::Access),
+            Verb::Agent | Verb::List => Self::Refusals,
+            _ if is_read || (route == path::DISCOVERY && is_from_host(record)) => Self::Refusals,
+            _ if route == path::DISCOVERY || route.starts_with(path::SERVICES) => Self::Before(AuditChain::Change),
+            _ if record.actor == ANONYMOUS => Self::SignIn,
+            _ => Self::Change,
+        }
+    }
+
+    /// Returns the coverage of a request to the registry. A push is recorded with its manifest, and not with each blob.
+    pub fn of_registry(method: &str, route: &str, has_credentials: bool) -> Self {
+        match method {
+            "GET" | "HEAD" if !has_credentials => Self::Never,
+            "GET" if route.trim_end_matches('/') == "/v2" => Self::SignIn,
+            "PUT" if route.contains("/manifests/") => Self::Change,
+            "DELETE" => Self::Change,
+            _ => Self::Refusals,
+        }
+    }
+
+    /// Returns the chain for the end of a request, if that needs an entry. `has_entry` tells whether it has one already.
+    pub const fn chain_for(self, result: AuditResult, has_entry: bool) -> Option<AuditChain> {
+        match (self, result) {
+            (Self::Never, _) => None,
+            (_, AuditResult::Refused) => Some(AuditChain::Attempt),
+            (Self::Refusals, _) => None,
+            (_, AuditResult::Accepted | AuditResult::Interrupted) if has_entry => None,
+            (Self::Change, AuditResult::Accepted) => Some(AuditChain::Change),
+            _ => Some(AuditChain::Attempt),
+        }
+    }
+}
+
+/// Shortens text that the caller has chosen.
+pub fn shortened(text: &str) -> String {
+    text.char_indices().take_while(|(at, _)| *at < MAX_TEXT).map(|(_, character)| character).collect()
+}
+
+/// Returns a path without the segments that may be credentials, such as a token that was given in place of its id.
+pub fn recorded_path(route: &str) -> String {
+    let names_credentials = route.starts_with(path::TOKENS) || is_open_path(route);
+    let is_secret = |part: &str| part.len() > TOKEN_ID_LENGTH && (names_credentials || part.starts_with(TOKEN_PREFIX));
+    shortened(&route.split('/').map(|part| if is_secret(part) { "(hidden)" } else { part }).collect::<Vec<_>>().join("/"))
+}

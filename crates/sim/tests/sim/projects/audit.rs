@@ -1,0 +1,156 @@
+//! The audit log and the rate limits.
+
+use crate::{
+    commands::harness::{TIMEOUT, advance, block_on, eventually, fails, ok, with_tiny, words},
+    managers::fixtures::{SECOND, read, roles, wait_for_takeover, write},
+};
+use api::{
+    Kind,
+    cluster::{
+        access::Link,
+        audit::{AuditEntry, AuditRecord, AuditResult, AuditVerdict, PATH, VERIFY_PATH},
+        store_key,
+    },
+    path,
+    view::Token,
+};
+use bytes::Bytes;
+use http::Method;
+use serde_json::{Value, json};
+use sim::{Cluster, KillPoint, os};
+use store::Commit;
+use wire::client::Client;
+
+async fn records(client: &Client, query: &str) -> Vec<AuditRecord> {
+    let entries: Vec<AuditEntry> = client.get(&format!("{PATH}?{query}")).await.unwrap();
+    entries.into_iter().map(|entry| entry.record).collect()
+}
+
+async fn results(client: &Client, route: &str) -> Vec<AuditResult> {
+    records(client, "").await.into_iter().filter(|record| record.path == route).map(|record| record.result).collect()
+}
+
+/// Returns the id and the link of a new token that may only read.
+async fn read_token(cluster: &Cluster) -> (String, Link) {
+    let token: Token = cluster.root.post(path::TOKENS, &json!({ "api": { "role": "read" } })).await.unwrap();
+    (token.id, token.api.unwrap().link.unwrap().parse().unwrap())
+}
+
+#[test]
+fn every_changing_route_writes_an_entry() {
+    sim::test(1, async |cluster| {
+        let admin = cluster.client_with_token(json!({ "role": "admin" })).await.unwrap();
+        let (document, mut called) = (cluster.get("/v1/openapi.json").await.unwrap(), Vec::new());
+        for (pattern, methods) in document["paths"].as_object().unwrap() {
+            // An old path is recorded as its successor, and one route uses POST only to read.
+            for (method, operation) in methods.as_object().unwrap() {
+                if method != "get" && operation["deprecated"] != true && pattern != "/v1/images:outdated" {
+                    let (method, route) = (method.to_uppercase(), pattern.replace(['{', '}'], ""));
+                    let target = format!("{route}?dry_run=hunter2");
+                    let sent = admin.relay(method.parse().unwrap(), &target, Bytes::from_static(b"hunter2"));
+                    drop(tokio::time::timeout(5 * SECOND, sent).await);
+                    called.push((method, route));
+                }
+            }
+        }
+        assert!(called.len() > 100);
+        let all = records(&cluster.root, "").await;
+        called.retain(|(method, route)| !all.iter().any(|record| record.method == *method && record.path == *route));
+        assert!(called.is_empty(), "not recorded: {called:?}");
+        assert!(!format!("{all:?}").contains("hunter2"));
+    });
+}
+
+#[test]
+fn the_log_is_filtered_followed_and_verified() {
+    with_tiny(1, |lab| {
+        let follower = lab.command(&words("audit -f")).start();
+        ok(lab, "run -d --name web -e WORD=hunter2 tiny /bin/sleep 600");
+        ok(lab, "project add shop");
+        ok(lab, "--project shop volume add data --server s1");
+        eventually(TIMEOUT, "the last change is shown", || follower.stdout().contains("volume data"));
+        let (all, shop) = (ok(lab, "audit --user root --since 1h").stdout, ok(lab, "--project shop audit").stdout);
+        assert!(all.contains("container web") && !all.contains("hunter2") && !all.contains("/v1/agent"), "{all}");
+        assert!(shop.contains("volume data") && !shop.contains("container web"), "{shop}");
+        assert_eq!((ok(lab, "audit --user bob").stdout.len(), ok(lab, "audit --tail 2").stdout.lines().count()), (0, 2));
+        let verdict: AuditVerdict = lab.get(&words("audit verify"));
+        advance(120 * SECOND);
+        assert_eq!(lab.get::<AuditVerdict>(&words("audit verify")), verdict, "an idle cluster records nothing");
+        ok(lab, &format!("audit verify --expect {}", verdict.newest[0].hash));
+        fails(lab, "audit verify --expect 00", 1, "no entry has the expected hash");
+        for number in [2, verdict.newest[0].number] {
+            block_on(lab.cluster.store.write(Commit::new().delete(format!("{}change/{number:012}", store_key::AUDIT)))).unwrap();
+            fails(lab, "audit verify", 1, &format!("entry change/{number} was removed"));
+        }
+    });
+}
+
+#[test]
+fn a_change_has_its_entry_exactly_if_the_dying_leader_committed_it() {
+    for (point, expected) in [(KillPoint::Before, 0), (KillPoint::After, 1)] {
+        sim::test_with_managers(3, 3, async |cluster| {
+            let [leader, follower, _] = roles(cluster);
+            write(cluster, follower, "early", "text").await.unwrap();
+            cluster.advance(10 * SECOND).await;
+            cluster.store.kill_manager_at(1, point);
+            write(cluster, leader, "late", "text").await.unwrap_err();
+            cluster.server(leader).power_off();
+            let client = cluster.client(wait_for_takeover(cluster, leader).await);
+            assert_eq!(results(&client, "/v1/configs/late").await, vec![AuditResult::Committed; expected]);
+            let forwarded = records(&client, &format!("user=server:s{follower}")).await;
+            assert!(forwarded.iter().any(|record| record.objects == ["config early"]), "{forwarded:?}");
+            assert!(client.get::<AuditVerdict>(VERIFY_PATH).await.unwrap().problems.is_empty());
+            assert!(cluster.store.keys(store_key::AUDIT_PENDING).is_empty());
+        });
+    }
+}
+
+#[test]
+fn a_sensitive_read_is_stored_first_but_works_on_a_full_disk() {
+    sim::test(1, async |cluster| {
+        let stored = || cluster.store.keys("audit/access/0").len();
+        write(cluster, 1, "app", "text").await.unwrap();
+        read(cluster, 1, "app").await.unwrap();
+        assert_eq!(stored(), 1);
+        cluster.advance(5 * SECOND).await;
+        cluster.server(1).machine.set_disk_full(true);
+        read(cluster, 1, "app").await.unwrap();
+        cluster.server(1).machine.set_disk_full(false);
+        cluster.advance(10 * SECOND).await;
+        assert_eq!(stored(), 2);
+    });
+}
+
+#[test]
+fn a_sensitive_read_and_the_log_work_without_a_quorum() {
+    sim::test_with_managers(3, 3, async |cluster| {
+        write(cluster, 1, "app", "text").await.unwrap();
+        cluster.advance(2 * SECOND).await;
+        (1..=2).for_each(|number| cluster.server(number).power_off());
+        cluster.advance(8 * SECOND).await;
+        assert_eq!(read(cluster, 3, "app").await.unwrap(), "text");
+        assert_eq!(results(&cluster.client(3), "/v1/configs/app").await, [AuditResult::Committed]);
+    });
+}
+
+#[test]
+fn failed_sign_ins_are_slowed_while_valid_tokens_keep_working() {
+    sim::test(1, async |cluster| {
+        let ((id, valid), (revoked_id, revoked)) = (read_token(cluster).await, read_token(cluster).await);
+        let (valid, revoked) = (Client::from_link(valid).unwrap(), Client::from_link(revoked).unwrap());
+        cluster.send(Method::DELETE, &format!("{}/{revoked_id}", path::TOKENS), Value::Null).await.unwrap();
+        let began = os::elapsed();
+        for _ in 0..330 {
+            let error = revoked.get::<Value>(path::JOBS).await.unwrap_err();
+            assert!(error.kind == Kind::NotAllowed && !error.message.contains("too many"), "the client waits: {error}");
+        }
+        assert!(os::elapsed() - began >= 29 * SECOND);
+        valid.get::<Value>(path::JOBS).await.unwrap();
+        assert_eq!(valid.get::<Value>(PATH).await.unwrap_err().kind, Kind::NotAllowed);
+        let refusals = records(&cluster.root, "refused=true").await;
+        assert!(refusals.iter().any(|record| record.status == Some(429)));
+        let own = records(&cluster.root, &format!("user=token:{id}")).await;
+        assert_eq!((own.len(), own[0].status, own[0].verb.as_str()), (1, Some(403), "audit"));
+        assert!(own[0].address.is_some() && own[0].address == refusals[0].address);
+    });
+}
