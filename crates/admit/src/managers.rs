@@ -16,6 +16,10 @@ const MAX_FLUSH: Span = Span::millis(100);
 /// Returns the membership in which a server has this role.
 pub fn promote(state: &ClusterState, leader: &Name, name: &Name, role: MemberRole) -> Result<Membership> {
     let spec = state.servers.get(name).ok_or_else(|| no_server(state, name))?;
+    if spec.worker {
+        return Err(Error::conflict(format!("server {name} is a worker, so it cannot be a {role}"))
+            .hint(format!("if you trust it with the whole cluster: roost server set {name} --rights admin")));
+    }
     let mut fresh = Membership { members: requested(state, leader), failure: None, ..Membership::clone(&state.membership) };
     if fresh.members.insert(name.clone(), role) == Some(role) {
         return Ok(Membership::clone(&state.membership));

@@ -48,6 +48,7 @@ fn cluster() -> ClusterState {
             draining: false,
             labels: Default::default(),
             key_fingerprint: String::new(),
+            worker: false,
             facts: ServerFacts { cpu: api::Cpu(2000), memory: Bytes(1 << 30), ..ServerFacts::default() },
             joined: NOW,
             mesh: Default::default(),
@@ -533,6 +534,7 @@ fn the_last_server_joins_and_the_next_is_refused() {
         address: None,
         subnet: None,
         csr: String::new(),
+        worker: false,
         facts: ServerFacts::default(),
         labels: Default::default(),
     };

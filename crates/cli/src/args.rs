@@ -295,6 +295,9 @@ pub enum SandboxVerb {
         /// Number of the servers that are managers
         #[arg(long, default_value_t = 1)]
         managers: u16,
+        /// Number of the servers, counted from the last, that are workers without administrator's rights
+        #[arg(long, default_value_t = 0)]
+        workers: u16,
         /// How containers on different servers reach each other
         #[arg(long, value_enum, default_value = "vxlan", value_name = "TYPE")]
         network: DefaultNetworkType,

@@ -11,6 +11,9 @@ pub struct JoinRecord {
     pub expires: Timestamp,
     /// How many more servers may join with the token.
     pub uses_left: u32,
+    /// Whether those servers become workers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub worker: bool,
 }
 
 /// The stored record of a registry token.

@@ -75,6 +75,8 @@ pub struct Join {
     pub labels: Vec<String>,
     /// The role to which the server is promoted after it has joined. A manager's token implies [`MemberRole::Manager`].
     pub role: Option<MemberRole>,
+    /// Whether to join as a worker, even if the token grants more.
+    pub worker: bool,
 }
 
 /// The options of `roost cluster recover`.
@@ -87,8 +89,8 @@ pub struct Recover {
 
 /// A subcommand of `roost sandbox`.
 pub enum SandboxRequest {
-    /// Starts a sandbox with this number of servers, of which the first `managers` are managers.
-    Up { sandbox: String, servers: u16, managers: u16, network: NetworkType, ipv6: bool },
+    /// Starts a sandbox with this number of servers, of which the first `managers` are managers and the last `workers` workers.
+    Up { sandbox: String, servers: u16, managers: u16, workers: u16, network: NetworkType, ipv6: bool },
     /// Removes a sandbox.
     Down { sandbox: String },
     /// Lists all sandboxes, as a table or as JSON.

@@ -67,6 +67,7 @@ fn initial_specs(first: &Server, identity: &Identity) -> Result<(ClusterSpec, Se
         draining: false,
         labels: first.labels(),
         key_fingerprint: identity.fingerprint()?,
+        worker: false,
         facts: server::facts(),
         joined: now,
         mesh: Default::default(),
@@ -87,6 +88,7 @@ pub async fn join(servers: &[Server], socket: &Path) -> Result<()> {
             address: Some(server.address),
             subnet: None,
             csr,
+            worker: false,
             facts: server::facts(),
             labels: server.labels(),
         };

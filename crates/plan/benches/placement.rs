@@ -91,6 +91,7 @@ fn server(index: usize) -> ServerSpec {
         draining: index % 97 == 96,
         labels,
         key_fingerprint: String::new(),
+        worker: false,
         facts: ServerFacts {
             memory: Bytes((size * 16) << 30),
             cpu: Cpu(u32::try_from(size).unwrap_or(1) * 8_000),

@@ -75,6 +75,7 @@ fn to_request(command: HostCommand) -> api::Result<Request> {
             subnet: join.subnet,
             labels: join.label,
             role: join.role.requested(),
+            worker: join.role.worker,
         }),
         HostCommand::Down { .. } => Request::Down,
         HostCommand::Leave { yes } => Request::Leave { with_volumes: yes },
@@ -85,8 +86,8 @@ fn to_request(command: HostCommand) -> api::Result<Request> {
 
 fn to_sandbox_request(verb: SandboxVerb) -> SandboxRequest {
     match verb {
-        SandboxVerb::Up { servers, managers, network, ipv6, which } => {
-            SandboxRequest::Up { sandbox: which.sandbox, servers, managers, network: network.kind(), ipv6 }
+        SandboxVerb::Up { servers, managers, workers, network, ipv6, which } => {
+            SandboxRequest::Up { sandbox: which.sandbox, servers, managers, workers, network: network.kind(), ipv6 }
         }
         SandboxVerb::Down(which) => SandboxRequest::Down { sandbox: which.sandbox },
         SandboxVerb::List { output } => SandboxRequest::List { json: output == "json" },

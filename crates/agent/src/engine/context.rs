@@ -185,16 +185,8 @@ impl AgentContext {
         self.wait_until(timeout, |state| state.pods.contains_key(&id)).await
     }
 
-    /// Waits up to `timeout` for the server with this key fingerprint to be listed as a cluster member, and returns whether it
-    /// is.
-    pub async fn wait_for_member(&self, fingerprint: &str, timeout: Duration) -> bool {
-        self.wait_until(timeout, |state| {
-            state.assignment.as_ref().is_none_or(|assignment| assignment.network.mesh.admits(fingerprint))
-        })
-        .await
-    }
-
-    async fn wait_until(&self, timeout: Duration, condition: impl Fn(&State) -> bool) -> bool {
+    /// Waits up to `timeout` for a condition, and returns whether it holds.
+    pub async fn wait_until(&self, timeout: Duration, condition: impl Fn(&State) -> bool) -> bool {
         let mut changes = self.dirty.listen();
         let satisfied = async {
             while !condition(&self.lock()) {

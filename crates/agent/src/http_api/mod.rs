@@ -1,9 +1,10 @@
 //! The agent's HTTP API (listed in [`api::path`]): users' operations on this server's instances, and image content for other
 //! servers.
 //!
-//! Any server of the cluster may call it, since root on any server may administer the cluster. Users go through the manager.
+//! Every server except a worker may call all of it, since root there administers the cluster. Users go through the manager.
 
 pub mod binaries;
+mod callers;
 mod console;
 mod exec_session;
 mod file_copy;
@@ -42,8 +43,6 @@ use api::{
 use axum::{
     Extension, Json, Router,
     extract::{DefaultBodyLimit, FromRequestParts, Path, Query, Request, State},
-    middleware::Next,
-    response::{IntoResponse, Response},
     routing::{delete, get, post},
 };
 use http::request::Parts;
@@ -113,7 +112,7 @@ pub fn router(engine: &Engine) -> Router {
         // Bodies here are archives and images, so there is no size limit. JSON bodies are limited by `wire::server::Body`.
         .layer(DefaultBodyLimit::disable())
         .layer(Extension(engine.clone()))
-        .layer(axum::middleware::from_fn_with_state(Arc::clone(&engine.0), servers_only))
+        .layer(axum::middleware::from_fn_with_state(Arc::clone(&engine.0), callers::authorise))
         .with_state(Arc::clone(&engine.0))
 }
 
@@ -133,16 +132,6 @@ fn image_routes() -> Router<Arc<AgentContext>> {
         .route("/v1/images/{digest}/history", get(images::history))
         .route("/v1/images/{digest}/fetch", post(images::fetch))
         .route("/v1/images/{digest}", delete(images::delete))
-}
-
-async fn servers_only(State(ctx): AppState, who: Principal, request: Request, next: Next) -> Response {
-    match &who {
-        Principal::Server { name, fingerprint } if !ctx.wait_for_member(fingerprint, ASSIGNMENT_TIMEOUT).await => {
-            ApiError(Error::not_allowed(format!("server {name} is not in this cluster any more"))).into_response()
-        }
-        Principal::Root | Principal::Server { .. } => next.run(request).await,
-        other => ApiError(Error::not_allowed(format!("{other} may not call agents directly: ask the manager"))).into_response(),
-    }
 }
 
 /// Handles `POST /v1/manager`, by which a leader announces its address.

@@ -32,6 +32,9 @@ pub struct ServerSpec {
     pub subnet: ipnet::Ipv4Net,
     /// Whether the server also runs the control plane.
     pub manager: bool,
+    /// Whether the server is a worker, which runs instances but has no administrator's rights.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub worker: bool,
     /// Whether the server is being drained: it gets no new instances, and its instances are moved away.
     #[serde(default)]
     pub draining: bool,

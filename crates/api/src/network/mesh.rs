@@ -69,14 +69,17 @@ pub struct Mesh {
     /// The servers that accept no inbound connections, which may include this one. Their agents are reached through the manager.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub outbound_only: BTreeSet<Name>,
-    /// Fingerprints of the TLS keys of all servers, this one included. A manager of an earlier version sends none.
+    /// Fingerprints of the TLS keys of all servers that are not workers. A manager of an earlier version sends none.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub members: Arc<BTreeSet<String>>,
+    /// Fingerprints of the workers' TLS keys. An agent of an earlier version ignores them, and so refuses all calls from workers.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub workers: Arc<BTreeSet<String>>,
 }
 
 impl Mesh {
-    /// Whether the server with this TLS key may use an agent's API. The check is needed because a deleted server's certificate
-    /// stays valid until it expires.
+    /// Whether the server with this TLS key may use all of an agent's API. The check is needed because a deleted server's
+    /// certificate stays valid until it expires.
     pub fn admits(&self, fingerprint: &str) -> bool {
         self.members.is_empty() || self.members.contains(fingerprint)
     }

@@ -73,6 +73,9 @@ pub struct JoinRequest {
     pub subnet: Option<ipnet::Ipv4Net>,
     /// Certificate signing request, PEM.
     pub csr: String,
+    /// Whether to join as a worker, even if the token grants more.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub worker: bool,
     /// The server's hardware and software.
     pub facts: ServerFacts,
     /// The server's labels, for placement constraints.
@@ -104,6 +107,9 @@ pub struct Token {
     pub expires: Timestamp,
     /// The number of remaining uses.
     pub uses_left: u32,
+    /// Whether servers that join with the token become workers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub worker: bool,
     /// The access that a registry token grants. Servers cannot join with such a token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<Access>,

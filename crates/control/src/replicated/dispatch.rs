@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 use wire::{
     client::Client,
-    identity::{LiveIdentity, Principal},
+    identity::{LiveIdentity, ManagerMark, Principal},
     server::{ApiError, Breaker},
 };
 
@@ -158,6 +158,11 @@ impl Dispatcher {
         let is_member = matches!(request.extensions().get(), Some(Principal::Server { .. } | Principal::Root));
         let now = Timestamp(base::env::steady_millis());
         if request.uri().path() == path::AGENT_HEARD && is_member {
+            if request.extensions().get::<ManagerMark>().is_none()
+                && request.extensions().get::<Principal>() != Some(&Principal::Root)
+            {
+                return ApiError(Error::not_allowed("only a manager may ask this")).into_response();
+            }
             let mut heard = self.heard.lock().ignore_poison();
             heard.retain(|_, at| now.since(*at) <= HEARD_RETENTION);
             let ages: BTreeMap<String, Span> = heard.iter().map(|(key, at)| (key.clone(), now.since(*at))).collect();

@@ -39,7 +39,7 @@ pub fn run(request: Join) -> Result<u8> {
         facts.memory,
         facts.os,
     ));
-    if let Some(role) = request.role.or(token.manager.then_some(MemberRole::Manager)) {
+    if let Some(role) = request.role.or((token.manager && !request.worker).then_some(MemberRole::Manager)) {
         promote(&config.name, role)?;
     }
     Ok(0)
@@ -80,10 +80,18 @@ async fn join(request: &Join, token: &JoinToken) -> Result<(Config, ipnet::Ipv4N
         address: request.advertise,
         subnet: parse_subnet(request)?,
         csr,
+        worker: request.worker,
         facts: machine::facts(),
         labels: parse_labels(request)?,
     };
     let answer: JoinResponse = client.send(http::Method::POST, path::JOIN, &body).await?;
+    if request.worker && !answer.server.worker {
+        return Err(Error::conflict("the manager's release has no workers")
+            .hint(format!("upgrade the manager, and remove this server's record there: roost server delete {}", body.name)));
+    }
+    if body.labels.keys().any(|label| !answer.server.labels.contains_key(label)) {
+        base::stdio::note("warning: --label is ignored, because only an administrator can label a worker");
+    }
     let identity = Identity { certificate: answer.certificate, key, authority: answer.authority };
     config::create_private_dir(Path::new(path::STATE_DIR))?;
     identity.save(&config::identity_path())?;

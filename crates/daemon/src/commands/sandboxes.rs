@@ -57,8 +57,8 @@ fn open_or_only(sandbox: &str) -> Result<Sandbox> {
 /// Runs a `roost sandbox` subcommand and returns the exit code.
 pub fn run(request: SandboxRequest) -> Result<u8> {
     match request {
-        SandboxRequest::Up { sandbox, servers, managers, network, ipv6 } => {
-            up(&sandbox, Size { servers, managers }, network, ipv6)?
+        SandboxRequest::Up { sandbox, servers, managers, workers, network, ipv6 } => {
+            up(&sandbox, Size { servers, managers, workers }, network, ipv6)?
         }
         SandboxRequest::Down { sandbox } => down(&sandbox)?,
         SandboxRequest::List { json } => list(json)?,
@@ -77,22 +77,26 @@ pub fn run(request: SandboxRequest) -> Result<u8> {
     Ok(0)
 }
 
-/// The number of a sandbox's servers, and how many of them are managers.
+/// The number of a sandbox's servers, and how many of them are managers and workers.
 #[derive(Clone, Copy)]
 struct Size {
     servers: u16,
     managers: u16,
+    workers: u16,
 }
 
 impl Size {
     /// Returns the servers that become managers after the first. Fails if the number of managers is impossible.
     fn further_managers(self) -> Result<Vec<Name>> {
-        let Self { servers, managers } = self;
+        let Self { servers, managers, workers } = self;
         if !(1..=MAX_MEMBERS).contains(&usize::from(managers)) {
             return Err(Error::usage(format!("a cluster has 1 to {MAX_MEMBERS} managers, not {managers}")));
         }
         if managers > servers.max(1) {
             return Err(Error::usage(format!("{managers} managers need at least {managers} servers, not {servers}")));
+        }
+        if workers > servers.saturating_sub(managers) {
+            return Err(Error::usage(format!("{servers} servers are too few for the managers and {workers} workers")));
         }
         (2..=managers).map(|n| Name::parse("server", &format!("s{n}"))).collect()
     }
@@ -108,7 +112,7 @@ fn up(name: &str, size: Size, network: NetworkType, ipv6: bool) -> Result<()> {
     }
     let started = base::env::instant();
     let sandbox = Sandbox::create(options(name), servers).map_err(failed)?;
-    match create_cluster(&sandbox, servers, network, ipv6).and_then(|()| promote(&sandbox, &managers, servers)) {
+    match create_cluster(&sandbox, size, network, ipv6).and_then(|()| promote(&sandbox, &managers, servers)) {
         Ok(()) => {
             let all: Vec<_> = (1..=servers).map(|n| format!("s{n}")).collect();
             let which =
@@ -147,7 +151,8 @@ fn words(line: &str) -> Vec<OsString> {
     line.split(' ').map(OsString::from).collect()
 }
 
-fn create_cluster(sandbox: &Sandbox, servers: u16, network: NetworkType, ipv6: bool) -> Result<()> {
+fn create_cluster(sandbox: &Sandbox, size: Size, network: NetworkType, ipv6: bool) -> Result<()> {
+    let Size { servers, workers, .. } = size;
     let own =
         std::env::current_exe().map_err(|error| Error::failed(format!("this program's own path cannot be found: {error}")))?;
     let own = own.display().to_string();
@@ -164,7 +169,8 @@ fn create_cluster(sandbox: &Sandbox, servers: u16, network: NetworkType, ipv6: b
     let joining: Vec<_> = (2..=servers)
         .map(|n| {
             let server = format!("s{n}");
-            start(sandbox, &server, words(&format!("{own} join {token} --name {server} --advertise 10.200.0.{n}")))
+            let rights = if n > servers - workers { " --worker" } else { "" };
+            start(sandbox, &server, words(&format!("{own} join {token} --name {server} --advertise 10.200.0.{n}{rights}")))
                 .map(|child| (server, child))
         })
         .collect::<Result<_>>()?;
@@ -276,7 +282,7 @@ mod tests {
 
     #[test]
     fn the_managers_must_fit_the_servers_and_the_limit() {
-        let further = |servers, managers| Size { servers, managers }.further_managers().ok().map(|names| names.len());
+        let further = |servers, managers| Size { servers, managers, workers: 0 }.further_managers().ok().map(|names| names.len());
         assert_eq!([further(3, 1), further(3, 3), further(9, 7)], [Some(0), Some(2), Some(6)]);
         assert_eq!([further(3, 0), further(2, 3), further(9, 8)], [None; 3]);
     }

@@ -164,6 +164,7 @@ fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterS
         draining: false,
         labels: Default::default(),
         key_fingerprint: String::new(),
+        worker: false,
         facts: machine::facts(),
         joined: now,
         mesh: Default::default(),

@@ -78,6 +78,7 @@ impl Server {
             draining: false,
             labels: Default::default(),
             key_fingerprint: String::new(),
+            worker: false,
             facts: crate::machine::facts(),
             joined: Timestamp(0),
             mesh: Default::default(),

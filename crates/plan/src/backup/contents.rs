@@ -48,7 +48,8 @@ pub fn assigned_section(state: &ClusterState) -> Option<(&'static str, serde_jso
 pub fn servers(state: &ClusterState, subject: &Subject) -> Result<Vec<Name>> {
     let all = state.servers.keys().cloned();
     let found: Vec<_> = match subject {
-        Subject::Cluster => all.collect(),
+        // The repository holds the cluster's keys, so no worker may open it.
+        Subject::Cluster => all.filter(|server| state.servers.get(server).is_some_and(|spec| !spec.worker)).collect(),
         Subject::Container(name) | Subject::Job(name) if state.owners.contains_key(name) => {
             return Err(Error::usage(format!(
                 "{name} is a managed service: back up a database as db/NAME, others with the cluster"

@@ -19,6 +19,8 @@ pub fn warnings(state: &ClusterState, subject: &Subject, parts: &BTreeMap<Name, 
     let containers = state.containers.iter().map(|(name, spec)| (Owner::Container(name), spec.template.as_ref()));
     let jobs = state.jobs.keys().filter_map(|name| Some((Owner::Job(name), job::template(state, name)?.as_ref())));
     let mut all = Vec::new();
+    let workers = state.servers.values().filter(|server| server.worker && *subject == Subject::Cluster);
+    all.extend(workers.map(|server| format!("the data on the worker {} is not saved: give it a backup of its own", server.name)));
     for (owner, template) in containers.chain(jobs) {
         let is_covered = match subject {
             Subject::Cluster => !state.owners.contains_key(owner.name()) && !template.labels.contains_key(PROOF_LABEL),

@@ -30,6 +30,7 @@ impl Model {
                 draining: false,
                 labels: Default::default(),
                 key_fingerprint: String::new(),
+                worker: false,
                 facts: Default::default(),
                 joined: Default::default(),
                 mesh: Default::default(),

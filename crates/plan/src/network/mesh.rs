@@ -37,6 +37,7 @@ pub fn detect_nat(state: &ClusterState, server: &ServerSpec, origin: Origin) -> 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct MeshMembers {
     fingerprints: Arc<BTreeSet<String>>,
+    workers: Arc<BTreeSet<String>>,
     /// The servers that are behind NAT or are rotating their key.
     unusual: Vec<Arc<ServerSpec>>,
     relay: Option<Relay>,
@@ -48,8 +49,12 @@ impl MeshMembers {
             |server: &&Arc<ServerSpec>| server.mesh.nat.is_some() || !server.accepts_inbound() || server.mesh.rotation.is_some();
         // A change of the relay affects every assignment, so it is left out while no server needs it.
         let needed = relay(state).filter(|_| state.servers.values().any(|server| !server.accepts_inbound()));
+        let fingerprints = |worker: bool| -> BTreeSet<String> {
+            state.servers.values().filter(|server| server.worker == worker).map(|server| server.key_fingerprint.clone()).collect()
+        };
         Self {
-            fingerprints: Arc::new(state.servers.values().map(|server| server.key_fingerprint.clone()).collect()),
+            fingerprints: Arc::new(fingerprints(false)),
+            workers: Arc::new(fingerprints(true)),
             unusual: state.servers.values().filter(is_unusual).cloned().collect(),
             relay: needed.and_then(|server| Some(Relay { address: server.address, key: server.facts.wireguard? })),
         }
@@ -66,6 +71,7 @@ impl MeshMembers {
             behind_nat: others().filter_map(|server| server.facts.wireguard.filter(|_| !server.accepts_inbound())).collect(),
             outbound_only: closed.map(|server| server.name.clone()).collect(),
             members: Arc::clone(&self.fingerprints),
+            workers: Arc::clone(&self.workers),
             relay: self.relay.filter(|_| !own.accepts_inbound()),
         }
     }

@@ -237,6 +237,7 @@ impl World {
                 .map(|(k, v)| (k.to_owned(), v.to_owned()))
                 .collect(),
             key_fingerprint: String::new(),
+            worker: false,
             facts: ServerFacts {
                 memory: words[1].parse::<Bytes>().unwrap(),
                 cpu: words[2].parse::<Cpu>().unwrap(),

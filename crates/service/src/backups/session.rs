@@ -5,7 +5,7 @@ use crate::agents::with_server_name;
 use api::{
     Error, Name, Result, Span,
     backup::{
-        ResticSnapshot,
+        ResticSnapshot, Subject,
         session::{Access, Order, PATH, Reply, Task},
     },
 };
@@ -22,6 +22,15 @@ pub struct Session {
     orders: Outgoing,
 }
 
+/// Whether this passphrase opens a backup of the whole cluster, which contains its keys.
+fn opens_cluster_backup(job: &BackupContext, access: &Access) -> bool {
+    let state = job.cluster_state();
+    let all = state.records.of_kind(api::resource::Kind::Backup).filter_map(|record| job.backups.context_of(record));
+    let mut whole = all.filter(|other| other.spec.subject == Subject::Cluster);
+    job.spec.subject == Subject::Cluster
+        || whole.any(|other| other.access().is_ok_and(|known| known.passphrase == access.passphrase))
+}
+
 impl Session {
     pub async fn open(job: &BackupContext, server: &Name) -> Result<Self> {
         Self::open_with_access(job, server, &job.reload()?.access()?).await
@@ -30,6 +39,12 @@ impl Session {
     pub async fn open_with_access(job: &BackupContext, server: &Name, access: &Access) -> Result<Self> {
         let state = job.cluster_state();
         admit::container::check_server_alive(&state, server)?;
+        if state.servers.get(server).is_some_and(|spec| spec.worker) && opens_cluster_backup(job, access) {
+            return Err(Error::conflict(format!(
+                "server {server} is a worker, and may not have the passphrase of a cluster's backup"
+            ))
+            .hint("use another server, or a backup with its own repository and passphrase"));
+        }
         let stream = job.backups.agents.of(&state, server)?.upgrade(PATH, access).await;
         let (replies, orders) = json_channel::split(stream.map_err(|error| with_server_name(server, error))?);
         Ok(Self { job: job.clone(), server: server.clone(), replies, orders })

@@ -1,6 +1,6 @@
 //! Adds a server that presents a join token to the cluster, and issues and renews its certificate.
 
-use super::{CERTIFICATE_LIFETIME, Servers};
+use super::{CERTIFICATE_LIFETIME, Servers, certified_address};
 use crate::{fleets::membership, tokens};
 use admit::{Actor, access::Caller};
 use api::{
@@ -8,7 +8,7 @@ use api::{
     cluster::{
         event::EventReason,
         managers::rotation::{RenewalRequest, RenewalResponse, Rotation},
-        server::ServerSpec,
+        server::{INBOUND_LABEL, ServerSpec},
         store_key,
     },
     object::{ObjectKind, ObjectRef},
@@ -20,13 +20,21 @@ use wire::identity::Subject;
 impl Servers {
     /// Adds a server. `peer` is the address that its request came from.
     pub async fn join(&self, request: &JoinRequest, peer: Option<IpAddr>) -> Result<JoinResponse> {
-        tokens::join::check(&self.cluster.cached(), &request.secret)?;
+        let (_, token) = tokens::join::check(&self.cluster.cached(), &request.secret)?;
         let request = &membership::complete_request(&self.cluster.state(), request)?;
         let address =
             request.address.or(peer).ok_or_else(|| Error::usage("a server joins over the network, or says its address"))?;
         let subject = Subject::Server(request.name.clone());
         let (issuer, authority) = self.authority.issuer_and_trusted();
-        let certificate = issuer.sign(&request.csr, &subject, CERTIFICATE_LIFETIME, &[address])?;
+        let worker = token.worker || request.worker;
+        if worker {
+            admit::worker::check_authorities(&authority)?;
+        }
+        // Labels attract instances, and with them their secrets.
+        let mut labels = request.labels.clone();
+        labels.retain(|label, _| !token.worker || label == INBOUND_LABEL);
+        let certificate =
+            issuer.sign(&request.csr, &subject, CERTIFICATE_LIFETIME, certified_address(address, worker).as_slice())?;
         let key_fingerprint = wire::identity::fingerprint(&certificate)?;
         let actor = Actor::admin(Caller::Server(request.name.clone()));
         // A join needs no liveness. Waiting for it would make each join wait for the server that joined before.
@@ -42,8 +50,9 @@ impl Servers {
                 address,
                 subnet: admit::server::join(&txn.state(), request, address)?,
                 manager: false,
+                worker,
                 draining: false,
-                labels: request.labels.clone(),
+                labels: labels.clone(),
                 key_fingerprint: key_fingerprint.clone(),
                 facts: request.facts.clone(),
                 joined: Timestamp(base::env::now_millis()),
@@ -68,7 +77,12 @@ impl Servers {
         let spec = state.servers.get(server).filter(|spec| key.as_ref() == Some(&spec.key_fingerprint));
         let spec = spec.ok_or_else(|| Error::not_allowed(format!("this cluster has no server {server} with that key")))?;
         let (issuer, authority) = self.authority.issuer_and_trusted();
-        let certificate = issuer.sign(csr, &Subject::Server(server.clone()), CERTIFICATE_LIFETIME, &[spec.address])?;
+        let certificate = issuer.sign(
+            csr,
+            &Subject::Server(server.clone()),
+            CERTIFICATE_LIFETIME,
+            certified_address(spec.address, spec.worker).as_slice(),
+        )?;
         if !state.membership.rotation.as_ref().is_some_and(Rotation::is_running) {
             let (actor, object) = (Actor::admin(Caller::Server(server.clone())), ObjectRef::new(ObjectKind::Server, server));
             self.cluster.record(&actor, object, EventReason::CertificateIssued, "has its certificate renewed");

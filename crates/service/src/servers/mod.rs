@@ -26,7 +26,12 @@ use api::{
 use cluster::{Cluster, Transaction};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 use wire::identity::ClusterAuthority;
 
 /// How long a server's certificate is valid.
@@ -42,6 +47,9 @@ pub struct ServerSettingsRequest {
     /// A new subnet for the server's containers. Allowed only while the server has no containers.
     #[serde(default)]
     pub subnet: Option<ipnet::Ipv4Net>,
+    /// Whether the server is to be a worker, which has no administrator's rights.
+    #[serde(default)]
+    pub worker: Option<bool>,
     /// Whether a label that is to be removed must exist. The API takes it from the query.
     #[serde(skip)]
     pub strict: bool,
@@ -121,7 +129,7 @@ impl Servers {
         changed.await
     }
 
-    /// Changes a server's labels or subnet.
+    /// Changes a server's labels, subnet or rights.
     pub async fn set(
         &self,
         actor: &Actor,
@@ -146,6 +154,11 @@ impl Servers {
             if let Some(subnet) = settings.subnet {
                 admit::server::change_subnet(&state, &spec, subnet)?;
                 fresh.subnet = subnet;
+            }
+            fresh.worker = settings.worker.unwrap_or(spec.worker);
+            if fresh.worker && !spec.worker {
+                admit::worker::check_no_store(&state, &spec)?;
+                admit::worker::check_authorities(&self.authority.trusted())?;
             }
             stage_change(txn, &spec, &fresh, "change")
         });
@@ -173,6 +186,12 @@ impl Servers {
 /// Returns the view of every server.
 pub fn list(state: &ClusterState) -> Vec<ServerView> {
     state.servers.values().map(|spec| view::server(state, spec)).collect()
+}
+
+/// Returns the address to name in a server's certificate. A worker chooses its own address, so programs that check only the CA and
+/// the address, such as curl, could otherwise take it for a manager.
+fn certified_address(address: IpAddr, is_worker: bool) -> Option<IpAddr> {
+    (!is_worker).then_some(address)
 }
 
 fn find(state: &ClusterState, name: &Name) -> Result<Arc<ServerSpec>> {

@@ -3,6 +3,7 @@
 use super::{
     CERTIFICATE_LIFETIME,
     assignments::Assignments,
+    certified_address,
     liveness::Heartbeats,
     report_bases::{ReportBases, Resolved},
     report_events,
@@ -65,20 +66,30 @@ impl Sessions {
 
     /// Returns the servers that currently have an image. An agent calls this just before it fetches the image.
     pub fn holders(&self, peer: &Principal, digest: &str) -> Result<Vec<Name>> {
-        Ok(plan::holders_for(&self.cluster.state(), digest, &*self.caller(peer)?))
+        let (state, spec) = (self.cluster.state(), self.caller(peer)?);
+        admit::worker::check_image(&state, &spec, digest)?;
+        Ok(plan::holders_for(&state, digest, &spec))
     }
 
     /// Returns the keys that decrypt secrets. Agents store them, so that a server can start its containers without the manager.
     pub fn secret_keys(&self, peer: &Principal) -> Result<String> {
-        self.caller(peer)?;
-        Ok(self.cluster.keys().export(&self.cluster.state().keyring.keys))
+        let (state, spec) = (self.cluster.state(), self.caller(peer)?);
+        if spec.worker {
+            let own = self.cluster.keys().for_worker(&state.keyring.keys, &spec.key_fingerprint);
+            return Ok(own.export(&own.ids()));
+        }
+        Ok(self.cluster.keys().export(&state.keyring.keys))
     }
 
     /// Issues a new certificate for a server, but only for the key that it joined with.
     pub fn renew_certificate(&self, peer: &Principal, request: &str) -> Result<String> {
         let spec = self.caller(peer)?;
-        let certificate =
-            self.authority.issuer().sign(request, &Subject::Server(spec.name.clone()), CERTIFICATE_LIFETIME, &[spec.address])?;
+        let certificate = self.authority.issuer().sign(
+            request,
+            &Subject::Server(spec.name.clone()),
+            CERTIFICATE_LIFETIME,
+            certified_address(spec.address, spec.worker).as_slice(),
+        )?;
         if wire::identity::fingerprint(&certificate)? != spec.key_fingerprint {
             return Err(Error::not_allowed(format!("server {} joined with another key", spec.name)));
         }

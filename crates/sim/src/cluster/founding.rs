@@ -57,6 +57,7 @@ pub async fn first_server(store: &Rc<DurableStore>) -> Result<Server> {
         draining: false,
         labels: Default::default(),
         key_fingerprint: identity.fingerprint()?,
+        worker: false,
         facts: server::facts(),
         joined: now,
         mesh: Default::default(),

@@ -27,6 +27,7 @@ pub(super) async fn present(token: &str, hardware: Hardware, picks_subnet: bool)
             .transpose()
             .map_err(|_| Error::failed("the subnet is invalid"))?,
         csr,
+        worker: false,
         facts: hardware.facts.clone(),
         labels: Default::default(),
     };

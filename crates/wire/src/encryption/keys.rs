@@ -108,9 +108,23 @@ impl Keys {
         if key.open(sealed).is_ok() {
             return Ok(None);
         }
+        self.reseal_with(sealed, &key).map(Some)
+    }
+
+    /// Re-encrypts a value with any key. The nonce is kept, so the result is the same each time.
+    pub fn reseal_with(&self, sealed: &str, key: &SealKey) -> Result<String> {
         let mut nonce = [0; NONCE_LEN];
         hex::decode_to_slice(sealed.get(..2 * NONCE_LEN).unwrap_or_default(), &mut nonce).map_err(|_| damaged())?;
-        Ok(Some(key.seal_with(nonce, &self.open(sealed)?)))
+        Ok(key.seal_with(nonce, &self.open(sealed)?))
+    }
+
+    /// Derives one worker's keys from those with these ids, in that order. Unknown ids are skipped.
+    #[must_use]
+    pub fn for_worker(&self, ids: &[String], fingerprint: &str) -> Self {
+        let held = self.lock().keys.clone();
+        let named = ids.iter().filter_map(|id| held.iter().find(|key| key.id() == *id));
+        let keys = named.map(|key| key.for_worker(fingerprint)).collect();
+        Self(Arc::new(Mutex::new(KeysState { keys, file: None, unsaved: false })))
     }
 }
 

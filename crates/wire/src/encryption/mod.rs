@@ -8,7 +8,10 @@ pub use keys::Keys;
 
 use api::{Error, Result};
 use base::env;
-use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::{
+    aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
+    hmac,
+};
 use sha2::{Digest as _, Sha256};
 use std::{fmt, sync::Arc};
 
@@ -43,6 +46,15 @@ impl SealKey {
     /// Returns an id that identifies the key without revealing it.
     pub fn id(&self) -> String {
         hex::encode(&Sha256::new_with_prefix("roost-key-id").chain_update(self.bytes).finalize()[..8])
+    }
+
+    /// Derives the key of the worker whose TLS key has this fingerprint. The result does not reveal this key.
+    fn for_worker(&self, fingerprint: &str) -> Self {
+        let tag =
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.bytes), format!("roost-worker-key {fingerprint}").as_bytes());
+        let mut bytes = [0; KEY_LEN];
+        bytes.copy_from_slice(tag.as_ref());
+        Self::from_bytes(bytes)
     }
 
     /// Returns the key itself in hex. The result is secret.

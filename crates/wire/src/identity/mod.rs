@@ -3,10 +3,12 @@
 pub mod authority;
 mod cluster_authority;
 mod live;
+pub(crate) mod manager_mark;
 
 pub use authority::{Authority, Subject, signing_request};
 pub use cluster_authority::{AuthorityKeys, ClusterAuthority, SaveAuthorities};
 pub use live::{LiveIdentity, ToLiveIdentity};
+pub use manager_mark::ManagerMark;
 
 use api::{Error, Name, Result, Timestamp};
 use axum::{extract::FromRequestParts, http::request::Parts};

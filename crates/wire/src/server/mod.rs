@@ -19,7 +19,7 @@ pub use upgrade::upgrade;
 
 use crate::{
     connection::io::{Connection, HANDSHAKE_TIMEOUT, linger},
-    identity::{Identity, LiveIdentity, Principal},
+    identity::{Identity, LiveIdentity, ManagerMark, Principal},
 };
 use api::{Error, Result};
 use axum::{Router, extract::ConnectInfo};
@@ -64,7 +64,7 @@ pub async fn serve_unix_on(router: Router, socket: UnixSocket, scope: Scope) -> 
         &scope,
         |stream, permit| {
             let (router, scope) = (router.clone(), scope.clone());
-            async move { Caller { principal: Principal::Root, address: None, permit }.serve(stream, router, scope).await }
+            async move { Caller { principal: Principal::Root, mark: None, address: None, permit }.serve(stream, router, scope).await }
         },
     )
     .await
@@ -89,8 +89,8 @@ pub async fn serve_tls_with(router: Router, listener: Listener, certificate: Cer
             let (router, scope, acceptor) = (router.clone(), scope.clone(), certificate.0());
             async move {
                 match accept_tls(stream, &acceptor).await {
-                    Ok((stream, principal)) => {
-                        Caller { principal, address: Some(address), permit }.serve(stream, router, scope).await
+                    Ok((stream, principal, mark)) => {
+                        Caller { principal, mark, address: Some(address), permit }.serve(stream, router, scope).await
                     }
                     Err(error) => tracing::debug!(%address, %error, "connection refused"),
                 }
@@ -107,7 +107,7 @@ pub async fn serve_plain_on(router: Router, listener: Listener, scope: Scope) ->
         &scope,
         |(stream, address), permit| {
             let (router, scope) = (router.clone(), scope.clone());
-            Caller { principal: Principal::Anonymous, address: Some(address), permit }.serve(stream, router, scope)
+            Caller { principal: Principal::Anonymous, mark: None, address: Some(address), permit }.serve(stream, router, scope)
         },
     )
     .await
@@ -174,7 +174,7 @@ where
 }
 
 /// Performs the server's TLS handshake, and returns the stream and the authenticated client.
-async fn accept_tls(stream: Connection, acceptor: &TlsAcceptor) -> io::Result<(Connection, Principal)> {
+async fn accept_tls(stream: Connection, acceptor: &TlsAcceptor) -> io::Result<(Connection, Principal, Option<ManagerMark>)> {
     let handshake = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream).into_fallible());
     let stream = match handshake.await? {
         Ok(stream) => stream,
@@ -187,12 +187,14 @@ async fn accept_tls(stream: Connection, acceptor: &TlsAcceptor) -> io::Result<(C
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let principal =
         certificate.map_or(Ok(Principal::Anonymous), |der| Principal::from_certificate(der)).map_err(io::Error::other)?;
-    Ok((Box::new(stream), principal))
+    let mark = certificate.and_then(|der| ManagerMark::of(der));
+    Ok((Box::new(stream), principal, mark))
 }
 
 /// The client of one accepted connection.
 struct Caller {
     principal: Principal,
+    mark: Option<ManagerMark>,
     address: Option<SocketAddr>,
     permit: ConnectionPermit,
 }
@@ -232,6 +234,9 @@ impl Caller {
         let mut request = request.map(axum::body::Body::new);
         let extensions = request.extensions_mut();
         extensions.insert(self.principal.clone());
+        if let Some(mark) = self.mark {
+            extensions.insert(mark);
+        }
         extensions.insert(Arc::clone(&self.permit));
         if let Some(address) = self.address {
             extensions.insert(ConnectInfo(address));

@@ -78,8 +78,10 @@ pub struct ManagerLocation {
 struct Known {
     /// The managers in the latest assignment.
     managers: Arc<Vec<ManagerAddress>>,
-    /// The fingerprints of all servers' keys in that assignment.
+    /// The fingerprints of the keys in that assignment, except those of workers.
     keys: Arc<BTreeSet<String>>,
+    /// The number of servers in that assignment.
+    servers: usize,
     /// The epoch of that assignment.
     assigned: u64,
     /// The epoch with which the current manager last claimed to lead.
@@ -128,6 +130,7 @@ impl ManagerLocation {
             return false;
         }
         (known.assigned, known.keys) = (assignment.epoch(), Arc::clone(&assignment.network.mesh.members));
+        known.servers = known.keys.len() + assignment.network.mesh.workers.len();
         if std::mem::replace(&mut known.managers, Arc::clone(&assignment.managers)) != assignment.managers {
             self.changed.notify_one();
         }
@@ -234,7 +237,7 @@ impl ManagerLocation {
     }
 
     pub(super) fn spread(&self) -> Duration {
-        rules::spread(self.known().keys.len())
+        rules::spread(self.known().servers)
     }
 
     /// Returns the addresses that a round of the search asks.

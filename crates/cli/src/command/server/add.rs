@@ -141,8 +141,16 @@ impl Installation<'_> {
         given.chain(self.machine.login.labels()).collect()
     }
 
+    /// Adds `worker` to a request only if it was asked for, so that a repeated command never gives a worker more rights.
+    fn with_rights(&self, mut body: serde_json::Value) -> serde_json::Value {
+        if self.args.role.worker {
+            body["worker"] = true.into();
+        }
+        body
+    }
+
     async fn set_labels(&self) -> Result<u8> {
-        let (server, settings) = (server_path(&self.args.machine.name), json!({"labels": self.labels()}));
+        let (server, settings) = (server_path(&self.args.machine.name), self.with_rights(json!({"labels": self.labels()})));
         apply_change(self.client, Route::patch(&server), &settings, self.args.consent.change.dry_run).await
     }
 
@@ -151,7 +159,8 @@ impl Installation<'_> {
         flags.extend(self.args.advertise.map(|address| format!("--advertise={address}")));
         flags.extend(self.labels().into_iter().filter_map(|(key, value)| Some(format!("--label={key}={}", value?))));
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-        let token: Token = self.client.send(Method::POST, path::TOKENS, &json!({"valid": TOKEN_LIFETIME, "uses": 1})).await?;
+        let grant = self.with_rights(json!({"valid": TOKEN_LIFETIME, "uses": 1}));
+        let token: Token = self.client.send(Method::POST, path::TOKENS, &grant).await?;
         let joined = self.run_script("join", &flags, token.token.unwrap_or_default().as_bytes()).await;
         if joined.is_err() {
             // Revoke the token. Errors are ignored, because it may already be used up and it expires anyway.

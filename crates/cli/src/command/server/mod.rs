@@ -88,7 +88,7 @@ pub struct DrainArgs {
     pub change: ChangeArgs,
 }
 
-/// Set a server's labels; an empty value removes one
+/// Set a server's labels or rights; an empty value removes a label
 ///
 /// Example: roost server set s2 disk=ssd
 #[derive(Args)]
@@ -96,8 +96,11 @@ pub struct SetArgs {
     /// Name of the server
     pub name: Name,
     /// The labels to set
-    #[arg(required = true, value_name = "KEY=VALUE")]
+    #[arg(required_unless_present = "rights", value_name = "KEY=VALUE")]
     pub labels: Vec<PairArg>,
+    /// Whether the server only runs instances (worker), or root on it also administers the cluster (admin)
+    #[arg(long, value_parser = ["worker", "admin"])]
+    pub rights: Option<String>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
@@ -129,6 +132,7 @@ const fn describe_role(server: &ServerView) -> &'static str {
     match (server.spec.manager, server.witness) {
         (true, _) => "manager",
         (false, true) => "witness",
+        (false, false) if server.spec.worker => "worker",
         (false, false) => "server",
     }
 }
@@ -262,7 +266,17 @@ async fn set(client: &Client, args: SetArgs) -> Result<u8> {
         .collect();
     // `strict` rejects the removal of a label that does not exist. A dry run omits it, and reports that nothing would change.
     let path = format!("{}{}", server_path(&args.name), if args.change.dry_run { "" } else { "?strict=true" });
-    apply_change(client, Route::patch(&path), &serde_json::json!({ "labels": labels }), args.change.dry_run).await
+    let worker = args.rights.as_ref().map(|rights| rights == "worker");
+    let settings = serde_json::json!({ "labels": labels, "worker": worker });
+    let code = apply_change(client, Route::patch(&path), &settings, args.change.dry_run).await?;
+    if worker == Some(true) && !args.change.dry_run {
+        // An earlier release ignores the field.
+        if !client.get::<ServerView>(&server_path(&args.name)).await?.spec.worker {
+            return Err(Error::conflict("the manager's release has no workers").hint("upgrade the manager first"));
+        }
+        message::note(&format!("  replace the key that {} may still know: roost secret key rotate", args.name));
+    }
+    Ok(code)
 }
 
 async fn set_subnet(client: &Client, args: SetSubnetArgs) -> Result<u8> {

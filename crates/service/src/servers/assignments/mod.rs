@@ -6,6 +6,7 @@
 mod stream;
 #[cfg(test)]
 mod tests;
+mod worker_secrets;
 
 use crate::agents::{Agents, SentRevision};
 use api::Name;

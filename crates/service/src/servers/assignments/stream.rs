@@ -1,10 +1,15 @@
 //! The stream of one agent's assignments.
 
-use super::{Assignments, Subscriber};
+use super::{Assignments, Subscriber, worker_secrets::WorkerSecrets};
 use api::{Name, assignment::delta::AssignmentUpdate};
+use base::sync::IgnorePoison as _;
 use futures_util::{Stream, stream};
 use plan::{ClusterTables, Refreshed, ServerFeed, planner::liveness::report_grace};
-use std::{ops::ControlFlow, sync::Arc, time::Duration};
+use std::{
+    ops::ControlFlow,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::{
     sync::Notify,
     time::{Instant, timeout, timeout_at},
@@ -23,6 +28,9 @@ const RESEND_ACKNOWLEDGED: Duration = Duration::from_secs(120);
 struct Session {
     all: Assignments,
     server: Name,
+    /// The fingerprint of the server's key. Another server may take its name while the stream is not being read.
+    fingerprint: Option<String>,
+    secrets: Mutex<WorkerSecrets>,
     /// Whether the agent takes deltas. An older one gets its whole assignment every time.
     deltas: bool,
     wake: Arc<Notify>,
@@ -33,7 +41,16 @@ struct Session {
 impl Assignments {
     /// Streams a server's assignments until the server is removed from the cluster.
     pub fn stream(&self, server: Name, deltas: bool) -> impl Stream<Item = AssignmentUpdate> + Send + use<> {
-        let session = Session { all: self.clone(), server, deltas, wake: Arc::default(), due: None };
+        let fingerprint = self.cluster.state().servers.get(&server).map(|spec| spec.key_fingerprint.clone());
+        let session = Session {
+            all: self.clone(),
+            server,
+            fingerprint,
+            secrets: Mutex::default(),
+            deltas,
+            wake: Arc::default(),
+            due: None,
+        };
         stream::unfold(session, |mut session| async move { Some((session.next().await?, session)) })
     }
 }
@@ -83,7 +100,16 @@ impl Session {
     fn poll(&self, feed: &mut ServerFeed, tables: &ClusterTables) -> ControlFlow<Option<(AssignmentUpdate, Duration)>> {
         let next_generation = || self.all.cluster.leader().generation();
         let patience = RESEND_UNACKNOWLEDGED + Duration::from_secs(tables.state().servers.len() as u64 / 100);
-        let (delta, repeat_after) = match feed.refresh(tables, next_generation) {
+        let spec = tables.state().servers.get(&self.server);
+        if spec.is_some_and(|spec| self.fingerprint.as_ref() != Some(&spec.key_fingerprint)) {
+            return ControlFlow::Break(None);
+        }
+        let refreshed = feed.refresh_with(tables, next_generation, |assignment| {
+            if let Some(worker) = spec.filter(|spec| spec.worker) {
+                self.secrets.lock().ignore_poison().reseal(assignment, self.all.cluster.keys(), &worker.key_fingerprint);
+            }
+        });
+        let (delta, repeat_after) = match refreshed {
             Refreshed::Removed => return ControlFlow::Break(None),
             Refreshed::First => (None, patience),
             Refreshed::Changed(delta) => (Some(delta), patience),

@@ -2,7 +2,7 @@
 
 use crate::identity::{
     authority::{MANAGER_MARK, MARKS_MANAGERS, SUCCESSOR_PREFIX},
-    parse,
+    manager_mark, parse,
 };
 use rustls::{
     CertificateError, Error, RootCertStore, client::verify_server_cert_signed_by_trust_anchor, crypto::ring,
@@ -71,6 +71,5 @@ pub(super) fn may_be_manager(leaf: &[u8], issuer: &[u8]) -> bool {
 }
 
 fn has_unit(der: &[u8], unit: &str) -> bool {
-    let Ok(parsed) = parse(der) else { return false };
-    parsed.subject().iter_organizational_unit().any(|one| one.as_str().is_ok_and(|text| text == unit))
+    parse(der).is_ok_and(|parsed| manager_mark::has_unit(parsed.subject(), unit))
 }

@@ -1,0 +1,46 @@
+//! Decides which servers may call which routes of the agent's API.
+
+use super::{ASSIGNMENT_TIMEOUT, AppState};
+use crate::{engine::state::State, manager::outage::STATUS_PATH};
+use api::{Error, path};
+use axum::{extract::Request, middleware::Next, response::Response};
+use http::Method;
+use wire::{
+    identity::{ManagerMark, Principal},
+    server::ApiError,
+};
+
+/// The middleware in front of every route.
+pub(super) async fn authorise(ctx: AppState, who: Principal, request: Request, next: Next) -> Result<Response, ApiError> {
+    let (name, fingerprint) = match &who {
+        Principal::Root => return Ok(next.run(request).await),
+        Principal::Server { name, fingerprint } => (name, fingerprint),
+        other => return Err(Error::not_allowed(format!("{other} may not call agents directly: ask the manager")).into()),
+    };
+    let for_workers = is_for_workers(request.method(), request.uri().path());
+    // Without an assignment, any server but a manager may be a worker. A recovery must still be able to compare the members.
+    let needs_no_assignment = for_workers
+        || request.extensions().get::<ManagerMark>().is_some()
+        || request.method() == Method::GET && request.uri().path() == path::MEMBER;
+    let decide = |state: &State| match state.assignment.as_ref().map(|assignment| &assignment.network.mesh) {
+        Some(mesh) if mesh.workers.contains(fingerprint) => Some(for_workers),
+        Some(mesh) => mesh.admits(fingerprint).then_some(true),
+        None => needs_no_assignment.then_some(true),
+    };
+    ctx.wait_until(ASSIGNMENT_TIMEOUT, |state| decide(state).is_some()).await;
+    let decision = decide(&ctx.lock());
+    match decision {
+        Some(true) => Ok(next.run(request).await),
+        Some(false) => Err(Error::not_allowed(format!("server {name} is a worker, and may not ask this of an agent")).into()),
+        None => Err(Error::not_allowed(format!("server {name} is not in this cluster any more")).into()),
+    }
+}
+
+/// Whether a worker's instances need this route: for their images, or for backends and leases while no manager answers.
+fn is_for_workers(method: &Method, route: &str) -> bool {
+    match *method {
+        Method::GET => route.rsplit_once('/').is_some_and(|(collection, _)| collection == path::BLOBS),
+        Method::POST => route == STATUS_PATH || route.strip_prefix(path::VOLUMES) == Some(":promise"),
+        _ => false,
+    }
+}
