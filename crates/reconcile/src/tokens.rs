@@ -18,8 +18,13 @@ const PRECISION: Span = Span::seconds(3600);
 /// Starts separate reconcilers for closing connections and for storing last uses, so that a slow disk delays no revocation.
 pub fn start(scope: &Scope, cluster: &Cluster, tokens: &Tokens) {
     let (own, usage) = (cluster.clone(), tokens.usage.clone());
+    let identities = tokens.identities.clone();
     scope.component("token expiry", async move {
-        run(own.changed(), PERIOD, || std::future::ready(close_invalid(&own, &usage))).await
+        let pass = || {
+            identities.close_invalid_connections();
+            std::future::ready(close_invalid(&own, &usage))
+        };
+        run(own.changed(), PERIOD, pass).await
     });
     let (own, usage) = (cluster.clone(), tokens.usage.clone());
     scope.component("token usage", async move { run(own.changed(), PERIOD, || store_last_uses(&own, &usage)).await });

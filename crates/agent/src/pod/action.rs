@@ -178,6 +178,7 @@ impl Action {
                 ctx.ledger.write_record(id, &record).map_err(|error| DriverError::retryable(error.to_string()))?;
                 let asked = volumes::creatable_bind_mounts(ctx.lock().desired(id).ok_or_else(not_assigned)?.template);
                 delivery.write(&ctx.secrets)?;
+                ctx.identity_sockets.prepare(&run)?;
                 volumes::create_bind_sources(&asked, &run, ctx.drivers.inspect.as_ref())?;
                 volumes::prepare_all(ctx, &run)?;
                 reset_delegated_network(ctx, id, runtime.as_ref())?;
@@ -210,6 +211,7 @@ impl Action {
                     retain_logs(ctx, &logs);
                 }
                 runtime.map_or(Ok(()), |runtime| volumes::remove_pod(ctx, runtime.as_ref(), id, &logs.name))?;
+                ctx.identity_sockets.close(id);
                 projected_writer::remove(&ctx.projected_dir, id);
                 ActionResult::Removed
             }

@@ -213,6 +213,9 @@ pub struct ContainerTemplate {
     /// Root file system is read-only.
     #[serde(default)]
     pub read_only: bool,
+    /// Gives the container a socket on which it gets signed tokens, and calls the API with the role of its job.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub identity: bool,
     /// Gives the program a terminal instead of three pipes.
     #[serde(default)]
     pub terminal: bool,
@@ -290,6 +293,7 @@ impl ContainerTemplate {
             restarts_max: None,
             user_namespace: false,
             read_only: false,
+            identity: false,
             terminal: false,
             stdin: false,
             foreground: None,

@@ -78,6 +78,9 @@ pub struct TemplateArgs {
     /// Make the container's root file system read-only
     #[arg(long)]
     pub read_only: bool,
+    /// Give the container a socket for signed identity tokens, and for API calls with its job's role
+    #[arg(long)]
+    pub identity: bool,
     #[command(flatten)]
     pub rights: security::SecurityFlags,
     #[command(flatten)]
@@ -147,6 +150,7 @@ impl TemplateArgs {
             restarts_max,
             user_namespace: self.rights.user_namespace(),
             read_only: self.read_only,
+            identity: self.identity,
             rights: Privileges { privileged: self.system.privileged, ..self.rights.rights() },
             tuning: self.tuning.tuning(),
             logging: self.logging.logging(),

@@ -96,7 +96,8 @@ fn container_run(
         workdir: workdir(template, config),
         mounts: {
             let own = template.mounts.iter().map(|mount| mount_run(mount, place.volumes));
-            own.chain(projected::mounts(template, place.projected_dir)).collect()
+            let socket = template.identity.then(|| crate::identity::sockets::mount(place.projected_dir));
+            own.chain(projected::mounts(template, place.projected_dir)).chain(socket).collect()
         },
         volumes: config.volumes.iter().chain(&template.volumes).cloned().collect(),
         limits: template.limits.clone(),
@@ -187,6 +188,9 @@ fn environment(template: &ContainerTemplate, config: &ImageConfig, hostname: &st
     let mut entries: Vec<(String, String)> = Vec::with_capacity(config.env.len() + template.env.len() + 3);
     set(&mut entries, "PATH", DEFAULT_PATH);
     set(&mut entries, "HOSTNAME", hostname);
+    if template.identity {
+        set(&mut entries, "ROOST_SOCKET", &api::identity::socket_path());
+    }
     if template.terminal {
         set(&mut entries, "TERM", "xterm");
     }

@@ -151,6 +151,7 @@ const SETTINGS: &[Setting] = &[
     replaced!("entrypoint", main.entrypoint),
     replaced!("command", main.command),
     replaced!("type", main.kind),
+    replaced!("identity", main.identity),
     replaced!("read-only", main.read_only),
     whole("health-cmd health-tcp health-http no-healthcheck", take_probe),
     timing!("health-interval", interval),

@@ -95,6 +95,9 @@ pub struct SiteArgs {
     /// Require a password: a file of USER:HASH lines from htpasswd or `openssl passwd -6`; none turns this off
     #[arg(long, value_name = "FILE")]
     pub auth: Option<String>,
+    /// Require the token of a user with a role in the project, as bearer token or password; the first use restarts the web server
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub require_sign_in: Option<bool>,
     /// Remove the site's path from each request; same as a trailing / on the backend
     #[arg(long, conflicts_with = "redirect")]
     pub strip_prefix: bool,
@@ -198,11 +201,7 @@ fn remove_site(spec: &mut Webserver, url: &str) -> Option<()> {
 
 async fn add_site(client: &Client, args: &SiteArgs) -> Result<u8> {
     let ((host, path), name) = (split_url(&args.url), &args.webserver);
-    if !path.is_empty() && (args.auth.is_some() || args.rate.is_some() || args.max_body.is_some()) {
-        return Err(Error::usage(format!(
-            "--auth, --rate and --max-body apply to all of {host}: give them without the path {path}"
-        )));
-    }
+    args.check_host_flags(&host, path)?;
     let asked = args.apply_strip_prefix(args.site(&host)?, path)?;
     let options = Cell::new(HttpOptions::default());
     let aliases = service_addresses(client, &asked.backend).await?;
@@ -243,6 +242,9 @@ async fn add_site(client: &Client, args: &SiteArgs) -> Result<u8> {
         }
         message::done(&format!("{host}{path} is at {name} · {}://{host}{path}", if secure.get() { "https" } else { "http" }));
         http_flags::warn_if_unverified(asked.backend.parse::<Backend>().ok().as_slice(), &options.take());
+        if args.require_sign_in == Some(true) && !secure.get() {
+            message::note("warning: visitors send their tokens unencrypted: add --acme EMAIL, -c and -k, or -s");
+        }
         if secure.get() && is_closed.get() {
             message::note(&format!(
                 "warning: requests are redirected to HTTPS, whose port is not published: roost publish {name} 8443:443"
@@ -266,6 +268,17 @@ async fn service_addresses(client: &Client, backend: &str) -> Result<Vec<String>
 }
 
 impl SiteArgs {
+    /// Refuses the flags that apply to a whole host name if the command names a path.
+    fn check_host_flags(&self, host: &str, path: &str) -> Result<()> {
+        let is_given = self.require_sign_in.is_some() || self.auth.is_some() || self.rate.is_some() || self.max_body.is_some();
+        if is_given && !path.is_empty() {
+            return Err(Error::usage(format!(
+                "--require-sign-in, --auth, --rate and --max-body apply to all of {host}: give them without the path {path}"
+            )));
+        }
+        Ok(())
+    }
+
     /// Builds the site settings that the flags request.
     fn site(&self, host: &str) -> Result<Site> {
         validate::check(Site::default().frontend(host).validate())?;
@@ -310,6 +323,7 @@ impl SiteArgs {
             (site.tls, site.acme) = (requested.tls.clone().or(site.tls.take()), requested.acme.clone());
         }
         site.max_body = requested.max_body.or(site.max_body);
+        site.require_sign_in = self.require_sign_in.unwrap_or(site.require_sign_in);
         if self.rate.is_some() {
             site.rate = requested.rate;
         }

@@ -36,14 +36,18 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Exp
     let dir = nginx(resolver, spec).config_dir();
     let floating = spec.vip.as_ref().map(|floating| vip::expand(resolver.cluster_state(), record, floating));
     let mut out = Expansion { checked: dir.contents(), ..floating.unwrap_or_default() };
+    let identity = spec.sites.values().any(|site| site.require_sign_in);
     let main = ContainerTemplate {
+        identity,
         health: Some(HealthCheck::new(Probe::Tcp(80))),
         ..dir.into_container(&record.name, &spec.image, &mut out)
     };
     let template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
     // Web servers created by early releases have their files in another directory. One restart moves them to the current one.
+    // Another one mounts the identity socket.
+    let restarts = 1 + u32::from(identity);
     let containers = instances::containers(resolver.cluster_state(), record, template);
-    out.containers.extend(containers.into_iter().map(|container| ContainerSpec { restarts: 1, ..container }));
+    out.containers.extend(containers.into_iter().map(|container| ContainerSpec { restarts, ..container }));
     out
 }
 

@@ -3,7 +3,7 @@
 use super::{
     Host, Route, block, fingerprint,
     headers::{self, Module},
-    permanent_redirect,
+    permanent_redirect, sign_in,
     trusted_proxies::TrustedProxies,
     upstream::Upstream,
 };
@@ -85,7 +85,8 @@ pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies, 
                 // A block with an `access_log` of its own inherits none.
                 let counters = upstream.counters();
                 let log = if log && !counters.is_empty() { ACCESS_LOG } else { "" };
-                own.unwrap_or_default() + log + &counters + &pass(&upstream, rewrite, trust)
+                let user = if host.requires_sign_in() { sign_in::user_header(upstream.module()) } else { String::new() };
+                own.unwrap_or_default() + &user + log + &counters + &pass(&upstream, rewrite, trust)
             }
         };
         let body = settings(&options) + &answer;

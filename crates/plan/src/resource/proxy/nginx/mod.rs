@@ -3,6 +3,7 @@
 
 mod headers;
 mod location;
+mod sign_in;
 #[cfg(test)]
 mod tests;
 mod trusted_proxies;
@@ -212,7 +213,15 @@ impl Host<'_> {
     }
 
     fn options(&self, path: &str) -> HttpOptions {
-        self.site.map(|site| site.options(path)).unwrap_or_default()
+        let mut options = self.site.map(|site| site.options(path)).unwrap_or_default();
+        if self.requires_sign_in() {
+            sign_in::remove_credentials(&mut options.request_headers);
+        }
+        options
+    }
+
+    fn requires_sign_in(&self) -> bool {
+        self.site.is_some_and(|site| site.require_sign_in)
     }
 
     fn pools(&self) -> impl Iterator<Item = (&str, &Pool)> {
@@ -228,6 +237,7 @@ impl Host<'_> {
     fn limits(&self) -> String {
         let mut text = String::new();
         if let Some(site) = self.site {
+            text.extend(site.require_sign_in.then(|| sign_in::check(self.name)));
             text.extend(site.max_body.map(|size| format!("client_max_body_size {};\n", size.0)));
             text.extend(site.rate.map(|rate| format!("limit_req zone=rate{rate} burst={rate} nodelay;\n")));
             text.extend(
