@@ -70,7 +70,8 @@ impl Reconciler {
     }
 
     async fn wait_for_discovery(&self, withdrawal: &Withdrawal) {
-        let feed = self.discovery.feed();
+        let Some(Ok(partition)) = withdrawal.services.first().map(|name| self.discovery.of(name.project())) else { return };
+        let feed = partition.feed();
         let mut changes = feed.subscribe();
         while is_listed(&feed.current(), withdrawal) {
             if changes.changed().await.is_err() {
@@ -85,7 +86,7 @@ fn draining(state: &ClusterState) -> BTreeSet<InstanceId> {
 }
 
 fn is_listed(state: &State, withdrawal: &Withdrawal) -> bool {
-    let groups = withdrawal.services.iter().filter_map(|name| state.group(name.as_str()));
+    let groups = withdrawal.services.iter().filter_map(|name| state.group(name.local()));
     let mut offered = groups.flat_map(|group| group.healthy()).filter(|one| one.service.origin == Origin::Cluster);
     offered.any(|one| withdrawal.addresses.iter().any(|address| one.ip == Some((*address).into())))
 }

@@ -1,13 +1,24 @@
 //! Publishes the services and checks of containers and jobs to service discovery whenever they change.
 
-use api::{ClusterState, Name, cluster::server::ServerSpec, primitives::diff::changed_keys, report::CheckState};
+use api::{
+    ClusterState, Name,
+    cluster::server::ServerSpec,
+    primitives::diff::changed_keys,
+    project::{ProjectId, local_name},
+    report::CheckState,
+    resource::Kind,
+};
 use base::supervise::Scope;
 use cluster::{Cluster, pacing};
 use discovery::{Check, Entry, Node, Origin, Service, Status};
+use futures_util::future::join_all;
 use plan::{Offering, RunningOffer};
 use service::discovery::Discovery;
 use sha2::{Digest as _, Sha256};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 pub fn start(scope: &Scope, cluster: &Cluster, discovery: &Discovery) {
     let (cluster, discovery) = (cluster.clone(), discovery.clone());
@@ -17,25 +28,36 @@ pub fn start(scope: &Scope, cluster: &Cluster, discovery: &Discovery) {
 async fn run(cluster: &Cluster, discovery: &Discovery) -> Result<(), String> {
     // Until the servers have reported, every service would appear withdrawn.
     cluster.wait_for_reports().await;
-    let (mut listen, mut published) = (cluster.subscribe(), Published::default());
-    let state = listen.borrow_and_update().state.clone();
-    discovery.derive(published.advance(state).entries).await.map_err(|error| error.message)?;
+    let mut listen = cluster.subscribe();
+    let mut published = Published { projects: discovery.projects().into_iter().collect(), ..Published::default() };
     loop {
-        listen.changed().await.map_err(|error| error.to_string())?;
         let state = listen.borrow_and_update().state.clone();
-        let (Update { gone, entries }, cost) = pacing::compute(&state, || published.advance(state.clone()));
-        if !gone.is_empty() || !entries.is_empty() {
-            discovery.update_derived(gone, entries).await.map_err(|error| error.message)?;
-        }
+        let (updates, cost) = pacing::compute(&state, || published.advance(state.clone()));
+        let calls: Vec<_> = updates.into_iter().map(|(project, update)| send(cluster, discovery, project, update)).collect();
+        join_all(calls).await.into_iter().collect::<Result<(), String>>()?;
         cost.pause().await;
+        listen.changed().await.map_err(|error| error.to_string())?;
     }
 }
 
-/// The entries that service discovery has been given, by server and key, and the state that they were derived from.
+async fn send(cluster: &Cluster, discovery: &Discovery, project: ProjectId, update: Update) -> Result<(), String> {
+    let sent: api::Result<()> = async { discovery.of(project)?.update_derived(update.gone, update.entries).await }.await;
+    match sent {
+        Err(error) if admit::project::check_open(&cluster.state(), project).is_ok() => Err(error.message),
+        _ => Ok(()),
+    }
+}
+
+/// Services and checks, by project and key.
+type Offered = BTreeMap<(ProjectId, String), Entry>;
+
+/// The entries that service discovery has been given, and the state that they were derived from.
 #[derive(Default)]
 struct Published {
     state: ClusterState,
-    servers: BTreeMap<Name, BTreeMap<String, Entry>>,
+    servers: BTreeMap<Name, Offered>,
+    /// The projects that have a node for each server. A project joins them with its first endpoint or offered service.
+    projects: BTreeSet<ProjectId>,
 }
 
 /// The keys to delete, and the new or changed entries.
@@ -45,22 +67,56 @@ struct Update {
     entries: Vec<Entry>,
 }
 
+type Updates = BTreeMap<ProjectId, Update>;
+
 impl Published {
     /// Derives the entries of the servers on which something has changed, and returns the differences.
-    fn advance(&mut self, state: ClusterState) -> Update {
-        let (mut update, index) = (Update::default(), state.index());
+    fn advance(&mut self, state: ClusterState) -> Updates {
+        let (mut updates, index) = (Updates::new(), state.index());
         for name in changed_servers(&self.state, &state) {
             let mut known = self.servers.remove(&name).unwrap_or_default();
-            if let Some(server) = state.servers.get(&name) {
-                let fresh = entries(server, &plan::offerings_on(&state, &index, &name));
-                let changed = fresh.iter().filter(|(key, entry)| known.remove(*key).as_ref() != Some(*entry));
-                update.entries.extend(changed.map(|(_, entry)| entry.clone()));
-                self.servers.insert(name, fresh);
+            let fresh = entries(&plan::offerings_on(&state, &index, &name));
+            for (key, entry) in &fresh {
+                if known.remove(key).as_ref() != Some(entry) {
+                    updates.entry(key.0).or_default().entries.push(entry.clone());
+                }
             }
-            update.gone.extend(known.into_keys());
+            known.into_keys().for_each(|(project, key)| updates.entry(project).or_default().gone.push(key));
+            self.servers.extend((!fresh.is_empty()).then_some((name, fresh)));
         }
+        self.update_nodes(&state, &mut updates);
+        self.add_projects(&state, &mut updates);
         self.state = state;
-        update
+        updates
+    }
+
+    fn update_nodes(&self, state: &ClusterState, updates: &mut Updates) {
+        for name in changed_keys(&self.state.servers, &state.servers) {
+            let [old, new] = [&self.state, state].map(|state| state.servers.get(name).map(Arc::as_ref).map(node));
+            for project in self.projects.iter().filter(|_| old != new) {
+                let update = updates.entry(*project).or_default();
+                match &new {
+                    Some(entry) => update.entries.push(entry.clone()),
+                    None => update.gone.extend(old.as_ref().and_then(Entry::key)),
+                }
+            }
+        }
+    }
+
+    /// Gives all nodes to the projects that start to use service discovery.
+    fn add_projects(&mut self, state: &ClusterState, updates: &mut Updates) {
+        if !self.state.projects.is_same(&state.projects) {
+            self.projects.retain(|project| state.projects.name_of(*project).is_some());
+        }
+        let mut users: Vec<ProjectId> = updates.keys().copied().collect();
+        if !self.state.records.is_same(&state.records) {
+            users.extend(state.records.of_kind(Kind::Endpoint).map(|record| record.name.project()));
+        }
+        for project in users {
+            if self.projects.insert(project) {
+                updates.entry(project).or_default().entries.extend(state.servers.values().map(Arc::as_ref).map(node));
+            }
+        }
     }
 }
 
@@ -75,15 +131,18 @@ fn changed_servers(old: &ClusterState, new: &ClusterState) -> BTreeSet<Name> {
     before.changed_servers(&after).chain(own).chain(reported).cloned().collect()
 }
 
-/// Returns a server's entries by key: its node, and the services and checks of the instances on it.
-fn entries(server: &ServerSpec, offerings: &[Offering<'_>]) -> BTreeMap<String, Entry> {
-    let node = Entry::Node(Node {
+fn node(server: &ServerSpec) -> Entry {
+    Entry::Node(Node {
         name: server.name.to_string(),
         id: node_id(server.name.as_str()),
         address: server.address.to_string(),
         origin: Origin::Cluster,
         ..Node::default()
-    });
+    })
+}
+
+/// Returns the services and checks of the instances on one server, with the names that their projects know.
+fn entries(offerings: &[Offering<'_>]) -> Offered {
     let mut running: Vec<_> = offerings.iter().filter_map(|own| Some((own, own.running.as_ref()?))).collect();
     running.sort_by_key(|(_, open)| (open.report.started, open.instance));
     let mut taken = BTreeSet::new();
@@ -91,9 +150,10 @@ fn entries(server: &ServerSpec, offerings: &[Offering<'_>]) -> BTreeMap<String, 
         // During an upgrade, an instance and its replacement have one name and may run on one server.
         let is_first = taken.insert(&own.container);
         let label = if is_first { own.container.clone() } else { format!("{}.{}", own.container, open.instance) };
-        services(own, open, &label)
+        let project = ProjectId::of(&label);
+        services(own, open, local_name(&label)).into_iter().filter_map(move |entry| Some(((project, entry.key()?), entry)))
     });
-    offered.chain([node]).filter_map(|entry| Some((entry.key()?, entry))).collect()
+    offered.collect()
 }
 
 /// Derives a stable UUID for a server. Traefik tells instances apart by the ids of their node and their service.
@@ -107,6 +167,7 @@ fn services(own: &Offering<'_>, open: &RunningOffer<'_>, label: &str) -> Vec<Ent
     let node = own.server.map(ToString::to_string).unwrap_or_default();
     let mut out = Vec::new();
     for (name, offer) in &own.offers.services {
+        let name = name.local();
         let service = format!("{label}:{name}");
         out.push(Entry::Service(Service {
             node: node.clone(),
@@ -157,19 +218,19 @@ const fn status(state: CheckState) -> Status {
 mod tests {
     use super::*;
     use api::{InstanceId, cluster::server::Liveness, report::Health};
-    use std::sync::Arc;
 
     fn from_scratch(state: &ClusterState) -> Vec<Entry> {
         let on = |name| Vec::from_iter(plan::offerings(state).into_iter().filter(|own| own.server == Some(name)));
-        state.servers.iter().flat_map(|(name, server)| entries(server, &on(name)).into_values()).collect()
+        state.servers.iter().flat_map(|(name, server)| entries(&on(name)).into_values().chain([node(server)])).collect()
     }
 
     #[tokio::test]
     async fn updates_carry_only_differences_and_add_up_to_all_entries() {
         let mut state = cluster::sample::cluster().await.state();
         let (mut published, mut catalog) = (Published::default(), discovery::State::default());
+        published.projects.insert(ProjectId::DEFAULT);
         let mut publish = |state: &ClusterState| {
-            let Update { gone, entries } = published.advance(state.clone());
+            let Update { gone, entries } = published.advance(state.clone()).remove(&ProjectId::DEFAULT).unwrap_or_default();
             let counts = (gone.len(), entries.len());
             catalog.apply(catalog.index() + 1, &catalog.replace_derived(gone, entries, 0));
             assert_eq!(catalog.derive(from_scratch(state), 0), []);

@@ -7,6 +7,7 @@ use crate::{
 use admit::Actor;
 use api::{
     Error, Name, Result, Target,
+    project::{ProjectId, ProjectScope},
     report::CheckState,
     spec::{ContainerSpec, JobSpec, OfferChange, Offers},
     view::{ChangeSummary, PublishRequest, ServiceKind, ServiceView},
@@ -26,10 +27,11 @@ impl ServiceCatalogue {
         Self { cluster: cluster.clone(), discovery: discovery.clone() }
     }
 
-    /// Lists all services and checks, without the values that the actor may not read.
+    /// Lists the services and checks in the actor's scope, without the values that the actor may not read.
     pub fn list(&self, actor: &Actor) -> Vec<ServiceView> {
-        let mut all = plan::services(&self.cluster.state());
-        all.extend(registered_views(&self.discovery.feed().current()));
+        let mut all = plan::services(&self.cluster.state(), actor.scope);
+        let projects = if actor.scope == ProjectScope::All { self.discovery.projects() } else { vec![actor.scope.project()] };
+        all.extend(projects.into_iter().flat_map(|project| registered_views(project, &self.discovery.current(project))));
         all.sort_by(|a, b| (a.kind, &a.name, &a.container).cmp(&(b.kind, &b.name, &b.container)));
         all.iter_mut().for_each(|row| actor.redact_service(row));
         all
@@ -40,12 +42,13 @@ impl ServiceCatalogue {
         let registration = publish::registration(request)?;
         let (name, at) = (&request.name, format!("{}:{}", request.host, request.port));
         let what = if request.check.is_some() { "check" } else { "service" };
-        self.submit(vec![Command::Register(registration)], format!("publish {what} {name} at {at}")).await
+        self.submit(name.project(), vec![Command::Register(registration)], format!("publish {what} {name} at {at}")).await
     }
 
     /// Deregisters every external service or check of this name.
     pub async fn withdraw(&self, _actor: &Actor, name: &Name, kind: ServiceKind) -> Result<ChangeSummary> {
-        let (state, name) = (self.discovery.feed().current(), name.as_str());
+        let (project, name) = ProjectId::split(name.as_str());
+        let state = self.discovery.current(project);
         let (what, found): (_, Vec<Deregistration>) = match kind {
             ServiceKind::Service => {
                 let all = state.services.iter().map(|(_, row)| &row.value);
@@ -63,11 +66,11 @@ impl ServiceCatalogue {
         if found.is_empty() {
             return Err(Error::not_found(format!("no {what} {name} was published")).hint("see: roost service list"));
         }
-        self.submit(found.into_iter().map(Command::Deregister).collect(), format!("withdraw {what} {name}")).await
+        self.submit(project, found.into_iter().map(Command::Deregister).collect(), format!("withdraw {what} {name}")).await
     }
 
-    async fn submit(&self, commands: Vec<Command>, summary: String) -> Result<ChangeSummary> {
-        let outcomes = self.discovery.submit(commands).await?;
+    async fn submit(&self, project: ProjectId, commands: Vec<Command>, summary: String) -> Result<ChangeSummary> {
+        let outcomes = self.discovery.of(project)?.submit(commands).await?;
         outcomes.into_iter().map(Result::from).collect::<Result<Vec<_>, Error>>()?;
         Ok(ChangeSummary { summary: vec![summary], ..ChangeSummary::default() })
     }
@@ -123,10 +126,10 @@ fn describe(change: &OfferChange, target: &Target) -> String {
 }
 
 /// Lists the services and checks that users or Consul clients have registered.
-fn registered_views(state: &discovery::State) -> Vec<ServiceView> {
+fn registered_views(project: ProjectId, state: &discovery::State) -> Vec<ServiceView> {
     let line = |kind, name: &str, status| ServiceView {
         kind,
-        name: name.to_owned(),
+        name: project.prefix() + name,
         container: None,
         server: None,
         address: None,

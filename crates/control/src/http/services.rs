@@ -1,14 +1,19 @@
 //! The routes for services and checks: those that running containers and jobs offer, and external ones.
 
-use super::{Acting, ApiState, JsonResult, query::DryRun};
+use super::{
+    Acting, ApiState, JsonResult,
+    query::DryRun,
+    scoped::{Named, NamedBody, NamedTarget},
+};
 use api::{
-    Name, Target, path,
+    Name, path,
+    project::ObjectNames as _,
     spec::OfferChange,
     view::{ChangeSummary, PublishRequest, ServiceKind, ServiceView},
 };
 use axum::{
     Json, Router,
-    extract::{Path, Query},
+    extract::Query,
     routing::{delete, get, post},
 };
 use schemars::JsonSchema;
@@ -37,14 +42,15 @@ async fn list(Acting { subject: catalogue, actor }: Acting<ServiceCatalogue>) ->
 
 async fn publish(
     Acting { subject: catalogue, actor }: Acting<ServiceCatalogue>,
-    Body(request): Body<PublishRequest>,
+    Body(mut request): Body<PublishRequest>,
 ) -> JsonResult<ChangeSummary> {
+    request.name = request.name.qualified(actor.scope)?;
     Ok(Json(catalogue.publish(&actor, &request).await?))
 }
 
 async fn withdraw(
     Acting { subject: catalogue, actor }: Acting<ServiceCatalogue>,
-    Path(name): Path<Name>,
+    Named(name): Named<Name>,
     Query(query): Query<WithdrawQuery>,
 ) -> JsonResult<ChangeSummary> {
     Ok(Json(catalogue.withdraw(&actor, &name, query.kind).await?))
@@ -52,10 +58,9 @@ async fn withdraw(
 
 async fn offer(
     Acting { subject: catalogue, actor }: Acting<ServiceCatalogue>,
-    Path(target): Path<String>,
+    NamedTarget(target): NamedTarget,
     Query(query): Query<DryRun>,
-    Body(change): Body<OfferChange>,
+    NamedBody(change): NamedBody<OfferChange>,
 ) -> JsonResult<ChangeSummary> {
-    let target: Target = target.parse()?;
     Ok(Json(catalogue.offer(&actor, &target, &change, query.dry_run).await?))
 }

@@ -62,7 +62,7 @@ fn database(rehearsal: &Rehearsal<'_>, name: &Name, db: &Db) -> Option<Effect> {
 
 fn endpoint(rehearsal: &Rehearsal<'_>, name: &Name) -> Effect {
     let kind = Kind::Endpoint.as_str();
-    let mut all = rehearsal.before.records.of_kind(Kind::Endpoint);
+    let mut all = rehearsal.before.records.in_scope(Kind::Endpoint, api::project::ProjectScope::One(name.project()));
     match all.find(|record| matches!(&record.spec, Spec::Endpoint(other) if rehearsal.survives(&other.server))) {
         Some(other) => Effect::degraded(kind, name, format!("clients of its address must use endpoint {}", other.name)),
         None => Effect::outage(kind, name, "no other endpoint serves discovery").fix("add an endpoint on another server"),

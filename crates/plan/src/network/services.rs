@@ -4,7 +4,7 @@
 use crate::{
     network::dns_names::address,
     planner::cluster_view::{ClusterView, ObservedState},
-    workload::workloads,
+    workload::{Workload, workloads},
 };
 use api::{
     ClusterState, Name, Timestamp,
@@ -12,8 +12,9 @@ use api::{
         index::{PlacementIndex, WorkloadSpec},
         server::Liveness,
     },
-    plan::Wanted,
+    plan::{Owner, Wanted},
     primitives::name::InstanceId,
+    project::ProjectScope,
     report::{CheckState, Health, InstanceReport, Phase},
     spec::Offers,
     view::{ServiceKind, ServiceView},
@@ -48,9 +49,13 @@ pub struct RunningOffer<'a> {
 
 /// Returns the services and checks of every instance that declares any, including instances that are not running.
 pub fn offerings(state: &ClusterState) -> Vec<Offering<'_>> {
+    offerings_of(state, workloads(state))
+}
+
+fn offerings_of<'a>(state: &'a ClusterState, workloads: impl Iterator<Item = Workload<'a>>) -> Vec<Offering<'a>> {
     let view = ClusterView::new(state, Timestamp::default());
     let mut all = Vec::new();
-    for workload in workloads(state).filter(|workload| *workload.offers() != Offers::default()) {
+    for workload in workloads.filter(|workload| *workload.offers() != Offers::default()) {
         let offers = workload.offers();
         let before = all.len();
         for placement in workload.placements().iter().filter(|placement| placement.wanted == Wanted::Run) {
@@ -113,9 +118,12 @@ pub fn check_state(report: &InstanceReport, check: &Name) -> CheckState {
     report.checks.get(check).map_or(CheckState::Critical, |check| check.state)
 }
 
-/// Lists all services and checks for display: services first, then checks, each sorted by name.
-pub fn services(state: &ClusterState) -> Vec<ServiceView> {
-    let mut all: Vec<ServiceView> = offerings(state).iter().flat_map(service_views).collect();
+/// Lists the services and checks in a scope for display: services first, then checks, each sorted by name.
+pub fn services(state: &ClusterState, scope: ProjectScope) -> Vec<ServiceView> {
+    let jobs = scope.entries(&state.jobs).map(|(name, _)| Owner::Job(name));
+    let containers = scope.entries(&state.containers).map(|(name, _)| Owner::Container(name));
+    let own = jobs.chain(containers).filter_map(|owner| Workload::find(state, owner));
+    let mut all: Vec<ServiceView> = offerings_of(state, own).iter().flat_map(service_views).collect();
     all.sort_by(|a, b| (a.kind, &a.name, &a.container).cmp(&(b.kind, &b.name, &b.container)));
     all
 }

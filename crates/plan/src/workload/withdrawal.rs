@@ -100,7 +100,8 @@ pub(crate) fn has_frontend(state: &ClusterState, spec: &JobSpec, plan: &JobPlan)
 
 /// Whether a proxy may track the job's instances by itself, through a discovery endpoint's catalog or through DNS.
 fn has_watchers(state: &ClusterState, spec: &JobSpec) -> bool {
-    let is_in_catalog = !spec.offers.services.is_empty() && state.records.of_kind(Kind::Endpoint).next().is_some();
+    let mut endpoints = state.records.in_scope(Kind::Endpoint, api::project::ProjectScope::One(spec.name.project()));
+    let is_in_catalog = !spec.offers.services.is_empty() && endpoints.next().is_some();
     let resolver = Resolver::new(state);
     let mut members = backends::all(state).flat_map(|backend| resolver.members(&backend));
     is_in_catalog || members.any(|member| member.address().is_none() && may_name(&member.target, spec))

@@ -1,7 +1,7 @@
 //! A batch (round) of discovery commands. Each command sees the effects of the earlier ones, and all are written together.
 
-use super::Feed;
-use api::{Result, cluster::store_key};
+use super::{feed::Feed, limits::Usage};
+use api::Result;
 use cluster::{Cluster, MAX_COMMIT_BYTES, MAX_WRITES, Write, codec::encode};
 use discovery::{Batch, Change, Command, Entry, IndexedAnswer, Outcome, State};
 use std::collections::BTreeSet;
@@ -14,6 +14,8 @@ const REPLICATED_BYTES_MAX: usize = 6 << 20;
 /// The discovery state and the changes accumulated while one batch of commands is applied.
 pub struct Round {
     state: State,
+    /// `None` in the default project, which has no limits.
+    usage: Option<Usage>,
     now: u64,
     batches: Vec<Batch>,
     touched: BTreeSet<String>,
@@ -21,8 +23,8 @@ pub struct Round {
 
 impl Round {
     /// Starts a batch of commands from `state`. `now` is the time in milliseconds.
-    pub fn new(state: &State, now: u64) -> Self {
-        Self { state: state.clone(), now, batches: Vec::new(), touched: BTreeSet::new() }
+    pub fn new(state: &State, usage: Option<Usage>, now: u64) -> Self {
+        Self { state: state.clone(), usage, now, batches: Vec::new(), touched: BTreeSet::new() }
     }
 
     fn apply(&mut self, changes: Vec<Change>) {
@@ -30,7 +32,10 @@ impl Round {
             return;
         }
         let index = self.state.index() + 1;
-        self.state.apply(index, &changes);
+        match &mut self.usage {
+            Some(usage) => usage.apply(&mut self.state, index, &changes),
+            None => self.state.apply(index, &changes),
+        }
         self.touched.extend(changes.iter().map(|change| change.key.clone()));
         self.batches.push(Batch { index, changes, ..Batch::default() });
     }
@@ -40,11 +45,6 @@ impl Round {
         self.apply(self.state.expire_deadlines(self.now));
     }
 
-    /// Replaces the entries that are derived from the cluster's containers.
-    pub fn derive(&mut self, entries: Vec<Entry>) {
-        self.apply(self.state.derive(entries, self.now));
-    }
-
     /// Deletes and sets some of the derived entries.
     pub fn update_derived(&mut self, gone: Vec<String>, entries: Vec<Entry>) {
         self.apply(self.state.replace_derived(gone, entries, self.now));
@@ -52,7 +52,11 @@ impl Round {
 
     /// Applies one command and returns its outcome.
     pub fn decide(&mut self, command: &Command) -> Outcome {
-        match self.state.decide(command, self.now) {
+        let decided = match &mut self.usage {
+            Some(usage) => usage.decide(&self.state, command, self.now),
+            None => self.state.decide(command, self.now),
+        };
+        match decided {
             Ok(decision) => {
                 self.apply(decision.changes);
                 Outcome::Answered(IndexedAnswer { index: self.state.index(), answer: decision.answer })
@@ -61,20 +65,16 @@ impl Round {
         }
     }
 
-    /// Writes the changes of this batch of commands to the store, in one commit unless they exceed the store's limits.
-    pub async fn write(&self, cluster: &Cluster, before: &State) -> Result<()> {
-        let limit = if cluster.replication().is_some() { REPLICATED_BYTES_MAX } else { BYTES_MAX };
-        for writes in split_into_commits(self.writes(before)?, limit) {
-            cluster.write_bookkeeping(writes, None).await?;
-        }
-        Ok(())
+    /// Writes the changes of this batch of commands to the store, under `prefix`.
+    pub async fn write(&self, cluster: &Cluster, prefix: &str, before: &State) -> Result<()> {
+        commit(cluster, self.writes(prefix, before)?).await
     }
 
     /// Returns the store writes for this batch of commands. Entries derived from the cluster's containers are not stored, and a
     /// stored entry that such an entry replaces is deleted.
-    fn writes(&self, before: &State) -> Result<Vec<Write>> {
+    fn writes(&self, prefix: &str, before: &State) -> Result<Vec<Write>> {
         let stored = self.touched.iter().filter_map(|name| {
-            let key = format!("{}{name}", store_key::DISCOVERY);
+            let key = format!("{prefix}{name}");
             match self.state.entry(name).filter(|_| !self.state.is_derived(name)) {
                 Some(change) => Some(encode(&change).map(|value| Write::Put { key, value })),
                 None if before.entry(name).is_some() && !before.is_derived(name) => Some(Ok(Write::Delete { key })),
@@ -84,13 +84,22 @@ impl Round {
         stored.collect()
     }
 
-    /// Publishes the changes of this batch of commands to the feed, and returns the new state.
-    pub fn publish(self, feed: &Feed) -> State {
+    /// Publishes the changes of this batch of commands to the feed, and returns the new state and its usage.
+    pub fn publish(self, feed: &Feed) -> (State, Option<Usage>) {
         if !self.batches.is_empty() {
             feed.publish(self.state.clone(), self.batches);
         }
-        self.state
+        (self.state, self.usage.map(Usage::next_round))
     }
+}
+
+/// Writes to the store, in one commit unless that exceeds the store's limits.
+pub async fn commit(cluster: &Cluster, writes: Vec<Write>) -> Result<()> {
+    let limit = if cluster.replication().is_some() { REPLICATED_BYTES_MAX } else { BYTES_MAX };
+    for writes in split_into_commits(writes, limit) {
+        cluster.write_bookkeeping(writes, None).await?;
+    }
+    Ok(())
 }
 
 /// Splits writes into as few commits as the store's limits allow. Returns none if there is nothing to write.

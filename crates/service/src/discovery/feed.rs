@@ -1,7 +1,9 @@
 //! The change feed that discovery endpoints follow: the whole state once, then every change in order. An endpoint that reconnects
 //! soon enough receives only the changes that it missed.
 
-use base::sync::IgnorePoison as _;
+use super::limits::{PROJECT_BYTES_MAX, size};
+use api::project::ProjectId;
+use base::{supervise::Signal, sync::IgnorePoison as _};
 use discovery::{Batch, State};
 use futures_util::{Stream, StreamExt as _, stream};
 use std::{
@@ -16,8 +18,10 @@ const MAX_RETAINED_BATCHES: usize = 16_384;
 const ENTRIES_PER_PART: usize = 1000;
 
 /// The latest published discovery state and its recent changes.
-#[derive(Default)]
 pub struct Feed {
+    project: ProjectId,
+    /// The signal that the feeds of all projects share.
+    changed: Signal,
     history: Mutex<History>,
     latest_index: watch::Sender<u64>,
 }
@@ -29,17 +33,28 @@ struct History {
     batches: VecDeque<Arc<Batch>>,
     /// The index just before the first of `batches`. A follower at this index or later can catch up from them.
     since: u64,
+    /// The counted size of `batches`.
+    bytes: usize,
 }
 
 impl Feed {
+    pub(super) fn new(project: ProjectId, changed: Signal) -> Self {
+        Self { project, changed, history: Mutex::default(), latest_index: watch::Sender::new(0) }
+    }
+
+    /// Returns the bytes that a retained batch counts for. The default project has no limit on them.
+    fn counted_size(&self, batch: &Batch) -> usize {
+        if self.project.is_default() { 0 } else { batch.changes.iter().map(size).sum() }
+    }
+
     fn lock(&self) -> MutexGuard<'_, History> {
         self.history.lock().ignore_poison()
     }
 
-    /// Resets the feed to the state that this manager loaded at start.
+    /// Replaces the state, and drops the retained batches.
     pub(super) fn reset(&self, state: State) {
         let index = state.index();
-        *self.lock() = History { since: index, state, batches: VecDeque::new() };
+        *self.lock() = History { since: index, state, batches: VecDeque::new(), bytes: 0 };
         self.latest_index.send_replace(index);
     }
 
@@ -47,12 +62,17 @@ impl Feed {
         let index = state.index();
         let mut inner = self.lock();
         inner.state = state;
+        inner.bytes += batches.iter().map(|batch| self.counted_size(batch)).sum::<usize>();
         inner.batches.extend(batches.into_iter().map(Arc::new));
-        while inner.batches.len() > MAX_RETAINED_BATCHES {
-            inner.since = inner.batches.pop_front().map_or(index, |oldest| oldest.index);
+        while (inner.batches.len() > MAX_RETAINED_BATCHES || inner.bytes > PROJECT_BYTES_MAX)
+            && let Some(oldest) = inner.batches.pop_front()
+        {
+            inner.since = oldest.index;
+            inner.bytes -= self.counted_size(&oldest);
         }
         drop(inner);
         self.latest_index.send_replace(index);
+        self.changed.wake();
     }
 
     /// Returns a receiver that is notified of the new index whenever the state changes.

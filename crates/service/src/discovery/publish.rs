@@ -17,6 +17,7 @@ const AUTHORITY_MAX: usize = 64 * 1024;
 /// failing check affects all services on that host.
 pub fn registration(request: &PublishRequest) -> Result<Registration> {
     let PublishRequest { name, host, port, tags, options, .. } = request;
+    let name = name.local();
     let node = Some(Node { name: host.clone(), address: host.clone(), ..Node::default() });
     let Some(kind) = &request.check else {
         let misplaced = (*options != ExternalCheckOptions::default()).then(|| "only a check has options".to_owned());

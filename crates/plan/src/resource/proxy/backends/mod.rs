@@ -3,6 +3,7 @@
 
 pub(crate) mod autoscaled;
 pub(crate) mod missing;
+mod registered;
 
 use crate::{
     network::{
@@ -134,7 +135,8 @@ impl<'a> Resolver<'a> {
             let open = own.running.as_ref().filter(|open| open.state != CheckState::Critical)?;
             Some(SocketAddrV4::new(open.address, own.offers.services.get(name)?.port))
         });
-        let all = offered.chain(self.state.registered.get(name).into_iter().flatten().copied());
+        let listed = self.state.registered.get(name).into_iter().flatten().copied();
+        let all = offered.chain(listed.filter(|at| registered::is_usable(self.state, name.project(), *at.ip())));
         all.map(|at| SocketAddrV4::new(*at.ip(), port.unwrap_or(at.port()))).filter(|at| at.port() != 0).collect()
     }
 
@@ -162,7 +164,11 @@ pub(crate) fn may_differ(backend: &Backend, old: &ClusterState, new: &ClusterSta
     if let Some(service) = backend_service(backend) {
         let mut changed =
             changes.workloads.iter().flat_map(|one| [old, new].map(|state| Workload::find(state, one.owner()))).flatten();
+        // A registered address is used only while no other project can have it.
+        let has_projects = new.projects.has_others();
+        let owners_differ = has_projects != old.projects.has_others() || has_projects && !changes.workloads.is_empty();
         return old.registered.get(&service) != new.registered.get(&service)
+            || owners_differ && new.registered.get(&service).is_some_and(|all| !all.is_empty())
             || changed.any(|one| one.offers().services.contains_key(&service));
     }
     match &backend.place {
