@@ -136,7 +136,7 @@ impl<'a> Resolver<'a> {
             Some(SocketAddrV4::new(open.address, own.offers.services.get(name)?.port))
         });
         let listed = self.state.registered.get(name).into_iter().flatten().copied();
-        let all = offered.chain(listed.filter(|at| registered::is_usable(self.state, name.project(), *at.ip())));
+        let all = offered.chain(listed.filter(|at| registered::is_usable(self.view(), name.project(), *at.ip())));
         all.map(|at| SocketAddrV4::new(*at.ip(), port.unwrap_or(at.port()))).filter(|at| at.port() != 0).collect()
     }
 

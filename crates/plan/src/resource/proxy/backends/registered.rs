@@ -1,9 +1,8 @@
 //! Decides which registered addresses of a service become backends. A client can register any address, and the firewall does not
 //! keep a shared web server or a kernel balancer within one project.
 
-use crate::{network::address::instance_at, workload::Workload};
+use crate::{network::address::instance_at, planner::cluster_view::ClusterView, workload::Workload};
 use api::{
-    ClusterState,
     plan::Owner,
     project::ProjectId,
     resource::{Kind, Spec},
@@ -11,14 +10,14 @@ use api::{
 use std::net::Ipv4Addr;
 
 /// Whether an address is the project's own, or outside the cluster's networks.
-pub(super) fn is_usable(state: &ClusterState, project: ProjectId, address: Ipv4Addr) -> bool {
+pub(super) fn is_usable(view: &ClusterView<'_>, project: ProjectId, address: Ipv4Addr) -> bool {
+    let state = view.state;
     if !state.projects.has_others() {
         return true;
     }
     if state.cluster.as_ref().is_some_and(|cluster| cluster.range.contains(&address)) {
-        let index = state.index();
         let mut jobs = project.entries(&state.jobs).filter_map(|(name, _)| Workload::find(state, Owner::Job(name)));
-        return instance_at(state, &index, address).is_some_and(|placed| placed.workload.name().project() == project)
+        return instance_at(state, view.placements(), address).is_some_and(|placed| placed.workload.name().project() == project)
             || jobs.any(|job| job.vip() == Some(address));
     }
     let mut others = state.records.of_kind(Kind::Network).filter(|record| record.name.project() != project);
