@@ -1,9 +1,43 @@
-//! Single requests to web servers that are not Roost: the last step of `roost why <url>`.
+//! Single requests to web servers that are not Roost: the last step of `roost why <url>`, and calls to an identity provider.
 
 use crate::connection::tls;
 use api::Timestamp;
+use http::{Request, Response};
+use http_body_util::{BodyExt as _, Limited};
 use rustls::CertificateError;
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::Duration};
+
+/// The longest time for a request of a [`BoundedClient`], including the body of its response.
+const BOUNDED_TIMEOUT: Duration = Duration::from_secs(10);
+/// The largest response that a [`BoundedClient`] reads, in bytes.
+const BOUNDED_BODY_MAX: usize = 512 << 10;
+
+/// A client for small responses that follows no redirects. Errors are messages with the root cause.
+pub struct BoundedClient(reqwest::Client);
+
+impl BoundedClient {
+    /// Creates a client that trusts only the CAs in the PEM text `ca`, or else those of this machine.
+    pub fn new(ca: Option<&str>, may_use_proxy: bool) -> Result<Self, String> {
+        let mut client = builder().redirect(reqwest::redirect::Policy::none()).timeout(BOUNDED_TIMEOUT);
+        if let Some(ca) = ca {
+            client =
+                client.tls_certs_only(reqwest::Certificate::from_pem_bundle(ca.as_bytes()).map_err(|error| root_cause(&error))?);
+        }
+        if !may_use_proxy {
+            client = client.no_proxy();
+        }
+        client.build().map(Self).map_err(|error| root_cause(&error))
+    }
+
+    pub async fn send(&self, request: Request<Vec<u8>>) -> Result<Response<Vec<u8>>, String> {
+        let (head, body) = request.into_parts();
+        let request = self.0.request(head.method, head.uri.to_string()).headers(head.headers).body(body);
+        let response = request.send().await.map_err(|error| root_cause(&error))?;
+        let (head, body) = Response::<reqwest::Body>::from(response).into_parts();
+        let body = Limited::new(body, BOUNDED_BODY_MAX).collect().await.map_err(|error| root_cause(&*error))?;
+        Ok(Response::from_parts(head, body.to_bytes().to_vec()))
+    }
+}
 
 /// One HTTP request, which is a GET by default. Redirects are not followed, and no proxy is used. The caller must apply a
 /// timeout.
