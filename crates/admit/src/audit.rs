@@ -41,9 +41,10 @@ impl Coverage {
             // A web server asks for every request of every visitor.
             _ if is_open_path(route) && is_read && !route.ends_with("/callback") => Self::Never,
             _ if is_open_path(route) => Self::SignIn,
+            _ if route == path::DISCOVERY && is_from_host(record) => Self::Refusals,
             Verb::Exec | Verb::Secrets => Self::Before(AuditChain::Access),
             Verb::Agent | Verb::List => Self::Refusals,
-            _ if is_read || (route == path::DISCOVERY && is_from_host(record)) => Self::Refusals,
+            _ if is_read => Self::Refusals,
             _ if route == path::DISCOVERY || route.starts_with(path::SERVICES) => Self::Before(AuditChain::Change),
             _ if record.actor == ANONYMOUS => Self::SignIn,
             _ => Self::Change,

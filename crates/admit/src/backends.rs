@@ -13,7 +13,8 @@ const SUGGESTIONS_MAX: usize = 5;
 /// Rejects a new backend that names no job, container or service. `discovered` holds the externally registered services.
 pub fn check(state: &ClusterState, discovered: &discovery::State, name: &Name, spec: &Spec) -> Result<()> {
     let before = state.records.get(spec.kind(), name).map(|before| &before.spec);
-    let services = discovered.groups().map(|(name, _)| name.as_str());
+    let stored: Vec<String> = discovered.groups().filter_map(|(local, _)| name.project().qualify(local).ok()).collect();
+    let services = stored.iter().map(String::as_str);
     plan::missing_backend(state, services, spec, before).map_or(Ok(()), |missing| Err(missing_backend_error(&missing)))
 }
 

@@ -4,10 +4,12 @@
 
 pub mod access;
 pub mod address;
+pub mod audit;
 pub mod backends;
 pub mod committed_image;
 pub mod container;
 pub mod https;
+pub mod identity;
 pub mod image;
 pub mod job;
 pub mod limits;
@@ -16,10 +18,13 @@ mod mounts;
 pub mod network_attach;
 pub mod project;
 pub mod published_ports;
+pub mod rate_limit;
 pub mod references;
 pub mod resource;
+pub mod resource_rights;
 pub mod secret_values;
 pub mod server;
+pub mod sites;
 pub mod snapshot;
 pub mod target;
 #[cfg(test)]
@@ -27,6 +32,7 @@ mod tests;
 pub mod transfer;
 mod trial_placement;
 pub mod volume;
+pub mod worker;
 
 pub use access::{Actor, Verb};
 pub use trial_placement::{Trial, place, predict_servers};

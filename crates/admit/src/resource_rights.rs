@@ -37,7 +37,9 @@ pub fn check(state: &ClusterState, actor: &Actor, name: &Name, spec: &Spec) -> R
     }
     let change = Change { state, actor, name };
     match (&spec, before) {
-        (Spec::Endpoint(_), _) => require(actor, Verb::Root, "an endpoint mounts a socket of its server"),
+        (Spec::Endpoint(_), _) if name.project().is_default() => {
+            require(actor, Verb::Root, "an endpoint mounts a socket of its server")
+        }
         (Spec::Lb(lb), _) if lb.engine == Engine::L4 => require(actor, Verb::Root, "l4 forwards in the kernel of the servers"),
         (Spec::Network(network), Some(Spec::Network(before))) => check_subnets(actor, network, before),
         (Spec::Network(network), _) => check_subnets(actor, network, &Network::default()),

@@ -49,7 +49,12 @@ fn cluster() -> ClusterState {
             labels: Default::default(),
             key_fingerprint: String::new(),
             worker: false,
-            facts: ServerFacts { cpu: api::Cpu(2000), memory: Bytes(1 << 30), ..ServerFacts::default() },
+            facts: ServerFacts {
+                cpu: api::Cpu(2000),
+                memory: Bytes(1 << 30),
+                features: vec![api::network::isolation::FEATURE.to_owned()],
+                ..ServerFacts::default()
+            },
             joined: NOW,
             mesh: Default::default(),
         };
@@ -69,6 +74,7 @@ fn cluster() -> ClusterState {
             index: None,
             unusable: None,
             pulled: None,
+            shared: false,
         };
         state.images.insert(record.name.clone(), Arc::new(record));
     }
@@ -390,6 +396,7 @@ fn image_of_c1(named: Option<&str>, digest: &str) -> ImageRecord {
         index: None,
         unusable: None,
         pulled: None,
+        shared: false,
     }
 }
 

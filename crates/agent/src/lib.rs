@@ -13,6 +13,7 @@ mod engine;
 mod files;
 mod health;
 mod http_api;
+mod identity;
 mod images;
 mod logs;
 mod manager;
@@ -150,10 +151,13 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
         secrets: files::keyring::load(&options.state_dir),
         scope: scope.clone(),
     };
-    let engine = Engine::start(setup, sections::built_in(), changed).await?;
+    let sockets = options.discovery_socket.is_some().then(|| manager::discovery_proxy::ProjectSockets::boxed(&manager));
+    let sections = sections::built_in().into_iter().chain(sockets).collect();
+    let engine = Engine::start(setup, sections, changed).await?;
     if let Some(stored) = &engine.0.lock().assignment {
         manager.learn(stored);
     }
+    engine.0.identity_sockets.serve(identity::routes::for_pods(Arc::clone(&manager)));
     scope.component("leader search", Search::new(Arc::clone(&manager), Arc::clone(&options.follow), scope.clone()).run());
     let router = http_api::router(&engine).layer(axum::Extension(Arc::clone(&manager))).layer(axum::Extension(member));
     let renewal = manager::certificate_renewal::Renewal::new(&options, Arc::clone(&manager));

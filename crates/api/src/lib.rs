@@ -9,6 +9,7 @@ pub mod backup;
 pub mod cluster;
 pub mod drill;
 pub mod error;
+pub mod identity;
 pub mod image;
 pub mod network;
 pub mod object;

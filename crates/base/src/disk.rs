@@ -19,6 +19,13 @@ pub fn sync(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
+/// Returns the space that root can still use on the file system that contains `path`.
+#[allow(clippy::useless_conversion, reason = "the types depend on the platform")]
+pub fn free_bytes(path: &Path) -> io::Result<u64> {
+    let found = nix::sys::statvfs::statvfs(path)?;
+    Ok(u64::from(found.blocks_free()).saturating_mul(u64::from(found.fragment_size())))
+}
+
 fn announce(access: DiskAccess, path: &Path) -> io::Result<()> {
     simulation::installed().map_or(Ok(()), |environment| environment.access_disk(access, path))
 }

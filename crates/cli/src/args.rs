@@ -98,6 +98,9 @@ pub enum Command {
     /// List and change servers with Docker Swarm's commands
     #[command(subcommand)]
     Node(Deferred<swarm::node::NodeCommand>),
+    /// Divide the cluster into projects with their own names, quotas and users
+    #[command(subcommand)]
+    Project(Deferred<crate::command::project::ProjectCommand>),
     Rebalance(rebalance::RebalanceArgs),
     Drill(drill::DrillArgs),
     Login(login::LoginArgs),
@@ -132,6 +135,13 @@ pub enum Command {
     /// Create and revoke tokens for the API, the registry and new servers
     #[command(subcommand)]
     Token(Deferred<token::TokenCommand>),
+    /// Let people sign in with an OpenID provider
+    #[command(subcommand)]
+    Sso(Deferred<crate::command::sso::SsoCommand>),
+    /// Add users, and grant them roles in projects
+    #[command(subcommand)]
+    User(Deferred<crate::command::user::UserCommand>),
+    Whoami(crate::command::user::WhoamiArgs),
     /// List, wait for and cancel long-running work, such as moves and backups
     #[command(subcommand)]
     Operation(Deferred<operation::OperationCommand>),
@@ -139,6 +149,7 @@ pub enum Command {
     #[command(subcommand)]
     Object(Deferred<object::ObjectCommand>),
     Events(events::EventsArgs),
+    Audit(crate::command::audit::AuditArgs),
     Why(events::WhyArgs),
     /// Show metrics in the Prometheus format
     ///

@@ -24,8 +24,15 @@ use store::{Commit, Entry, Write};
 use wire::encryption::{Keys, SealKey};
 
 /// The key prefixes in the store that hold encrypted values.
-const PREFIXES: [&str; 5] =
-    [store_key::RESOURCES, store_key::ISSUED, store_key::OPERATIONS, store_key::ACME_ACCOUNTS, store_key::STACK_REVISIONS];
+const PREFIXES: [&str; 7] = [
+    store_key::IDENTITY_KEY,
+    store_key::RESOURCES,
+    store_key::ISSUED,
+    store_key::OPERATIONS,
+    store_key::ACME_ACCOUNTS,
+    store_key::SSO,
+    store_key::STACK_REVISIONS,
+];
 
 /// Creates the first key ring of a cluster that has none. A key whose id is already in the store is never replaced here, because
 /// it may be recoverable.

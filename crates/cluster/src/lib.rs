@@ -3,6 +3,7 @@
 //! *Invariant:* only this crate holds the store of a running manager. Cluster objects are written by [`Cluster::transact`] and
 //! [`Cluster::commit_plans`] alone, and every commit is guarded by the leader key.
 
+pub mod audit;
 pub mod bootstrap;
 mod cache;
 pub mod clock;
@@ -94,6 +95,7 @@ struct Shared {
     /// How often the whole store has been loaded into the cache.
     loads: AtomicU64,
     events: Arc<Events>,
+    audit: audit::Log,
     feed: Feed,
     /// Queues this manager's transactions, so that they do not waste attempts on each other. Correctness rests on the guards.
     queue: Mutex<()>,
@@ -149,6 +151,7 @@ impl Cluster {
             cache: StateCache::default(),
             loads: AtomicU64::new(0),
             events: Arc::new(Events::open(&config.events)),
+            audit: audit::Log::new(config.events.parent().map(PathBuf::from).unwrap_or_default()),
             feed: Feed::default(),
             queue: Mutex::default(),
             planner_gate: Mutex::default(),
@@ -167,6 +170,7 @@ impl Cluster {
         self.load().await?;
         migrate::run(&self, format).await.map_err(OpenError::Migrate)?;
         events::replication::start(&self, &self.0.scope);
+        self.0.scope.component("audit log", audit::run(self.clone()));
         Ok(self)
     }
 

@@ -142,7 +142,7 @@ impl Manager {
         services.start().await?;
         services.monitor().start(heartbeats);
         reconcile::start(&services);
-        http::registry::serve(&services.registry(), &self.scope, certificate).await;
+        http::registry::serve(&services.registry(), &services.cluster, &self.scope, certificate).await;
         Ok(http::api(&services))
     }
 }

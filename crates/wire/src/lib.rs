@@ -12,6 +12,7 @@ pub mod framing;
 pub mod heartbeat;
 pub mod identity;
 pub mod join_token;
+pub mod jwt;
 pub mod metrics;
 pub mod server;
 pub mod transport;

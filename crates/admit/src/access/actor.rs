@@ -56,6 +56,9 @@ pub struct Actor {
     /// Whether the project lets its deployers run what has root on a server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) root_allowed: bool,
+    /// The request whose audit record the actor's transactions write, even after the response has begun.
+    #[serde(skip)]
+    pub request: Option<Arc<api::cluster::audit::OpenRequest>>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -93,6 +96,7 @@ impl Actor {
             limit: None,
             audits: false,
             root_allowed: false,
+            request: None,
         }
     }
 
@@ -181,7 +185,8 @@ impl Actor {
     /// Checks that the caller may choose the code that a pod runs. Doing so gives the caller the pod's privileges on its server,
     /// so a privileged pod requires [`Verb::Root`].
     pub fn may_control(&self, template: &PodTemplate) -> Result<()> {
-        let powers = template.dangerous_flags();
+        // A token without a user can only replace the image of a job whose settings an administrator has chosen.
+        let powers = if self.user.is_some() { template.restricted_flags() } else { template.dangerous_flags() };
         if powers.is_empty() {
             return Ok(());
         }

@@ -50,7 +50,8 @@ impl Actor {
         let mut actor = self.clone();
         actor.scope = scope;
         if let Some(name) = &self.user {
-            let user = state.users.get(name).ok_or_else(|| Error::not_allowed(format!("{self} has no role in this cluster")))?;
+            let no_role = || Error::not_allowed(format!("{} has no role in this cluster", api::user::shown_name(name)));
+            let user = state.users.get(name).ok_or_else(no_role)?;
             actor.take_roles(state, &holders(state, user, now));
         }
         let ProjectScope::One(id) = scope else { return Ok(actor) };

@@ -50,6 +50,9 @@ pub fn define(state: &ClusterState, request: DefineRequest<'_>, now: Timestamp) 
     }
     let existing = state.jobs.get(name).map(AsRef::as_ref);
     let mut template = resolve_images(state, existing, &definition.template)?;
+    if request.mode == DefineMode::Apply {
+        crate::project::apply_default_limits(state, name, &mut template);
+    }
     references::check_no_rendered_files(&template)?;
     if let Some(spec) = existing {
         let definition = &JobDefinition { template, ..definition.clone() };
@@ -149,10 +152,9 @@ fn with_assigned_values(state: &ClusterState, template: &PodTemplate, previous: 
 /// Resolves a template's images. A digest is kept even if its tag has moved on, as long as one of the job's revisions has it.
 fn resolve_images(state: &ClusterState, spec: Option<&JobSpec>, template: &PodTemplate) -> Result<PodTemplate> {
     let mut resolved = template.clone();
-    let is_untagged = |digest: &String| state.images.values().all(|record| record.digest != *digest);
     let mut kept = Vec::new();
     for (at, container) in template.containers.iter().enumerate().rev() {
-        if container.image.digest.as_ref().is_some_and(is_untagged) {
+        if container.image.digest.is_some() && state.pinned_image(&container.image).is_none() {
             kept.push((at, from_known_image(spec, resolved.containers.remove(at))?));
         }
     }

@@ -44,6 +44,7 @@ pub fn prepare(state: &ClusterState, request: JobRequest, now: Timestamp) -> Res
     let count = validate::count(request.count)?;
     let mut template = template_from_base(state, &request)?;
     let name = name_of(&request)?;
+    crate::project::apply_default_limits(state, &name, &mut template);
     plan::choose_ports(state, &mut template, &name, plan::PortScope::Everywhere);
     plan::storage::locality::carry_volumes(state, None, &mut template);
     let vip = request.vip.map(|vip| plan::virtual_address(state, vip, &template)).transpose()?;

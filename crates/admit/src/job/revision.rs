@@ -157,7 +157,7 @@ fn earlier_revision(spec: &JobSpec, revision: u32, in_force: u32) -> Result<&Job
 fn upgraded_template(state: &ClusterState, spec: &JobSpec, base: &PodTemplate, request: &UpgradeRequest) -> Result<PodTemplate> {
     let mut template = base.clone();
     for container in &mut template.containers {
-        if normalise(&container.image.name).is_ok_and(|name| state.images.contains_key(&name)) {
+        if normalise(&container.image.name).is_ok_and(|name| state.image_named(&name).is_some()) {
             container.image.digest = None;
         }
     }
@@ -180,6 +180,7 @@ fn upgraded_template(state: &ClusterState, spec: &JobSpec, base: &PodTemplate, r
     }
     references::check(state, &template)?;
     keep_host_ports(&spec.template, &mut template);
+    crate::project::apply_default_limits(state, &spec.name, &mut template);
     plan::choose_ports(state, &mut template, &spec.name, plan::PortScope::Everywhere);
     carry_volumes(state, Some(base), &mut template);
     Ok(template)

@@ -71,7 +71,8 @@ fn derived_metadata(state: &ClusterState, name: &str, server: &Name) -> Option<O
     let owner = state.metadata_of(&ObjectRef::new(ObjectKind::Server, server))?;
     let reported = state.reports.get(server).and_then(|report| report.sections.get(VOLUMES)?.observed.get(name)?.as_u64());
     let created = reported.map_or(owner.created, Timestamp);
-    Some(owner.child(&ObjectRef::new(ObjectKind::Volume, name), created, created.0))
+    let project = state.project_in_metadata(ProjectId::of(name));
+    Some(ObjectMeta { project, ..owner.child(&ObjectRef::new(ObjectKind::Volume, name), created, created.0) })
 }
 
 /// Finds the volume with this name, optionally on one server. Fails if the name is ambiguous.

@@ -240,7 +240,17 @@ fn import(ctx: &Arc<AgentContext>, digest: String, from: &Path) -> Result<ImageR
     };
     let (size, config, created) = (image.size, image.config.clone(), Timestamp(base::env::now_millis()));
     register_image(ctx, image);
-    Ok(ImageRecord { name: digest.clone(), digest, size, config, created, index: None, unusable: None, pulled: None })
+    Ok(ImageRecord {
+        name: digest.clone(),
+        digest,
+        size,
+        config,
+        created,
+        index: None,
+        unusable: None,
+        pulled: None,
+        shared: false,
+    })
 }
 
 fn register_image(ctx: &AgentContext, image: LocalImage) {

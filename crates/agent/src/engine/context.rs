@@ -10,6 +10,7 @@ use crate::{
         state::State,
     },
     http_api::stream_limits::StreamLimits,
+    identity::sockets::IdentitySockets,
     images::background_copies::ImageCopies,
     logs::{self, instance::InstanceLogs},
     pod::{Pod, steps::Step},
@@ -125,6 +126,7 @@ pub struct AgentContext {
     spawn_worker: fn(Arc<Self>, InstanceId),
     /// The keys for decrypting secrets.
     pub secrets: Keys,
+    pub identity_sockets: IdentitySockets,
     samples: Mutex<Samples>,
     state: Mutex<State>,
 }
@@ -135,6 +137,7 @@ impl AgentContext {
         let runtimes = setup.drivers.runtimes.iter().map(|runtime| (runtime.info(), runtime));
         let usable = runtimes.filter(|(info, _)| info.unavailable.is_none());
         Self {
+            identity_sockets: IdentitySockets::new(setup.projected_dir.clone(), setup.scope.clone()),
             server: setup.server,
             volumes: setup.state_dir.join(driver::volume::VOLUMES_DIR),
             projected_dir: setup.projected_dir,

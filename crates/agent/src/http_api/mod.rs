@@ -16,6 +16,7 @@ mod logs_and_stats;
 pub mod member;
 pub mod metrics;
 mod previous_logs;
+mod project_logs;
 mod reachability;
 mod request_counters;
 mod shared_storage;
@@ -79,7 +80,7 @@ pub fn router(engine: &Engine) -> Router {
         .route("/v1/transfers:discard", post(transfers::discard))
         .route(api::backup::session::PATH, post(crate::backup::session))
         .route(&format!("{LOGS}/{{jobs}}"), get(job_logs::logs))
-        .route(PREVIOUS_LOGS, get(previous_logs::find))
+        .route(PREVIOUS_LOGS, get(previous_logs::find).delete(project_logs::delete))
         .route(&format!("{PREVIOUS_LOGS}/{{id}}/logs"), get(previous_logs::logs))
         .route(STATS, get(logs_and_stats::stats))
         .route(api::resource::autoscaler::LOAD_PATH, post(load::read))

@@ -33,7 +33,7 @@ pub fn dataplane(assignment: &Assignment) -> Dataplane {
         routes: assignment.routes.to_vec(),
         segments,
         // The kernel does not need the TLS keys of the servers.
-        mesh: Mesh { members: Default::default(), ..network.mesh.clone() },
+        mesh: Mesh { members: Default::default(), workers: Default::default(), ..network.mesh.clone() },
         speaker: network.speaker.clone(),
         fences: fences(assignment),
         // The reconciler adds this, because it also depends on the pods that are being removed.

@@ -26,6 +26,7 @@ impl Section for Files {
 
     fn start(&self, ctx: &Arc<AgentContext>) -> Vec<Task> {
         projected_writer::remove_unknown(&ctx.projected_dir, &ctx.lock().pods.keys().copied().collect());
+        ctx.identity_sockets.reopen(ctx.lock().pods.keys().copied());
         Vec::new()
     }
 

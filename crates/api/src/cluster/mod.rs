@@ -2,12 +2,15 @@
 
 pub mod access;
 pub mod app;
+pub mod audit;
 pub mod event;
+mod images;
 pub mod index;
 pub mod install;
 pub mod keyring;
 pub mod managers;
 pub mod server;
+pub mod sso;
 pub mod state;
 pub mod store_key;
 pub mod transfer;

@@ -27,6 +27,10 @@ pub const SHARED_KEYS: &str = "shared-keys";
 pub const UPGRADE: &str = "upgrade";
 /// In a replicated store, batches of the latest events.
 pub const EVENTS: &str = "event/";
+/// [`crate::cluster::audit::AuditEntry`] by chain and number, and the head of each chain.
+pub const AUDIT: &str = "audit/";
+/// Each [`crate::cluster::audit::AuditRecord`] that was committed with its change and is not in a chain yet.
+pub const AUDIT_PENDING: &str = "audit/pending/";
 /// [`crate::cluster::server::ServerSpec`] by name.
 pub const SERVERS: &str = "server/";
 /// [`crate::spec::JobSpec`] by name.
@@ -66,12 +70,16 @@ pub const WEBHOOKS: &str = "webhook/";
 pub const KEYRING: &str = "keyring";
 /// Encrypted credentials of ACME accounts, by a digest of the directory URL and e-mail address.
 pub const ACME_ACCOUNTS: &str = "acme/account/";
+/// The encrypted key that signs the tokens of instances.
+pub const IDENTITY_KEY: &str = "identity/key";
 /// Join tokens by the SHA-256 of their secret.
 pub const TOKENS: &str = "token/";
 /// [`crate::project::Project`] by name.
 pub const PROJECTS: &str = "project/";
 /// [`crate::user::User`] by name.
 pub const USERS: &str = "access/user/";
+/// The key of the encrypted settings of single sign-on.
+pub const SSO: &str = "access/sso";
 /// API tokens by the SHA-256 of their text.
 pub const API_TOKENS: &str = "access/token/";
 /// [`crate::image::registry::ManifestRecord`] by `repository@digest`.
@@ -82,6 +90,8 @@ pub const REGISTRY_TOKENS: &str = "registry/token/";
 pub const REGISTRY_SETTINGS: &str = "registry/settings";
 /// `discovery::Change` by the entry that it changes: the registrations, keys and sessions of service discovery.
 pub const DISCOVERY: &str = "discovery/";
+/// Like [`DISCOVERY`], for the projects other than the default one: `project-discovery/0p3fa91c--kv/leader`.
+pub const PROJECT_DISCOVERY: &str = "project-discovery/";
 /// [`crate::object::ObjectMeta`] by kind and name: `meta/job/web`.
 pub const METADATA: &str = "meta/";
 /// Operations by id: those in progress, and the last ones that have ended.

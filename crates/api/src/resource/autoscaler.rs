@@ -211,7 +211,7 @@ pub enum ScalingState {
     ScalingUp,
     /// The load is low, and instances are removed if it stays so.
     ScalingDown,
-    /// The load needs more instances than the maximum.
+    /// The load needs more instances than the maximum, or than the project's quota allows.
     AtMaximum,
     /// Some instances fit on no server.
     NoRoom,

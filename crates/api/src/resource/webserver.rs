@@ -75,6 +75,9 @@ pub struct Site {
     /// Users for basic authentication, as an htpasswd file. Default: no authentication.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub users: Option<Secret>,
+    /// Admits only requests with the API token of a user who has a role in the site's project.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub require_sign_in: bool,
     /// The headers, timeouts and trusted proxies for the whole host name, and the TLS options for `backend`.
     #[serde(skip_serializing_if = "HttpOptions::is_empty")]
     pub http: HttpOptions,
@@ -224,7 +227,9 @@ impl Site {
     fn validate(&self) -> impl Iterator<Item = String> {
         let paths = self.paths.keys().filter(|path| !is_path(path));
         let paths = paths.map(|path| format!("{path:?} is not a path: use letters, digits and -._~, as in /api/v1"));
-        paths.chain(self.routes().filter_map(|(_, to)| Some(to.parse::<Destination>().err()?.message)))
+        let both = self.require_sign_in && self.users.is_some();
+        let both = both.then(|| "--auth and --require-sign-in cannot be combined, because a request has one password".to_owned());
+        paths.chain(both).chain(self.routes().filter_map(|(_, to)| Some(to.parse::<Destination>().err()?.message)))
     }
 }
 

@@ -8,6 +8,7 @@ mod namespaces;
 mod offers;
 mod ports;
 mod rebalancing;
+mod restricted;
 mod revisions;
 mod service_tags;
 mod stack_scope;

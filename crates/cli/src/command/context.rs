@@ -1,6 +1,6 @@
 //! `roost context`: manages contexts, which are saved connections to clusters (HTTPS addresses and a token).
 
-use super::login;
+use super::{context_login, login};
 use crate::{
     client::{
         change::print_planned_action,
@@ -24,12 +24,15 @@ use wire::client::Client;
 #[derive(Subcommand)]
 pub enum ContextCommand {
     Add(AddArgs),
+    Login(context_login::SignInArgs),
     /// List contexts
     ///
     /// Example: roost context list
     #[command(visible_alias = "ls")]
     List(ListArgs),
     /// Set the context that later commands use; local means this machine
+    ///
+    /// With --project, the context's commands work in that project from now on.
     ///
     /// Example: roost context use home
     Use(NameArgs),
@@ -85,6 +88,8 @@ pub struct NameArgs {
 struct Row {
     name: Name,
     current: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    project: Option<Name>,
     addresses: Vec<String>,
     authority: Option<String>,
 }
@@ -93,6 +98,7 @@ const COLUMNS: &[Column<Row>] = &[
     column("NAME", |row| row.name.to_string()),
     column("CURRENT", |row| if row.current { "*" } else { "" }.to_owned()),
     column("ADDRESSES", |row| row.addresses.join(", ")),
+    wide("PROJECT", |row| or_dash(row.project.as_ref())),
     wide("AUTHORITY", |row| or_dash(row.authority.as_ref())),
 ];
 
@@ -108,6 +114,7 @@ pub async fn run(global: &Global, command: ContextCommand) -> Result<u8> {
     let whoami = async || connect::client(global)?.get::<Whoami>(path::WHOAMI).await;
     match command {
         ContextCommand::Add(args) => add(global, args).await,
+        ContextCommand::Login(args) => sign_in(global, args).await,
         ContextCommand::List(args) => output::list(rows(global)?, COLUMNS, &args).map(|()| 0),
         ContextCommand::Use(args) => use_context(global, &args),
         ContextCommand::Show { output } => output::print_object(whoami().await?, WHOAMI_COLUMNS, output).map(|()| 0),
@@ -144,6 +151,7 @@ async fn add(global: &Global, args: AddArgs) -> Result<u8> {
         return print_planned_action(&format!("save context {name} with the role {}", me.role));
     }
     contexts::save(&name, &link)?;
+    contexts::save_project(&name, global.project.as_ref())?;
     contexts::save_managers(&name, &version.map(|version| version.managers).unwrap_or_default());
     if contexts::current()?.is_none() {
         contexts::set_current(&name)?;
@@ -155,6 +163,15 @@ async fn add(global: &Global, args: AddArgs) -> Result<u8> {
         false => message::note(&format!("  switch to it: roost context use {name}")),
     }
     Ok(0)
+}
+
+async fn sign_in(global: &Global, args: context_login::SignInArgs) -> Result<u8> {
+    let (link, name) = context_login::target(global, &args).await?;
+    if args.change.dry_run {
+        return print_planned_action(&format!("sign in to {}", link.address_list()));
+    }
+    let link = Some(context_login::sign_in(link).await?.reveal());
+    add(global, AddArgs { link, name, addresses: Vec::new(), change: args.change }).await
 }
 
 async fn read_link(argument: Option<String>) -> Result<Link> {
@@ -171,7 +188,13 @@ fn rows(global: &Global) -> Result<Vec<Row>> {
     let row = |name: Name| {
         let link = contexts::link(&name).inspect_err(|error| message::note(&error.message)).ok().flatten();
         let addresses = link.iter().flat_map(|link| &link.addresses).map(ToString::to_string).collect();
-        Row { current: name == current, name, addresses, authority: link.map(|link| link.authority) }
+        Row {
+            current: name == current,
+            project: contexts::project(&name).ok().flatten(),
+            name,
+            addresses,
+            authority: link.map(|link| link.authority),
+        }
     };
     Ok(std::iter::once(local).chain(contexts::names()?).map(row).collect())
 }
@@ -181,6 +204,7 @@ fn use_context(global: &Global, NameArgs { name, change }: &NameArgs) -> Result<
     if change.dry_run {
         return print_planned_action(&format!("use context {name}"));
     }
+    contexts::save_project(name, global.project.as_ref())?;
     contexts::set_current(name)?;
     message::done(&format!("the current context is {name}"));
     if connect::selected_context(global)?.as_ref() != Some(name) {

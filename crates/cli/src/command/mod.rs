@@ -1,6 +1,7 @@
 //! The commands, one module each, and the dispatcher that runs them.
 
 pub mod apps;
+pub mod audit;
 pub mod autopilot;
 pub mod autoscaler;
 pub mod backup;
@@ -13,6 +14,7 @@ pub mod commit;
 pub mod compose;
 pub mod config;
 pub mod context;
+pub mod context_login;
 pub mod cp;
 pub mod db;
 pub mod diff_export;
@@ -36,6 +38,7 @@ pub mod network;
 pub mod object;
 pub mod operation;
 pub mod pool;
+pub mod project;
 pub mod prune;
 pub mod ps;
 pub mod publish;
@@ -50,12 +53,14 @@ pub mod set;
 pub mod share;
 pub mod show;
 pub mod site;
+pub mod sso;
 pub mod stack;
 pub mod start;
 pub mod stats;
 pub mod swarm;
 pub mod token;
 pub mod transfer;
+pub mod user;
 pub mod vip;
 pub mod volume;
 pub mod wait;

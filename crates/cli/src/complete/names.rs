@@ -35,6 +35,7 @@ fn list_path(kind_name: &str) -> Option<String> {
         "image" | "images" => IMAGES,
         "job" | "jobs" => JOBS,
         "volume" => VOLUMES,
+        "project" => api::project::PATH,
         "stack" => api::stack::PATH,
         "token" => TOKENS,
         "apps" => APPS,

@@ -35,6 +35,9 @@ async fn connect_and_run(command: Command, global: &Global) -> Result<u8> {
         other => other,
     };
     let client = outage::choose_client(connect::client(global)?, &mut command).await?;
+    if let Command::Audit(args) = command {
+        return crate::command::audit::run(&client, args, global.project.as_ref()).await.map(|()| 0);
+    }
     run_on_cluster(&client, command).await
 }
 
@@ -75,9 +78,13 @@ async fn run_on_cluster(client: &Client, command: Command) -> Result<u8> {
         Command::Cluster(Deferred(args)) => cluster::run(client, args).await,
         Command::Swarm(Deferred(args)) => swarm::cluster::run(client, args).await,
         Command::Node(Deferred(args)) => Box::pin(swarm::node::run(client, args)).await,
+        Command::Project(Deferred(args)) => crate::command::project::run(client, args).await,
         Command::Rebalance(args) => rebalance::run(client, args).await,
         Command::Drill(args) => drill::run(client, args).await,
         Command::Registry(Deferred(args)) => registry::run(client, args).await,
+        Command::User(Deferred(args)) => crate::command::user::run(client, args).await,
+        Command::Whoami(args) => crate::command::user::whoami(client, args).await,
+        Command::Sso(Deferred(args)) => crate::command::sso::run(client, args).await,
         Command::Token(Deferred(args)) => token::run(client, args).await,
         Command::Volume(Deferred(args)) => volume::run(client, args).await,
         Command::Noun(noun) => resource::run(client, noun).await,

@@ -60,7 +60,7 @@ pub struct ChangeArgs {
     pub dry_run: bool,
 }
 
-/// The flags that promote a new server.
+/// The flags that give a new server its role.
 #[derive(Args, Clone)]
 pub struct RoleArgs {
     /// Make the server a manager once it has joined
@@ -69,6 +69,9 @@ pub struct RoleArgs {
     /// Make the server a witness, which votes but runs no control plane, once it has joined
     #[arg(long, conflicts_with = "manager")]
     witness: bool,
+    /// Make the server a worker, which runs instances but has no administrator's rights
+    #[arg(long, conflicts_with_all = ["manager", "witness"])]
+    pub worker: bool,
 }
 
 impl RoleArgs {

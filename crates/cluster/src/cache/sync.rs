@@ -41,8 +41,12 @@ async fn apply_next_event(cluster: &Cluster, watch: &mut Watch) -> Result<(), Op
 /// Whether a key is left out of the state cache. Service discovery, webhook deliveries and lease renewals may write thousands of
 /// times a second, and must not wake the reconcilers.
 pub fn is_uncached(key: &str) -> bool {
-    use api::cluster::store_key::{DISCOVERY, EVENTS, LEADER_HEARTBEAT, RENEWALS, SHARED_KEYS, WEBHOOKS};
-    [DISCOVERY, WEBHOOKS, RENEWALS, EVENTS, LEADER_HEARTBEAT, SHARED_KEYS].iter().any(|prefix| key.starts_with(prefix))
+    use api::cluster::store_key::{
+        AUDIT, DISCOVERY, EVENTS, LEADER_HEARTBEAT, PROJECT_DISCOVERY, RENEWALS, SHARED_KEYS, WEBHOOKS,
+    };
+    [AUDIT, DISCOVERY, PROJECT_DISCOVERY, WEBHOOKS, RENEWALS, EVENTS, LEADER_HEARTBEAT, SHARED_KEYS]
+        .iter()
+        .any(|prefix| key.starts_with(prefix))
 }
 
 fn touches_only_uncached(event: &Event) -> bool {
@@ -70,7 +74,8 @@ fn apply_event(cached: &mut CachedState, event: Event) -> Result<(), OpenError> 
             *cached = fresh;
         }
         Event::Changed { revision, puts, deletes } => {
-            cached.apply_changes(puts.iter().map(as_change).chain(deletes.iter().map(|key| (key.as_str(), None))))?;
+            let puts = puts.iter().filter(|entry| !entry.key.starts_with(api::cluster::store_key::AUDIT));
+            cached.apply_changes(puts.map(as_change).chain(deletes.iter().map(|key| (key.as_str(), None))))?;
             for key in deletes {
                 if let Some(server) = key.strip_prefix(api::cluster::store_key::SERVERS) {
                     cached.state.reports.remove(server);

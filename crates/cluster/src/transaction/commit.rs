@@ -88,6 +88,7 @@ impl Cluster {
         if txn.dry_run {
             return Ok(Some(ChangeSummary { summary: txn.summary, ..ChangeSummary::default() }));
         }
+        commit.writes.extend(txn.pending_record(self)?);
         match self.commit(commit).await {
             Ok(revision) => Ok(Some(self.acknowledge(txn, revision).await)),
             Err(error) if is_deposed(&error) => Err(deposed()),
@@ -104,6 +105,7 @@ impl Cluster {
 
     /// Records a committed transaction's events, and waits until the cached state shows its writes.
     async fn acknowledge(&self, txn: Transaction, revision: Revision) -> ChangeSummary {
+        txn.confirm_record(self);
         for (object, reason, message) in txn.events {
             let metadata = txn.staged.state.metadata_of(&object).or_else(|| txn.base.state.metadata_of(&object));
             let uid = metadata.map(|metadata| metadata.uid);

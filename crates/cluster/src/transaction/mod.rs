@@ -3,6 +3,7 @@
 //! A transaction stages writes on a copy of the cached state, so each object is admitted against those staged before it. It has no
 //! effect until its commit, and a dry run is the same code without the commit.
 
+mod audited;
 mod commit;
 mod growth;
 mod metadata;
@@ -147,6 +148,12 @@ impl Transaction {
             admit::references::check_not_owned(&self.view().state, name)?;
         }
         let exists = value.is_some();
+        // A later job of the same name must not inherit the role of a deleted one.
+        if let Some(job) = key.strip_prefix(store_key::JOBS).filter(|_| !exists)
+            && let Some(holder) = self.staged.state.users.get(&format!("{}{job}", api::user::JOB)).cloned()
+        {
+            self.remove(&*holder)?;
+        }
         self.stage(key, value)?;
         ObjectRef::of_store_key(key).map_or(Ok(()), |object| self.update_metadata(&object, exists))
     }

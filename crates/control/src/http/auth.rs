@@ -1,6 +1,6 @@
 //! The middleware in front of every route: authenticates the caller and rejects requests that the caller may not make.
 
-use super::{ApiState, forwarded};
+use super::ApiState;
 use admit::access::{self, Actor, Caller, Verb};
 use api::{
     ClusterState, Error, Name, Result, Timestamp, path,
@@ -33,6 +33,10 @@ enum Refusal {
 
 /// The middleware that authenticates and authorises every request.
 pub async fn authorise(State(api): State<ApiState>, mut request: Request, next: Next) -> Response {
+    let is_instance = request.headers().get(header::AUTHORIZATION).and_then(instance_token).is_some();
+    if is_instance && let Err(error) = api.tokens.identities.load_key().await {
+        return ApiError(error).into_response();
+    }
     match identify(&api, &mut request) {
         Ok(()) => next.run(request).await,
         Err(Refusal::Denied(error)) => ApiError(error).into_response(),
@@ -45,11 +49,13 @@ pub async fn authorise(State(api): State<ApiState>, mut request: Request, next: 
 /// Authorises a request. If it has a token, only the token counts, even on root's socket. The token is removed from the request,
 /// which may be forwarded to an agent.
 fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
-    forwarded::restore_caller(&api.cluster, request).map_err(Refusal::Denied)?;
     if access::is_open_path(request.uri().path()) {
         return Ok(());
     }
     let header = request.headers_mut().remove(header::AUTHORIZATION).filter(|_| request.uri().path() != path::JOIN);
+    if let Some(token) = header.as_ref().and_then(instance_token) {
+        return admit_instance(api, token, request);
+    }
     if let Some(header) = header {
         let bearer = secret(&header).and_then(|secret| api.tokens.authenticate(secret));
         return admit_bearer(api, bearer.map_err(Refusal::Unknown)?, request).map_err(Refusal::Denied);
@@ -58,6 +64,9 @@ fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
     let refusal = if *who == Principal::Anonymous { Refusal::Unknown } else { Refusal::Denied };
     let state = api.cluster.state();
     access::authorise_without_token(&state, who, request.uri().path()).map_err(refusal)?;
+    let selected = request.headers().get(project::HEADER).map(|value| value.to_str().unwrap_or_default());
+    let call = admit::worker::Call { method: request.method().as_str(), path: request.uri().path(), project: selected };
+    admit::worker::authorise(&state, who, &call).map_err(Refusal::Denied)?;
     let caller = match who {
         _ if access::is_join_path(request.uri().path()) => return Ok(()),
         // With several managers, the caller must show which server this is.
@@ -70,10 +79,9 @@ fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
     admit_actor(&state, &Actor::admin(caller), request).map(drop).map_err(Refusal::Denied)
 }
 
-/// Finds the rights that a credential has in the request's project, and checks them against the route. The request gets its
-/// [`Actor`] even if it is refused, so that the refusal can be attributed.
+/// Finds the rights that a credential has in the request's project, and checks them against the route.
 fn admit_actor(state: &ClusterState, credential: &Actor, request: &mut Request) -> Result<Actor> {
-    request.extensions_mut().insert(credential.clone());
+    cluster::audit::identify(credential);
     let (uri, now) = (request.uri().clone(), Timestamp(base::env::now_millis()));
     let route = access::route(request.method().as_str(), uri.path());
     let actor = if route.per_project {
@@ -99,6 +107,21 @@ fn secret(header: &HeaderValue) -> Result<&str> {
     let parts = header.to_str().ok().map(str::trim).map(|text| text.split_once(' ').unwrap_or(("bearer", text)));
     let secret = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, secret)| secret.trim());
     secret.ok_or_else(|| Error::not_allowed("the Authorization header must be: Bearer <token>"))
+}
+
+fn instance_token(header: &HeaderValue) -> Option<&str> {
+    secret(header).ok().filter(|token| wire::jwt::is_jwt(token))
+}
+
+fn admit_instance(api: &ApiState, token: &str, request: &mut Request) -> Result<(), Refusal> {
+    let (credential, claims) = api.tokens.identities.authenticate(token).map_err(Refusal::Unknown)?;
+    let actor = admit_actor(&api.cluster.state(), &credential, request).map_err(Refusal::Denied)?;
+    // A job that deletes itself or gives up its role must still receive the response.
+    if let Some(breaker) = request.extensions().get::<Breaker>().filter(|_| request.method().as_str() != "DELETE") {
+        breaker.arm(&api.tokens.identities.rights_ended(&claims, &actor));
+    }
+    request.extensions_mut().insert(Principal::Token(format!("instance-{}", claims.instance_id)));
+    Ok(())
 }
 
 fn admit_bearer(api: &ApiState, bearer: Bearer, request: &mut Request) -> Result<()> {

@@ -4,6 +4,7 @@
 mod agent;
 mod apply;
 mod apps;
+mod audit;
 mod auth;
 mod autoscalers;
 mod backups;
@@ -20,12 +21,14 @@ mod drill;
 mod events;
 mod fleets;
 pub mod forwarded;
+mod identity;
 mod image_updates;
 mod images;
 mod jobs;
 mod keyring;
 mod launch;
 mod list;
+mod local_names;
 mod logs;
 mod managed_services;
 mod managers;
@@ -34,20 +37,25 @@ mod network_attach;
 mod objects;
 mod openapi;
 mod operations;
+mod projects;
 mod prune;
 mod published_ports;
 mod query;
 mod rebalance;
+mod recording;
 pub mod registry;
 mod resources;
+mod scoped;
 mod servers;
 mod services;
 mod shared_storage;
+mod sso;
 mod stacks;
 mod state;
 mod streams;
 mod tokens;
 mod transfers;
+mod users;
 mod versions;
 mod volumes;
 mod watch;
@@ -98,7 +106,7 @@ pub fn api(services: &service::Services) -> Router {
     deprecated::with_old_paths(router(ApiState::new(services)))
 }
 
-fn router(api: ApiState) -> Router {
+fn routes() -> Router<ApiState> {
     Router::new()
         .route(path::VERSION, get(version))
         .route("/v1/openapi.json", get(openapi::document))
@@ -111,12 +119,15 @@ fn router(api: ApiState) -> Router {
         .merge(published_ports::routes())
         .merge(network_attach::routes())
         .merge(tokens::routes())
+        .merge(sso::routes())
+        .merge(users::routes())
         .merge(objects::routes())
         .merge(operations::routes())
         .merge(apply::routes())
         .merge(stacks::routes())
         .merge(logs::routes())
         .merge(launch::routes())
+        .merge(projects::routes())
         .merge(prune::routes())
         .merge(rebalance::routes())
         .merge(drill::routes())
@@ -139,16 +150,26 @@ fn router(api: ApiState) -> Router {
         .merge(managed_services::routes())
         .merge(registry::routes())
         .merge(events::routes())
+        .merge(audit::routes())
         .merge(volumes::routes())
         .merge(services::routes())
         .merge(streams::routes())
         .merge(diagnostics::routes())
         .merge(discovery::routes())
         .merge(agent::routes())
+        .merge(identity::routes())
         .merge(callbacks::routes())
+}
+
+fn router(api: ApiState) -> Router {
+    let recorder = recording::Recorder::new(&api.cluster);
+    routes()
         .fallback(unknown_route)
         .layer(middleware::from_fn(rejections_to_json))
+        .layer(middleware::from_fn(local_names::rewrite))
+        .layer(middleware::from_fn_with_state(Arc::clone(&recorder), recording::proceed))
         .layer(middleware::from_fn_with_state(api.clone(), auth::authorise))
+        .layer(middleware::from_fn_with_state(recorder, recording::record))
         .layer(middleware::from_fn_with_state(Arc::clone(&api.meters), measure))
         .with_state(api)
 }

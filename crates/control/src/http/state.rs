@@ -55,7 +55,6 @@ subjects! {
     service::commits::Commits: |all| all.commits.clone();
     service::containers::Containers: |all| all.containers.clone();
     service::databases::Databases: |all| all.databases.clone();
-    service::discovery::Discovery: |all| all.discovery.clone();
     service::drill::Drill: |all| service::drill::Drill::new(&all.cluster);
     service::explain::Explainer: |all| all.explainer();
     service::fleets::Fleets: |all| all.fleets.clone();
@@ -70,6 +69,7 @@ subjects! {
     service::metrics::Metrics: |all| all.metrics();
     service::objects::Objects: |all| all.objects();
     service::operations::OperationAccess: |all| all.operation_access();
+    service::projects::Projects: |all| all.projects();
     service::prune::Prune: |all| all.prune();
     service::rebalance::Rebalance: |all| service::rebalance::Rebalance::new(&all.cluster);
     service::registry::Registry: |all| all.registry();
@@ -78,9 +78,11 @@ subjects! {
     service::servers::Servers: |all| all.servers.clone();
     service::servers::Sessions: |all| all.sessions();
     service::service_catalogue::ServiceCatalogue: |all| all.service_catalogue();
+    service::sso::Sso: |all| all.sso.clone();
     service::stacks::Stacks: |all| all.stacks();
     service::tokens::Tokens: |all| all.tokens.clone();
     service::transfers::Transfers: |all| all.transfers.clone();
+    service::users::Users: |all| Self::new(&all.cluster);
     service::volumes::SharedStorage: |all| all.shared_storage.clone();
     service::volumes::Volumes: |all| all.volumes.clone();
     service::webhooks::Webhooks: |all| all.webhooks.clone();

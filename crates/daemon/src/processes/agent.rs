@@ -147,7 +147,9 @@ fn kernel_network() -> Result<Arc<net::KernelNetwork>> {
 fn facts(network: &net::KernelNetwork) -> ServerFacts {
     let key = network.keys().public(WIREGUARD_INTERFACE);
     let wireguard = key.inspect_err(|error| tracing::warn!(%error, "no encrypted networks here")).ok();
-    ServerFacts { wireguard, ..machine::facts() }
+    let mut facts = ServerFacts { wireguard, ..machine::facts() };
+    facts.features.extend(network.can_isolate_projects().then(|| api::network::isolation::FEATURE.to_owned()));
+    facts
 }
 
 fn options(config: &Config, identity: Identity, facts: ServerFacts) -> agent::Options {

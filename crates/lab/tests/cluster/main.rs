@@ -10,6 +10,7 @@ mod interference;
 mod job_upgrades;
 mod manager_outage;
 mod managers;
+mod projects;
 mod previous_release;
 mod process_restart;
 mod released_state;

@@ -28,9 +28,11 @@ pages! {
     readme: "README.md", Start::Machines;
     examples: "examples/README.md", Start::Cluster(1);
     access: "docs/access.md", Start::Cluster(2);
+    sign_in: "docs/sign-in.md", Start::Cluster(1);
     api: "docs/api.md", Start::Cluster(1);
     #[ignore = "long: makes images from packages"]
     apps: "docs/apps.md", Start::Packaged(1, &["nginx", "mariadb"]);
+    audit: "docs/audit.md", Start::Cluster(1);
     autoscaling: "docs/autoscaling.md", Start::Cluster(1);
     #[ignore = "long: makes images from packages"]
     autopilot: "docs/autopilot.md", Start::Packaged(1, &["nginx"]);
@@ -48,6 +50,7 @@ pages! {
     errors: "docs/reference/errors.md", Start::Cluster(1);
     fleets: "docs/fleets.md", Start::Cluster(1);
     first_cluster: "docs/first-cluster.md", Start::Nothing;
+    identity: "docs/identity.md", Start::Cluster(1);
     high_availability: "docs/high-availability.md", Start::Cluster(3);
     #[ignore = "long: makes images from packages"]
     http: "docs/http.md", Start::Packaged(1, &["haproxy", "nginx"]);

@@ -121,7 +121,13 @@ pub(super) fn add_server(state: &mut ClusterState, owner: &Name, kind: &str) -> 
         labels,
         key_fingerprint: String::new(),
         worker: false,
-        facts: ServerFacts { cpu: size.cpu, memory: size.memory, arch: manager_arch(state).to_owned(), ..ServerFacts::default() },
+        facts: ServerFacts {
+            cpu: size.cpu,
+            memory: size.memory,
+            arch: manager_arch(state).to_owned(),
+            features: vec![api::network::isolation::FEATURE.to_owned()],
+            ..ServerFacts::default()
+        },
         joined: Timestamp(0),
         mesh: Default::default(),
     };

@@ -10,6 +10,7 @@ pub mod key_rotation;
 pub(crate) mod lan;
 pub(crate) mod lease;
 pub(crate) mod mesh;
+pub(crate) mod port_ranges;
 pub(crate) mod published_ports;
 pub(crate) mod routes;
 pub(crate) mod services;

@@ -1,6 +1,7 @@
 //! Detects conflicts between published ports and the ports of jobs, containers, host programs and Roost itself, and chooses free
 //! ports.
 
+use super::port_ranges;
 use crate::workload::{PortScope, claimants};
 use api::{
     ClusterState, Name,
@@ -48,6 +49,10 @@ impl Conflict {
 
 /// Returns the conflicts with the ports of load balancers, jobs and containers, except those of the workload `requester`.
 fn workload_conflicts(state: &ClusterState, wanted: PortRange, requester: &Name, reach: PortScope<'_>) -> Vec<Conflict> {
+    // Only ports outside a project's ranges can be taken by another project, whose workloads must not be named.
+    if let Some((other, reason)) = port_ranges::obstacle(state, requester.project(), wanted) {
+        return vec![Conflict { wanted, other, cause: format!("{reason}:") }];
+    }
     let mut out = Vec::new();
     for (name, own) in &state.forwards {
         let meets = if let PortScope::On(Some(server)) = reach { own.is_on(server) } else { true };
@@ -93,8 +98,11 @@ fn host_conflicts(state: &ClusterState, wanted: PortRange, reach: PortScope<'_>)
 const LAST_EPHEMERAL_PORT: u16 = 60_999;
 
 /// Assigns a host port to each published port whose host port is 0: the container's port if that is free, or else the lowest free
-/// ephemeral port. A port range stays contiguous.
+/// ephemeral port or port of the project's ranges. A port range stays contiguous.
 pub fn choose_ports(state: &ClusterState, template: &mut PodTemplate, name: &Name, reach: PortScope<'_>) {
+    let is_default = name.project().is_default();
+    let ephemeral = [[FIRST_EPHEMERAL_PORT, LAST_EPHEMERAL_PORT]];
+    let ranges = if is_default { &ephemeral[..] } else { port_ranges::ranges_of(state, name.project()) };
     for index in 0..template.publish.len() {
         let port = template.publish[index];
         if port.host != 0 || port.container == 0 {
@@ -107,10 +115,14 @@ pub fn choose_ports(state: &ClusterState, template: &mut PodTemplate, name: &Nam
                 host_conflicts(state, wanted, reach).into_iter().chain(workload_conflicts(state, wanted, name, reach));
             conflicts.map(|conflict| conflict.other).chain(overlapping(template, wanted)).map(|other| other.last).max()
         };
-        let later = std::iter::successors(Some(FIRST_EPHEMERAL_PORT), |host| obstacle(*host)?.checked_add(1))
-            .take_while(|host| host.saturating_add(port.count.saturating_sub(1)) <= LAST_EPHEMERAL_PORT);
+        let later = ranges.iter().flat_map(|&[first, last]| {
+            std::iter::successors(Some(first), |host| obstacle(*host)?.checked_add(1))
+                .take_while(move |host| host.saturating_add(port.count.saturating_sub(1)) <= last)
+        });
         let chosen = std::iter::once(port.container).chain(later).find(|host| obstacle(*host).is_none());
-        template.publish[index].host = chosen.unwrap_or(0);
+        // In a project without a free port, admission refuses the first one and says why.
+        let refused = if is_default { 0 } else { ranges.first().map_or(port.container, |range| range[0]) };
+        template.publish[index].host = chosen.unwrap_or(refused);
     }
 }
 

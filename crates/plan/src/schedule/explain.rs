@@ -102,6 +102,7 @@ fn exclusion(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> Exclusio
         Reason::Unschedulable(Unschedulable::Away) => Exclusion::AgentAway,
         Reason::Unschedulable(Unschedulable::Unknown) => Exclusion::NoReport,
         Reason::Unschedulable(Unschedulable::Draining) => Exclusion::Draining,
+        Reason::NoIsolation => Exclusion::NoIsolation,
         Reason::NotListed => Exclusion::NotListed,
         Reason::Platform(unmet, own) => unmet.mismatch(own),
         Reason::Volume(affinity) => Exclusion::Volumes { names: vec![affinity.volume.to_owned()], on: affinity.servers.clone() },

@@ -110,7 +110,7 @@ fn missing_copy(
     let free =
         |report: &Report| report.usage.disk_free.0.checked_sub(record.size.0.saturating_mul(UNPACK_FACTOR) + MIN_FREE_BYTES);
     let candidates = state.servers.values().filter(|server| !server.draining && !holders.alive.contains(&&server.name));
-    let able = candidates.filter(|server| crate::runs_image(server, record)).filter_map(|server| {
+    let able = candidates.filter(|server| !server.worker && crate::runs_image(server, record)).filter_map(|server| {
         let report: &Arc<Report> = state.reports.get(&server.name)?;
         let there = state.liveness(&server.name) == Liveness::Alive;
         let tried = backing_off.contains(&(record.digest.clone(), server.name.clone()));

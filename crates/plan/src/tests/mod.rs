@@ -6,6 +6,7 @@ mod explanations;
 mod fleets;
 mod image_copies;
 mod incremental;
+mod isolation;
 mod network;
 mod platforms;
 mod proxy_instances;

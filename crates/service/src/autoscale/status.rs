@@ -51,7 +51,9 @@ impl Autoscalers {
         explanation.fix.take_if(|_| target.slot.is_some_and(|slot| slot > status.count) && status.state != ScalingState::Stopped);
         match (status.state, status.desired, target.slot) {
             (ScalingState::Asleep, _, None) => explanation.answer = format!("{name} is asleep"),
-            (ScalingState::AtMaximum, Some(desired), None) => {
+            (ScalingState::AtMaximum, Some(desired), None)
+                if autoscale::rule_of(state, name).is_some_and(|rule| desired > rule.max) =>
+            {
                 explanation.fix = Some(format!("to allow more: roost autoscale set {name} --max {desired}"));
             }
             _ => {}

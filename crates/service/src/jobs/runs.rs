@@ -84,7 +84,7 @@ fn stage_upkeep(txn: &mut Transaction, name: &Name) -> Result<()> {
         active.into_iter().try_for_each(|run| txn.put(&JobSpec { stopped: true, ..run.clone() }))?;
     }
     for at in std::mem::take(&mut decision.start) {
-        match scheduled_run(&state, job, at, txn.now()) {
+        match scheduled_run(&txn.state(), job, at, txn.now()) {
             Ok(run) => stage_run(txn, name, &run)?,
             Err(Error { message, .. }) => decision.skip(at, &message),
         }
@@ -100,6 +100,7 @@ fn scheduled_run(state: &ClusterState, job: &JobSpec, at: Timestamp, now: Timest
     let run = runs::build(state, job, runs::Trigger::Schedule(at), now)?;
     admit::container::check_name_available(state, &run.name)?;
     admit::references::check(state, &run.template)?;
+    plan::quota::check_job(state, &run)?;
     Ok(run)
 }
 

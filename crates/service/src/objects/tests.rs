@@ -21,8 +21,13 @@ use std::pin::pin;
 
 /// Returns the actor of an API token with this role, such as `read` or `deploy:web`.
 pub(crate) fn token(role: &str) -> Actor {
-    let grant =
-        ApiGrant { role: role.parse().unwrap(), description: String::new(), repositories: Vec::new(), addresses: Vec::new() };
+    let grant = ApiGrant {
+        role: role.parse().unwrap(),
+        description: String::new(),
+        repositories: Vec::new(),
+        addresses: Vec::new(),
+        user: None,
+    };
     Actor::token("0123456789ab".to_owned(), &grant)
 }
 
@@ -98,9 +103,9 @@ async fn a_role_sees_only_the_kinds_that_it_may_list() {
 #[test]
 fn a_kind_is_as_visible_as_its_own_list() {
     for kind in resource::Kind::ALL.iter().copied() {
-        assert_eq!(list_verb(kind.into()), admit::access::route("GET", &api::path::resources(kind)).0, "{kind:?}");
+        assert_eq!(list_verb(kind.into()), admit::access::route("GET", &api::path::resources(kind)).verb, "{kind:?}");
     }
-    assert_eq!(list_verb(ObjectKind::Token), admit::access::route("GET", api::path::TOKENS).0);
+    assert_eq!(list_verb(ObjectKind::Token), admit::access::route("GET", api::path::TOKENS).verb);
 }
 
 #[tokio::test]

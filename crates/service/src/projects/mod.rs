@@ -82,6 +82,9 @@ fn stage_put(txn: &mut Transaction, name: &Name, request: &ProjectRequest) -> Re
     let state = txn.state();
     let before = authorise(txn, name, request)?;
     let is_new = before.is_none();
+    if is_new {
+        crate::registry::check_prefix_is_free(&txn.cached(), name)?;
+    }
     let before = before.unwrap_or_else(|| without_settings(name, unused_id(&state), txn.now()));
     let mut project = Project { settings: request.settings.clone(), ..before.clone() };
     if let Some(rules) = &request.allow_from {

@@ -31,7 +31,7 @@ pub fn stored_db<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Db> {
 
 /// Whether the project of a stored name has an image with this digest.
 pub(crate) fn has_digest(state: &ClusterState, stored: &str, digest: &str) -> bool {
-    ProjectId::of(stored).entries(&state.images).any(|(_, image)| image.digest == digest)
+    state.visible_images(ProjectId::of(stored)).any(|image| image.digest == digest)
 }
 
 /// Fills in the digests of a resource's images. An image that the stored resource already had keeps its digest even if its tag
@@ -43,8 +43,7 @@ pub fn with_digests(state: &ClusterState, mut spec: Spec, before: Option<&Record
         // The rollback of an upgrade names its old image by digest.
         let is_usable = |digest: &String| {
             // That a server has an image does not entitle every project to it.
-            (!state.projects.has_others() || has_digest(state, &image.name, digest))
-                && state.reports.values().any(|report| report.images.contains(digest))
+            admit::image::may_pin(state, image) && state.reports.values().any(|report| report.images.contains(digest))
         };
         if !image.digest.as_ref().is_some_and(is_usable) {
             image.digest = Some(admit::image::find(state, &image.name)?.digest.clone());

@@ -85,11 +85,12 @@ impl Registry {
             let message = "the token is not known here, was revoked, or is expired: roost token create --registry";
             return Err(OciError::new(Code::Unauthorized, message));
         };
+        // A registry token has no role. Its access is checked here, and the actor only identifies it.
+        let actor = Actor::admin(Caller::Token(token_record::id(&token_record::hash(secret))));
+        cluster::audit::identify(&actor);
         if access == Access::Pull && !is_read {
             return Err(OciError::new(Code::Denied, "this token does not allow pushing: roost token create --registry --push"));
         }
-        // A registry token has no role. Its access was checked above, and the actor only identifies it.
-        let actor = Actor::admin(Caller::Token(token_record::id(&token_record::hash(secret))));
         Ok(RegistryCaller { actor, access: Some(access), bearer: None, repository })
     }
 
@@ -102,6 +103,7 @@ impl Registry {
     ) -> Result<RegistryCaller, OciError> {
         let mut bearer = self.tokens.authenticate(secret).map_err(|error| OciError::new(Code::Unauthorized, error.message))?;
         let (state, mut actor) = (self.cluster.state(), bearer.actor());
+        cluster::audit::identify(&actor);
         if let Some(name) = route.repository() {
             actor = actor.in_project(&state, ProjectId::of(&repository), now()).map_err(|_| unknown_repository(name))?;
             bearer.ended = self.tokens.usage.rights_ended(&bearer, &actor, self.cluster.changed());

@@ -213,7 +213,7 @@ impl Resources {
         let (state, record) = self.admitted(actor, prepared, staged).await?;
         // The backends are checked here and not in admission, because an app's site and its container are stored in one commit.
         if !options.allow_missing {
-            admit::backends::check(&state, &self.discovery.feed().current(), &name, &record.spec)?;
+            admit::backends::check(&state, &self.discovery.current(name.project()), &name, &record.spec)?;
         }
         if let Some(db) = records::db_spec(&record).filter(|_| prepared.id.stored(&state).is_none()) {
             // The servers' reports list the volumes.

@@ -191,7 +191,7 @@ impl Stacks {
             let (webserver, spec) =
                 sites::merged(txn, sites::Wanted { stack: change.name, host: local_name(&object.name), site })?;
             if change.purpose == Purpose::Apply {
-                admit::backends::check(&state, &self.resources.discovery.feed().current(), &webserver, &spec)?;
+                admit::backends::check(&state, &self.resources.discovery.current(webserver.project()), &webserver, &spec)?;
             }
             effects.warnings.extend(sites::stage(txn, &self.cluster, &webserver, spec)?);
             return Ok(());
@@ -266,7 +266,7 @@ fn stage_assumed_image(txn: &mut Transaction, image: &str) -> Result<()> {
     let digest = format!("sha256:{}", hex::encode(Sha256::digest(image)));
     let config = ImageConfig { command: vec!["unknown".to_owned()], ..ImageConfig::default() };
     let (name, size, created) = (normalise(image)?, api::Bytes(0), txn.now());
-    txn.put(&ImageRecord { name, digest, size, config, created, index: None, unusable: None, pulled: None })
+    txn.put(&ImageRecord { name, digest, size, config, created, index: None, unusable: None, pulled: None, shared: false })
 }
 
 /// Describes what a transaction has done to a listed object. A change without fields means that the object is the same.

@@ -42,6 +42,7 @@ pub(super) fn stage(txn: &mut Transaction, wanted: Wanted<'_>, keys: &Keys) -> R
     };
     let mut wanted = with_earlier_choices(wanted.clone(), before);
     admit::image::resolve(&state, &mut wanted.template)?;
+    admit::project::apply_default_limits(&state, name, &mut wanted.template);
     if is_same(wanted.clone(), before.definition(), keys) {
         return Ok(Vec::new());
     }

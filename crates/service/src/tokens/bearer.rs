@@ -83,5 +83,14 @@ fn admit(mut grant: ApiGrant) -> Result<ApiGrant> {
 /// Returns the API view of a stored token, without its secret. `used` is the time of its last use, if that is not stored yet.
 pub fn view(hash: &str, record: &BearerRecord, used: Option<Timestamp>) -> Token {
     let api = ApiToken { grant: record.grant.clone(), last_used: used.or(record.last_used), link: None };
-    Token { id: id(hash), token: None, expires: record.expires, uses_left: 0, registry: None, api: Some(api), metadata: None }
+    Token {
+        id: id(hash),
+        token: None,
+        expires: record.expires,
+        uses_left: 0,
+        worker: false,
+        registry: None,
+        api: Some(api),
+        metadata: None,
+    }
 }

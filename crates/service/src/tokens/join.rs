@@ -16,7 +16,16 @@ const DEFAULT_LIFETIME: Span = Span::seconds(24 * 3600);
 const USES_MAX: u32 = 10_000;
 
 fn view(hash: &str, record: &JoinRecord, token: Option<String>) -> Token {
-    Token { id: id(hash), token, expires: record.expires, uses_left: record.uses_left, registry: None, api: None, metadata: None }
+    Token {
+        id: id(hash),
+        token,
+        expires: record.expires,
+        uses_left: record.uses_left,
+        worker: record.worker,
+        registry: None,
+        api: None,
+        metadata: None,
+    }
 }
 
 /// Generates a join token.
@@ -27,7 +36,7 @@ pub(super) fn grant(grant: &Grant, address: SocketAddr, others: Vec<SocketAddr>,
     }
     let secret = hex::encode(base::env::random_bytes::<20>());
     let expires = Timestamp(base::env::now_millis()).after(grant.valid.unwrap_or(DEFAULT_LIFETIME));
-    let record = JoinRecord { expires, uses_left };
+    let record = JoinRecord { expires, uses_left, worker: grant.worker };
     let hash = hash(&secret);
     let view = view(&hash, &record, Some(JoinToken { address, authority, secret, others, manager: false }.to_string()));
     Ok(NewToken { view, key: format!("{}{hash}", store_key::TOKENS), record: encode(&record)? })

@@ -2,6 +2,7 @@
 
 pub mod bearer;
 pub mod first_boot;
+pub mod identities;
 pub mod join;
 pub(crate) mod personal;
 pub mod registry;
@@ -36,6 +37,9 @@ pub struct Grant {
     /// How many servers may join with the token. Default: one.
     #[serde(default)]
     pub uses: Option<u32>,
+    /// Make the servers that join with the token workers, which have no administrator's rights.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub worker: bool,
     /// Create a registry token with this access. Servers cannot join with such a token.
     #[serde(default)]
     pub registry: Option<Access>,
@@ -73,11 +77,19 @@ pub struct Tokens {
     port: u16,
     /// The in-memory state of the API tokens in use.
     pub usage: Arc<TokenUsage>,
+    /// The signed tokens of instances.
+    pub identities: Arc<identities::Identities>,
 }
 
 impl Tokens {
     pub fn new(cluster: &Cluster, authority: &Arc<ClusterAuthority>, port: u16) -> Self {
-        Self { cluster: cluster.clone(), authority: Arc::clone(authority), port, usage: Arc::default() }
+        Self {
+            cluster: cluster.clone(),
+            authority: Arc::clone(authority),
+            port,
+            usage: Arc::default(),
+            identities: Arc::new(identities::Identities::new(cluster)),
+        }
     }
 
     /// Authenticates an API token and records its use.
@@ -146,6 +158,12 @@ impl Tokens {
         let state = self.cluster.state();
         let others = state.managers().into_iter().filter(|server| server.name != *self.cluster.server());
         let others: Vec<SocketAddr> = others.map(|server| SocketAddr::new(server.address, self.port)).collect();
+        if grant.worker {
+            if grant.api.is_some() || grant.registry.is_some() {
+                return Err(Error::usage("only a join token can be for workers"));
+            }
+            admit::worker::check_authorities(&self.authority.trusted())?;
+        }
         match (&grant.api, grant.registry) {
             (Some(asked), None) if grant.uses.is_none() => {
                 let expires = bearer::expiry(grant.valid)?;

@@ -25,7 +25,16 @@ pub(super) fn grant(access: Access, valid: Option<Span>) -> Result<NewToken> {
 
 /// Returns the API view of a registry token. `token` is the secret, which is available only at creation.
 pub fn view(hash: &str, record: &RegistryToken, token: Option<String>) -> Token {
-    Token { id: id(hash), token, expires: record.expires, uses_left: 0, registry: Some(record.access), api: None, metadata: None }
+    Token {
+        id: id(hash),
+        token,
+        expires: record.expires,
+        uses_left: 0,
+        worker: false,
+        registry: Some(record.access),
+        api: None,
+        metadata: None,
+    }
 }
 
 /// Returns the access that a registry token grants, or `None` if the token is unknown or has expired.

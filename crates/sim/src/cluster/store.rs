@@ -76,7 +76,7 @@ impl DurableStore {
         Ok(self.memory().read("").await?.1)
     }
 
-    /// Returns the number of commits so far, without the leader's heartbeats.
+    /// Returns the number of commits so far, without the leader's heartbeats and the batches of the audit log.
     pub fn commits(&self) -> u64 {
         self.commits.get()
     }
@@ -97,7 +97,7 @@ impl DurableStore {
 
     /// Writes a commit at once, as a program other than the manager would.
     pub async fn write(&self, commit: Commit) -> store::Result<Revision> {
-        let (writes, is_heartbeat, memory) = (commit.writes.clone(), is_heartbeat(&commit), self.memory());
+        let (writes, is_background, memory) = (commit.writes.clone(), is_background(&commit), self.memory());
         let revision = memory.commit(commit).await?;
         self.log.borrow_mut().push(writes.clone());
         let (mut keys, mut line) = (Vec::new(), format!("commit {revision}:"));
@@ -115,7 +115,7 @@ impl DurableStore {
             line.extend([" ", sign, &key]);
             keys.push(key);
         }
-        if !is_heartbeat {
+        if !is_background {
             self.commits.set(self.commits() + 1);
             os::note(line);
             self.observers.borrow().iter().for_each(|observer| observer(self, &keys));
@@ -192,7 +192,7 @@ impl DurableStore {
     /// Checks and writes a manager's commit. Returns `None` if the manager is killed at this commit.
     pub(super) async fn write_for(&self, manager: &Process, commit: Commit) -> Option<store::Result<Revision>> {
         self.check_leader_guard(&commit);
-        let is_counted = !is_heartbeat(&commit);
+        let is_counted = !is_background(&commit);
         if is_counted && self.kills(manager, self.commits(), KillPoint::Before) {
             return None;
         }
@@ -222,8 +222,11 @@ impl DurableStore {
     }
 }
 
-pub(super) fn is_heartbeat(commit: &Commit) -> bool {
-    matches!(commit.writes.as_slice(), [Write::Put { key, .. }] if key == store_key::LEADER_HEARTBEAT)
+/// Whether a commit is a heartbeat, or touches nothing but the audit log. A change counts even though it carries its audit record.
+pub(super) fn is_background(commit: &Commit) -> bool {
+    let is_audit = commit.writes.iter().all(|(Write::Put { key, .. } | Write::Delete { key })| key.starts_with(store_key::AUDIT));
+    (is_audit && !commit.writes.is_empty())
+        || matches!(commit.writes.as_slice(), [Write::Put { key, .. }] if key == store_key::LEADER_HEARTBEAT)
 }
 
 /// One process's handle to the store.

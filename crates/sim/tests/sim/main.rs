@@ -8,4 +8,5 @@ mod faults;
 mod managers;
 mod operating_system;
 mod operations;
+mod projects;
 mod seeds;

@@ -5,6 +5,7 @@ mod errors;
 mod link;
 pub mod outage;
 mod pool;
+mod retry;
 mod route;
 mod streaming;
 mod verbs;
@@ -105,6 +106,13 @@ impl Client {
     /// Like [`Client::tls_to_manager`]. Once `closed` is cancelled, all requests and streams fail, including those in progress.
     pub fn tls_until(address: SocketAddr, identity: &impl ToLiveIdentity, closed: CancellationToken) -> Result<Self> {
         let mut pool = Pool::new(Endpoint::Tls(Remote::manager(address, identity, None, Arc::default())?));
+        pool.closed = Some(closed);
+        Ok(Self { pool: Arc::new(pool), timeout: RESPONSE_TIMEOUT, project: None })
+    }
+
+    /// Like [`Client::tls_until`], but sends no certificate, so that no request has the server's rights.
+    pub fn anonymous_until(address: SocketAddr, identity: &impl ToLiveIdentity, closed: CancellationToken) -> Result<Self> {
+        let mut pool = Pool::new(Endpoint::Tls(Remote::anonymous(address, identity)?));
         pool.closed = Some(closed);
         Ok(Self { pool: Arc::new(pool), timeout: RESPONSE_TIMEOUT, project: None })
     }
@@ -236,7 +244,7 @@ impl Client {
     }
 
     async fn exchange(&self, call: &Call, body: Bytes) -> Result<(StatusCode, Bytes)> {
-        let exchange = tokio::time::timeout(self.timeout, self.pool.exchange(call, body));
+        let exchange = tokio::time::timeout(self.timeout, self.pool.exchange_within_limit(call, body));
         exchange.await.map_err(|_| {
             let (peer, seconds) = (self.pool.endpoint.name(), self.timeout.as_secs_f32());
             Error::unreachable(format!("{peer} did not answer {call} within {seconds} s"))
@@ -340,9 +348,7 @@ impl Client {
 
     /// Sends a request on a dedicated connection, and turns an error response into `Err`.
     async fn stream(&self, call: &Call, request: Request<Body>) -> Result<Response<Incoming>> {
-        let mut sender = self.pool.connect_for_stream().await?;
-        let answer = sender.send_request(request).await.map_err(|e| self.pool.endpoint.connection_error(call, &e))?;
-        self.pool.record_notices(&answer);
+        let answer = Box::pin(self.pool.stream_within_limit(call, request)).await?;
         if answer.status().is_success() || answer.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(answer);
         }

@@ -53,6 +53,8 @@ pub(crate) struct Notices {
     /// The value of the last [`STALE_HEADER`].
     pub stale_age: Option<Duration>,
     pub misdirected: bool,
+    /// The delay that the last response with the status 429 asked for.
+    pub retry_after: Option<Duration>,
 }
 
 /// A failed request, with whether it is safe to retry.
@@ -81,6 +83,11 @@ impl Pool {
         let seconds = answer.headers().get(STALE_HEADER).and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
         let mut notices = self.notices();
         notices.stale_age = seconds.map(Duration::from_secs).or(notices.stale_age);
+        if answer.status() == StatusCode::TOO_MANY_REQUESTS {
+            let delay =
+                answer.headers().get(http::header::RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+            notices.retry_after = delay.map(Duration::from_secs);
+        }
         notices.misdirected |= answer.status() == StatusCode::MISDIRECTED_REQUEST;
     }
 

@@ -3,6 +3,7 @@
 mod body;
 mod breaker;
 mod certificate;
+mod pod_socket;
 #[cfg(test)]
 mod tests;
 mod tunnel;
@@ -13,6 +14,7 @@ pub use crate::{connection::io::Upgraded, transport::Listener};
 pub use body::{ApiError, Body, RegistryError, json_array, ndjson, ndjson_results, receiver_stream};
 pub use breaker::Breaker;
 pub use certificate::Certificate;
+pub use pod_socket::PodSocket;
 pub use tunnel::tunnel;
 pub use unix_socket::{UnixSocket, bind_unix};
 pub use upgrade::upgrade;
@@ -140,7 +142,19 @@ where
     A: Future<Output = io::Result<C>>,
     H: Future<Output = ()> + Send + 'static,
 {
-    let limit = connection_limit();
+    accept_up_to(connection_limit(), next, scope, handle).await
+}
+
+async fn accept_up_to<C, A, H>(
+    limit: u32,
+    next: impl Fn() -> A,
+    scope: &Scope,
+    handle: impl Fn(C, ConnectionPermit) -> H,
+) -> Result<()>
+where
+    A: Future<Output = io::Result<C>>,
+    H: Future<Output = ()> + Send + 'static,
+{
     let places = Arc::new(Semaphore::new(limit as usize));
     let mut quiet_until = base::env::timer();
     let mut warn = |why: &str| {
@@ -150,7 +164,7 @@ where
         }
     };
     loop {
-        if places.available_permits() == 0 {
+        if places.available_permits() == 0 && limit == connection_limit() {
             warn("the limit of connections is reached: raise the limit of open files");
         }
         let accepted = async {

@@ -32,6 +32,8 @@ const QUESTION_TIMEOUT: Duration = Duration::from_millis(1500);
 pub struct ManagerLink {
     pub address: SocketAddr,
     pub client: Client,
+    /// A client without the server's certificate, for the requests of containers.
+    pub anonymous: Client,
     /// Cancelled when the agent has found a new leader. All requests and streams of `client` then fail.
     pub replaced: CancellationToken,
 }
@@ -39,7 +41,8 @@ pub struct ManagerLink {
 impl ManagerLink {
     fn new(address: SocketAddr, identity: &LiveIdentity) -> Result<Self> {
         let replaced = CancellationToken::new();
-        Ok(Self { address, client: Client::tls_until(address, identity, replaced.clone())?, replaced })
+        let anonymous = Client::anonymous_until(address, identity, replaced.clone())?;
+        Ok(Self { address, anonymous, client: Client::tls_until(address, identity, replaced.clone())?, replaced })
     }
 }
 

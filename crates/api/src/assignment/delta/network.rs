@@ -52,6 +52,7 @@ patch_fields!(Mesh => MeshPatch {
         behind_nat: BTreeSet<PublicKey>,
         outbound_only: BTreeSet<Name>,
         members: BTreeSet<String>,
+        workers: BTreeSet<String>,
     }
     ignored {}
 });

@@ -56,8 +56,20 @@ impl ObjectNames for Backend {
 
 impl ObjectNames for Site {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
-        let Self { backend, paths, owner, project, tls: _, acme: _, max_body: _, rate: _, users: _, http: _, path_http: _ } =
-            self;
+        let Self {
+            backend,
+            paths,
+            owner,
+            project,
+            tls: _,
+            acme: _,
+            max_body: _,
+            rate: _,
+            users: _,
+            require_sign_in: _,
+            http: _,
+            path_http: _,
+        } = self;
         let action = match (project.is_default(), action.project().is_default()) {
             (true, _) => action,
             (false, true) => NameAction::Check(*project),

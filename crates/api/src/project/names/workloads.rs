@@ -49,7 +49,7 @@ names! {
         image, mounts, copied_volumes, files, secret_env by visit_secret_env;
         name, kind, entrypoint, command, env, user, workdir, volumes, folders, on_change, limits, health, image_health,
         image_pace, probes, init_container, after, restart, restarts_max, user_namespace, read_only, terminal, stdin,
-        foreground, rights, tuning, logging, system
+        foreground, identity, rights, tuning, logging, system
     }
     Mount { source by visit_volume; target, read_only, create, subpath, no_copy }
     CopiedVolume { from; path, read_only }

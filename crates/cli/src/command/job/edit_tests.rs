@@ -23,7 +23,7 @@ const EXAMPLES: &str = "--global; --group g; --per-server 2; --strategy spread; 
     --workdir /w; --entrypoint e; --health-cmd true; --health-tcp 80; --health-http 80/a; --no-healthcheck;
     --health-interval 9s --health-tcp 80; --health-timeout 9s; --health-retries 9; --health-start-period 9s --healthy-deadline 1m;
     --health-start-interval 9s; --healthy-deadline 9s; --drain-timeout 9s; --stop-timeout 9s; --restart on-failure:3; --type system;
-    --read-only; --cap-add NET_ADMIN; --cap-drop CHOWN; --device /dev/fuse; --gpus all; --device-cgroup-rule c_42:*_rmw;
+    --identity; --read-only; --cap-add NET_ADMIN; --cap-drop CHOWN; --device /dev/fuse; --gpus all; --device-cgroup-rule c_42:*_rmw;
     --group-add g; --security-opt seccomp=unconfined; --userns; --init; --stop-signal INT; --shm-size 1G; --oom-score-adj 5;
     --ulimit nofile=9; --sysctl net.a=1; --tmpfs /t; --network blue; --network-alias a; --hostname h; --domainname d --hostname h;
     --add-host h:10.0.0.1; --dns 10.0.0.1; --dns-search d; --dns-option ndots:2; --pid host; --ipc host; --uts host;

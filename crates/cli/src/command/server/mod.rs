@@ -205,6 +205,7 @@ async fn drain(client: &Client, args: DrainArgs) -> Result<u8> {
     if args.change.detach {
         return Ok(0);
     }
+    let client = &client.in_all_projects();
     let watch = format!("{}?watch=true&server={}", path::CONTAINERS, args.name);
     let timeout = args.change.timeout.duration();
     let name = args.name.clone();

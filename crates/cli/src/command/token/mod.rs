@@ -48,6 +48,9 @@ pub struct CreateArgs {
     /// Number of servers that may join with the token
     #[arg(long, default_value_t = 1)]
     pub uses: u32,
+    /// Make those servers workers, which run instances but have no administrator's rights
+    #[arg(long, conflicts_with_all = ["registry", "role", "user"])]
+    pub worker: bool,
     /// Create a token for pulling from the cluster's registry
     #[arg(long, conflicts_with = "uses")]
     pub registry: bool,
@@ -68,6 +71,7 @@ const COLUMNS: &[Column<Token>] = &[
     column("EXPIRES", |token| token.expires.to_string()),
     column("USES-LEFT", |token| if token.uses_left == 0 { String::new() } else { token.uses_left.to_string() }),
     column("FOR", |token| match token.registry {
+        None if token.worker => "joining as a worker".to_owned(),
         None => token.api.as_ref().map_or_else(
             || "joining".to_owned(),
             |api| match &api.grant.user {
@@ -96,7 +100,10 @@ pub async fn run(client: &Client, command: TokenCommand) -> Result<u8> {
         TokenCommand::Create(args) => {
             let access = if args.push { Access::Push } else { Access::Pull };
             let registry = args.registry.then_some(access);
-            let grant = serde_json::json!({"valid": args.valid, "uses": args.uses, "registry": registry});
+            let mut grant = serde_json::json!({"valid": args.valid, "uses": args.uses, "registry": registry});
+            if args.worker {
+                grant["worker"] = true.into();
+            }
             let token: Token = client.send(Method::POST, path::TOKENS, &grant).await?;
             if args.cloud_init {
                 return output::print(&super::server::user_data(client, &token.token.unwrap_or_default()).await?).map(|()| 0);

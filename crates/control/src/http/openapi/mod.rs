@@ -25,9 +25,12 @@ const TABLES: &[&[Operation]] = &[
     databases::OPERATIONS,
     apps::OPERATIONS,
     launch::OPERATIONS,
+    super::projects::OPERATIONS,
     prune::OPERATIONS,
     rebalance::OPERATIONS,
     drill::OPERATIONS,
+    super::audit::OPERATIONS,
+    super::discovery::OPERATIONS,
     super::cluster_upgrade::OPERATIONS,
     super::managers::OPERATIONS,
     objects::OPERATIONS,
@@ -35,6 +38,9 @@ const TABLES: &[&[Operation]] = &[
     apply::OPERATIONS,
     stacks::OPERATIONS,
     logs::OPERATIONS,
+    super::sso::OPERATIONS,
+    super::identity::OPERATIONS,
+    super::users::OPERATIONS,
 ];
 
 /// Returns every operation.
@@ -62,7 +68,9 @@ fn path_parameters() -> impl Iterator<Item = &'static PathParameter> {
         operations::PATH_PARAMETERS,
         stacks::PATH_PARAMETERS,
         logs::PATH_PARAMETERS,
+        super::users::PATH_PARAMETERS,
         drill::PATH_PARAMETERS,
+        super::discovery::PATH_PARAMETERS,
     ];
     ALL.iter().copied().flatten()
 }

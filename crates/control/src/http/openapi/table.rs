@@ -8,7 +8,7 @@ use crate::http::{
     diagnostics::StatsQuery,
     discovery::FollowDiscoveryQuery,
     events::EventsQuery,
-    images::{BuildQuery, ExportQuery, ImportQuery, PruneQuery, TagImageRequest},
+    images::{BuildQuery, ExportQuery, ImportQuery, PruneQuery, ShareImageRequest, TagImageRequest},
     jobs::InstancesQuery,
     keyring::RotateKeyringQuery,
     network_attach::{NetworkAttachRequest, SetAddressRequest},
@@ -242,6 +242,10 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<DryRun>()
         .request_body::<TagImageRequest>()
         .json_response::<ChangeSummary>(),
+    post("/v1/images/{name}/share", "share_image", "Set whether all projects may use an image")
+        .query::<DryRun>()
+        .request_body::<ShareImageRequest>()
+        .json_response::<ChangeSummary>(),
     post("/v1/images:import", "import_image", "Import an image from an archive")
         .query::<ImportQuery>()
         .takes_tar()
@@ -391,6 +395,7 @@ pub const PATH_PARAMETERS: &[PathParameter] = &[
     PathParameter::new::<String>("/v1/containers/{target}/snapshots/{name}", "The snapshot."),
     PathParameter::new::<Name>("/v1/chains/{name}", "The load balancer, web server, database or floating IP."),
     PathParameter::new::<Name>("/v1/metrics/servers/{name}", "The server."),
+    PathParameter::new::<Name>("/v1/projects/{name}", "The project."),
     PathParameter::new::<Name>("/v1/jobs/{name}", "The job."),
     PathParameter::new::<api::InstanceId>("/v1/transfers/{id}", "The transfer."),
     PathParameter::new::<String>("/v1/volumes/{volume}", "The volume."),

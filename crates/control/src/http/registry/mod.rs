@@ -14,7 +14,7 @@ mod uploads;
 
 pub use follower::relay;
 
-use super::{ApiState, JsonResult, query::DryRun, upstream_response};
+use super::{ApiState, JsonResult, query::DryRun, recording, upstream_response};
 use admit::Actor;
 use api::{
     image::registry::{
@@ -57,8 +57,9 @@ pub fn routes() -> Router<ApiState> {
 
 /// Serves the registry at the server's address and on loopback. A port that is in use is only logged, because the cluster can run
 /// without the registry.
-pub async fn serve(registry: &Registry, scope: &Scope, certificate: Certificate) {
-    let router = Router::new().fallback(handle).with_state(registry.clone());
+pub async fn serve(registry: &Registry, cluster: &cluster::Cluster, scope: &Scope, certificate: Certificate) {
+    let audit = axum::middleware::from_fn_with_state(recording::Recorder::new(cluster), recording::record_registry);
+    let router = Router::new().fallback(handle).layer(audit).with_state(registry.clone());
     scope.component("copies of manifests", copies::run(registry.clone()));
     ports::serve_loopback(router.clone(), scope).await;
     let Ok(address) = registry.address() else { return };
@@ -98,6 +99,7 @@ async fn authorise_and_serve(registry: &Registry, request: Request) -> Reply {
     let secret = credentials(request.headers())?;
     let asked = RegistryRoute::parse(request.uri().path())?;
     let caller = registry.authorise(secret.as_deref(), &asked, action_of(request.method()))?;
+    cluster::audit::mark_admitted();
     if let Some((breaker, ended)) = request.extensions().get::<Breaker>().zip(caller.token_ended()) {
         breaker.arm(ended);
     }

@@ -30,7 +30,7 @@ fn assert_works(lab: &Lab, project: &str) {
 /// Returns the stored names of the objects of all projects, including the volumes and instances that servers report.
 fn everything(lab: &Lab) -> Vec<String> {
     let lists = ["ls -a", "job list", "volume list", "network list", "secret list", "config list", "stack list", "image list"];
-    lists.iter().map(|list| lab.ok(&words(&format!("--project * {list} -q"))).text().to_owned()).collect()
+    lists.iter().map(|list| lab.ok(&words(&format!("--all-projects {list} -q"))).text().to_owned()).collect()
 }
 
 fn deploy(lab: &Lab, project: &str) {

@@ -7,7 +7,7 @@ use super::{
 use crate::{network::dns_names::partial, resource::network::segment::segments, storage, traffic, workload::projected_files};
 use api::{
     ClusterState, Name,
-    assignment::{AssignedSection, Assignment, NameTable, Route, delta::AssignmentDelta, holders},
+    assignment::{AssignedSection, Assignment, NameTable, NetworkAssignment, Route, delta::AssignmentDelta, holders},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -58,6 +58,7 @@ impl ServerFeed {
         self.stale.pods |= impact.pods.contains(&self.server);
         self.stale.networks |= impact.topology || frame.networks.keys().any(|name| impact.networks.contains(name));
         self.stale.rest |= impact.everywhere || impact.servers.contains(&self.server);
+        self.stale.rest |= !impact.projects.is_disjoint(&self.pods.projects);
         self.stale.rest |= impact.has_new_names
             && (frame.names.covered.is_none() || partial::is_outdated(&frame.names, &self.pods.stacks, &impact.names));
     }
@@ -79,11 +80,22 @@ impl ServerFeed {
 
     /// Brings the assignment up to date. If it changes, it gets its number from `generation`.
     pub fn refresh(&mut self, tables: &ClusterTables, generation: impl FnOnce() -> u64) -> Refreshed {
+        self.refresh_with(tables, generation, |_| ())
+    }
+
+    /// Like [`Self::refresh`]. `adapt` edits the new assignment, without its pods, before it is compared with the last one.
+    pub fn refresh_with(
+        &mut self,
+        tables: &ClusterTables,
+        generation: impl FnOnce() -> u64,
+        adapt: impl FnOnce(&mut Assignment),
+    ) -> Refreshed {
         if !self.is_stale() {
             return Refreshed::Unchanged;
         }
         let former = self.refresh_pods(tables);
         let Some(mut new) = self.next_frame(tables) else { return Refreshed::Removed };
+        adapt(&mut new);
         let refreshed = if let Some(mut old) = self.frame.take() {
             // Pods that are the same on both sides affect neither the comparison nor the delta.
             (old.pods, new.pods) = former.map(|former| former.differences(&self.pods)).unwrap_or_default();
@@ -131,7 +143,10 @@ impl ServerFeed {
         Some(Assignment {
             generation: 0,
             server: server.clone(),
-            network: tables.membership.network_of(state, spec)?,
+            network: NetworkAssignment {
+                projects: tables.projects.on(&self.pods.projects),
+                ..tables.membership.network_of(state, spec)?
+            },
             networks: kept.map_or_else(|| segments(state, spec, self.pods.networks.iter()), |kept| kept.networks.clone()),
             pods: BTreeMap::new(),
             volumes: storage::volume::assigned_volumes(state, server, templates.values()),

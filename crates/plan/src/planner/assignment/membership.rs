@@ -45,6 +45,7 @@ impl Membership {
             peers: Peers::except(Arc::clone(&self.peers), own.name.clone()),
             mesh: self.mesh.settings(own),
             speaker: default_bgp::speaker(state, own),
+            projects: Default::default(),
         })
     }
 }

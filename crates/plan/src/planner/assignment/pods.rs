@@ -28,6 +28,7 @@ pub(super) struct ServerPods {
     /// The additional networks that the pods are in.
     pub networks: BTreeSet<Name>,
     pub stacks: BTreeSet<Name>,
+    pub projects: BTreeSet<api::project::ProjectId>,
     /// The standalone containers that publish ports.
     pub publishers: BTreeSet<Name>,
 }
@@ -49,6 +50,7 @@ impl ServerPods {
         let (state, mut own) = (tables.state(), Self::default());
         for placed in state.last_index.on(server).cloned().chain(parked(state, server)) {
             let placement = &placed.placement;
+            own.projects.insert(placed.workload.name().project());
             if let Some(WorkloadSpec::Container(spec)) = &placed.spec {
                 own.publishers.extend((!spec.template.publish.is_empty()).then(|| spec.name.clone()));
             }
@@ -110,7 +112,7 @@ impl Pod {
         };
         let display = self.placed.workload.owner().instance_name(placement);
         let assigned = PodAssignment {
-            hostname: display.replace('/', "-"),
+            hostname: api::project::local_name(&display).replace('/', "-"),
             display,
             template: self.digest.to_string(),
             address: placement.primary_address(spec.template_of(placement)?.network).unwrap_or(Ipv4Addr::LOCALHOST),

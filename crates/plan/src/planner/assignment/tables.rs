@@ -7,6 +7,7 @@ use crate::{
             index::{ChangedNames, NameIndex},
             partial,
         },
+        isolation::ProjectIndex,
         routes::JobRoutes,
     },
     planner::{changes::Changes, cluster_view::ClusterView},
@@ -29,6 +30,7 @@ pub struct ClusterTables {
     /// Whether servers get only the names that they ask for.
     pub(super) names_on_demand: bool,
     pub(super) routes: JobRoutes,
+    pub(super) projects: ProjectIndex,
     pub(super) membership: Membership,
     /// The instances that must not restart for changed files yet.
     deferred: BTreeMap<WorkloadId, BTreeSet<InstanceId>>,
@@ -47,6 +49,8 @@ pub struct Impact {
     pub(super) topology: bool,
     /// The additional networks whose instances have changed.
     pub(super) networks: BTreeSet<Name>,
+    /// The projects whose servers need other addresses for their firewall.
+    pub(super) projects: BTreeSet<api::project::ProjectId>,
     pub(super) names: ChangedNames,
     /// Whether the complete name table differs.
     pub(super) has_new_names: bool,
@@ -90,6 +94,10 @@ impl ClusterTables {
         impact.has_new_names = !Arc::ptr_eq(&names, self.names.table());
         impact.everywhere |= self.routes.update(&view, &changes.workloads);
         impact.everywhere |= std::mem::replace(&mut self.names_on_demand, is_large(&new)) != self.names_on_demand;
+        impact.projects = self.projects.update_addresses(&old, &new, &changes.workloads);
+        if impact.everywhere || impact.topology || !changes.workloads.is_empty() || !old.projects.is_same(&new.projects) {
+            impact.everywhere |= self.projects.update_rules(&new, self.routes.shared());
+        }
         impact.pods.extend(self.update_deferred(&old, &changes));
         // The holders in a proxy list the ready instances of a job that may sleep.
         if changes.workloads.iter().any(|one| new.records.get(Kind::Autoscaler, one.name()).is_some()) {

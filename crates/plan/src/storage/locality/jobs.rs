@@ -136,7 +136,8 @@ pub(super) fn slot_volumes<'a>(state: &'a ClusterState, spec: &JobSpec) -> BTree
 
 /// The container that a template's image was committed from.
 pub(crate) fn base_container<'a>(state: &'a ClusterState, template: &PodTemplate) -> Option<&'a Name> {
-    let base = image_of(state, template.containers.first()?).filter(|record| record.is_internal())?.source_container()?;
+    let base =
+        state.pinned_image(&template.containers.first()?.image).filter(|record| record.is_internal())?.source_container()?;
     state.containers.get(base).map(|spec| &spec.name)
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Etcd, Node, TICK, VERSION};
 use crate::{
-    cluster::{handle::Handle, store::is_heartbeat},
+    cluster::{handle::Handle, store::is_background},
     os::{self, Process, network},
 };
 use std::{rc::Rc, sync::Arc, time::Duration};
@@ -120,7 +120,7 @@ impl Request {
         if self.etcd.is_full() && commit.writes.iter().any(|write| matches!(write, Write::Put { .. })) {
             return Err(StoreError::Full);
         }
-        let loses_answer = !is_heartbeat(&commit) && self.etcd.loses_answer.take();
+        let loses_answer = !is_background(&commit) && self.etcd.loses_answer.take();
         let written = self.etcd.store().write_for(&self.manager, commit).await;
         self.catch_up().await?;
         match written.filter(|_| !loses_answer) {

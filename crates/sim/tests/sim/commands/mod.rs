@@ -6,7 +6,7 @@ mod containers;
 mod contract;
 mod databases;
 mod first_commands;
-mod harness;
+pub mod harness;
 mod invalid_input;
 mod job_logs;
 mod jobs;

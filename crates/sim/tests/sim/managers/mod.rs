@@ -4,7 +4,7 @@ mod access;
 mod addresses;
 mod certificates;
 mod disks;
-mod fixtures;
+pub mod fixtures;
 mod membership;
 mod overlapping_changes;
 mod quorum;

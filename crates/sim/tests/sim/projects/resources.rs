@@ -47,7 +47,7 @@ fn put(lab: &Lab, kind: Kind, name: &str, spec: Value) -> Result<Value> {
 
 /// Returns the stored name of the only resource of a kind.
 fn stored_name(lab: &Lab, kind: &str) -> String {
-    ok(lab, &format!("--project * {kind} list -q")).text().to_owned()
+    ok(lab, &format!("--all-projects {kind} list -q")).text().to_owned()
 }
 
 fn hosts(lab: &Lab, project: &str) -> Vec<String> {

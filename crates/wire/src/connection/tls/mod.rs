@@ -63,7 +63,7 @@ impl Remote {
     }
 
     /// Connects without a client certificate, and accepts a manager of the identity's cluster.
-    pub fn anonymous(address: SocketAddr, identity: &Identity) -> Result<Self> {
+    pub fn anonymous(address: SocketAddr, identity: &impl ToLiveIdentity) -> Result<Self> {
         Self::with(address, Verifier::of_managers(Trust::Authority(identity.to_live())), None)
     }
 

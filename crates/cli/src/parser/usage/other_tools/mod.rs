@@ -104,7 +104,7 @@ const HINTS: &[(&str, &str)] = &[
     ("top nodes|node", LIST_SERVERS),
     ("top *", "to see what containers use: roost stats; to list a container's processes: roost exec <container> ps"),
     ("config get-contexts|current-context|use-context|set-context|view", CONTEXTS),
-    ("auth|whoami", "to show your role: roost context show"),
+    ("auth", "to show your roles: roost whoami"),
     // Commands of Nomad.
     ("job create|init|plan|validate|dispatch", ADD_JOB),
     ("job status|inspect|deployments|allocs *", SHOW_JOB),

@@ -1,5 +1,6 @@
 //! Tests the OpenAPI description against the specification's rules, the routers and the real responses.
 
+mod access;
 mod compatibility;
 mod responses;
 
