@@ -7,7 +7,7 @@ use std::{
     future::Future,
     panic::{AssertUnwindSafe, catch_unwind},
     pin::{Pin, pin},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::Poll,
     time::Duration,
 };
@@ -23,6 +23,7 @@ pub struct Scope {
     tracker: TaskTracker,
     stop: CancellationToken,
     failure: Arc<Mutex<Option<String>>>,
+    grace_limit: Arc<OnceLock<Duration>>,
 }
 
 impl Default for Scope {
@@ -34,7 +35,7 @@ impl Default for Scope {
 impl Scope {
     /// Creates a scope without tasks.
     pub fn new() -> Self {
-        Self { tracker: TaskTracker::new(), stop: CancellationToken::new(), failure: Arc::default() }
+        Self { tracker: TaskTracker::new(), stop: CancellationToken::new(), failure: Arc::default(), grace_limit: Arc::default() }
     }
 
     /// Spawns a task that must run for as long as the scope. If it returns or panics earlier, the whole scope stops with an
@@ -98,11 +99,11 @@ impl Scope {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let stop = self.stop.clone();
+        let (stop, limit) = (self.stop.clone(), Arc::clone(&self.grace_limit));
         self.launch(async move {
             let cut = async {
                 stop.cancelled().await;
-                tokio::time::sleep(grace).await;
+                tokio::time::sleep(limit.get().map_or(grace, |limit| grace.min(*limit))).await;
             };
             tokio::select! {
                 () = cut => {}
@@ -141,6 +142,12 @@ impl Scope {
     /// Signals all tasks in the scope to stop, without waiting for them.
     pub fn stop(&self) {
         self.stop.cancel();
+    }
+
+    /// Like [`Scope::stop`], but gives no [`Scope::graceful_job`] more than `limit` to finish.
+    pub fn stop_within(&self, limit: Duration) {
+        let _ = self.grace_limit.set(limit);
+        self.stop();
     }
 
     /// Resolves once the scope has been signalled to stop.
@@ -242,6 +249,14 @@ mod tests {
         scope.critical_job("fine", async {});
         scope.critical_job("worker", broken("it"));
         assert_eq!(scope.join().await, Err("worker: panicked: it is broken".to_owned()));
+    }
+
+    #[tokio::test]
+    async fn a_limit_shortens_the_grace() {
+        let scope = Scope::new();
+        scope.graceful_job(Duration::from_secs(600), std::future::pending());
+        scope.stop_within(Duration::from_millis(1));
+        assert_eq!(tokio::time::timeout(Duration::from_secs(10), scope.join()).await, Ok(Ok(())));
     }
 
     #[tokio::test]

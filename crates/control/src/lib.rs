@@ -27,8 +27,6 @@ use wire::{
 
 /// How long a new manager waits for its server's agent to give up the Unix socket.
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause between two attempts to bind that socket.
-const SOCKET_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The configuration of the control plane.
 pub struct Options {
@@ -107,14 +105,7 @@ impl Manager {
     }
 
     async fn bind_socket(&self) -> api::Result<wire::server::UnixSocket> {
-        let began = base::env::timer();
-        loop {
-            match wire::server::bind_unix(&self.options.socket).await {
-                Err(error) if error.kind == api::Kind::Conflict && began.elapsed() < SOCKET_TIMEOUT => {}
-                bound => return bound,
-            }
-            tokio::time::sleep(SOCKET_RETRY_INTERVAL).await;
-        }
+        wire::server::bind_unix_when_released(&self.options.socket, SOCKET_TIMEOUT).await
     }
 
     fn services(&self, cluster: Cluster, scope: &Scope) -> Services {

@@ -136,6 +136,8 @@ impl Candidate {
         self.read().await?;
         let (name, silence) = (self.leader_name()?, self.changed.elapsed());
         let is_own = name.as_ref() == Some(&self.server);
+        // A demoted leader's port is open again as soon as it has restarted, but it does not resume.
+        let is_demoted = name.as_ref().is_some_and(|name| !self.directory.state.membership.may_lead(name));
         let spec = name.filter(|_| !is_own).and_then(|name| self.directory.state.servers.get(&name));
         let leader =
             spec.map(|spec| ManagerAddress { server: spec.name.clone(), address: SocketAddr::new(spec.address, self.port) });
@@ -157,7 +159,7 @@ impl Candidate {
         if status.is_learner {
             return Ok(if waited < limit { Verdict::Wait } else { Verdict::Unavailable(no_quorum()) });
         }
-        let is_replaceable = self.leader_port != Port::Open || !is_own && self.outpaces_slow_leader().await;
+        let is_replaceable = is_demoted || self.leader_port != Port::Open || !is_own && self.outpaces_slow_leader().await;
         let is_gone = is_own || is_replaceable && self.changed.elapsed() >= MIN_SILENCE;
         // A manager that is being demoted, or whose claim has failed, leads only if no other does.
         let is_preferred = self.directory.state.membership.may_lead(&self.server) && !(is_own && self.has_failed);

@@ -32,6 +32,8 @@ const MIN_TENURE: Duration = Duration::from_secs(600);
 const GROWTH_LIMIT_PERCENT: u64 = 80;
 /// How often the use of the quota is read.
 const USAGE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long open requests may delay a conversion of the store or a step-down.
+const HANDOVER_GRACE: Duration = Duration::from_millis(250);
 
 /// The state of an elected leader.
 pub struct Term {
@@ -60,6 +62,11 @@ async fn count_ticks<T>(work: impl Future<Output = T>) -> (T, u32) {
 }
 
 impl Cluster {
+    /// Like [`Self::restart`], but soon ends the open connections, because writes may have to wait for the next process.
+    pub fn hand_over(&self) {
+        self.0.scope.stop_within(HANDOVER_GRACE);
+    }
+
     /// Writes heartbeats until one fails, and then stops the manager. They are not counted in the metrics of commits.
     pub(crate) async fn send_heartbeats(self) {
         let mut slow = 0;

@@ -4,6 +4,9 @@
 //! and writes the commit's random id to it, so at most one attempt can succeed. If the marker has changed, its history shows
 //! whether the next write was this commit's. Markers have no owner, so other clients and dropped futures need no cleaning up.
 //!
+//! A commit whose first guard names a revision, as all of a leader's do, is expected to succeed. It takes a marker that this client
+//! has just written, and skips the read. If another client has written that marker since, the transaction fails as in any race.
+//!
 //! The marker also makes etcd raise its revision for a commit that changes nothing.
 
 use super::{
@@ -13,8 +16,18 @@ use super::{
     settings::MAX_REQUEST,
 };
 use crate::{Commit, Guard, KeyState, Result, Revision, StoreError, commit::Prepared};
-use base::{env::random_bytes, supervise::Scope};
-use std::sync::atomic::{AtomicU8, Ordering};
+use base::{
+    env::{instant, random_bytes},
+    supervise::Scope,
+    sync::IgnorePoison as _,
+};
+use std::{
+    sync::{
+        Mutex,
+        atomic::{AtomicU8, Ordering},
+    },
+    time::{Duration, Instant},
+};
 use tokio::sync::Semaphore;
 
 /// The maximum number of commits in progress. It is well below the number of markers, so that commits rarely share one.
@@ -25,16 +38,21 @@ const FRAMING: usize = 32;
 const MAX_ENCODED: usize = MAX_REQUEST - 4_096;
 /// The size in bytes above which a commit is compressed on another thread.
 const MAX_INLINE: usize = 256 << 10;
+/// How long a marker is used without a read. A resent commit needs its history since then, which etcd keeps for five minutes.
+const MAX_MARKER_AGE: Duration = Duration::from_secs(10);
 
 /// The state that the commits of one client share.
 pub(super) struct Writer {
     next_marker: AtomicU8,
+    /// The markers that can be used without a read, and when they were written. A commit adds one only after it has tried to take
+    /// one, so there are at most [`MAX_CONCURRENT`].
+    written: Mutex<Vec<(Record, Instant)>>,
     permits: Semaphore,
 }
 
 impl Writer {
     pub(super) fn new() -> Self {
-        Self { next_marker: AtomicU8::new(0), permits: Semaphore::new(MAX_CONCURRENT) }
+        Self { next_marker: AtomicU8::new(0), written: Mutex::default(), permits: Semaphore::new(MAX_CONCURRENT) }
     }
 
     pub(super) async fn commit(&self, connection: &Connection, commit: Commit) -> Result<Revision> {
@@ -47,14 +65,30 @@ impl Writer {
         let mut call = Call::new(connection, Consistency::Quorum);
         // Waiting through the call makes queued commits fail in time during an outage.
         let _permit = call.send(move || self.permit()).await?;
+        let is_optimistic = matches!(encoded.guards.first(), Some(Guard::Unchanged { revision: 1.., .. }));
+        let mut known = if is_optimistic { self.take_written() } else { None };
         loop {
-            let marker = marker_key(self.next_marker.fetch_add(1, Ordering::Relaxed));
-            if let Some(revision) = encoded.apply(&mut call, &marker).await? {
+            let marker = match known.take() {
+                Some(marker) => Some(marker),
+                None => encoded.check(&mut call, marker_key(self.next_marker.fetch_add(1, Ordering::Relaxed))).await?,
+            };
+            if let Some(marker) = marker
+                && let Some(revision) = encoded.apply(&mut call, &marker).await?
+            {
+                if is_optimistic {
+                    let written = Record { revision, version: marker.version + 1, ..marker };
+                    self.written.lock().ignore_poison().push((written, instant()));
+                }
                 return Ok(call.offset().await?.to_store(revision));
             }
             // Another client may be using the same markers in the same order.
             self.next_marker.fetch_add(random_bytes::<1>()[0], Ordering::Relaxed);
         }
+    }
+
+    fn take_written(&self) -> Option<Record> {
+        let (marker, at) = self.written.lock().ignore_poison().pop()?;
+        (instant() < at + MAX_MARKER_AGE).then_some(marker)
     }
 
     async fn permit(&self) -> Answer<tokio::sync::SemaphorePermit<'_>> {
@@ -87,16 +121,21 @@ impl Encoded {
         Ok(Self { id: random_bytes(), guards: commit.guards, operations })
     }
 
-    /// Returns etcd's revision of the commit, or `None` if it was not applied because another commit took the marker.
-    async fn apply(&mut self, call: &mut Call<'_>, marker: &[u8]) -> Answer<Option<i64>> {
+    /// Checks the guards and reads the marker with this key. Returns `None` if the check must be repeated.
+    async fn check(&self, call: &mut Call<'_>, key: Vec<u8>) -> Answer<Option<Record>> {
         let offset = call.offset().await?;
-        let mut conditions = self.conditions(offset);
-        let mut checked = transact(call, &conditions, &[Operation::Inspect(marker.to_vec())]).await?;
+        let mut checked = transact(call, &self.conditions(offset), &[Operation::Inspect(key.clone())]).await?;
         if !checked.succeeded {
             self.check_guards(&checked.records, offset)?;
             return Ok(None);
         }
-        let before = checked.records.pop().unwrap_or_default();
+        Ok(Some(Record { key, ..checked.records.pop().unwrap_or_default() }))
+    }
+
+    /// Returns etcd's revision of the commit, or `None` if it was not applied because another commit took the marker `before`.
+    async fn apply(&mut self, call: &mut Call<'_>, before: &Record) -> Answer<Option<i64>> {
+        let offset = call.offset().await?;
+        let (mut conditions, marker) = (self.conditions(offset), before.key.as_slice());
         let unchanged = Condition { key: marker.to_vec(), revision: Some(before.revision) };
         conditions.push(unchanged.clone());
         self.operations.push(Operation::Put(marker.to_vec(), self.id.to_vec()));

@@ -12,6 +12,7 @@ use tokio::{io::AsyncWriteExt as _, time::sleep};
 on_both_versions!(
     the_contract_holds_under_cuts,
     commits_of_two_clients_are_applied_once_under_cuts,
+    commits_that_skip_the_read_are_applied_once,
     a_resend_finds_its_commit_after_the_marker_was_reused,
     a_delayed_attempt_is_not_applied_after_a_refusal,
     a_watch_recovers_from_dropped_events,
@@ -44,6 +45,23 @@ async fn commits_of_two_clients_are_applied_once_under_cuts(setup: Setup) {
         }
     }
     assert_eq!(proxy.faults.cuts.load(SeqCst), 0);
+}
+
+async fn commits_that_skip_the_read_are_applied_once(setup: Setup) {
+    let server = setup.start(setup.settings(0)).await;
+    let (proxy, store) = Proxy::start(&server).await;
+    server.store.commit(Commit::new().put("leader", "")).await.unwrap();
+    let commit = || store.commit(Commit::new().if_unchanged("leader", 1).put("a", ""));
+    assert_eq!(commit().await, Ok(2));
+    // A new client overwrites the marker that `store` remembers.
+    server.connect().await.commit(Commit::new()).await.unwrap();
+    proxy.faults.cuts.store(8, SeqCst);
+    for revision in 4..=60 {
+        assert_eq!(commit().await, Ok(revision));
+    }
+    assert_eq!(proxy.faults.cuts.load(SeqCst), 0);
+    assert_eq!(server.store.commit(Commit::new().put("leader", "")).await, Ok(61));
+    assert!(matches!(commit().await, Err(StoreError::Refused { .. })));
 }
 
 async fn a_resend_finds_its_commit_after_the_marker_was_reused(setup: Setup) {

@@ -14,7 +14,7 @@ pub use body::{ApiError, Body, RegistryError, json_array, ndjson, ndjson_results
 pub use breaker::Breaker;
 pub use certificate::Certificate;
 pub use tunnel::tunnel;
-pub use unix_socket::{UnixSocket, bind_unix};
+pub use unix_socket::{UnixSocket, bind_unix, bind_unix_when_released};
 pub use upgrade::upgrade;
 
 use crate::{

@@ -1,6 +1,6 @@
 //! The API socket on a server that is not a manager. It relays the bytes of each connection to the manager.
 
-use super::{ConnectionPermit, UnixSocket, accept, bind_unix};
+use super::{ConnectionPermit, accept, bind_unix_when_released};
 use crate::{
     client::{Route, outage},
     connection::{
@@ -10,19 +10,18 @@ use crate::{
     },
     identity::LiveIdentity,
 };
-use api::{Error, Kind, Result};
+use api::{Error, Result};
 use base::supervise::Scope;
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    time::{sleep, timeout},
+    time::timeout,
 };
 
 /// The maximum number of request header bytes to read before responding with an error.
 const HEAD_MAX: usize = 64 * 1024;
 /// How long the manager of a server that has just been demoted may take to release the socket.
 const BIND_TIMEOUT: Duration = Duration::from_secs(60);
-const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Relays each connection from a root-only socket to the first manager of the current route that answers, until the scope stops.
 /// The manager sees this server as the caller ([`crate::identity::Principal::Server`]). If no manager is reachable, the response
@@ -33,20 +32,9 @@ pub async fn tunnel(
     identity: impl Into<LiveIdentity>,
     scope: Scope,
 ) -> Result<()> {
-    let socket = bind_when_released(path).await?;
+    let socket = bind_unix_when_released(path, BIND_TIMEOUT).await?;
     let identity: LiveIdentity = identity.into();
     accept(|| socket.accept(), &scope, |caller, place| relay(caller, route(), identity.clone(), place)).await
-}
-
-async fn bind_when_released(path: &Path) -> Result<UnixSocket> {
-    let began = base::env::timer();
-    loop {
-        match bind_unix(path).await {
-            Err(error) if error.kind == Kind::Conflict && began.elapsed() < BIND_TIMEOUT => {}
-            bound => return bound,
-        }
-        sleep(BIND_RETRY_INTERVAL).await;
-    }
 }
 
 async fn relay(caller: Connection, route: Route, identity: LiveIdentity, _permit: ConnectionPermit) {

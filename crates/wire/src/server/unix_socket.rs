@@ -5,7 +5,7 @@ use crate::transport::{
     Connection,
     simulation::{self, Acceptor, Address},
 };
-use api::{Error, Result};
+use api::{Error, Kind, Result};
 use std::{
     fs,
     future::poll_fn,
@@ -14,8 +14,12 @@ use std::{
     os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
     task::{Context, Poll, ready},
+    time::Duration,
 };
 use tokio::net::{UnixListener, UnixStream};
+
+/// The pause between two attempts to bind a socket that another process holds.
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A listening Unix socket that only root can use.
 pub struct UnixSocket(Box<dyn Acceptor>);
@@ -80,6 +84,18 @@ pub async fn bind_unix(path: &Path) -> Result<UnixSocket> {
         fs::remove_file(&new).ok();
         cannot(e)
     })
+}
+
+/// Like [`bind_unix`], but waits up to `limit` for another process to release the path.
+pub async fn bind_unix_when_released(path: &Path, limit: Duration) -> Result<UnixSocket> {
+    let began = base::env::timer();
+    loop {
+        match bind_unix(path).await {
+            Err(error) if error.kind == Kind::Conflict && began.elapsed() < limit => {}
+            bound => return bound,
+        }
+        tokio::time::sleep(BIND_RETRY_INTERVAL).await;
+    }
 }
 
 async fn ensure_not_in_use(path: &Path) -> Result<()> {
