@@ -49,7 +49,10 @@ use pods::{Pods, namespace::ParentNamespace};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard},
+    sync::{
+        Mutex, MutexGuard,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -69,7 +72,7 @@ pub struct Options {
     pub netns_dir: PathBuf,
     /// The path of the `nft` program, from the nftables package.
     pub nft: PathBuf,
-    /// The TCP ports of managers, agents and the store, which pods may not reach on any server.
+    /// The TCP ports of managers and agents, which pods may not reach on any server.
     pub control_ports: Vec<u16>,
     /// The minimum time between two checks of links and routes after another program has changed them. With zero, they are
     /// checked on every call of [`KernelNetwork::apply`], changed or not.
@@ -89,7 +92,7 @@ impl Options {
             netns_dir: run_dir.join("netns"),
             bird_dir: run_dir.join("bird"),
             nft: "nft".into(),
-            control_ports: vec![api::path::MANAGER_PORT, api::path::AGENT_PORT, api::path::STORE_PORT],
+            control_ports: vec![api::path::MANAGER_PORT, api::path::AGENT_PORT],
             recheck_interval: Duration::from_secs(1),
             wireguard,
         }
@@ -117,6 +120,10 @@ pub struct KernelNetwork {
     state: Mutex<State>,
     /// The desired links of each pod, remembered so that they can be repaired after another program changes them.
     links: Mutex<BTreeMap<InstanceId, PodLink>>,
+    /// Whether the store's port is closed to pods, according to the latest [`Dataplane`].
+    closes_store_port: AtomicBool,
+    /// Whether the filter of a pod on a physical LAN may have been loaded with other control ports than the current ones.
+    has_stale_lan_filters: AtomicBool,
 }
 
 struct State {
@@ -161,17 +168,42 @@ impl KernelNetwork {
             slots: build_network::Slots::default(),
             state: Mutex::new(state),
             links: Mutex::default(),
+            closes_store_port: AtomicBool::new(false),
+            has_stale_lan_filters: AtomicBool::new(false),
         })
     }
 
     /// Reconciles the server's links, routes and firewall rules with the desired state `dataplane`, and returns what was changed.
     pub fn apply(&self, dataplane: &Dataplane) -> Result<Applied> {
         let mut state = self.state();
+        if self.closes_store_port.swap(dataplane.replicated_store, Ordering::SeqCst) != dataplane.replicated_store {
+            self.has_stale_lan_filters.store(true, Ordering::SeqCst);
+        }
         let links = self.apply_links(&mut state, dataplane)?
             + self.apply_encrypted(&mut state, dataplane)
             + self.apply_bgp(&mut state, dataplane);
-        let rules = state.table.ensure(Ruleset::new(dataplane, &self.options.control_ports))?;
+        let rules = state.table.ensure(Ruleset::new(dataplane, &self.control_ports()))?;
+        if self.has_stale_lan_filters.swap(false, Ordering::SeqCst) {
+            self.reload_lan_filters();
+        }
         Ok(Applied { links, rules })
+    }
+
+    /// Returns the TCP ports that pods may not reach on any server at present.
+    fn control_ports(&self) -> Vec<u16> {
+        let store = self.closes_store_port.load(Ordering::SeqCst).then_some(api::path::STORE_PORT);
+        self.options.control_ports.iter().copied().chain(store).collect()
+    }
+
+    /// Reloads the filters of the pods on a physical LAN. After a failure, the next call of [`Self::apply`] tries again.
+    fn reload_lan_filters(&self) {
+        let known = self.pod_links();
+        for link in known.values().filter(|link| pods::is_on_lan(link)) {
+            if let Err(error) = self.pods().ensure(link, Some(link)) {
+                tracing::warn!(%error, pod = %link.id, "could not reload a pod's LAN filter");
+                self.has_stale_lan_filters.store(true, Ordering::SeqCst);
+            }
+        }
     }
 
     fn apply_links(&self, state: &mut State, dataplane: &Dataplane) -> Result<usize> {
@@ -261,7 +293,7 @@ impl KernelNetwork {
             netlink: &self.netlink,
             parent_ns: &self.parent_ns,
             nft: &self.options.nft,
-            control_ports: &self.options.control_ports,
+            control_ports: self.control_ports(),
         }
     }
 
@@ -287,9 +319,10 @@ impl driver::Network for KernelNetwork {
             // Forget the pod's links first, or a concurrent repair would restore the previous ones.
             self.pod_links().remove(&link.id);
         }
+        let pods = self.pods();
         let made = match link.network {
-            NetworkMode::Cluster | NetworkMode::Attached => self.pods().ensure(link, former.as_ref()),
-            NetworkMode::None => self.pods().ensure_isolated(link),
+            NetworkMode::Cluster | NetworkMode::Attached => pods.ensure(link, former.as_ref()),
+            NetworkMode::None => pods.ensure_isolated(link),
             NetworkMode::Host => Ok(PathBuf::from(driver::network::OWN_NAMESPACE)),
         };
         if matches!(made, Err(Error::NoBridge(_))) {
@@ -302,6 +335,10 @@ impl driver::Network for KernelNetwork {
             NetworkMode::Cluster | NetworkMode::Attached => self.pod_links().insert(link.id, link.clone()),
             NetworkMode::None | NetworkMode::Host => self.pod_links().remove(&link.id),
         };
+        // A concurrent reload of the filters has missed this pod, because it was not recorded yet.
+        if pods.control_ports != self.control_ports() {
+            self.has_stale_lan_filters.store(true, Ordering::SeqCst);
+        }
         Ok(path)
     }
 

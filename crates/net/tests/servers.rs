@@ -4,7 +4,11 @@
 
 mod lab;
 
-use api::{InstanceId, network::dataplane::PodLink, spec::NetworkMode};
+use api::{
+    InstanceId,
+    network::dataplane::{Dataplane, PodLink},
+    spec::NetworkMode,
+};
 use driver::{BuildNetworkDriver, Network, Ports, build::BuildNamespace};
 use lab::{Lab, dataplane, pod, query, reply_with_peer, route};
 use std::{
@@ -155,7 +159,7 @@ fn a_build_network_allows_only_outbound_connections() {
     let lab = Lab::new(2);
     for number in [1, 2] {
         lab.server(number).network(move |net| {
-            net.ensure(&dataplane(number, 2, vec![])).unwrap();
+            net.ensure(&Dataplane { replicated_store: true, ..dataplane(number, 2, vec![]) }).unwrap();
             net.ensure_pod(&pod(number, 2)).unwrap();
         });
         lab.server(number).inside(move || [7443, 7444, 7447, 7500].map(|port| reply_with_peer(port, number)));
@@ -195,7 +199,7 @@ fn pods_do_not_reach_managers_and_agents_of_any_server() {
     let lab = Lab::new(2);
     for number in [1, 2] {
         lab.server(number).network(move |net| {
-            net.ensure(&dataplane(number, 2, vec![])).unwrap();
+            net.ensure(&Dataplane { replicated_store: true, ..dataplane(number, 2, vec![]) }).unwrap();
             net.ensure_pod(&pod(number, 2)).unwrap();
         });
         lab.server(number).inside(move || {

@@ -36,6 +36,7 @@ pub fn dataplane(assignment: &Assignment) -> Dataplane {
         mesh: Mesh { members: Default::default(), ..network.mesh.clone() },
         speaker: network.speaker.clone(),
         fences: fences(assignment),
+        replicated_store: network.replicated_store,
     }
 }
 

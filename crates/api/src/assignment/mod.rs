@@ -186,6 +186,9 @@ pub struct NetworkAssignment {
     /// The BGP sessions of the default network, if its type is `bgp`.
     #[serde(default)]
     pub speaker: Option<BgpSpeaker>,
+    /// Whether the cluster has several managers or witnesses. The store's port is then closed to containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replicated_store: bool,
 }
 
 /// Another server in the cluster network.

@@ -47,6 +47,9 @@ pub struct Dataplane {
     /// The allowed source ranges of pods that restrict incoming TCP connections, by pod address.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub fences: std::collections::BTreeMap<Ipv4Addr, Vec<ipnet::Ipv4Net>>,
+    /// Whether the cluster has several managers or witnesses. The store's port is then closed to containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replicated_store: bool,
 }
 
 impl Dataplane {
@@ -198,8 +201,7 @@ pub const VXLAN_PORT: u16 = 4789;
 pub const BGP_PORT: u16 = 179;
 /// The server ports that Roost itself uses, each with its purpose. Forwarding one to a pod would partition the cluster.
 ///
-/// The store's port is not listed, because existing clusters may publish it. On a member, etcd holds it as any other program
-/// would, and a server on which it is taken cannot become a member.
+/// The store's port is not listed, because a cluster with one manager may publish it.
 pub const RESERVED_PORTS: [(u16, Protocol, &str); 7] = [
     (MANAGER_PORT, Protocol::Tcp, "the cluster's API"),
     (MANAGER_PORT, Protocol::Udp, "the servers' heartbeats"),

@@ -25,6 +25,8 @@ pub struct Table {
     rewrite_delay: Duration,
     /// The error that prevented the bridge rules from being loaded, if any.
     bridge_error: Option<String>,
+    /// Whether the rules for conntrack zones can be loaded, once that has been checked.
+    has_zones: Option<bool>,
 }
 
 struct AppliedRules {
@@ -40,7 +42,24 @@ impl Table {
     /// Opens a netfilter socket, with the table's state still unknown. `nft` is the program's path. If other programs change
     /// rules, Roost rewrites its own after `rewrite_delay`.
     pub fn open(nft: PathBuf, rewrite_delay: Duration) -> Result<Self> {
-        Ok(Self { nft, netfilter: Netfilter::open()?, applied: None, rewrite_delay, bridge_error: None })
+        Ok(Self { nft, netfilter: Netfilter::open()?, applied: None, rewrite_delay, bridge_error: None, has_zones: None })
+    }
+
+    /// Whether the kernel and nft support the rules for conntrack zones. All other rules work without them.
+    fn supports_zones(&mut self, wanted: &Ruleset) -> Result<bool> {
+        if let Some(known) = self.has_zones {
+            return Ok(known);
+        }
+        let supported = match run(&self.nft, &["--check", "-f", "-"], &wanted.zone_probe()) {
+            Ok(_) => true,
+            Err(Error::Rules(why)) => {
+                tracing::warn!(why, "without conntrack zones, a client cannot use one source port towards several servers");
+                false
+            }
+            Err(error) => return Err(error),
+        };
+        self.has_zones = Some(supported);
+        Ok(supported)
     }
 
     /// Whether rewriting Roost's rules can wait after another program has changed nftables, as many firewalls do constantly. It
@@ -56,6 +75,7 @@ impl Table {
     /// If no other program has changed any rules since the last transaction, only the differences are sent. Changing a port then
     /// costs the same however many others there are. Otherwise the whole table is replaced, which does not affect connections.
     pub fn ensure(&mut self, wanted: Ruleset) -> Result<bool> {
+        let has_zones = self.supports_zones(&wanted)?;
         let generation = self.netfilter.generation()?;
         if self.applied.as_ref().is_some_and(|applied| applied.generation != generation) && self.can_defer_rewrite(&wanted)? {
             return Ok(false);
@@ -66,6 +86,7 @@ impl Table {
             None => Some(render_whole(&wanted)),
         };
         let former = applied.as_ref().map(|applied| &applied.ruleset);
+        let text = text.map(|text| if has_zones { text + &wanted.zone_changes(former) } else { text });
         match &text {
             Some(text) if former.is_none_or(|former| former.needs_rebuild(&wanted)) => {
                 self.replace(text, &wanted.render_bridge())?

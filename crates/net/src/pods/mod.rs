@@ -60,8 +60,8 @@ pub struct Pods<'a> {
     pub parent_ns: &'a ParentNamespace,
     /// The path of the `nft` program.
     pub nft: &'a Path,
-    /// The TCP ports of managers and agents.
-    pub control_ports: &'a [u16],
+    /// The TCP ports that are closed to pods.
+    pub control_ports: Vec<u16>,
 }
 
 impl Pods<'_> {
@@ -98,7 +98,7 @@ impl Pods<'_> {
         // Load the rules before the interfaces come up, so that the first packet is already filtered.
         if let Some(relay) = &relay {
             namespace::run_inside(&relay.file, || {
-                table::apply(self.nft, &rules::lan::render_relay_table(&wires, self.control_ports))
+                table::apply(self.nft, &rules::lan::render_relay_table(&wires, &self.control_ports))
             })?;
             ports.iter().try_for_each(|port| lan::relay::set_up(port, relay))?;
         } else if left_lan || is_on_lan(pod) || former.is_some_and(is_on_lan) {
@@ -168,7 +168,7 @@ impl Pods<'_> {
     /// Replaces the LAN filter in a pod's namespace. Kernels before 5.16 have no egress hook, so there the pod stays unfiltered
     /// and a warning is logged.
     fn filter_lan(&self, namespace: &Namespace, wires: &[PodInterface<'_>]) {
-        let text = rules::lan::render_pod_table(wires, self.control_ports);
+        let text = rules::lan::render_pod_table(wires, &self.control_ports);
         if let Err(error) = namespace::run_inside(&namespace.file, || table::apply(self.nft, &text)) {
             tracing::warn!(%error, "a container on a LAN can send from addresses that are not its own");
         }
@@ -327,7 +327,8 @@ impl Pods<'_> {
     }
 }
 
-fn is_on_lan(pod: &PodLink) -> bool {
+/// Whether a pod has a link to a physical LAN.
+pub fn is_on_lan(pod: &PodLink) -> bool {
     pod.further.iter().any(|link| link.lan.is_some())
 }
 

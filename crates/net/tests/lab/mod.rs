@@ -207,6 +207,7 @@ pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
     };
     Dataplane {
         ipv6: None,
+        replicated_store: false,
         fences: Default::default(),
         bridge: Bridge { name: BRIDGE.into(), address: [10, 88, number as u8, 1].into(), subnet: subnet(number) },
         overlay: Some(overlay),

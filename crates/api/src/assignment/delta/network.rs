@@ -32,6 +32,7 @@ patch_fields!(NetworkAssignment => NetworkPatch {
         vni: u32,
         kind: NetworkType,
         domain: String,
+        replicated_store: bool,
     }
     patched { peers: Peers, mesh: Mesh, speaker: Option<BgpSpeaker> }
     ignored {}

@@ -17,6 +17,7 @@ mod port_ranges;
 mod protected_ports;
 mod segments;
 mod udp_flows;
+mod zones;
 
 pub use bridge::CLEAR as CLEAR_BRIDGE;
 
@@ -144,8 +145,7 @@ impl Proto {
 }
 
 impl Ruleset {
-    /// Derives a server's rules from its desired network state. `control_ports` are the TCP ports of managers and agents, which
-    /// are closed to pods.
+    /// Derives a server's rules from its desired network state. `control_ports` are the TCP ports that are closed to pods.
     pub fn new(dataplane: &Dataplane, control_ports: &[u16]) -> Self {
         let overlay = dataplane.overlay.as_ref();
         let remotes = overlay.map(|overlay| &overlay.remotes[..]).unwrap_or_default();

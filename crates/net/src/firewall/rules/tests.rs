@@ -36,6 +36,7 @@ fn remote(number: u16) -> Remote {
 fn dataplane(remotes: Vec<Remote>, routes: Vec<Route>) -> Dataplane {
     Dataplane {
         ipv6: None,
+        replicated_store: false,
         fences: Default::default(),
         bridge: Bridge { name: "roost0".into(), address: [10, 88, 1, 1].into(), subnet: "10.88.1.0/24".parse().unwrap() },
         overlay: Some(Overlay {
@@ -121,6 +122,18 @@ fn a_transaction_contains_only_the_changes() {
     add element inet roost routes { udp . 7 : goto udp-7 }
     ");
     assert_eq!(render_changes(&new, &new), None);
+}
+
+#[test]
+fn each_other_server_has_a_zone() {
+    let (old, new) = (ruleset(vec![remote(2)], vec![]), ruleset(vec![remote(3)], vec![]));
+    insta::assert_snapshot!(new.zone_changes(Some(&old)), @r"
+    delete element inet roost zones { 02:52:53:54:00:02 : 2 }
+    add element inet roost zones { 02:52:53:54:00:03 : 3 }
+    ");
+    assert_eq!(new.zone_changes(Some(&new)), "");
+    let rebuilt = Ruleset::new(&dataplane(vec![remote(3)], vec![]), &[7443]);
+    assert_eq!(rebuilt.zone_changes(Some(&new)), rebuilt.zone_changes(None));
 }
 
 #[test]

@@ -14,6 +14,7 @@ use std::sync::Arc;
 pub(super) struct Membership {
     peers: Arc<Vec<Peer>>,
     mesh: MeshMembers,
+    replicated_store: bool,
     /// The managers, if there are several.
     pub managers: Arc<Vec<ManagerAddress>>,
 }
@@ -27,7 +28,12 @@ impl Membership {
             subnet: server.subnet,
             key: server.facts.wireguard,
         });
-        Self { peers: Arc::new(peers.collect()), mesh: MeshMembers::new(view.state), managers: Arc::new(managers(view.state)) }
+        Self {
+            peers: Arc::new(peers.collect()),
+            mesh: MeshMembers::new(view.state),
+            replicated_store: view.state.membership.members.len() > 1,
+            managers: Arc::new(managers(view.state)),
+        }
     }
 
     /// Returns a server's configuration in the cluster network, or `None` before the cluster's start.
@@ -45,6 +51,7 @@ impl Membership {
             peers: Peers::except(Arc::clone(&self.peers), own.name.clone()),
             mesh: self.mesh.settings(own),
             speaker: default_bgp::speaker(state, own),
+            replicated_store: self.replicated_store,
         })
     }
 }

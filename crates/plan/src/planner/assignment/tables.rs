@@ -79,7 +79,7 @@ impl ClusterTables {
         let mut impact = Impact::between(&old, &new);
         // The relay of servers behind NAT is a manager that is not lost.
         let may_move_relay = new.membership.members.keys().any(|name| old.liveness(name) != new.liveness(name));
-        if let Some(fresh) = (!old.servers.ptr_eq(&new.servers) || may_move_relay)
+        if let Some(fresh) = (!old.servers.ptr_eq(&new.servers) || old.membership != new.membership || may_move_relay)
             .then(|| Membership::new(&view))
             .filter(|fresh| *fresh != self.membership)
         {
