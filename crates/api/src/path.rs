@@ -190,6 +190,8 @@ pub const MEMBER: &str = "/v1/member";
 pub const MEMBER_CHECK: &str = "/v1/member/check";
 /// The agent's path that compacts and defragments its server's member (`POST`).
 pub const MEMBER_REPAIR: &str = "/v1/member/repair";
+/// The agent's path that replaces its server's [`crate::cluster::managers::host::Redirects`] (`PUT`).
+pub const MEMBER_REDIRECTS: &str = "/v1/member/redirects";
 /// The agent's path that returns its current [`crate::report::Report`], for a manager without a quorum (`GET`).
 pub const REPORT: &str = "/v1/report";
 /// Renews an agent's certificate.

@@ -168,6 +168,9 @@ pub enum HostCommand {
     // This is typed as `cluster recover`.
     #[command(skip)]
     Recover(cluster::RecoverArgs),
+    // This is typed as `cluster readdress`.
+    #[command(skip)]
+    Readdress(cluster::ReaddressArgs),
     /// Remove this server from its cluster, and delete what Roost stored on it
     ///
     /// Example: roost leave -y

@@ -73,6 +73,9 @@ fn resolve_host_command(command: Command) -> api::Result<Command> {
         Command::Cluster(Deferred(ClusterCommand::Recover(args))) => {
             return Ok(Command::Host(HostCommand::Recover(args.clone())));
         }
+        Command::Cluster(Deferred(ClusterCommand::Readdress(args))) => {
+            return Ok(Command::Host(HostCommand::Readdress(args.clone())));
+        }
         Command::Swarm(Deferred(swarm)) => swarm.host_line()?,
         _ => None,
     };
@@ -89,7 +92,11 @@ fn resolve_host_command(command: Command) -> api::Result<Command> {
 fn check_host_command(host: HostCommand, global: &parser::flags::Global) -> api::Result<Invocation> {
     let remote = client::connect::selected_context(global).ok().flatten().filter(|name| name.as_str() != client::contexts::LOCAL);
     let Some(name) = remote else { return Ok(Invocation::Host(host)) };
-    if global.context.is_some() || matches!(host, HostCommand::Down { .. } | HostCommand::Leave { .. } | HostCommand::Recover(_))
+    if global.context.is_some()
+        || matches!(
+            host,
+            HostCommand::Down { .. } | HostCommand::Leave { .. } | HostCommand::Recover(_) | HostCommand::Readdress(_)
+        )
     {
         let error = api::Error::usage(format!("this command acts on this machine, not on context {name}"));
         return Err(error.hint("if you mean this machine, repeat it with --context local"));

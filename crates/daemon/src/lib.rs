@@ -14,7 +14,12 @@ use api::{
     cluster::{managers::MemberRole, upgrade},
     resource::NetworkType,
 };
-use std::{ffi::OsString, io::Write as _, net::IpAddr, process::ExitCode};
+use std::{
+    ffi::OsString,
+    io::Write as _,
+    net::{IpAddr, Ipv4Addr},
+    process::ExitCode,
+};
 
 /// A command that acts on this machine directly instead of through the cluster's API.
 pub enum Request {
@@ -28,6 +33,8 @@ pub enum Request {
     Restore(api::backup::Recovery),
     /// Makes this manager the only one of a cluster that has lost its quorum.
     Recover(Recover),
+    /// Reconnects servers whose addresses have changed.
+    Readdress(Readdress),
     /// Leaves the cluster.
     Leave {
         /// Whether to leave even if this server has volumes. Their data is deleted.
@@ -85,6 +92,14 @@ pub struct Recover {
     pub dry_run: bool,
 }
 
+/// The options of `roost cluster readdress`.
+pub struct Readdress {
+    /// The servers that have moved, with their new addresses.
+    pub addresses: Vec<(Name, Ipv4Addr)>,
+    /// Whether only to check the addresses and show the changes.
+    pub dry_run: bool,
+}
+
 /// A subcommand of `roost sandbox`.
 pub enum SandboxRequest {
     /// Starts a sandbox with this number of servers, of which the first `managers` are managers.
@@ -130,6 +145,10 @@ pub fn run(request: Request) -> Result<u8> {
         Request::Recover(request) => {
             require_root()?;
             commands::recover::run(&request)
+        }
+        Request::Readdress(request) => {
+            require_root()?;
+            commands::readdress::run(&request)
         }
         Request::Down => {
             require_root()?;

@@ -1,6 +1,6 @@
 //! Runs a manager and a member of the replicated store on this server.
 
-use api::cluster::managers::host::{HostCheck, HostMember, MemberSetup, Retirement};
+use api::cluster::managers::host::{HostCheck, HostMember, MemberSetup, Redirects, Retirement};
 use std::pin::Pin;
 
 /// The result of a call. Unlike other drivers, this one mostly waits for other processes, so it is asynchronous.
@@ -22,6 +22,9 @@ pub trait MemberHost: Send + Sync {
 
     /// Compacts and defragments the member, and clears its alarm about space.
     fn repair(&self) -> Answer<'_, ()>;
+
+    /// Replaces the redirects of this server's connections to other members. They expire after some minutes.
+    fn redirect(&self, redirects: Redirects) -> Answer<'_, ()>;
 
     /// Whether the server is set up to run a manager, which then owns the API socket.
     fn runs_manager(&self) -> bool;

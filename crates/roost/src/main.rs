@@ -1,7 +1,7 @@
 //! The entry point of the `roost` binary. It dispatches to the command-line client, the host commands and the internal processes.
 
 use cli::{HostCommand, Invocation, SandboxVerb};
-use daemon::{Join, Recover, Request, SandboxRequest, Up};
+use daemon::{Join, Readdress, Recover, Request, SandboxRequest, Up};
 use std::{ffi::OsString, process::ExitCode};
 
 mod manpages;
@@ -56,6 +56,7 @@ fn run_client(command: impl Future<Output = ExitCode>) -> ExitCode {
 fn to_request(command: HostCommand) -> api::Result<Request> {
     Ok(match command {
         HostCommand::Restore(args) => Request::Restore(args.read()?),
+        HostCommand::Readdress(args) => Request::Readdress(Readdress { addresses: args.addresses, dry_run: args.change.dry_run }),
         HostCommand::Recover(args) => Request::Recover(Recover { confirm: args.confirm, dry_run: args.change.dry_run }),
         HostCommand::Up(up) => Request::Up(Up {
             detach: up.detach,

@@ -4,13 +4,13 @@ use super::AppState;
 use crate::engine::context::AgentContext;
 use api::{
     Error, Result,
-    cluster::managers::host::{HostCheck, HostMember, MemberSetup, Retirement},
-    path::{MEMBER, MEMBER_CHECK, MEMBER_REPAIR},
+    cluster::managers::host::{HostCheck, HostMember, MemberSetup, Redirects, Retirement},
+    path::{MEMBER, MEMBER_CHECK, MEMBER_REDIRECTS, MEMBER_REPAIR},
 };
 use axum::{
     Extension, Json, Router,
     extract::State,
-    routing::{get, post},
+    routing::{get, post, put},
 };
 use driver::MemberHost;
 use std::{sync::Arc, time::Duration};
@@ -76,6 +76,7 @@ pub(super) fn routes() -> Router<Arc<AgentContext>> {
     Router::new()
         .route(MEMBER, get(show).put(set_up).delete(retire))
         .route(MEMBER_CHECK, post(check))
+        .route(MEMBER_REDIRECTS, put(redirect))
         .route(MEMBER_REPAIR, post(repair))
 }
 
@@ -102,6 +103,11 @@ async fn check(Extension(member): Extension<Member>, Body(install): Body<bool>) 
 async fn repair(Extension(member): Extension<Member>) -> ApiResult<()> {
     let host = member.host()?;
     host.repair().await.map(Json).map_err(ApiError)
+}
+
+async fn redirect(Extension(member): Extension<Member>, Body(redirects): Body<Redirects>) -> ApiResult<()> {
+    let host = member.host()?;
+    host.redirect(redirects).await.map(Json).map_err(ApiError)
 }
 
 #[cfg(test)]
@@ -137,6 +143,9 @@ mod tests {
             })
         }
         fn repair(&self) -> Answer<'_, ()> {
+            Box::pin(std::future::pending())
+        }
+        fn redirect(&self, _: Redirects) -> Answer<'_, ()> {
             Box::pin(std::future::pending())
         }
         fn runs_manager(&self) -> bool {

@@ -10,12 +10,13 @@ use crate::{
     parser::flags::DryRunArgs,
 };
 use api::{
-    Result,
+    Name, Result,
     cluster::managers::status::{ClusterStatus, MemberState, MemberView, StoreKind},
     path,
     view::ChangeSummary,
 };
 use clap::{Args, Subcommand};
+use std::net::Ipv4Addr;
 use wire::client::Client;
 
 #[derive(Subcommand)]
@@ -42,8 +43,29 @@ pub enum ClusterCommand {
     /// Example: roost cluster rotate-ca
     RotateCa(DryRunArgs),
     Upgrade(ClusterUpgradeArgs),
+    Readdress(ReaddressArgs),
     Recover(RecoverArgs),
     Strays(StraysArgs),
+}
+
+/// Reconnect the cluster after most or all managers have changed their addresses
+///
+/// Run this on one manager, and name every server that has a new address. The cluster keeps its managers and all its data. If
+/// the command is interrupted, repeat it.
+///
+/// Example: roost cluster readdress s1=192.168.2.11 s2=192.168.2.12 s3=192.168.2.13
+#[derive(Args, Clone)]
+pub struct ReaddressArgs {
+    /// Servers with their new IPv4 addresses
+    #[arg(required = true, value_name = "SERVER=ADDRESS", value_parser = parse_new_address)]
+    pub addresses: Vec<(Name, Ipv4Addr)>,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+fn parse_new_address(text: &str) -> Result<(Name, Ipv4Addr), &'static str> {
+    let parsed = text.split_once('=').and_then(|(name, address)| name.parse::<Name>().ok().zip(address.parse::<Ipv4Addr>().ok()));
+    parsed.ok_or("expected a server and its IPv4 address, such as s1=192.168.2.11")
 }
 
 /// Make this manager the only one, after a majority of the managers is lost for good
@@ -104,7 +126,7 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Result<u8> {
         ClusterCommand::RotateCa(_) => rotate_ca(client).await.map(|()| 0),
         ClusterCommand::Upgrade(args) => cluster_upgrade::run(client, args).await,
         ClusterCommand::Strays(args) => cluster_strays::run(client, args).await,
-        ClusterCommand::Recover(_) => unreachable!("this is a host command"),
+        ClusterCommand::Readdress(_) | ClusterCommand::Recover(_) => unreachable!("this is a host command"),
     }
 }
 

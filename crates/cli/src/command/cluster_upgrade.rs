@@ -13,10 +13,8 @@ use api::{
     view::ChangeSummary,
 };
 use clap::Args;
-use sha2::{Digest as _, Sha256};
 use std::{
-    fs,
-    io::{self, Read as _},
+    fs, io,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -110,7 +108,7 @@ async fn start(client: &Client, route: &str, file: &Path) -> Result<ChangeSummar
         return Err(Error::usage(format!("{} is not a file", file.display())));
     }
     check_size(metadata.len())?;
-    let digest = hash(file).map_err(unreadable)?;
+    let digest = fs::File::open(file).and_then(wire::digest::sha256).map_err(unreadable)?;
     let request = ClusterUpgradeRequest::Start { digest: digest.clone() };
     match client.post::<_, ChangeSummary>(route, &request).await {
         Err(error) if error.kind == Kind::NotFound => {}
@@ -118,14 +116,6 @@ async fn start(client: &Client, route: &str, file: &Path) -> Result<ChangeSummar
     }
     client.put_stream(&format!("{BINARIES}/{digest}"), tokio::fs::File::open(file).await.map_err(unreadable)?).await?;
     client.post(route, &request).await
-}
-
-fn hash(file: &Path) -> io::Result<String> {
-    let (mut file, mut hash, mut buffer) = (fs::File::open(file)?, Sha256::new(), vec![0; 256 * 1024]);
-    while let count @ 1.. = file.read(&mut buffer)? {
-        hash.update(&buffer[..count]);
-    }
-    Ok(hex::encode(hash.finalize()))
 }
 
 /// Shows the leader's steps until it has none left.

@@ -138,6 +138,8 @@ fn remove_all() -> Result<()> {
         "network",
         agent::network().map_err(|error| error.message).and_then(|network| network.clear().map_err(|error| error.message)),
     );
+    // An interrupted `cluster readdress` leaves a table, whose redirects expire even if this fails.
+    let _ = crate::member::redirect::apply(&api::cluster::managers::host::Redirects::new());
     note("cgroups", agent::remove_cgroups());
     for dir in [path::RUN_DIR, path::STATE_DIR] {
         note(dir, remove_dir(Path::new(dir)));

@@ -2,7 +2,7 @@
 
 use super::{
     files::{self, Files, store_error},
-    preflight, program, reserve,
+    preflight, program, redirect, reserve,
 };
 use crate::{
     config::{self, Locked, Member},
@@ -12,7 +12,7 @@ use api::{
     Bytes, Error, Result, Timestamp,
     cluster::managers::{
         MemberRole,
-        host::{HostCheck, HostMember, MemberSetup, Retirement, StoreHealth},
+        host::{HostCheck, HostMember, MemberSetup, Redirects, Retirement, StoreHealth},
     },
     path,
 };
@@ -83,6 +83,10 @@ impl MemberHost for Host {
             let etcd = Files::default().connect(&member).await?;
             etcd.repair().await.map_err(store_error("repaired"))
         })
+    }
+
+    fn redirect(&self, redirects: Redirects) -> Answer<'_, ()> {
+        blocking(move |_| redirect::apply(&redirects))
     }
 
     fn runs_manager(&self) -> bool {

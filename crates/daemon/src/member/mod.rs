@@ -8,6 +8,7 @@ pub mod files;
 pub mod host;
 mod preflight;
 pub mod program;
+pub mod redirect;
 pub mod reserve;
 pub mod salvage;
 pub mod scratch;

@@ -98,7 +98,7 @@ impl Input<'_> {
     }
 
     fn update(&self) -> Option<Step> {
-        self.present().find_map(|(name, member)| {
+        let due = self.present().filter_map(|(name, member)| {
             let address = self.state.servers.get(name)?.address;
             if member.address != address {
                 return Some(self.remove_unstarted().unwrap_or(Step::SetAddress(member.id, address)));
@@ -109,7 +109,9 @@ impl Input<'_> {
                 None => member.name.is_none(),
             };
             is_due.then(|| Step::SetUp(name.clone(), member.id))
-        })
+        });
+        // A member accepts no connection between the change of its address and its new certificate, so it gets that first.
+        due.min_by_key(|step| !matches!(step, Step::SetUp(name, _) if self.observed.hosts.get(name).is_some_and(Option::is_some)))
     }
 
     fn remove(&self) -> Option<Step> {

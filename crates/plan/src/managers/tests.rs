@@ -163,6 +163,16 @@ fn a_member_keeps_its_id_with_a_new_address_and_not_with_an_empty_disk() {
 }
 
 #[test]
+fn a_member_gets_its_certificate_before_the_next_address_changes() {
+    let mut model = Model::new(&[1, 2, 3]);
+    let id = model.seen.member_of(&model.state, &name(3)).unwrap().id;
+    model.spec(&name(2)).address = [192, 0, 2, 98].into();
+    model.spec(&name(3)).address = [192, 0, 2, 99].into();
+    model.apply(Step::SetAddress(id, [192, 0, 2, 99].into()));
+    assert_eq!(next_step(&model.state, &model.seen), Some(Step::SetUp(name(3), id)));
+}
+
+#[test]
 fn a_member_that_has_not_started_is_added_again_when_another_changes_its_address() {
     let mut model = Model::new(&[1, 2, 3]);
     model.apply(Step::AddLearner(name(4), [192, 0, 2, 4].into()));

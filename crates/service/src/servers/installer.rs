@@ -7,15 +7,12 @@ use api::{
     cluster::install::{Executable, Installer},
 };
 use base::supervise::Scope;
-use sha2::{Digest as _, Sha256};
-use std::io::{self, Read as _};
+use std::io;
 use tokio::{fs::File, sync::OnceCell};
 use wire::identity::Principal;
 
 /// The running binary, even after an upgrade has replaced its file.
 const OWN_BINARY: &str = "/proc/self/exe";
-/// The size of each read from the binary, in bytes.
-const CHUNK: usize = 256 * 1024;
 
 impl Servers {
     /// Returns what a client needs to install Roost on a new server.
@@ -49,12 +46,9 @@ impl Servers {
 }
 
 fn hash_binary() -> io::Result<Executable> {
-    let (mut file, mut hash, mut buffer) = (std::fs::File::open(OWN_BINARY)?, Sha256::new(), vec![0; CHUNK]);
-    while let count @ 1.. = file.read(&mut buffer)? {
-        hash.update(&buffer[..count]);
-    }
+    let file = std::fs::File::open(OWN_BINARY)?;
     let size = Bytes(file.metadata()?.len());
-    Ok(Executable { arch: std::env::consts::ARCH.to_owned(), sha256: hex::encode(hash.finalize()), size })
+    Ok(Executable { arch: std::env::consts::ARCH.to_owned(), sha256: wire::digest::sha256(file)?, size })
 }
 
 fn unreadable(error: io::Error) -> Error {

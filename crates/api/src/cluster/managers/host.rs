@@ -4,7 +4,13 @@ use super::MemberRole;
 use crate::{Bytes, Name, Span};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr},
+};
+
+/// The new address of each member that has moved, by the address under which the store still knows it.
+pub type Redirects = BTreeMap<Ipv4Addr, Ipv4Addr>;
 
 /// What a server found when it checked whether it can be a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

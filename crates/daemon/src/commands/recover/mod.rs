@@ -7,7 +7,7 @@ mod survey;
 
 use crate::{
     Recover,
-    commands::up,
+    commands::{WOULD_CHANGE, up},
     config::{self, Config, Member, cannot},
     member::{
         convert,
@@ -33,8 +33,6 @@ use store::{Store as _, dump::Dump, embedded::Embedded};
 use survey::{Position, Survey};
 use wire::{client::Client, identity::Identity};
 
-/// The exit code of a dry run that would change something.
-const WOULD_CHANGE: u8 = 2;
 /// How long to wait for the new manager, and for the agents to report to it.
 const START_TIMEOUT: Duration = Duration::from_secs(35);
 /// How long the new manager may take to answer one request.

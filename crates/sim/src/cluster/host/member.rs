@@ -12,7 +12,7 @@ use api::{
     Bytes, Error, Result, Span,
     cluster::managers::{
         MemberRole,
-        host::{CertifiedKey, HostCheck, HostMember, MemberSetup, Retirement, StoreHealth},
+        host::{CertifiedKey, HostCheck, HostMember, MemberSetup, Redirects, Retirement, StoreHealth},
     },
 };
 use driver::{MemberHost, member_host::Answer};
@@ -61,6 +61,10 @@ impl MemberHost for Handle<RoleHost> {
             member.ok_or_else(|| Error::failed("the server has no member that answers"))?.node.is_full.set(false);
             Ok(())
         })
+    }
+
+    fn redirect(&self, _: Redirects) -> Answer<'_, ()> {
+        Box::pin(std::future::ready(Err(Error::failed("the simulated network translates no addresses"))))
     }
 
     fn runs_manager(&self) -> bool {

@@ -21,7 +21,7 @@ fn a_follower_changes_its_address_without_a_pause() {
 }
 
 #[test]
-fn a_change_of_all_managers_addresses_needs_a_recovery() {
+fn a_recovery_works_after_all_managers_have_changed_their_addresses() {
     sim::test_with_managers(4, 3, async |cluster| {
         add_job(cluster, "web", 4).await;
         let before = pods(cluster);
