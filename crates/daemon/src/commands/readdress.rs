@@ -47,15 +47,17 @@ struct Server {
 
 /// Reconnects the servers, and waits until the cluster has their addresses. A dry run only checks and lists them.
 pub fn run(request: &Readdress) -> Result<u8> {
+    daemon::raise_open_file_limit();
+    // A dry run exits with 1 for every error.
+    up::block_on(readdress(request)).map_err(|error| if request.dry_run { Error { kind: Kind::Failed, ..error } } else { error })
+}
+
+async fn readdress(request: &Readdress) -> Result<u8> {
     let config = config::require()?;
     if !config.manager {
         return Err(Error::conflict(format!("{} is not a manager", config.name)).hint("run this on a manager"));
     }
-    daemon::raise_open_file_limit();
-    up::block_on(readdress(request, &config.name))
-}
-
-async fn readdress(request: &Readdress, own: &Name) -> Result<u8> {
+    let own = &config.name;
     let manager = Client::unix(path::SOCKET).with_timeout(MANAGER_TIMEOUT);
     let status: ClusterStatus = manager.get(path::CLUSTER_STATUS).await?;
     let views: Vec<ServerView> = manager.get(path::SERVERS).await?;
