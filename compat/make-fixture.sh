@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # make-fixture.sh <roost> <archive>: has this binary write a small cluster's state, and saves it as a .tar.zst archive.
 #
-# The archive holds `state`, the state directory of the server s1, and `repository`, a backup of the cluster. All keys and passwords in it
-# are made for the fixture. The script needs root and the packages of packages.txt.
+# The archive holds `state`, the state directory of the server s1, and `repository`, a backup of the cluster. `member` is the state
+# directory of s1 in a second cluster, which uses etcd. All keys and passwords are made for the fixture.
+# The script needs root and the packages of packages.txt.
 set -euo pipefail
 roost=$(realpath "$1") archive=$(realpath "$2") sandbox=fixture
 home=/var/lib/roost-sandbox/$sandbox/s1
@@ -140,4 +141,24 @@ roost sandbox kill --name $sandbox s1
 cp -a "$home/lib" saved/state
 rm -r saved/state/images
 mv images saved/state/
-tar -C saved --xattrs --xattrs-include '*' --sparse --numeric-owner --exclude state/log -cf - state repository | zstd -19 -f -o "$archive"
+
+# The second manager is a standby, so s1 has a quorum when a test starts it alone.
+roost sandbox down --name $sandbox
+roost sandbox up --name $sandbox --servers 2
+roost image import image.tar --name idle
+printf from-secret | roost secret add word
+roost server promote s2
+printf 'compressed%.0s' {1..100} | roost config add long
+roost job add idle 2 --name waits --per-server 1 --stop-timeout 0 --secret word --config long:/etc/long -- /bin/idle
+roost sandbox kill --name $sandbox s2
+# The instance on s2 comes to wait. The manager saves its mirror only after an object has changed.
+await grep -r '"excluded"' "$home/lib/store"
+roost object label job waits state=mirrored
+await grep -r --include mirror mirrored "$home/lib/member"
+roost sandbox kill --name $sandbox s1
+# Reserved space and the retired embedded store are left out.
+find "$home/lib" -type f \( -name reserve -o -name '*.tmp' -o -name store.redb \) -delete
+cp -a --sparse=always "$home/lib" saved/member
+
+rm -r saved/{state,member}/log
+tar -C saved --xattrs --xattrs-include '*' --sparse --numeric-owner -cf - state repository member | zstd -19 -f -o "$archive"

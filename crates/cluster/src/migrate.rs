@@ -3,6 +3,9 @@
 //! Format 2 adds the metadata of objects. Format 3 splits the plans of jobs into pieces, and stores the reasons of placements as
 //! values. Both steps run at every start, so they also complete an interrupted migration, a new cluster and one that was recovered
 //! from a backup.
+//!
+//! Format 4 adds the replicated store, and stores the reasons of waiting slots as values. It needs no step, because a sentence is
+//! still a valid reason.
 
 use crate::{
     CachedState, Cluster, OpenError, Transaction,
@@ -11,7 +14,7 @@ use crate::{
 use admit::Actor;
 use api::{
     Error, FORMAT_VERSION, Name, Result,
-    cluster::store_key,
+    cluster::{store_key, upgrade::ClusterUpgrade},
     object::{ObjectKind, ObjectRef},
     plan::JobPlan,
     resource::Kind,
@@ -34,7 +37,9 @@ pub async fn stored_format(store: &dyn Store) -> Result<u32, OpenError> {
 
 /// Migrates a store that has this format, unless the cluster may still go back to its previous binary.
 pub async fn run(cluster: &Cluster, format: u32) -> Result<()> {
-    if format < FORMAT_VERSION && cluster.cached().upgrade.is_some_and(|upgrade| upgrade.holds_format()) {
+    // An upgrade between two older versions does not count. This version was then installed by hand.
+    let holds = |upgrade: &ClusterUpgrade| upgrade.holds_format() && upgrade.new.facts.newest_format >= FORMAT_VERSION;
+    if format < FORMAT_VERSION && cluster.cached().upgrade.is_some_and(|upgrade| holds(&upgrade)) {
         return Ok(());
     }
     // The version is raised first. An older manager would take a header for a plan without instances.
@@ -145,6 +150,17 @@ mod tests {
             sample::open(store.clone(), &Scope::new()).await;
             assert_eq!(stored_format(&*store).await.unwrap(), format);
         }
+    }
+
+    #[tokio::test]
+    async fn an_unconfirmed_upgrade_to_an_older_version_does_not_hold_the_format() {
+        use api::cluster::upgrade::{Binary, BinaryFacts};
+        let facts = BinaryFacts { oldest_format: 1, newest_format: 1, ..BinaryFacts::own() };
+        let (store, binary) = (sample::store().await, Binary { digest: String::new(), facts });
+        let upgrade = plan::cluster_upgrade::requests::start(None, &binary, &binary, api::Timestamp(0)).unwrap();
+        store.commit(Commit::new().put(store_key::UPGRADE, serde_json::to_string(&upgrade).unwrap())).await.unwrap();
+        sample::open(store.clone(), &Scope::new()).await;
+        assert_eq!(stored_format(&*store).await.unwrap(), FORMAT_VERSION);
     }
 
     #[tokio::test]

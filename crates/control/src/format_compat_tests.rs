@@ -1,4 +1,4 @@
-//! Opens the store and the assignment of each format in `compat/`, and checks that no stored object or field is lost.
+//! Opens the store, the mirror and the assignment of each format in `compat/`, and checks that no stored object or field is lost.
 
 use api::{
     cluster::store_key,
@@ -14,7 +14,7 @@ use cluster::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{collections::BTreeSet, fs, path::Path, process::Command, sync::Arc};
-use store::{Store as _, embedded::Embedded};
+use store::{Store as _, dump::Dump, embedded::Embedded};
 use wire::encryption::SealKey;
 
 /// Reads JSON as a record's type, and writes it again.
@@ -68,6 +68,14 @@ const RECORDS_OF_FORMAT_2: &[(&str, RoundTrip)] = &[
 /// The kinds of record that format 3 adds.
 const RECORDS_OF_FORMAT_3: &[(&str, RoundTrip)] = &[(store_key::JOB_PLAN_PIECES, round_trip::<api::plan::PlanPiece>)];
 
+/// The kinds of record that format 4 adds in a replicated store.
+const REPLICATED_RECORDS: &[(&str, RoundTrip)] = &[
+    (store_key::LEADER_HEARTBEAT, round_trip::<cluster::replication::Heartbeat>),
+    (store_key::MEMBERSHIP, round_trip::<api::cluster::managers::Membership>),
+    (store_key::SHARED_KEYS, round_trip::<String>),
+    (store_key::EVENTS, round_trip::<Vec<api::cluster::event::Event>>),
+];
+
 /// The kinds of named resources in format 1.
 const RESOURCES: &str = "backup config db endpoint lb network pool rule secret share vip webhook webserver";
 
@@ -92,9 +100,12 @@ fn is_worded_as(reason: &Value, sentence: &str) -> bool {
 }
 
 fn unpack_fixture(format: u32) -> tempfile::TempDir {
+    unpack(format, &["state/store.redb", "state/agent/ledger"])
+}
+
+fn unpack(format: u32, members: &[&str]) -> tempfile::TempDir {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../compat/format-{format}.tar.zst"));
     let folder = tempfile::tempdir().unwrap();
-    let members = ["state/store.redb", "state/agent/ledger"];
     assert!(Command::new("tar").arg("-xf").arg(archive).args(members).current_dir(&folder).status().unwrap().success());
     folder
 }
@@ -114,17 +125,41 @@ async fn every_record_of_format_3_is_read_whole() {
     assert_records_are_read_whole(3, &[RECORDS, RECORDS_OF_FORMAT_2, RECORDS_OF_FORMAT_3].concat()).await;
 }
 
-async fn assert_records_are_read_whole(format: u32, records: &[(&str, RoundTrip)]) {
-    let folder = unpack_fixture(format);
-    let (_, entries) = Embedded::open(&folder.path().join("state/store.redb")).unwrap().read("").await.unwrap();
+#[tokio::test]
+async fn every_record_of_format_4_is_read_whole() {
+    assert_records_are_read_whole(4, &[RECORDS, RECORDS_OF_FORMAT_2, RECORDS_OF_FORMAT_3].concat()).await;
+}
+
+#[test]
+fn the_mirror_of_format_4_is_read_whole() {
+    let folder = unpack(4, &["member/member"]);
+    let home = fs::read_dir(folder.path().join("member/member")).unwrap().next().unwrap().unwrap().path();
+    let entries = Dump::load(&home.join("mirror")).unwrap().entries;
+    // The key of the heartbeat starts with that of the leader, so it comes first.
+    assert_no_field_is_lost(&entries, &[REPLICATED_RECORDS, RECORDS, RECORDS_OF_FORMAT_2, RECORDS_OF_FORMAT_3].concat());
+    let text = |prefix: &str| {
+        String::from_utf8_lossy(&entries.iter().find(|entry| entry.key.starts_with(prefix)).expect(prefix).value).into_owned()
+    };
+    assert!(REPLICATED_RECORDS.iter().all(|(prefix, _)| !text(prefix).is_empty()));
+    assert!(text(store_key::JOB_PLAN_PIECES).contains(r#""excluded""#), "the fixture has no waiting slot");
+    assert_eq!(text(store_key::FORMAT), "4");
+}
+
+fn assert_no_field_is_lost(entries: &[store::Entry], records: &[(&str, RoundTrip)]) {
     let (mut cached, mut missing) = (CachedState::default(), Vec::new());
-    for entry in &entries {
+    for entry in entries {
         cached.apply_change(&entry.key, Some((&entry.value, 1))).unwrap();
         let (_, round_trip) = records.iter().find(|(prefix, _)| entry.key.starts_with(prefix)).expect(&entry.key);
         let stored = serde_json::from_slice(&entry.value).unwrap();
         missing.extend(lost_fields(&stored, Some(&round_trip(&stored).expect(&entry.key)), &entry.key));
     }
     assert_eq!(missing, Vec::<String>::new(), "these stored fields are lost or changed");
+}
+
+async fn assert_records_are_read_whole(format: u32, records: &[(&str, RoundTrip)]) {
+    let folder = unpack_fixture(format);
+    let (_, entries) = Embedded::open(&folder.path().join("state/store.redb")).unwrap().read("").await.unwrap();
+    assert_no_field_is_lost(&entries, records);
 
     let resources = RESOURCES.split(' ').inspect(|word| assert!(Kind::ALL.iter().any(|kind| kind.as_str() == *word), "{word}"));
     let kinds = resources

@@ -1,6 +1,10 @@
 //! This server's configuration file, and the paths of its state and run directories.
 
-use api::{Error, Name, Result, cluster::managers::MemberRole, path};
+use api::{
+    Error, Name, Result,
+    cluster::{managers::MemberRole, upgrade::BinaryFacts},
+    path,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -14,8 +18,7 @@ use std::{
 /// The contents of `config.json`. The daemon, the manager and the agent each read it when they start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
-    /// The [`api::FORMAT_VERSION`] of the Roost version that wrote the file. It is one higher on a member, because a version
-    /// that knows no members would start its manager on an empty store.
+    /// The [`api::FORMAT_VERSION`] that a version needs to use the file. Format 4 adds `member`.
     pub format: u32,
     /// The name of this server.
     pub name: Name,
@@ -55,10 +58,6 @@ impl Config {
     pub const fn member_role(&self) -> MemberRole {
         if self.manager { MemberRole::Manager } else { MemberRole::Witness }
     }
-
-    fn current_format(&self) -> u32 {
-        api::FORMAT_VERSION + u32::from(self.member.is_some())
-    }
 }
 
 /// Returns a path below the state directory.
@@ -90,7 +89,7 @@ fn read(file: &Path) -> Result<Option<Config>> {
         Err(error) => return Err(unreadable(file, &error)),
     };
     let config: Config = serde_json::from_slice(&text).map_err(|error| unreadable(file, &error))?;
-    if config.format > config.current_format() {
+    if config.format > api::FORMAT_VERSION {
         return Err(Error::failed(format!("{} was written by a newer Roost", file.display())).hint("install that version again"));
     }
     Ok(Some(config))
@@ -141,11 +140,9 @@ impl Locked {
 
     /// Changes the configuration atomically and durably.
     pub fn update(&mut self, change: impl FnOnce(&mut Config)) -> Result<()> {
-        let was_member = self.config.member.is_some();
         change(&mut self.config);
-        if was_member != self.config.member.is_some() {
-            self.config.format = self.config.current_format();
-        }
+        // The binary from before an unconfirmed upgrade must still accept the file.
+        self.config.format = self.config.format.max(BinaryFacts::own().oldest_format);
         write(&self.file, &self.config)
     }
 }
@@ -176,4 +173,39 @@ pub fn create_private_dir(path: &Path) -> Result<()> {
     let failed = |error: std::io::Error| Error::failed(format!("cannot make {}: {error}", path.display()));
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed)?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o700)).map_err(failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn unpack_config(format: u32, directory: &str) -> tempfile::TempDir {
+        let archive = format!("{}/../../compat/format-{format}.tar.zst", env!("CARGO_MANIFEST_DIR"));
+        let (state, file) = (tempfile::tempdir().unwrap(), format!("{directory}/{FILE}"));
+        let arguments = ["--strip-components=1", "-xf", archive.as_str(), file.as_str()];
+        assert!(std::process::Command::new("tar").args(arguments).current_dir(&state).status().unwrap().success());
+        state
+    }
+
+    #[test]
+    fn the_configuration_of_a_member_of_format_4_is_read_whole() {
+        let state = unpack_config(4, "member");
+        let stored: serde_json::Value = serde_json::from_slice(&fs::read(state.path().join(FILE)).unwrap()).unwrap();
+        let config = Locked::open(state.path()).unwrap().config;
+        assert!(config.format == 4 && config.member.is_some());
+        let written = serde_json::to_value(config).unwrap();
+        for (field, value) in stored.as_object().unwrap() {
+            assert_eq!(written.get(field), Some(value), "{field}");
+        }
+    }
+
+    #[test]
+    fn a_change_raises_an_old_format_and_a_newer_one_is_refused() {
+        let state = unpack_config(1, "state");
+        let (mut locked, file) = (Locked::open(state.path()).unwrap(), state.path().join(FILE));
+        locked.update(|config| config.manager = false).unwrap();
+        assert_eq!(read(&file).unwrap().unwrap().format, BinaryFacts::own().oldest_format);
+        locked.update(|config| config.format = api::FORMAT_VERSION + 1).unwrap();
+        assert!(read(&file).unwrap_err().message.contains("newer"));
+    }
 }

@@ -1,5 +1,5 @@
-//! Tests that the current binary runs on the state and the backup that release befae8b wrote. `compat/make-fixture.sh` shows
-//! their contents.
+//! Tests that the current binary runs on the state and the backup that release befae8b wrote, and on a member's state.
+//! `compat/make-fixture.sh` shows their contents.
 
 use lab::{Lab, OUTSIDE, command_line::ok, eventually};
 use std::{fs, time::Duration};
@@ -7,10 +7,10 @@ use std::{fs, time::Duration};
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Unpacks the fixture into the lab's temporary directory and returns that directory.
-fn unpack_fixture(lab: &Lab) -> String {
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../compat/format-1.tar.zst");
+fn unpack_fixture(lab: &Lab, format: u32) -> String {
+    let archive = format!("{}/../../compat/format-{format}.tar.zst", env!("CARGO_MANIFEST_DIR"));
     let folder = lab.files().display().to_string();
-    lab.exec_on(OUTSIDE, &["tar", "--xattrs", "--xattrs-include=*", "--numeric-owner", "-xf", archive, "-C", &folder])
+    lab.exec_on(OUTSIDE, &["tar", "--xattrs", "--xattrs-include=*", "--numeric-owner", "-xf", &archive, "-C", &folder])
         .run()
         .assert_code(0);
     folder
@@ -37,14 +37,38 @@ pub fn assert_data_is_intact(lab: &Lab) {
 
 /// Restarts s1 on the fixture's state, and waits until its containers run.
 pub fn start_on_fixture(lab: &Lab) {
-    let (folder, state) = (unpack_fixture(lab), lab.server_dir("s1").join("lib").display().to_string());
+    restart_on(lab, &format!("{}/state", unpack_fixture(lab, 1)));
+    assert_data_is_intact(lab);
+}
+
+/// Restarts s1 on a copy of a state directory.
+fn restart_on(lab: &Lab, folder: &str) {
+    let state = lab.server_dir("s1").join("lib").display().to_string();
     lab.sandbox(&["kill", "s1"]).run().assert_code(0);
-    let replace = r#"find "$1" -mindepth 1 -delete && cp -a "$0/state/." "$1""#;
-    lab.exec_on(OUTSIDE, &["sh", "-c", replace, &folder, &state]).run().assert_code(0);
+    let replace = r#"find "$1" -mindepth 1 -delete && cp -a "$0/." "$1""#;
+    lab.exec_on(OUTSIDE, &["sh", "-c", replace, folder, &state]).run().assert_code(0);
     // Reissue the server's certificate, because the one in the fixture expires after a year.
     crate::certificate::reissue(lab, "s1", "365");
     lab.sandbox(&["start", "s1"]).run().assert_code(0);
-    assert_data_is_intact(lab);
+}
+
+#[test]
+fn a_manager_starts_on_the_etcd_data_of_format_4() {
+    let lab = &Lab::up(1);
+    let state = format!("{}/member", unpack_fixture(lab, 4));
+    // Without these files, the keys of secrets must come from etcd.
+    for keys in ["secrets.key", "agent/secrets.key"] {
+        fs::remove_file(format!("{state}/{keys}")).unwrap();
+    }
+    restart_on(lab, &state);
+    eventually(START_TIMEOUT, "a write succeeds", || lab.roost(&["object", "label", "job", "waits", "a=b"]).code == 0);
+    assert_eq!(lab.json(&["cluster", "status"])["store"], "etcd");
+    ok(lab, "run -d --server s1 --name new --pull never --stop-timeout 0 --secret word --config long:/etc/long idle /bin/idle");
+    let copy = lab.files().join("copy").display().to_string();
+    for (path, text) in [("new:/etc/long", "compressed".repeat(100)), ("new:/run/secrets/word", "from-secret".to_owned())] {
+        lab.ok(&["cp", path, &copy]);
+        assert_eq!(fs::read_to_string(&copy).unwrap(), text);
+    }
 }
 
 #[test]
@@ -63,7 +87,7 @@ fn a_server_starts_on_the_state_of_format_1() {
 #[test]
 fn a_cluster_is_restored_from_a_backup_of_format_1() {
     let lab = &Lab::up(1);
-    let repository = format!("{}/repository", unpack_fixture(lab));
+    let repository = format!("{}/repository", unpack_fixture(lab, 1));
     lab.command_on("s1", &["down", "-y"]).run().assert_code(0);
     let restore = ["restore", &repository, "--passphrase-file", "-", "--advertise", "10.200.0.1"];
     lab.command_on("s1", &restore).stdin("a-long-passphrase\n").timeout(2 * START_TIMEOUT).run().assert_code(0);
