@@ -7,7 +7,7 @@ use std::{fs, path::Path, time::Duration};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Replaces a binary that may be running, as a package does.
-fn install(from: impl AsRef<Path>, to: &Path) {
+pub fn install(from: impl AsRef<Path>, to: &Path) {
     fs::copy(from, to.with_extension("new")).unwrap();
     fs::rename(to.with_extension("new"), to).unwrap();
 }

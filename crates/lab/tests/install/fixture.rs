@@ -18,7 +18,7 @@ impl Fixture {
         lab.command_on("s2", &["leave", "-y"]).run().assert_code(0);
         let fixture = Self { dir: lab.files().display().to_string(), lab };
         let script = format!("cd \"$0\"\n{}", include_str!("machine.sh"));
-        fixture.lab.exec_on("s2", &["sh", "-ec", &script, &fixture.dir, &bird_package(), PASSWORD]).run().assert_code(0);
+        fixture.lab.exec_on("s2", &["sh", "-ec", &script, &fixture.dir, &debian_package("bird2"), PASSWORD]).run().assert_code(0);
         fixture.start_sshd();
         fixture
     }
@@ -69,10 +69,10 @@ impl Fixture {
     }
 }
 
-/// Returns the path of Debian's BIRD package, an example of a package that installs a service. The download is cached.
-fn bird_package() -> String {
-    let script = "cd \"$0\"; [ -e bird2.deb ] || { apt-get -qq download bird2; mv bird2_*.deb bird2.deb; }";
+/// Returns the path of one of Debian's packages. The download is cached.
+pub fn debian_package(name: &str) -> String {
+    let script = "cd \"$0\"; [ -e $1.deb ] || { apt-get -qq download $1; mv $1_*.deb $1.deb; }";
     let folder = env!("CARGO_TARGET_TMPDIR");
-    host_command(&["flock", folder, "sh", "-ec", script, folder]).run().assert_code(0);
-    format!("{folder}/bird2.deb")
+    host_command(&["flock", folder, "sh", "-ec", script, folder, name]).run().assert_code(0);
+    format!("{folder}/{name}.deb")
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     WINDOW, assert_printed, cloud_init,
-    fixture::{Fixture, PASSWORD},
+    fixture::{Fixture, PASSWORD, debian_package},
     words,
 };
 use std::{fs, net::TcpListener};
@@ -24,6 +24,33 @@ fn a_machine_is_checked_added_and_deleted() {
     check_deletion(&fixture);
     assert_eq!(fixture.sh("dpkg-query --show"), packages);
     cloud_init::user_data_joins(&fixture);
+}
+
+/// The machine has no systemd, so Roost unpacks only the program. The module `vm` tests the installation of the package.
+#[test]
+#[ignore = "long: installs Roost and etcd"]
+fn a_machine_without_etcd_is_added_as_a_manager_and_deleted() {
+    let fixture = Fixture::new();
+    let add = || fixture.server("add s2 root@box -y --manager").run();
+    fixture.sh("rm /usr/bin/etcd");
+    assert_printed(&add().assert_code(1), &["etcd-server cannot be installed"]);
+    assert_eq!(fixture.lab.json(&words("cluster status"))["store"], "embedded");
+
+    // The package may have another version than the installed one, which apt must therefore forget.
+    fixture.sh(&format!(
+        "sed -i '/^Package: etcd-server$/,/^$/d' /var/lib/dpkg/status; cd /home/mirror; cp {} etcd.deb; exec >>Packages
+         echo; dpkg-deb --field etcd.deb; echo Filename: ./etcd.deb
+         echo Size: $(stat -c %s etcd.deb); echo SHA256: $(sha256sum <etcd.deb | cut -c -64)",
+        debian_package("etcd-server")
+    ));
+    assert_printed(&add().assert_code(0), &["s2 is a manager"]);
+    assert_eq!(fixture.lab.json(&words("cluster status"))["members"][1]["state"], "standby");
+    fixture.sh("pgrep --full ^/usr/lib/roost/etcd");
+
+    fixture.server("delete s2 -y").run().assert_code(4);
+    fixture.lab.ok(&words("server demote s2"));
+    fixture.server("delete s2 -y").run().assert_code(0);
+    assert_eq!(fixture.sh("find /usr/lib /usr/local -maxdepth 2 -name roost; ls -A /var/lib/roost"), "");
 }
 
 fn check_logins(fixture: &Fixture) {

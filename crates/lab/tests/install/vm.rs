@@ -60,6 +60,13 @@ impl DebianVm {
         out.text().to_owned()
     }
 
+    /// Returns the path of a binary without debug information, which would take minutes to decrypt and hash under emulation.
+    fn stripped_binary(&self) -> String {
+        let stripped = format!("{}/roost", self.lab.files().display());
+        host_command(&["strip", "-o", &stripped, binary().to_str().unwrap()]).run().assert_code(0);
+        stripped
+    }
+
     fn server(&self, line: &str) {
         let line = format!("server {line} -y -F {}", self.config);
         eprintln!("{}", self.lab.command_on("s1", &words(&line)).timeout(LONG_TIMEOUT).run().assert_code(0));
@@ -93,16 +100,44 @@ fn one_command_joins_a_bare_debian() {
     let debian = DebianVm::boot("bookworm", &[]);
     let installed = || debian.sh("dpkg-query --show --showformat '${Package} '; find /etc/systemd/system -type l | sort");
     let before = installed();
-    // Strip the binary, because its debug information would take minutes to decrypt and hash under emulation.
-    let stripped = format!("{}/roost", debian.lab.files().display());
-    host_command(&["strip", "-o", &stripped, binary().to_str().unwrap()]).run().assert_code(0);
-    debian.server(&format!("add vm {ADDRESS} --binary {stripped}"));
+    debian.server(&format!("add vm {ADDRESS} --binary {}", debian.stripped_binary()));
     assert_eq!(debian.sh("systemctl is-active roost bird lxc-net nftables | xargs"), "active inactive inactive inactive");
     debian.lab.ok(&words("run -d vm:web tiny -- /bin/httpd -f -h /www"));
     assert_eq!(debian.lab.ok(&words("run --rm s1:client tiny -- /bin/wget -qO- http://web.internal")).text(), "tiny");
     debian.server("delete vm --force");
     assert_eq!(debian.sh(FIND_LEFTOVERS), "");
     assert_eq!(installed(), before);
+}
+
+#[test]
+#[ignore = "long: Debian is made and booted under emulation"]
+fn a_bare_debian_becomes_a_manager_and_is_upgraded_under_systemd() {
+    // All members need the same version of etcd, so the machine has the host's release.
+    let release = host_command(&["sh", "-c", ". /etc/os-release; echo $VERSION_CODENAME"]).run().assert_code(0);
+    let debian = DebianVm::boot(release.text(), &[]);
+    let run = |line: &str| debian.lab.command(&words(line)).timeout(LONG_TIMEOUT).run().assert_code(0);
+    let installed = || debian.sh("dpkg-query --show --showformat '${Package} '; find /etc/systemd/system -type l | sort");
+    let (packages, file) = (installed(), debian.stripped_binary());
+    debian.server(&format!("add vm {ADDRESS} --manager --binary {file}"));
+    assert_eq!(debian.sh("test -x /usr/bin/etcd; systemctl show -P LoadState etcd"), "masked");
+    run("run -d --stop-timeout 0 vm:web tiny -- /bin/httpd -f -h /www");
+    let service = || debian.sh("systemctl show -p MainPID -p NRestarts -p ActiveState roost");
+    let upgraded = |process: &str| format!("cat /proc/[0-9]*/cmdline | grep -qa '/binaries/[0-9a-f]*/roost.{process}'");
+    let (before, container) = (service(), debian.lab.container("web").pid.unwrap());
+
+    host_command(&["truncate", "--size", "+1", &file]).run().assert_code(0);
+    run(&format!("cluster upgrade {file}"));
+    debian.sh(&format!("{}; {}", upgraded("agent"), upgraded("manager")));
+    assert_eq!(service(), before);
+    run("cluster upgrade --confirm");
+    debian.sh(&format!("systemctl restart roost; {}", upgraded("daemon")));
+    eventually(TIMEOUT, "the container is found again", || debian.ssh("roost exec web -- /bin/true").run().code == 0);
+    assert_eq!(debian.lab.container("web").pid, Some(container));
+
+    run("server demote vm");
+    debian.server("delete vm --force");
+    assert_eq!(debian.sh(FIND_LEFTOVERS), "");
+    assert_eq!(installed(), packages);
 }
 
 #[test]

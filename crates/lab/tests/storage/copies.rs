@@ -169,3 +169,36 @@ fn partitions_never_give_two_writers() {
     eprintln!("{} runs, epoch {}", runs.len(), details(&fixture.lab, "data").view.record.unwrap().epoch);
     assert!(runs.windows(2).all(|pair| pair[0].last - pair[1].found <= 60.0));
 }
+
+#[test]
+#[ignore = "long: waits for two takeovers and two leases"]
+fn a_writer_outlasts_a_change_of_leader_and_fails_over_with_the_leaders_server() {
+    let fixture = Fixture::new("--driver dir", 10, 60);
+    let (lab, files) = (&fixture.lab, tree::describe(&volume_dir(&fixture.lab, "s2", "data").join("fixed")));
+    // With s3 as a witness, only the holder can take over from s1.
+    ok(lab, "server promote s2");
+    ok(lab, "server promote s3 --witness");
+    assert_eq!(fixture.wait_until_copied(), "s2");
+    let wait_for_status = |field: &str, value: serde_json::Value| {
+        eventually(TIMEOUT, &format!("{field} is {value}"), || {
+            let out = lab.command_on("s3", &words("cluster status -o json")).run();
+            serde_json::from_str::<serde_json::Value>(&out.stdout).is_ok_and(|status| status[field] == value)
+        });
+    };
+    let runs = fixture.runs().len();
+    fixture.fault("kill", "s1");
+    wait_for_status("leader", "s2".into());
+    let expiry = now() + fixture.lease;
+    eventually(TIMEOUT, "the writer continues past one lease period", || fixture.runs().last().unwrap().last > expiry);
+    assert_eq!(fixture.runs().len(), runs, "the takeover has restarted the writer");
+
+    fixture.fault("start", "s1");
+    wait_for_status("tolerated_failures", 1.into());
+    fixture.wait_until_copied();
+    let killed = now();
+    fixture.fault("kill", "s2");
+    let [old, new] = fixture.wait_for_takeover(killed);
+    assert!(old.last - new.found <= 60.0, "{old:?} {new:?}");
+    assert_eq!(fixture.holder(), "s3");
+    assert_eq!(tree::describe(&volume_dir(lab, "s3", "data").join("fixed")), files);
+}

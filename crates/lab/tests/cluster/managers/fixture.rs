@@ -20,7 +20,7 @@ pub const MANAGERS: [&str; 3] = ["s1", "s2", "s3"];
 /// The server that is no manager in a cluster of four.
 pub const WORKER: &str = "s4";
 /// The arguments of `job add` for web servers on port 8090 of every server.
-const SITE: &str = "--name site --stop-timeout 100ms -p 8090:80 --health-http 80/ -- /bin/httpd -f -p 80 -h /www";
+pub const SITE: &str = "--name site --stop-timeout 100ms -p 8090:80 --health-http 80/ -- /bin/httpd -f -p 80 -h /www";
 
 /// A lab that prints each server's view of the cluster if the test fails.
 pub struct Cluster {

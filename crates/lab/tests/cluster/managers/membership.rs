@@ -67,6 +67,29 @@ fn a_cluster_of_format_1_grows_to_three_managers_and_shrinks_under_load() {
     assert_eq!(pids(), pids_before);
 }
 
+#[test]
+#[ignore = "long: joins two members and waits for a takeover"]
+fn a_manager_and_a_witness_that_have_joined_outlive_the_first_manager() {
+    let cluster = &Cluster { lab: Lab::up(3) };
+    cluster.ok("s2", "leave -y");
+    cluster.ok("s3", "leave -y");
+    let join_witness = || cluster.run("s3", &format!("join {} --name s3 --witness", cluster.ok("s1", "token create").text()));
+    // A witness needs two managers.
+    let refused = join_witness().assert_code(4);
+    assert!(refused.stderr.contains("s3 has joined, but is not a witness"), "{refused}");
+    cluster.ok("s3", "leave -y");
+
+    join_as_manager(cluster, "s2", "s1");
+    join_witness().assert_code(0);
+    cluster.wait_until_tolerates("s3", 1);
+    assert!(cluster.lab.roost_process("s3", "manager").is_none());
+    assert!(!cluster.lab.server_dir("s3").join("lib/authority").exists(), "the witness has the CA's key");
+    let writer = Writer::start(cluster, &["s2", "s3"]);
+    cluster.sandbox("kill", "s1");
+    assert_eq!(cluster.leader(&["s2", "s3"]), "s2");
+    writer.finish();
+}
+
 fn add_standby_and_witness(cluster: &Cluster) {
     cluster.run("s1", "server promote s3 --witness").assert_code(4);
     cluster.ok("s1", "server promote s2");

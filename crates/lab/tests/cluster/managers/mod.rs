@@ -5,11 +5,13 @@
 
 mod failover;
 mod fixture;
+mod full_disk;
 mod history;
 mod http;
 mod linearizability;
 mod lost_server;
 mod membership;
+mod previous_release;
 mod quorum;
 mod rotation;
 mod store_access;
