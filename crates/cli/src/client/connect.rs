@@ -40,7 +40,9 @@ fn socket(global: &Global) -> Result<PathBuf> {
     if own.exists() {
         return Ok(own);
     }
-    let mut sandboxes = sandbox_sockets(Path::new(path::SANDBOX_DIR));
+    // A server has no socket while its manager restarts. Its commands must not go to another cluster then.
+    let is_server = Path::new(path::STATE_DIR).join("config.json").exists();
+    let mut sandboxes = if is_server { Vec::new() } else { sandbox_sockets(Path::new(path::SANDBOX_DIR)) };
     match sandboxes.len() {
         0 => Err(Error::new(Kind::Unreachable, "Roost does not run on this machine")
             .hint("start it: roost up -d, join a cluster: roost join <token>, or try it: roost sandbox up")),

@@ -6,6 +6,7 @@ mod local_copy;
 pub mod shared_keys;
 mod term;
 
+pub use heartbeat::Heartbeat;
 pub use local_copy::LocalCopy;
 pub(crate) use term::Term;
 

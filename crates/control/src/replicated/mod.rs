@@ -95,8 +95,8 @@ struct Follower<'a> {
     /// The last leader. Its connections stay open while its heartbeats are merely late.
     upstream: Option<Upstream>,
     leader: watch::Sender<Option<SocketAddr>>,
-    /// The relay of the registry's ports.
-    registry: Option<Tasks>,
+    /// The relay of the registry's ports, and the address at which it listens.
+    registry: Option<(Tasks, std::net::IpAddr)>,
     /// The API on the local copy if that could be read, its tasks, and the time of the attempt.
     read_only: Option<(Option<StaleApi>, Tasks, Instant)>,
 }
@@ -160,8 +160,9 @@ impl Follower<'_> {
 
     async fn relay_registry(&mut self, state: &ClusterState) {
         let options = &self.manager.options;
-        if let Some(own) = state.servers.get(&options.server).filter(|_| self.registry.is_none()) {
-            let tasks = self.registry.insert(Tasks(Scope::new()));
+        let bound = self.registry.as_ref().map(|(_, address)| *address);
+        if let Some(own) = state.servers.get(&options.server).filter(|own| bound != Some(own.address)) {
+            let (tasks, _) = self.registry.insert((Tasks(Scope::new()), own.address));
             http::registry::relay(self.leader.subscribe(), own.address, self.manager.authority.identity().clone(), &tasks.0)
                 .await;
         }

@@ -60,6 +60,10 @@ pub fn run(request: Up) -> Result<u8> {
         return Ok(0);
     }
     let server = block_on(wait_until_alive(&config))?;
+    if !config.manager {
+        print_progress(&format!("{} is up, state in {}", config.name, path::STATE_DIR));
+        return Ok(0);
+    }
     print_progress(&format!(
         "cluster \"{}\" is up   manager and agent on {} ({}), state in {}",
         request.cluster,

@@ -17,11 +17,17 @@ unit=unknown
 [ ! -d /run/systemd/system ] || unit=$(systemctl show --property LoadState --value etcd.service)
 case $unit in
 not-found | masked)
-    apt --simulate --no-remove install etcd-server
+    # apt refuses to work after an interrupted installation.
+    dpkg --force-confold --configure -a || true
+    plan=$(apt --simulate --no-remove install etcd-server)
+    for package in $(echo "$plan" | awk '$1 == "Inst" && $3 !~ /^\[/ { print $2 }'); do
+        # The configuration and data of an earlier installation must not be purged.
+        state=$(dpkg-query --show --showformat '${db:Status-Status}' "$package" 2>/dev/null || true)
+        if [ "$state" = config-files ]; then record remove "$package"; else record purge "$package"; fi
+    done
     if [ "$unit" = not-found ]; then
         record file $mask
         systemctl mask etcd.service
-        record purge etcd-server
     fi
     apt --no-remove install etcd-server
     ;;

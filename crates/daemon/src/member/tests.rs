@@ -109,7 +109,7 @@ fn a_member_that_has_lost_its_log_needs_a_new_id() {
 fn a_retired_member_loses_its_keys_at_once_and_its_data_later() {
     let server = Server::new(false);
     let member = server.set_up(1, Manager).unwrap();
-    assert_eq!((server.config().format, server.has_keys(&member)), (api::FORMAT_VERSION + 1, [true; 2]));
+    assert_eq!((server.config().format, server.has_keys(&member)), (api::FORMAT_VERSION, [true; 2]));
     host::retire(&server.files, RETIREMENT).unwrap();
     assert_eq!((server.config().format, server.has_keys(&member)), (api::FORMAT_VERSION, [false; 2]));
     assert_eq!(server.config().control, RETIREMENT.leader);

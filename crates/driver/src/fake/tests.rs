@@ -66,6 +66,7 @@ fn the_network_passes_the_suite() {
     let bridge = Bridge { name: BRIDGE.to_owned(), address: gateway, subnet: "10.70.1.0/24".parse().unwrap() };
     let dataplane = Dataplane {
         fences: Default::default(),
+        replicated_store: false,
         bridge,
         overlay: None,
         range: "10.70.0.0/16".parse().unwrap(),

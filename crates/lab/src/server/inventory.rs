@@ -22,7 +22,7 @@ const INVENTORY_SCRIPT: &str = "
 ip -brief link | sed 's/[@ ].*//'
 ip -oneline -4 address | awk '{print $2, $4}'
 bridge fdb show
-nft list table inet roost | sed 's/elements = {//; s/}//' | tr ',' '\\n'
+nft list table inet roost | sed '/set unzoned/,/^\\t}/d; s/elements = {//; s/}//' | tr ',' '\\n'
 grep -E ' /(run|var/lib)/roost[/ ]' /proc/self/mountinfo | cut -d' ' -f5 | grep -vE '^/run/roost/(netns|ways)$'
 find /sys/fs/cgroup -mindepth 3 -type d
 find /run/roost /var/lib/roost/builds/work /var/lib/roost/builds/pods /var/lib/roost/images/staging /var/lib/roost/pods /var/lib/roost/pod-logs /var/lib/roost/agent/agent/pods -mindepth 1 -not -name '*.sock' -not -name '*.pid' -not -path /run/roost/netns -not -path /run/roost/ways

@@ -14,7 +14,7 @@ pub fn check_format(binary: &Binary, format: u32) -> Result<()> {
         return Ok(());
     }
     let error = Error::conflict(format!("the store has format {format}, and {binary} uses the formats {oldest} to {newest}"));
-    Err(if format < oldest { error.hint("upgrade to a version in between first") } else { error })
+    Err(if format < oldest { error.hint("install it by hand, or upgrade to a version in between first") } else { error })
 }
 
 /// Starts an upgrade from the leader's binary, `running`. With the binary of the last upgrade, it examines all servers again.

@@ -6,8 +6,9 @@ use api::{
     ClusterState, Name,
     cluster::server::Liveness,
     network::dataplane::RESERVED_PORTS,
+    path::STORE_PORT,
     report::Phase,
-    spec::{FIRST_EPHEMERAL_PORT, PodTemplate, PortRange, PublishedPort},
+    spec::{FIRST_EPHEMERAL_PORT, PodTemplate, PortRange, Protocol, PublishedPort},
 };
 
 /// Returns one message for each conflict between the ports that the workload `name` would publish and those of other workloads.
@@ -27,6 +28,14 @@ pub fn ports_taken(state: &ClusterState, ports: &[PublishedPort], name: &Name, r
 /// Call this only for newly published ports, because an already published port was claimed before the program began to listen.
 pub fn ports_in_use(state: &ClusterState, wanted: &[PublishedPort], reach: PortScope<'_>) -> Vec<String> {
     wanted.iter().flat_map(|port| host_conflicts(state, port.host_ports(), reach)).map(Conflict::message).collect()
+}
+
+/// Returns a load balancer, job or container that publishes the port of the replicated store on any server.
+pub fn store_port_publisher(state: &ClusterState) -> Option<Name> {
+    let (port, index) = (PortRange::new(STORE_PORT, 1, Protocol::Tcp), state.index());
+    let balancer = state.forwards.iter().find(|(_, own)| own.route.vip.is_none() && own.route.ports().overlap(port).is_some());
+    let workload = claimants(state, &index).find(|owner| overlapping(owner.template(), port).is_some());
+    balancer.map(|(name, _)| name.clone()).or_else(|| workload.map(|owner| owner.name.clone()))
 }
 
 /// A conflict between requested ports and ports that already have an owner.
@@ -74,7 +83,8 @@ fn workload_conflicts(state: &ClusterState, wanted: PortRange, requester: &Name,
 /// Returns the conflicts with Roost's own ports and with programs that listen on the servers.
 fn host_conflicts(state: &ClusterState, wanted: PortRange, reach: PortScope<'_>) -> Vec<Conflict> {
     let conflict = |port, cause| Conflict { wanted, other: PortRange::new(port, 1, wanted.protocol), cause };
-    let own = RESERVED_PORTS.iter().filter(|(port, protocol, _)| wanted.is_blocked_by(*port, *protocol));
+    let store = (state.membership.members.len() > 1).then_some((STORE_PORT, Protocol::Tcp, "the store of several managers"));
+    let own = RESERVED_PORTS.iter().chain(&store).filter(|(port, protocol, _)| wanted.is_blocked_by(*port, *protocol));
     let mut out: Vec<_> = own.map(|(port, _, what)| conflict(*port, format!("Roost's own, for {what}:"))).collect();
     let there = state.reports.values().filter(|report| state.liveness(&report.server) != Liveness::Lost);
     for report in there.filter(|report| reach.includes(Some(&report.server))) {

@@ -266,6 +266,20 @@ fn port_ranges_conflict_wherever_they_overlap() {
 }
 
 #[test]
+fn the_store_s_port_is_reserved_only_with_several_members() {
+    use api::cluster::managers::MemberRole;
+    let mut world = three_servers("settle");
+    let wanted = [PublishedPort { host: 7447, container: 80, count: 1, protocol: Protocol::Tcp, address: None }];
+    assert!(ports_in_use(&world.state, &wanted, PortScope::On(None)).is_empty());
+    Arc::make_mut(&mut world.state.membership).members =
+        [(name("s1"), MemberRole::Manager), (name("s2"), MemberRole::Witness)].into();
+    assert_eq!(
+        ports_in_use(&world.state, &wanted, PortScope::On(None)),
+        ["port 7447 is Roost's own, for the store of several managers: choose another"]
+    );
+}
+
+#[test]
 fn ports_of_host_programs_and_of_roost_conflict() {
     let mut world = three_servers("settle");
     for (server, port) in [("s1", 22), ("s2", 22), ("s2", 8080)] {

@@ -129,6 +129,10 @@ impl Managers {
         let (state, own) = (self.cluster.state_with_liveness().await, self.cluster.server());
         let is_new = admit::managers::promote(&state, own, name, role)? != *state.membership;
         let needs_etcd = is_new && !state.membership.members.contains_key(name);
+        if let Some(owner) = plan::store_port_publisher(&state).filter(|_| needs_etcd) {
+            let message = format!("{owner} publishes port {}, which the store of several managers needs", path::STORE_PORT);
+            return Err(Error::conflict(message).hint(format!("publish {owner} on another port first")));
+        }
         let notes = if needs_etcd { self.preflight(name, dry_run).await? } else { Vec::new() };
         let promoted = self.cluster.transact(actor, dry_run, |txn| {
             let fresh = admit::managers::promote(&txn.state(), own, name, role)?;

@@ -62,7 +62,7 @@ impl Managers {
             (Step::MoveToEtcd, Some(why)) => self.withdraw_promotions(&why).await.map(|()| self.set_conversion_error(None)),
             (Step::MoveToEmbedded, Some(why)) => Err(Error::failed(format!("{why}; the next start of the manager tries again"))),
             _ => {
-                self.cluster.restart();
+                self.cluster.hand_over();
                 Ok(())
             }
         }

@@ -93,6 +93,7 @@ step_uninstall() {
     remove_packages
     recorded file | while read -r file; do rm -f "$file"; done
     systemd daemon-reload
+    rmdir /usr/lib/roost 2>/dev/null || true
     rm -rf $home
 }
 

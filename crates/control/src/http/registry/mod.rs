@@ -60,9 +60,9 @@ pub async fn serve(registry: &Registry, scope: &Scope, certificate: Certificate)
     let router = Router::new().fallback(handle).with_state(registry.clone());
     scope.component("copies of manifests", copies::run(registry.clone()));
     ports::serve_loopback(router.clone(), scope).await;
-    let Ok(address) = registry.address() else { return };
-    ports::listen(address, scope, move |listener, scope| wire::server::serve_tls_with(router, listener, certificate, scope))
-        .await;
+    let registry = registry.clone();
+    let serve = move |listener, scope| wire::server::serve_tls_with(router, listener, certificate, scope);
+    ports::listen_at_current(move || registry.address().ok(), scope, serve).await;
 }
 
 async fn show(State(registry): State<Registry>) -> JsonResult<RegistryView> {

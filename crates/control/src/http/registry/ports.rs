@@ -4,12 +4,14 @@ use api::Result;
 use axum::Router;
 use base::supervise::Scope;
 use service::registry::Registry;
-use std::{net::SocketAddr, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 use wire::server::{Listener, bind, serve_plain_on};
 
 /// How often a failed bind is repeated.
 const BIND_RETRIES: usize = 100;
 const BIND_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The delay between two checks for a new address of the server.
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Serves a router without TLS on the registry's loopback address.
 pub async fn serve_loopback(router: Router, scope: &Scope) {
@@ -37,6 +39,28 @@ where
         };
         if let Err(error) = served {
             tracing::error!(%address, %error, "the registry is not served");
+        }
+    });
+}
+
+/// Like [`listen`], at every address that `current` returns over time. A socket at a former address stays bound, and works again if
+/// the server gets that address back.
+pub async fn listen_at_current<F>(
+    current: impl Fn() -> Option<SocketAddr> + Send + 'static,
+    scope: &Scope,
+    serve: impl FnOnce(Listener, Scope) -> F + Clone + Send + 'static,
+) where
+    F: Future<Output = Result<()>> + Send + 'static,
+{
+    let Some(first) = current() else { return };
+    listen(first, scope, serve.clone()).await;
+    let (mut bound, own) = (BTreeSet::from([first]), scope.clone());
+    scope.job(async move {
+        loop {
+            tokio::time::sleep(ADDRESS_INTERVAL).await;
+            if let Some(address) = current().filter(|address| bound.insert(*address)) {
+                listen(address, &own, serve.clone()).await;
+            }
         }
     });
 }

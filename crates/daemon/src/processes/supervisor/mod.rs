@@ -23,7 +23,10 @@ use std::{
     io,
     os::{
         fd::{AsFd, FromRawFd, OwnedFd},
-        unix::{fs::OpenOptionsExt as _, process::CommandExt},
+        unix::{
+            fs::OpenOptionsExt as _,
+            process::{CommandExt, ExitStatusExt as _},
+        },
     },
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -36,7 +39,7 @@ const MIN_RESTART_DELAY: Duration = Duration::from_millis(20);
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(2);
 /// A child that has run this long has its restart delay reset to the initial value.
 const STABLE_RUN_TIME: Duration = Duration::from_secs(10);
-/// Like [`STABLE_RUN_TIME`], for a child that exits with 0 in order to be restarted.
+/// Like [`STABLE_RUN_TIME`], for a child that exits with 0 in order to be restarted, or that is killed from outside.
 const CLEAN_RUN_TIME: Duration = Duration::from_millis(500);
 /// The signal that makes the supervisor check which children are wanted. It is not SIGHUP, which must end a daemon in the
 /// foreground when its terminal closes.
@@ -301,7 +304,8 @@ impl Slot {
             return;
         }
         if let State::Running(running) = &mut self.state {
-            let is_clean = matches!(running.process.try_wait(), Ok(Some(status)) if status.success());
+            let status = running.process.try_wait().ok().flatten();
+            let is_clean = status.is_some_and(|status| status.success() || status.signal() == Some(libc::SIGKILL));
             let needed = if is_clean { CLEAN_RUN_TIME } else { STABLE_RUN_TIME };
             if now.duration_since(running.since) >= needed {
                 self.backoff.reset();

@@ -113,9 +113,14 @@ fn a_reload_starts_restarts_and_stops_only_the_children_that_changed() {
 }
 
 #[test]
-fn a_clean_exit_resets_the_restart_delay_unless_it_comes_at_once() {
+fn a_clean_exit_or_a_kill_resets_the_restart_delay_unless_it_comes_at_once() {
+    assert_resets_the_delay("exit 0");
+    assert_resets_the_delay("kill -9 $$");
+}
+
+fn assert_resets_the_delay(script: &str) {
     let (now, dir) = (base::env::instant(), tempfile::tempdir().unwrap());
-    let mut slot = Slot::new(shell("a", "exit 0"), dir.path());
+    let mut slot = Slot::new(shell("a", script), dir.path());
     for (life, pause) in [(Duration::ZERO, 20), (Duration::ZERO, 40), (CLEAN_RUN_TIME, 20)] {
         let mut running = slot.start(now).unwrap();
         running.process.wait().unwrap();

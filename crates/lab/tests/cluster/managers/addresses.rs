@@ -43,6 +43,11 @@ fn the_same_managers_continue_after_all_addresses_have_changed() {
         assert!(!cluster.exec(manager, "nft list tables").assert_code(0).stdout.contains("roost-moved"));
     }
 
+    for (manager, address) in MANAGERS.into_iter().zip(101..) {
+        let port = format!("10.200.0.{address}:7445");
+        eventually(TIMEOUT, "the registry has moved", || cluster.exec(manager, "ss -ltn").stdout.contains(&port));
+    }
+
     let leader = cluster.leader(&MANAGERS);
     cluster.sandbox("kill", leader);
     cluster.write(WORKER, "late", 1);

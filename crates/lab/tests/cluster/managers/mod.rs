@@ -3,6 +3,7 @@
 //! A busy machine can cause an election at any time, so the tests ask for the leader before each fault. They check durations only
 //! in their long forms.
 
+mod addresses;
 mod failover;
 mod fixture;
 mod full_disk;
