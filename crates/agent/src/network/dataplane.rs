@@ -38,6 +38,7 @@ pub fn dataplane(assignment: &Assignment) -> Dataplane {
         fences: fences(assignment),
         // The reconciler adds this, because it also depends on the pods that are being removed.
         projects: None,
+        replicated_store: network.replicated_store,
     }
 }
 

@@ -191,6 +191,9 @@ pub struct NetworkAssignment {
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     #[schemars(with = "BTreeMap<String, ProjectNetwork>")]
     pub projects: ProjectNetworks,
+    /// Whether the cluster has several managers or witnesses. The store's port is then closed to containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replicated_store: bool,
 }
 
 /// Another server in the cluster network.

@@ -67,6 +67,7 @@ fn the_network_passes_the_suite() {
     let dataplane = Dataplane {
         fences: Default::default(),
         projects: None,
+        replicated_store: false,
         bridge,
         overlay: None,
         range: "10.70.0.0/16".parse().unwrap(),

@@ -16,7 +16,7 @@ pub use breaker::Breaker;
 pub use certificate::Certificate;
 pub use pod_socket::PodSocket;
 pub use tunnel::tunnel;
-pub use unix_socket::{UnixSocket, bind_unix};
+pub use unix_socket::{UnixSocket, bind_unix, bind_unix_when_released};
 pub use upgrade::upgrade;
 
 use crate::{

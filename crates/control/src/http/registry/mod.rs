@@ -62,9 +62,9 @@ pub async fn serve(registry: &Registry, cluster: &cluster::Cluster, scope: &Scop
     let router = Router::new().fallback(handle).layer(audit).with_state(registry.clone());
     scope.component("copies of manifests", copies::run(registry.clone()));
     ports::serve_loopback(router.clone(), scope).await;
-    let Ok(address) = registry.address() else { return };
-    ports::listen(address, scope, move |listener, scope| wire::server::serve_tls_with(router, listener, certificate, scope))
-        .await;
+    let registry = registry.clone();
+    let serve = move |listener, scope| wire::server::serve_tls_with(router, listener, certificate, scope);
+    ports::listen_at_current(move || registry.address().ok(), scope, serve).await;
 }
 
 async fn show(State(registry): State<Registry>) -> JsonResult<RegistryView> {

@@ -3,13 +3,16 @@
 //! A busy machine can cause an election at any time, so the tests ask for the leader before each fault. They check durations only
 //! in their long forms.
 
+mod addresses;
 mod failover;
 mod fixture;
+mod full_disk;
 mod history;
 mod http;
 mod linearizability;
 mod lost_server;
 mod membership;
+mod previous_release;
 mod quorum;
 mod rotation;
 mod store_access;

@@ -1,7 +1,6 @@
 //! Tests projects, users, quotas and the audit log.
 
 mod discovery;
-mod glewlwyd.sh;
 mod identity;
 mod images;
 mod network;
