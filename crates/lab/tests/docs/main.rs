@@ -28,7 +28,6 @@ pages! {
     readme: "README.md", Start::Machines;
     examples: "examples/README.md", Start::Cluster(1);
     access: "docs/access.md", Start::Cluster(2);
-    sign_in: "docs/sign-in.md", Start::Cluster(1);
     api: "docs/api.md", Start::Cluster(1);
     #[ignore = "long: makes images from packages"]
     apps: "docs/apps.md", Start::Packaged(1, &["nginx", "mariadb"]);
@@ -65,11 +64,13 @@ pages! {
     objects: "docs/objects.md", Start::Cluster(1);
     operations: "docs/operations.md", Start::Cluster(1);
     ports: "docs/ports.md", Start::Cluster(1);
+    projects: "docs/projects.md", Start::Cluster(1);
     registry: "docs/registry.md", Start::Cluster(1);
     #[ignore = "long: makes images from packages"]
     scale_to_zero: "docs/scale-to-zero.md", Start::Packaged(1, &["nginx"]);
     secrets: "docs/secrets.md", Start::Cluster(1);
     servers: "docs/servers.md", Start::Cluster(2);
+    sign_in: "docs/sign-in.md", Start::Cluster(1);
     stacks: "docs/stacks.md", Start::Cluster(1);
     swarm: "docs/swarm.md", Start::Cluster(2);
     tasks: "docs/tasks.md", Start::Cluster(1);
