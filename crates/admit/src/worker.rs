@@ -6,7 +6,9 @@ use api::{
     cluster::server::ServerSpec,
     path, project,
     resource::{Kind, Spec},
+    spec::PodTemplate,
 };
+use plan::storage::volume::mounting;
 use wire::identity::{ManagerMark, Principal};
 
 /// The parts of a request that decide whether a worker may make it.
@@ -26,7 +28,7 @@ pub fn authorise(state: &ClusterState, peer: &Principal, call: &Call<'_>) -> Res
         (_, path::DISCOVERY) => runs_endpoint(state, name, call.project.unwrap_or(project::DEFAULT)),
         ("GET", path::VERSION) => true,
         ("GET" | "DELETE", own) if own.rsplit_once('/') == Some((path::SERVERS, name.as_str())) => true,
-        // These handlers act only on the calling server.
+        // These handlers act only on the calling server, its instances and its endpoints.
         (_, other) => other.starts_with("/v1/agent/") || crate::access::is_join_path(other),
     };
     if is_allowed {
@@ -43,17 +45,34 @@ fn runs_endpoint(state: &ClusterState, server: &Name, project: &str) -> bool {
     })
 }
 
+/// Whether a server's instances, or those that are moving to it, use an image whose digest is selected.
+fn needs_image(state: &ClusterState, server: &Name, is_selected: impl Fn(&String) -> bool) -> bool {
+    let uses = |pod: &PodTemplate| pod.containers.iter().filter_map(|one| one.image.digest.as_ref()).any(&is_selected);
+    let index = state.index();
+    let is_placed = index.on(server).any(
+        |placed| matches!(placed.spec.as_ref().and_then(|spec| spec.template_of(&placed.placement)), Some(pod) if uses(pod)),
+    );
+    let mut arriving = state.volumes.values().filter(|volume| volume.moving.as_ref().is_some_and(|moving| moving.to == *server));
+    is_placed
+        || state.transfers.values().any(|transfer| transfer.view.to == *server && uses(&transfer.target.template))
+        || arriving.any(|volume| mounting(state, &volume.name).any(|(_, pod)| uses(pod)))
+}
+
 /// Refuses a worker's question about an image that none of its instances uses.
 pub fn check_image(state: &ClusterState, server: &ServerSpec, digest: &str) -> Result<()> {
-    if !server.worker {
-        return Ok(());
-    }
-    let index = state.index();
-    let templates = index.on(&server.name).filter_map(|placed| placed.spec.as_ref()?.template_of(&placed.placement));
-    if templates.flat_map(|template| &template.containers).any(|container| container.image.digest.as_deref() == Some(digest)) {
+    if !server.worker || needs_image(state, &server.name, |needed| needed == digest) {
         return Ok(());
     }
     Err(Error::not_allowed(format!("server {} is a worker, and none of its instances uses that image", server.name)))
+}
+
+/// Refuses a worker a relayed connection to a server that has none of its images. Agents use the relay only for images.
+pub fn check_relay(state: &ClusterState, server: &ServerSpec, target: &Name) -> Result<()> {
+    let is_there = |digest: &String| state.reports.get(target).is_some_and(|report| report.images.contains(digest));
+    if !server.worker || needs_image(state, &server.name, is_there) {
+        return Ok(());
+    }
+    Err(Error::not_allowed(format!("server {} is a worker, and none of its instances uses an image on {target}", server.name)))
 }
 
 /// Refuses workers while one of the trusted CAs, given in PEM, would let them pose as a manager.

@@ -35,6 +35,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// How often a pod that waits for a stray checks whether it can start.
 const STRAY_POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -44,6 +45,8 @@ const STRAY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub struct State {
     /// The current assignment, or `None` before the first one.
     pub assignment: Option<Arc<Assignment>>,
+    /// The signals that close the connections of servers that have called with full rights, by the fingerprint of their key.
+    pub rights_ended: BTreeMap<String, CancellationToken>,
     /// Every pod that is assigned, observed on this server, or recorded in the ledger.
     pub pods: Pods,
     /// The pods of the assignment that the store has not known since a recovery.
@@ -95,6 +98,8 @@ impl State {
         self.removed_strays.append(&mut self.strays);
         self.removed_strays.retain(|stray| self.pods.contains_key(&stray.id) && !assignment.pods.contains_key(&stray.id));
         self.strays = strays::listed(&assignment);
+        self.rights_ended.iter().filter(|(key, _)| !assignment.network.mesh.admits(key)).for_each(|(_, ended)| ended.cancel());
+        self.rights_ended.retain(|_, ended| !ended.is_cancelled());
         self.assignment.replace(assignment)
     }
 

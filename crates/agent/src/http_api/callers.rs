@@ -7,7 +7,7 @@ use axum::{extract::Request, middleware::Next, response::Response};
 use http::Method;
 use wire::{
     identity::{ManagerMark, Principal},
-    server::ApiError,
+    server::{ApiError, Breaker},
 };
 
 /// The middleware in front of every route.
@@ -28,12 +28,26 @@ pub(super) async fn authorise(ctx: AppState, who: Principal, request: Request, n
         None => needs_no_assignment.then_some(true),
     };
     ctx.wait_until(ASSIGNMENT_TIMEOUT, |state| decide(state).is_some()).await;
-    let decision = decide(&ctx.lock());
+    let decision = {
+        let mut state = ctx.lock();
+        let decision = decide(&state);
+        if let Some(breaker) = request.extensions().get::<Breaker>().filter(|_| decision == Some(true) && !for_workers) {
+            breaker.arm(state.rights_ended.entry(fingerprint.clone()).or_default());
+        }
+        decision
+    };
     match decision {
         Some(true) => Ok(next.run(request).await),
         Some(false) => Err(Error::not_allowed(format!("server {name} is a worker, and may not ask this of an agent")).into()),
         None => Err(Error::not_allowed(format!("server {name} is not in this cluster any more")).into()),
     }
+}
+
+/// Whether a caller may ask this server not to take over a volume. A worker may do so only for a volume that it holds.
+pub(super) fn may_ask_promise(state: &State, who: &Principal, volume: &str) -> bool {
+    let Principal::Server { name, fingerprint } = who else { return true };
+    state.assignment.as_ref().is_some_and(|assignment| assignment.network.mesh.admits(fingerprint))
+        || state.volume(volume).is_some_and(|told| told.worker_holder.as_ref() == Some(name))
 }
 
 /// Whether a worker's instances need this route: for their images, or for backends and leases while no manager answers.

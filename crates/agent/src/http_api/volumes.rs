@@ -1,7 +1,7 @@
 //! The API handlers for this server's volumes. The manager makes all decisions and may repeat any call.
 
 use super::{
-    AppState,
+    AppState, callers,
     transfers::{self, tree_sync},
 };
 use crate::{
@@ -27,7 +27,10 @@ use http::request::Parts;
 use serde::{Serialize, de::DeserializeOwned};
 use std::sync::Arc;
 use treesync::Trees;
-use wire::server::{ApiError, Body};
+use wire::{
+    identity::Principal,
+    server::{ApiError, Body},
+};
 
 pub fn routes() -> Router<Arc<AgentContext>> {
     let verb = |verb: &str| format!("{VOLUMES}:{verb}");
@@ -62,7 +65,13 @@ async fn delete(State(ctx): AppState, Path(name): Path<String>) -> Result<Json<(
     Ok(Json(Scope::blocking(move || lifecycle::destroy(&ctx, &order)).await.map_err(Error::failed)??))
 }
 
-async fn promise(State(ctx): AppState, Extension(grantors): Extension<LeaseClient>, Body(asked): Body<Epochs>) -> Json<Epochs> {
+async fn promise(
+    State(ctx): AppState,
+    who: Principal,
+    Extension(grantors): Extension<LeaseClient>,
+    Body(mut asked): Body<Epochs>,
+) -> Json<Epochs> {
+    asked.retain(|volume, _| callers::may_ask_promise(&ctx.lock(), &who, volume));
     Json(grantors.promise(&ctx, asked).await)
 }
 

@@ -256,6 +256,9 @@ pub struct AssignedVolume {
     pub lease: Option<Span>,
     /// The servers that have a replica and could take over the volume.
     pub copies: BTreeSet<Name>,
+    /// The server with the live data, if it is a worker. No other worker may ask for a promise not to take over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub worker_holder: Option<Name>,
     /// The schedule on which the server with the live data takes snapshots.
     pub schedule: Option<Schedule>,
 }

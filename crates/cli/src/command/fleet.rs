@@ -104,6 +104,9 @@ pub struct Settings {
     /// Set a label on new servers, for use in placement constraints; an empty value removes one
     #[arg(long, value_name = "KEY=VALUE")]
     server_label: Vec<PairArg>,
+    /// Whether new servers only run instances (worker), or root on them also administers the cluster (default: admin)
+    #[arg(long, value_parser = ["worker", "admin"])]
+    rights: Option<String>,
     /// The provider's name of an SSH key that new machines accept
     #[arg(long, value_name = "NAME")]
     ssh_key: Vec<String>,
@@ -126,6 +129,7 @@ pub struct Settings {
 impl Settings {
     fn apply(&self, fleet: &mut Fleet) {
         fleet.min = self.min.unwrap_or(fleet.min);
+        fleet.worker = self.rights.as_ref().map_or(fleet.worker, |rights| rights == "worker");
         fleet.up_after = self.up_after.unwrap_or(fleet.up_after);
         fleet.down_after = self.down_after.unwrap_or(fleet.down_after);
         for (given, list) in

@@ -67,6 +67,7 @@ records! {
         up_after: Option<Duration>,
         down_after: Option<Duration>,
         server_labels: BTreeMap<String, String>,
+        worker: bool,
         ssh_keys: Vec<String>,
         network: String,
         machines: Vec<String>,

@@ -92,6 +92,7 @@ fn fleet(own: &roost::Fleet) -> Fleet {
         up_after: own.up_after.map_or(defaults.up_after, span),
         down_after: own.down_after.map_or(defaults.down_after, span),
         server_labels: own.server_labels.clone(),
+        worker: own.worker,
         ssh_keys: own.ssh_keys.clone(),
         network: given(&own.network),
         machines: own.machines.clone(),

@@ -67,6 +67,7 @@ fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
     let selected = request.headers().get(project::HEADER).map(|value| value.to_str().unwrap_or_default());
     let call = admit::worker::Call { method: request.method().as_str(), path: request.uri().path(), project: selected };
     admit::worker::authorise(&state, who, &call).map_err(Refusal::Denied)?;
+    close_with_rights(api, &state, who, request);
     let caller = match who {
         _ if access::is_join_path(request.uri().path()) => return Ok(()),
         // With several managers, the caller must show which server this is.
@@ -77,6 +78,19 @@ fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
         Principal::Token(_) | Principal::Anonymous => return Ok(()),
     };
     admit_actor(&state, &Actor::admin(caller), request).map(drop).map_err(Refusal::Denied)
+}
+
+/// Makes a request that a server sends as an administrator end when the server becomes a worker.
+fn close_with_rights(api: &ApiState, state: &ClusterState, who: &Principal, request: &Request) {
+    let route = request.uri().path();
+    if !route.starts_with("/v1/agent/")
+        && let Some(server) = access::calling_server(state, who).ok().filter(|spec| !spec.worker)
+        // A server that gives up its own rights must still receive the response.
+        && route.rsplit_once('/') != Some((path::SERVERS, server.name.as_str()))
+        && let Some(breaker) = request.extensions().get::<Breaker>()
+    {
+        breaker.arm(&api.tokens.servers.ended(&api.cluster, &server.name));
+    }
 }
 
 /// Finds the rights that a credential has in the request's project, and checks them against the route.

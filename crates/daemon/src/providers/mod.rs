@@ -64,7 +64,7 @@ impl Providers for Local {
         let destination = if address.contains('@') { address.to_owned() } else { format!("root@{address}") };
         match fleet.spec.provider.as_str() {
             SPARE => Box::pin(spare::install(fleet, name)),
-            _ => Box::pin(async move { ssh::install(name, &destination).await }),
+            _ => Box::pin(async move { ssh::install(name, &destination, fleet.spec.worker).await }),
         }
     }
 }

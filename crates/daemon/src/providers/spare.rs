@@ -108,7 +108,7 @@ pub async fn install(fleet: &Caller, name: &Name) -> Result<(), Failure> {
     }
     let machine = InUse { reached: true, ..machine };
     machine.save(fleet, name)?;
-    ssh::install(name, &machine.destination).await
+    ssh::install(name, &machine.destination, fleet.spec.worker).await
 }
 
 pub fn list(fleet: &Caller) -> Result<Vec<ProviderMachine>, Failure> {

@@ -34,10 +34,11 @@ pub async fn run_script(destination: &str, script: &str) -> Result<Ended, Failur
 }
 
 /// Runs `roost server add` for a machine. That command makes its own join token, and sends it on standard input.
-pub async fn install(name: &Name, destination: &str) -> Result<(), Failure> {
+pub async fn install(name: &Name, destination: &str, worker: bool) -> Result<(), Failure> {
     // The running binary, even after an upgrade has replaced its file.
     let mut command = Command::new("/proc/self/exe");
-    command.arg0("roost").args(["server", "add", "--socket", path::SOCKET, "-y", "--", name.as_str(), destination]);
+    command.arg0("roost").args(["server", "add", "--socket", path::SOCKET, "-y"]).args(worker.then_some("--worker"));
+    command.args(["--", name.as_str(), destination]);
     let ended = process::run(command, b"").await?;
     let mut failure = ended.failure();
     // The lines before the error are progress and warnings.

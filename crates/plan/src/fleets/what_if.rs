@@ -120,7 +120,7 @@ pub(super) fn add_server(state: &mut ClusterState, owner: &Name, kind: &str) -> 
         draining: false,
         labels,
         key_fingerprint: String::new(),
-        worker: false,
+        worker: fleet.spec.worker,
         facts: ServerFacts {
             cpu: size.cpu,
             memory: size.memory,

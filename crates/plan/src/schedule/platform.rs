@@ -48,7 +48,9 @@ fn platform_of(state: &ClusterState, image: &ImageRef) -> Option<Platform> {
     // The tag now points to another image, and no image record describes this digest. Use the platform of a server that has the
     // image, because an agent accepts only images that its server can run.
     let holders = state.reports.iter().filter(|(_, report)| report.images.contains(digest));
-    holders.filter_map(|(name, _)| state.servers.get(name)).find_map(|server| Platform::from_server(&server.facts))
+    let (workers, trusted): (Vec<_>, Vec<_>) =
+        holders.filter_map(|(name, _)| state.servers.get(name)).partition(|server| server.worker);
+    trusted.into_iter().chain(workers).find_map(|server| Platform::from_server(&server.facts))
 }
 
 /// Whether a server's platform can run an image. An unknown platform on either side counts as compatible.

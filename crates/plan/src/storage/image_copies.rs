@@ -53,12 +53,12 @@ pub fn next_copy(state: &ClusterState, backing_off: &BTreeSet<(String, Name)>) -
 }
 
 /// Returns the servers from which `requester` can fetch an image. Servers with a higher number than the requester come first,
-/// which spreads the load.
+/// which spreads the load. Workers come last.
 pub fn holders_for(state: &ClusterState, digest: &str, requester: &ServerSpec) -> Vec<Name> {
     let has = |name: &Name| state.reports.get(name).is_some_and(|report| report.images.iter().any(|image| image == digest));
     let able = |name: &Name| *name != requester.name && state.liveness(name) == Liveness::Alive && has(name);
     let mut holders: Vec<_> = state.servers.values().filter(|server| able(&server.name)).collect();
-    holders.sort_by_key(|server| (server.number < requester.number, server.number));
+    holders.sort_by_key(|server| (server.worker, server.number < requester.number, server.number));
     holders.into_iter().take(HOLDERS_MAX).map(|server| server.name.clone()).collect()
 }
 
@@ -78,14 +78,18 @@ fn has_unknown_server(state: &ClusterState) -> bool {
 struct Holders<'a> {
     alive: Vec<&'a Name>,
     lost: usize,
+    /// Whether a worker that is not lost reports the image. It can be a source, but its report does not count as a copy.
+    on_worker: bool,
 }
 
 fn holders(state: &ClusterState) -> BTreeMap<&str, Holders<'_>> {
     let mut all: BTreeMap<&str, Holders<'_>> = BTreeMap::new();
     for (server, report) in state.reports.iter().filter(|(server, _)| state.servers.contains_key(*server)) {
+        let is_worker = state.servers.get(server).is_some_and(|spec| spec.worker);
         for digest in &report.images {
             let holders = all.entry(digest).or_default();
             match state.liveness(server) {
+                liveness if is_worker => holders.on_worker |= liveness != Liveness::Lost,
                 Liveness::Lost => holders.lost += 1,
                 _ => holders.alive.push(server),
             }
@@ -104,7 +108,7 @@ fn missing_copy(
 ) -> Option<(Urgency, ImageCopy)> {
     let alive = holders.alive.len();
     let lost_count = alive + 1 >= IMAGE_COPIES && alive + holders.lost >= IMAGE_COPIES;
-    if record.unusable.is_some() || alive == 0 || alive >= IMAGE_COPIES || lost_count {
+    if record.unusable.is_some() || (alive == 0 && !holders.on_worker) || alive >= IMAGE_COPIES || lost_count {
         return None;
     }
     let free =

@@ -192,3 +192,15 @@ fn image_sources_are_live_holders_starting_after_the_requesting_server() {
     }
     assert_eq!(sources(&world, "s3", "sha256:web"), "s6 s7 s1 s2");
 }
+
+#[test]
+fn workers_are_the_last_sources_and_do_not_count_as_copies() {
+    let mut world = servers(5);
+    add_image(&mut world, "web", 1);
+    for worker in ["s1", "s2", "s3"] {
+        Arc::make_mut(world.state.servers.get_mut(worker).unwrap()).worker = true;
+        report_images(&mut world, worker, FREE, &["web"]);
+    }
+    assert_eq!(copy_all(&mut world), ["web → s4", "web → s5"]);
+    assert_eq!(holders_for(&world.state, "sha256:web", &world.state.servers["s1"]), ["s4", "s5", "s2", "s3"].map(name));
+}

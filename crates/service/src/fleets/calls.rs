@@ -132,7 +132,8 @@ async fn create(subject: Subject) -> Outcome {
     let Subject { fleets, caller, name } = &subject;
     let Some((fleet, machine)) = subject.in_phase(&fleets.cluster.state(), Phase::Requested) else { return Ok(()) };
     let (join_timeout, mut is_wanted) = (fleet.join_timeout(&machine.kind), false);
-    let token = fleet.offer.can(USER_DATA).then(|| fleets.tokens.for_first_boot(TOKEN_LIFETIME.max(join_timeout)));
+    let token =
+        fleet.offer.can(USER_DATA).then(|| fleets.tokens.for_first_boot(TOKEN_LIFETIME.max(join_timeout), fleet.spec.worker));
     let token = token.transpose().map_err(|error| Failure::new(error.message))?;
     let announced = fleets.commit(|txn| {
         is_wanted = subject.in_phase(&txn.state(), Phase::Requested).is_some();

@@ -1,22 +1,27 @@
 //! What is special when a fleet's machine joins the cluster, or when a user removes its server.
 
 use super::changes;
-use api::{ClusterState, Error, Name, Result, resource::fleet::FLEET_LABEL, view::JoinRequest};
+use api::{ClusterState, Error, Name, Result, cluster::server::INBOUND_LABEL, resource::fleet::FLEET_LABEL, view::JoinRequest};
 use cluster::{Transaction, token_record};
 use plan::fleets::owner_of;
 
 /// Returns a join request with the name and the labels that its machine's fleet has chosen. A machine is recognised by its token,
-/// or by its name if it is installed over SSH. Any other request is returned as it is.
-pub fn complete_request(state: &ClusterState, request: &JoinRequest) -> Result<JoinRequest> {
+/// or by its name if it is installed over SSH. With a token `for_workers`, a server cannot choose labels, because they attract
+/// instances and their secrets.
+pub fn complete_request(state: &ClusterState, request: &JoinRequest, for_workers: bool) -> Result<JoinRequest> {
     let hash = token_record::hash(&request.secret);
     let mut machines = state.fleets.values().flat_map(|fleet| &fleet.machines);
     let by_token = machines.find(|(_, machine)| machine.tokens.contains(&hash)).map(|(name, _)| name);
     let mut request = JoinRequest { name: by_token.unwrap_or(&request.name).clone(), ..request.clone() };
+    request.labels.retain(|label, _| !for_workers || label == INBOUND_LABEL);
     let Some((owner, machine)) = owner_of(state, request.name.as_str()) else { return Ok(request) };
-    if !machine.phase.is_pending() || by_token.is_none() && !machine.tokens.is_empty() {
+    let has_workers = state.fleets.get(owner).is_some_and(|fleet| fleet.spec.worker);
+    let is_name_enough = machine.tokens.is_empty() && (has_workers || !for_workers);
+    if !machine.phase.is_pending() || by_token.is_none() && !is_name_enough {
         let error = Error::conflict(format!("the name {} belongs to a machine of fleet {owner}", request.name));
         return Err(error.hint("join under another name: --name"));
     }
+    request.worker |= has_workers;
     request.labels.extend(state.fleets.get(owner).into_iter().flat_map(|fleet| fleet.spec.server_labels.clone()));
     request.labels.insert(FLEET_LABEL.to_owned(), owner.to_string());
     Ok(request)

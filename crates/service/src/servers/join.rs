@@ -8,7 +8,7 @@ use api::{
     cluster::{
         event::EventReason,
         managers::rotation::{RenewalRequest, RenewalResponse, Rotation},
-        server::{INBOUND_LABEL, ServerSpec},
+        server::ServerSpec,
         store_key,
     },
     object::{ObjectKind, ObjectRef},
@@ -21,7 +21,7 @@ impl Servers {
     /// Adds a server. `peer` is the address that its request came from.
     pub async fn join(&self, request: &JoinRequest, peer: Option<IpAddr>) -> Result<JoinResponse> {
         let (_, token) = tokens::join::check(&self.cluster.cached(), &request.secret)?;
-        let request = &membership::complete_request(&self.cluster.state(), request)?;
+        let request = &membership::complete_request(&self.cluster.state(), request, token.worker)?;
         let address =
             request.address.or(peer).ok_or_else(|| Error::usage("a server joins over the network, or says its address"))?;
         let subject = Subject::Server(request.name.clone());
@@ -30,9 +30,6 @@ impl Servers {
         if worker {
             admit::worker::check_authorities(&authority)?;
         }
-        // Labels attract instances, and with them their secrets.
-        let mut labels = request.labels.clone();
-        labels.retain(|label, _| !token.worker || label == INBOUND_LABEL);
         let certificate =
             issuer.sign(&request.csr, &subject, CERTIFICATE_LIFETIME, certified_address(address, worker).as_slice())?;
         let key_fingerprint = wire::identity::fingerprint(&certificate)?;
@@ -41,7 +38,7 @@ impl Servers {
         let joined = self.cluster.transact_now(&actor, false, |txn| {
             tokens::join::stage_use(txn, &request.secret)?;
             // The machine's fleet may have given it up meanwhile.
-            membership::complete_request(&txn.state(), request)?;
+            membership::complete_request(&txn.state(), request, token.worker)?;
             let next = txn.cached().next_server;
             let reused = membership::stage_join(txn, &request.name, next)?;
             let server = ServerSpec {
@@ -52,7 +49,7 @@ impl Servers {
                 manager: false,
                 worker,
                 draining: false,
-                labels: labels.clone(),
+                labels: request.labels.clone(),
                 key_fingerprint: key_fingerprint.clone(),
                 facts: request.facts.clone(),
                 joined: Timestamp(base::env::now_millis()),

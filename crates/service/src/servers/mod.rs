@@ -16,7 +16,7 @@ pub use report_bases::ReportBases;
 pub use sessions::{AgentAddresses, Sessions};
 
 use crate::{agents, fleets::membership, view};
-use admit::{Actor, container::no_server};
+use admit::{Actor, access::Caller, container::no_server};
 use api::{
     ClusterState, Error, Name, Result,
     cluster::{managers::Membership, server::ServerSpec},
@@ -140,6 +140,10 @@ impl Servers {
         let changed = self.cluster.transact(actor, dry_run, |txn| {
             let state = txn.state();
             let spec = find(&state, name)?;
+            // The request may have started before the server lost its rights.
+            if spec.worker && matches!(&actor.caller, Caller::Server(own) if own == name) {
+                return Err(Error::not_allowed(format!("server {name} is a worker, and may not change its own settings")));
+            }
             let mut fresh = ServerSpec::clone(&spec);
             for (label, value) in &settings.labels {
                 if settings.strict && value.is_none() && !spec.labels.contains_key(label) {

@@ -178,7 +178,7 @@ impl Sessions {
 
     /// Opens a connection to another server on behalf of the calling one, which cannot reach it directly.
     pub async fn relay(&self, peer: &Principal, server: &Name) -> Result<wire::Upgraded> {
-        self.caller(peer)?;
+        admit::worker::check_relay(&self.cluster.state(), &*self.caller(peer)?, server)?;
         let target = super::find(&self.cluster.state(), server)?;
         self.agents.calls.dial(&target.name).await
     }

@@ -33,8 +33,8 @@ impl FirstBootToken {
 
 impl Tokens {
     /// Generates the token for one new machine.
-    pub fn for_first_boot(&self, valid: Span) -> Result<FirstBootToken> {
-        let token = self.generate(&Grant { valid: Some(valid), ..Grant::default() })?;
+    pub fn for_first_boot(&self, valid: Span, worker: bool) -> Result<FirstBootToken> {
+        let token = self.generate(&Grant { valid: Some(valid), worker, ..Grant::default() })?;
         let text = token.view.token.clone().unwrap_or_default();
         let JoinToken { address, secret, .. } = text.parse()?;
         let trusted = self.authority.trusted();

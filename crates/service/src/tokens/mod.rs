@@ -6,6 +6,7 @@ pub mod identities;
 pub mod join;
 pub(crate) mod personal;
 pub mod registry;
+pub mod server_rights;
 pub mod usage;
 
 use admit::{Actor, access::Caller};
@@ -77,6 +78,8 @@ pub struct Tokens {
     port: u16,
     /// The in-memory state of the API tokens in use.
     pub usage: Arc<TokenUsage>,
+    /// The servers whose certificates are in use as an administrator's credential.
+    pub servers: Arc<server_rights::ServerRights>,
     /// The signed tokens of instances.
     pub identities: Arc<identities::Identities>,
 }
@@ -88,6 +91,7 @@ impl Tokens {
             authority: Arc::clone(authority),
             port,
             usage: Arc::default(),
+            servers: Arc::default(),
             identities: Arc::new(identities::Identities::new(cluster)),
         }
     }

@@ -53,6 +53,9 @@ pub struct Fleet {
     /// The labels of new servers, beside `roost-fleet`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub server_labels: BTreeMap<String, String>,
+    /// Whether new servers join as workers, which have no administrator's rights.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub worker: bool,
     /// The provider's names of the SSH keys that new machines accept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ssh_keys: Vec<String>,
@@ -92,6 +95,7 @@ impl Fleet {
             up_after: DEFAULT_UP_AFTER,
             down_after: DEFAULT_DOWN_AFTER,
             server_labels: BTreeMap::new(),
+            worker: false,
             ssh_keys: Vec::new(),
             network: None,
             machines: Vec::new(),

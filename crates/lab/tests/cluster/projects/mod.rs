@@ -6,3 +6,4 @@ mod images;
 mod network;
 mod resources;
 mod sso;
+mod workers;

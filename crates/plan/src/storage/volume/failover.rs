@@ -8,8 +8,9 @@ use std::cmp::Reverse;
 /// 1. The server can run the workloads that mount the volume. Otherwise its copy could not take over.
 /// 2. It has copies of the pod's other volumes, because they can only fail over together.
 /// 3. It is not a manager. The volume's server needs the manager or the copies to continue, so those should not fail together.
-/// 4. It held the volume before, and so already has most of the data.
-/// 5. It has the most free disk space.
+/// 4. It is not a worker, which could attract copies by reporting much free space.
+/// 5. It held the volume before, and so already has most of the data.
+/// 6. It has the most free disk space.
 pub fn copy_servers<'a>(state: &'a ClusterState, volume: &Volume) -> Vec<&'a Name> {
     let group = super::group(state, &volume.name);
     let has_sibling =
@@ -23,8 +24,9 @@ pub fn copy_servers<'a>(state: &'a ClusterState, volume: &Volume) -> Vec<&'a Nam
         let is_taken = volume.holder.as_ref() == Some(name) || volume.copies.contains_key(name);
         let is_open =
             state.liveness(name) == Liveness::Alive && !spec.draining && (is_former || !usage.volumes.contains(&volume.name));
-        (is_open && !is_taken)
-            .then(|| (Reverse((runs_users(name), has_sibling(name), !spec.manager, is_former, usage.disk_free)), name))
+        (is_open && !is_taken).then(|| {
+            (Reverse((runs_users(name), has_sibling(name), !spec.manager, !spec.worker, is_former, usage.disk_free)), name)
+        })
     });
     std::collections::BTreeSet::from_iter(ranked).into_iter().map(|(_, name)| name).collect()
 }

@@ -192,6 +192,7 @@ pub(crate) fn assigned_volumes<'a>(
             pause: volume.moving.as_ref().and_then(|moving| moving.pause),
             lease: volume.replication.map(|replication| replication.lease),
             copies: volume.copies.keys().cloned().collect(),
+            worker_holder: volume.holder.clone().filter(|holder| state.servers.get(holder).is_some_and(|spec| spec.worker)),
             schedule: volume.schedule.filter(|_| role == Role::Holder && !volume.deleting),
         };
         Some((volume.name.clone(), told))

@@ -1,14 +1,19 @@
 //! Tests that a worker runs instances, but has no other rights and no other secrets.
 
-use api::{Error, Result, path, view::Token};
+use api::{
+    Error, InstanceId, Result,
+    identity::{AGENT_SIGN_IN_PATH, AGENT_TOKEN_PATH},
+    path,
+    view::Token,
+};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use sim::{Cluster, IMAGE, cluster::Server};
 use std::{fs, path::Path, time::Duration};
 use wire::{client::Client, encryption::Keys};
 
-/// The routes of the manager that the agent of any worker uses.
-const OWN: &str = "version agent/hello agent/assignment agent/assignment/updates agent/calls agent/calls/{call} agent/relay/{name} \
+/// The routes of the manager that the agent of any worker uses. Its other routes need an instance or an endpoint.
+const OWN: &str = "version agent/hello agent/assignment agent/assignment/updates agent/calls agent/calls/{call} \
     agent/key agent/renew agent/report agent/report/updates agent/leases agent/leader agent/trust";
 /// The prefixes of the routes that ignore certificates.
 const OPEN: [&str; 5] = [path::JOIN, api::cluster::install::BINARY, "/v1/login", "/v1/sign-in", "/.well-known"];
@@ -30,7 +35,13 @@ fn client(from: &Server, to: &Server, port: u16) -> Client {
 }
 
 async fn status(client: &Client, method: &str, route: &str) -> StatusCode {
-    client.relay(method.to_uppercase().parse().unwrap(), route, bytes::Bytes::new()).await.unwrap().0
+    // These handlers read the instance from the body before they refuse.
+    let body = if [AGENT_TOKEN_PATH, AGENT_SIGN_IN_PATH].contains(&route) {
+        json!({ "instance": InstanceId(1), "audience": "roost-api", "site": "example.com", "token": "none" }).to_string()
+    } else {
+        String::new()
+    };
+    client.relay(method.to_uppercase().parse().unwrap(), route, body.into()).await.unwrap().0
 }
 
 /// Returns the contents of all files at or below a path.
@@ -58,8 +69,9 @@ fn a_worker_is_refused_on_every_route_but_its_own() {
             if is_own || OPEN.iter().any(|open| route.starts_with(open)) {
                 continue;
             }
+            let numbered = route.replace("/agent/projects/{project}", "/agent/projects/0");
             let filled =
-                route.split('/').map(|part| if part.starts_with('{') { "s1" } else { part }).collect::<Vec<_>>().join("/");
+                numbered.split('/').map(|part| if part.starts_with('{') { "s1" } else { part }).collect::<Vec<_>>().join("/");
             for method in ["get", "put", "post", "patch", "delete"].into_iter().filter(|method| item.get(*method).is_some()) {
                 assert_eq!(status(&leader, method, &filled).await, StatusCode::FORBIDDEN, "{method} {route}");
                 if !route.starts_with("/v1/agent/") {
@@ -85,7 +97,10 @@ fn the_manager_and_the_agents_follow_a_change_of_rights() {
         let (first, second) = (cluster.server(1), cluster.server(2));
         let [manager, agent] = [path::MANAGER_PORT, path::AGENT_PORT].map(|port| client(second, first, port));
         assert!(set_worker(cluster, "s1", true).await.unwrap_err().message.contains("cannot be a worker"));
+        let mut events = manager.get_lines::<Value>("/v1/events?follow=true").await.unwrap();
         set_worker(cluster, "s2", true).await.unwrap();
+        let closed = async { while let Some(Ok(_)) = events.next().await {} };
+        tokio::time::timeout(Duration::from_secs(3), closed).await.unwrap();
         cluster.advance(Duration::from_secs(3)).await;
         assert!(manager.get::<Value>(path::JOBS).await.unwrap_err().message.contains("s2 is a worker"));
         for route in

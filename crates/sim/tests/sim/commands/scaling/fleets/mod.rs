@@ -189,3 +189,13 @@ fn invalid_fleets_are_refused() {
         fails(lab, "fleet delete burst --timeout 5s", 6, "the API is down");
     });
 }
+
+#[test]
+fn the_servers_of_a_fleet_can_be_workers_with_its_labels() {
+    with_tiny(1, |lab| {
+        ok(lab, &format!("{ADD} --min 1 --rights worker --server-label zone=b"));
+        wait_for_size(lab, 1);
+        ok(lab, "job add tiny 1 --name web --require zone=b --require roost-fleet=burst");
+        assert!(lab.server_views().iter().all(|server| server.spec.worker != server.spec.manager));
+    });
+}
