@@ -134,6 +134,19 @@ END
 roost image tag idle notes:1
 api POST apps/notes/get "$(jq -n --rawfile file app.toml '{app: "notes", files: {notes: $file}, server: "s2"}')"
 
+roost project add shop --instances 3 --memory 1G --default-memory 64M --port-range 9000-9009 --allow-from default:80 \
+  --host sites=tenant.example.org
+roost image share idle
+roost --project shop job add idle 1 --name web --on s1 --stop-timeout 0 -p 9000:80 -- /bin/idle
+roost --project shop service publish manual "$(roost --project shop ls -o json | jq -r '.[0].address'):80"
+roost user add alice
+roost user grant alice deployer --project shop
+roost token create --user alice >/dev/null
+# Together with the changes above, these give each chain of the audit log an entry.
+roost exec one /bin/idle
+if roost project delete shop </dev/null 2>/dev/null; then exit 1; fi
+roost audit verify
+
 # The slow link keeps this transfer open until the server is switched off.
 roost sandbox slow --name $sandbox s2 --delay 300ms
 roost push moved s2:copy --detach

@@ -1,7 +1,10 @@
 //! Opens the store, the mirror and the assignment of each format in `compat/`, and checks that no stored object or field is lost.
 
 use api::{
-    cluster::store_key,
+    cluster::{
+        audit::{AuditChain, AuditEntry, AuditRecord},
+        store_key,
+    },
     object::{ObjectKind, ObjectMeta, ObjectRef},
     plan::PlacementReason,
     resource::Kind,
@@ -68,6 +71,23 @@ const RECORDS_OF_FORMAT_2: &[(&str, RoundTrip)] = &[
 /// The kinds of record that format 3 adds.
 const RECORDS_OF_FORMAT_3: &[(&str, RoundTrip)] = &[(store_key::JOB_PLAN_PIECES, round_trip::<api::plan::PlanPiece>)];
 
+/// The kinds of record that format 4 adds.
+const RECORDS_OF_FORMAT_4: &[(&str, RoundTrip)] = &[
+    (store_key::PROJECTS, round_trip::<api::project::Project>),
+    (store_key::PROJECT_DISCOVERY, round_trip::<::discovery::Change>),
+    (store_key::USERS, round_trip::<api::user::User>),
+    (store_key::AUDIT, audit_round_trip),
+];
+
+/// The audit log has entries, the heads of their chains, and possibly records that are not in a chain yet.
+fn audit_round_trip(stored: &Value) -> serde_json::Result<Value> {
+    match (stored.get("record"), stored.get("hash")) {
+        (Some(_), _) => round_trip::<AuditEntry>(stored),
+        (None, Some(_)) => round_trip::<cluster::audit::Head>(stored),
+        (None, None) => round_trip::<AuditRecord>(stored),
+    }
+}
+
 /// The kinds of record that format 4 adds in a replicated store.
 const REPLICATED_RECORDS: &[(&str, RoundTrip)] = &[
     (store_key::LEADER_HEARTBEAT, round_trip::<cluster::replication::Heartbeat>),
@@ -127,7 +147,28 @@ async fn every_record_of_format_3_is_read_whole() {
 
 #[tokio::test]
 async fn every_record_of_format_4_is_read_whole() {
-    assert_records_are_read_whole(4, &[RECORDS, RECORDS_OF_FORMAT_2, RECORDS_OF_FORMAT_3].concat()).await;
+    assert_records_are_read_whole(4, &[RECORDS, RECORDS_OF_FORMAT_2, RECORDS_OF_FORMAT_3, RECORDS_OF_FORMAT_4].concat()).await;
+}
+
+#[tokio::test]
+async fn the_project_and_the_audit_log_of_format_4_keep_their_meaning() {
+    let folder = unpack_fixture(4);
+    let store = Embedded::open(&folder.path().join("state/store.redb")).unwrap();
+    let ((_, entries), mut cached) = (store.read("").await.unwrap(), CachedState::default());
+    cached.apply_changes(entries.iter().map(|entry| (entry.key.as_str(), Some((&entry.value[..], 1))))).unwrap();
+    let shop = cached.state.projects.all().find(|project| project.name.as_str() == "shop").unwrap().id;
+    assert_eq!(shop.entries(&cached.state.jobs).map(|(name, _)| name.local()).collect::<Vec<_>>(), ["web"]);
+
+    let token = cached.api_tokens.values().find(|token| token.grant.user.as_deref() == Some("alice")).unwrap();
+    let alice = admit::Actor::token(String::new(), &token.grant).in_project(&cached.state, shop, api::Timestamp(0)).unwrap();
+    assert_eq!(alice.role, api::cluster::access::Role::Project(api::user::ProjectRole::Deployer));
+
+    // The hashes cover the encoding of the entries, so that must not change either.
+    for chain in AuditChain::ALL {
+        let (_, stored) = store.read(&format!("{}{}/", store_key::AUDIT, chain.as_str())).await.unwrap();
+        let verdict = cluster::audit::verify_chain(chain, &stored, None);
+        assert!(verdict.entries > 0 && verdict.problems.is_empty(), "{}: {:?}", chain.as_str(), verdict.problems);
+    }
 }
 
 #[test]
@@ -136,7 +177,10 @@ fn the_mirror_of_format_4_is_read_whole() {
     let home = fs::read_dir(folder.path().join("member/member")).unwrap().next().unwrap().unwrap().path();
     let entries = Dump::load(&home.join("mirror")).unwrap().entries;
     // The key of the heartbeat starts with that of the leader, so it comes first.
-    assert_no_field_is_lost(&entries, &[REPLICATED_RECORDS, RECORDS, RECORDS_OF_FORMAT_2, RECORDS_OF_FORMAT_3].concat());
+    assert_no_field_is_lost(
+        &entries,
+        &[REPLICATED_RECORDS, RECORDS, RECORDS_OF_FORMAT_2, RECORDS_OF_FORMAT_3, RECORDS_OF_FORMAT_4].concat(),
+    );
     let text = |prefix: &str| {
         String::from_utf8_lossy(&entries.iter().find(|entry| entry.key.starts_with(prefix)).expect(prefix).value).into_owned()
     };
@@ -209,6 +253,8 @@ async fn a_cluster_of_every_format_opens_with_all_its_objects() {
         let (_, after) = store.read("").await.unwrap();
         let changed = before.iter().filter(|entry| !after.contains(entry)).map(|entry| entry.key.as_str());
         let changed = changed.filter(|key| format >= 3 || !key.starts_with("plan/"));
+        // The manager appends the audit records that were pending.
+        let changed = changed.filter(|key| !key.starts_with(store_key::AUDIT));
         assert_plans_are_migrated(&before, &after);
         let expected = match format {
             1 => vec![store_key::FORMAT, store_key::LEADER],
@@ -223,7 +269,8 @@ async fn a_cluster_of_every_format_opens_with_all_its_objects() {
         let absent: Vec<_> = ObjectKind::all().filter(|kind| all.iter().all(|metadata| metadata.kind != *kind)).collect();
         // These kinds are newer than the fixture.
         let newer = [ObjectKind::Stack, ObjectKind::Project, ObjectKind::User, Kind::Autoscaler.into(), Kind::Fleet.into()];
-        assert_eq!(absent, newer.into_iter().chain((format == 1).then_some(ObjectKind::Operation)).collect::<Vec<_>>());
+        let newer = newer.into_iter().filter(|kind| format < 4 || !matches!(kind, ObjectKind::Project | ObjectKind::User));
+        assert_eq!(absent, newer.chain((format == 1).then_some(ObjectKind::Operation)).collect::<Vec<_>>());
         let owner = state.find_metadata(&ObjectRef::new(ObjectKind::Container, "notes")).unwrap().owner.unwrap();
         assert_eq!(owner, state.find_metadata(&ObjectRef::new(ObjectKind::App, "notes")).unwrap().reference());
     }

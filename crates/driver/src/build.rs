@@ -30,6 +30,9 @@ pub trait BuildNetworkDriver: Send + Sync {
     /// time.
     fn open(&self, id: InstanceId, connected: bool) -> Result<BuildNamespace>;
 
+    /// Creates a connected namespace that reaches no pod and not the cluster's DNS server, if the cluster has projects.
+    fn open_confined(&self, id: InstanceId) -> Result<BuildNamespace>;
+
     /// Removes the namespace. Succeeds if it does not exist.
     fn close(&self, id: InstanceId) -> Result<()>;
 

@@ -81,6 +81,12 @@ pub trait Archives: Send + Sync {
 
     /// Imports all images in an archive. An image that has no name in the archive is given `name`.
     fn load(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<LoadedImage>>;
+
+    /// Like [`Self::import`], but the archive must also contain the blobs that are already stored.
+    fn import_complete(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<LocalImage>;
+
+    /// Like [`Self::load`], but the archive must also contain the blobs that are already stored.
+    fn load_complete(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<LoadedImage>>;
 }
 
 /// A server's content store. All content is addressed by digest and verified before it is stored.

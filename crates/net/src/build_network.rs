@@ -6,7 +6,7 @@
 use crate::{
     KernelNetwork,
     error::{Error, Result},
-    identifiers::{BUILD_PREFIX, address_mac},
+    identifiers::{BUILD_PREFIX, CONFINED_BUILD_PREFIX, address_mac},
     kernel::{
         netlink::{Netlink, Request},
         requests::{Change, address_request, default_route_request, link_request, new_link, remove_link_request, set_up_flag},
@@ -21,7 +21,7 @@ use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_EXCL},
     packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute, LinkMessage},
 };
-use std::{collections::BTreeMap, fs, io, net::Ipv4Addr, os::fd::AsRawFd as _, path::PathBuf, sync::Mutex};
+use std::{collections::BTreeMap, fs, io, net::Ipv4Addr, ops::Range, os::fd::AsRawFd as _, path::PathBuf, sync::Mutex};
 
 /// The first address of the range for build networks.
 const FIRST_ADDRESS: u32 = u32::from_be_bytes([169, 254, 192, 0]);
@@ -30,6 +30,8 @@ const ADDRESSES_PER_SLOT: u32 = 4;
 const PREFIX_LENGTH: u8 = 30;
 /// The number of slots that fit into the range.
 const MAX_SLOTS: u32 = 4096 / ADDRESSES_PER_SLOT;
+/// The slots from this one on are for confined builds.
+const FIRST_CONFINED: u32 = MAX_SLOTS / 2;
 const BUILD_INTERFACE: &str = "eth0";
 const LOOPBACK: u32 = 1;
 /// The standard Ethernet MTU (RFC 894), used while the bridge's MTU is unknown.
@@ -40,9 +42,9 @@ const DEFAULT_MTU: u32 = 1500;
 pub struct Slots(Mutex<BTreeMap<u32, InstanceId>>);
 
 impl Slots {
-    fn allocate(&self, id: InstanceId) -> Result<u32> {
+    fn allocate(&self, id: InstanceId, mut among: Range<u32>) -> Result<u32> {
         let mut taken = self.0.lock().ignore_poison();
-        let free = (0..MAX_SLOTS).find(|slot| !taken.contains_key(slot));
+        let free = among.find(|slot| !taken.contains_key(slot));
         let slot =
             free.ok_or_else(|| Error::kernel("find a free network for a build", io::Error::from_raw_os_error(libc::EBUSY)))?;
         taken.insert(slot, id);
@@ -68,12 +70,13 @@ fn inside_address(slot: u32) -> Ipv4Addr {
 }
 
 fn link_name(slot: u32) -> String {
-    format!("{BUILD_PREFIX}{slot}")
+    let prefix = if slot < FIRST_CONFINED { BUILD_PREFIX } else { CONFINED_BUILD_PREFIX };
+    format!("{prefix}{slot}")
 }
 
 /// Parses a build network's slot number from the name of its link.
 fn parse_slot(name: &str) -> Option<u32> {
-    let slot = name.strip_prefix(BUILD_PREFIX)?.parse().ok()?;
+    let slot = name.strip_prefix(CONFINED_BUILD_PREFIX).or_else(|| name.strip_prefix(BUILD_PREFIX))?.parse().ok()?;
     (slot < MAX_SLOTS && link_name(slot) == name).then_some(slot)
 }
 
@@ -130,11 +133,9 @@ impl KernelNetwork {
         slots.dedup();
         slots.into_iter().try_for_each(|slot| self.close_slot(slot))
     }
-}
 
-impl BuildNetworkDriver for KernelNetwork {
-    fn open(&self, id: InstanceId, connected: bool) -> driver::Result<BuildNamespace> {
-        let slot = self.slots.allocate(id)?;
+    fn open_free_slot(&self, id: InstanceId, among: Range<u32>, connected: bool) -> driver::Result<BuildNamespace> {
+        let slot = self.slots.allocate(id, among)?;
         let opened = self.open_slot(slot, connected);
         if opened.is_err() {
             // Report the original error. Anything that this cleanup misses is removed when a build network next uses this slot
@@ -143,6 +144,16 @@ impl BuildNetworkDriver for KernelNetwork {
             self.slots.free(slot);
         }
         Ok(opened?)
+    }
+}
+
+impl BuildNetworkDriver for KernelNetwork {
+    fn open(&self, id: InstanceId, connected: bool) -> driver::Result<BuildNamespace> {
+        self.open_free_slot(id, 0..FIRST_CONFINED, connected)
+    }
+
+    fn open_confined(&self, id: InstanceId) -> driver::Result<BuildNamespace> {
+        self.open_free_slot(id, FIRST_CONFINED..MAX_SLOTS, true)
     }
 
     fn close(&self, id: InstanceId) -> driver::Result<()> {
@@ -203,7 +214,8 @@ mod tests {
     #[test]
     fn link_names_identify_the_slot() {
         assert_eq!(parse_slot(&link_name(MAX_SLOTS - 1)), Some(MAX_SLOTS - 1));
-        for foreign in ["rb", "rb01", "rbx", "rv1", "rb1024", "rb-1"] {
+        assert_eq!([FIRST_CONFINED - 1, FIRST_CONFINED].map(link_name), ["rb511", "rbc512"]);
+        for foreign in ["rb", "rbc1", "rb01", "rbx", "rv1", "rb1024", "rb-1"] {
             assert_eq!(parse_slot(foreign), None, "{foreign}");
         }
     }
@@ -211,9 +223,9 @@ mod tests {
     #[test]
     fn a_slot_is_used_again() {
         let slots = Slots::default();
-        assert_eq!((slots.allocate(InstanceId(7)).unwrap(), slots.allocate(InstanceId(8)).unwrap()), (0, 1));
+        assert_eq!((slots.allocate(InstanceId(7), 0..2).unwrap(), slots.allocate(InstanceId(8), 0..2).unwrap()), (0, 1));
         assert_eq!(slots.find(InstanceId(8)), Some(1));
         slots.free(0);
-        assert_eq!(slots.allocate(InstanceId(9)).unwrap(), 0);
+        assert_eq!(slots.allocate(InstanceId(9), 0..2).unwrap(), 0);
     }
 }

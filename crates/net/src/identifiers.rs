@@ -19,6 +19,8 @@ pub const fn mark(number: u16) -> u32 {
 
 /// The name prefix of the server's ends of the veth pairs to build networks.
 pub const BUILD_PREFIX: &str = "rb";
+/// The longer prefix of those that the firewall of projects keeps from all pods.
+pub const CONFINED_BUILD_PREFIX: &str = "rbc";
 /// The address range of all build networks. It is link-local (RFC 3927), so that it cannot conflict with addresses elsewhere.
 pub const BUILD_RANGE: &str = "169.254.192.0/20";
 

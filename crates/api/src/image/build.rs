@@ -65,6 +65,9 @@ pub struct BuildRequest {
     /// The build's project, if the cluster has several. The manager fills it in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<ProjectId>,
+    /// Whether the build's commands are kept from all pods and the cluster's DNS. The manager fills it in.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confined: bool,
 }
 
 /// The prefix of the secret id with which a step requests the server's apt settings and network.

@@ -2,7 +2,7 @@
 //! machine.
 
 use crate::{client::contexts, parser::flags::Global};
-use api::{Error, Kind, Name, Result, path};
+use api::{Error, Kind, Name, Result, path, project, view::Version};
 use std::path::{Path, PathBuf};
 use wire::client::Client;
 
@@ -11,6 +11,9 @@ const SOCKET_VARIABLE: &str = "ROOST_SOCKET";
 
 /// The environment variable that names the project. An empty value counts as unset.
 const PROJECT_VARIABLE: &str = "ROOST_PROJECT";
+
+/// The first format whose managers know projects.
+const PROJECTS_FORMAT: u32 = 4;
 
 /// Returns the API client for the selected cluster. All calls of one command share it.
 pub fn client(global: &Global) -> Result<Client> {
@@ -24,6 +27,18 @@ pub fn client(global: &Global) -> Result<Client> {
         (false, _) => client.in_project(selected_project(global)?.as_ref()),
     };
     Ok(global.client.get_or_init(|| client).clone())
+}
+
+/// Like [`client`], but fails if the manager would ignore the selected project and act in the default one.
+pub async fn checked_client(global: &Global) -> Result<Client> {
+    let client = client(global)?;
+    if let Some(name) = client.project().filter(|name| ![project::DEFAULT, project::ALL].contains(name))
+        && client.get::<Version>(path::VERSION).await?.format < PROJECTS_FORMAT
+    {
+        let error = Error::not_found(format!("there is no project {name}, because the manager's release has no projects"));
+        return Err(error.hint("upgrade the cluster, or use --project default"));
+    }
+    Ok(client)
 }
 
 /// Returns the project of the flag, the environment variable or the context, in this order.

@@ -35,6 +35,9 @@ async fn connect_and_run(command: Command, global: &Global) -> Result<u8> {
         other => other,
     };
     let client = outage::choose_client(connect::client(global)?, &mut command).await?;
+    if !matches!(command, Command::Version(_)) {
+        connect::checked_client(global).await?;
+    }
     if let Command::Audit(args) = command {
         return crate::command::audit::run(&client, args, global.project.as_ref()).await.map(|()| 0);
     }

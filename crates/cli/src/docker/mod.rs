@@ -63,7 +63,8 @@ pub fn split(args: &[String], command: &Command, unknown: UnknownFlag) -> SplitA
             break;
         }
         let flag = classify_flag(word, command);
-        if !word.starts_with('-') || word == "-" || (matches!(flag, Flag::Unknown) && unknown == UnknownFlag::AsPositional) {
+        let may_be_argument = matches!(flag, Flag::Unknown) || is_project_flag(word);
+        if !word.starts_with('-') || word == "-" || (may_be_argument && unknown == UnknownFlag::AsPositional) {
             break;
         }
         at += 1;
@@ -88,6 +89,11 @@ pub fn split(args: &[String], command: &Command, unknown: UnknownFlag) -> SplitA
         }
     }
     SplitArgs { flags, words: args[at.min(args.len())..].to_vec() }
+}
+
+/// Whether a word selects a project. After the image, it is an argument of the container's program.
+pub fn is_project_flag(word: &str) -> bool {
+    matches!(word.split('=').next(), Some("--project" | "--all-projects"))
 }
 
 /// The classification of an argument that starts with a dash.
@@ -203,7 +209,8 @@ fn is_instance(name: &str) -> bool {
 /// Whether a word is so similar to one of the command's long flags that it is probably a typing error.
 pub fn is_mistyped_flag(word: &str, command: &Command) -> bool {
     let tried = command.clone().try_get_matches_from(["", word]);
-    word.starts_with("--") && tried.is_err_and(|error| error.get(clap::error::ContextKind::SuggestedArg).is_some())
+    let suggested = tried.err().and_then(|error| error.get(clap::error::ContextKind::SuggestedArg).map(ToString::to_string));
+    word.starts_with("--") && suggested.is_some_and(|flag| !is_project_flag(&flag))
 }
 
 #[cfg(test)]
@@ -262,6 +269,17 @@ mod tests {
             let second = Some(second).filter(|second| !second.is_empty());
             assert_eq!(super::guess_form(first, second, known), form, "{first} {second:?}");
         }
+    }
+
+    #[test]
+    fn a_project_flag_after_the_image_is_for_the_program() {
+        let run = crate::subcommand_definition("run").unwrap();
+        for word in ["--project", "--project=x", "--all-projects", "--project-id"] {
+            let line = ["-d", word, "x"].map(str::to_owned);
+            assert_eq!(split(&line, &run, UnknownFlag::AsPositional).words, [word, "x"]);
+            assert!(!is_mistyped_flag(word, &run), "{word}");
+        }
+        assert_eq!(normalised("roost run --project x web"), "roost run --project x -- web");
     }
 
     #[test]

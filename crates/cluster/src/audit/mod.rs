@@ -5,6 +5,7 @@ mod chain;
 mod read;
 mod writer;
 
+pub use chain::{Head, verify as verify_chain};
 pub use read::{Reader, verify};
 pub(crate) use writer::run;
 

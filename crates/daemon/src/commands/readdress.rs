@@ -3,7 +3,7 @@
 //! The command changes no stored data. It restores the quorum with redirects, and tells the agents where this manager is. The
 //! leader then records the addresses as it does when one server moves. The command can therefore be repeated at any point.
 
-use crate::{Readdress, commands::up, config, print_output, print_progress, processes::daemon};
+use crate::{Readdress, commands::up, config, member::files::Files, print_output, print_progress, processes::daemon};
 use api::{
     Error, Kind, Name, Result,
     cluster::{
@@ -23,7 +23,10 @@ use std::{
     time::Duration,
 };
 use tokio::time::sleep;
-use wire::{client::Client, identity::Identity};
+use wire::{
+    client::Client,
+    identity::{ClusterAuthority, Identity},
+};
 
 /// How long an agent may take to answer.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -112,9 +115,17 @@ fn check(request: &Readdress, recorded: &Addresses, members: &Addresses) -> Resu
     Ok(given)
 }
 
+/// Returns this server's identity with a manager's certificate. An agent that has no assignment accepts changes from no other.
+fn manager_identity() -> Result<Identity> {
+    let own = Identity::load(&config::identity_path())?;
+    let Ok(keys) = Files::default().authority_keys() else { return Ok(own) };
+    let certificate = ClusterAuthority::in_memory(&own, keys.issuer)?.identity().current().certificate.clone();
+    Ok(Identity { certificate, ..own })
+}
+
 /// Returns the given servers, which must all answer, and the other members that answer at their recorded addresses.
 async fn reach_all(given: &Addresses, members: &Addresses) -> Result<Vec<Server>> {
-    let identity = Identity::load(&config::identity_path())?;
+    let identity = manager_identity()?;
     let all: BTreeMap<&Name, &IpAddr> = members.iter().chain(given).collect();
     let answers = join_all(all.iter().map(|(name, address)| Server::reach(name, **address, &identity))).await;
     let mut servers = Vec::new();

@@ -104,6 +104,14 @@ impl Archives for FakeImages {
         Ok(self.add_hashed(content, progress))
     }
 
+    fn import_complete(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<LocalImage> {
+        self.import(archive, name, progress)
+    }
+
+    fn load_complete(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<LoadedImage>> {
+        self.load(archive, name, progress)
+    }
+
     fn load(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<LoadedImage>> {
         let image = self.import(archive, name, progress)?;
         Ok(vec![LoadedImage { names: vec![format!("{name}:latest")], image }])

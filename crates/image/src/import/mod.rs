@@ -14,25 +14,25 @@ use crate::{
         name,
     },
     import::layer::BlobMode,
-    store::{ContentStore, Work},
+    store::Work,
     tarball::{TarError, Walker},
 };
 use api::image::{ImageProgress, LocalImage, normalise};
-use driver::image::{LoadedImage, Progress};
+use driver::image::LoadedImage;
 use std::io::{BufReader, Cursor, Read};
 
 /// The number of bytes read to detect the format. This covers the first entry of any archive, with any compression.
 const PEEK_BYTES: usize = 256 << 10;
 
 /// Imports an archive that contains exactly one image.
-pub fn import(store: &ContentStore, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<LocalImage> {
-    let mut all = import_archive(&store.start_work(progress)?, archive, name, ImageLimit::One)?;
+pub fn import(work: &Work<'_>, archive: &mut dyn Read, name: &str, stored: StoredBlobs) -> Result<LocalImage> {
+    let mut all = import_archive(work, archive, name, Rules { limit: ImageLimit::One, stored })?;
     all.pop().map(|one| one.image).ok_or_else(|| Error::content(format!("{name} holds no image")))
 }
 
 /// Imports every image in an archive. Images that have no name in the archive get one that is based on `name`.
-pub fn load(store: &ContentStore, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<LoadedImage>> {
-    let mut all = import_archive(&store.start_work(progress)?, archive, name, ImageLimit::All)?;
+pub fn load(work: &Work<'_>, archive: &mut dyn Read, name: &str, stored: StoredBlobs) -> Result<Vec<LoadedImage>> {
+    let mut all = import_archive(work, archive, name, Rules { limit: ImageLimit::All, stored })?;
     let single = all.len() == 1;
     for one in &mut all {
         one.names = one.names.iter().filter_map(|name| normalise(name).ok()).collect();
@@ -42,6 +42,20 @@ pub fn load(store: &ContentStore, archive: &mut dyn Read, name: &str, progress: 
         }
     }
     Ok(all)
+}
+
+/// Whether an OCI layout must contain the blobs that the store already has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum StoredBlobs {
+    Optional,
+    Required,
+}
+
+/// What an archive may and must contain.
+#[derive(Clone, Copy)]
+struct Rules {
+    limit: ImageLimit,
+    stored: StoredBlobs,
 }
 
 /// How many images an archive may contain.
@@ -60,7 +74,7 @@ impl ImageLimit {
     }
 }
 
-fn import_archive(work: &Work<'_>, archive: &mut dyn Read, name: &str, limit: ImageLimit) -> Result<Vec<LoadedImage>> {
+fn import_archive(work: &Work<'_>, archive: &mut dyn Read, name: &str, rules: Rules) -> Result<Vec<LoadedImage>> {
     let mut head = vec![0; PEEK_BYTES];
     let read = read_full(archive, &mut head).map_err(|e| Error::Remote(format!("cannot read {name}: {e}")))?;
     head.truncate(read);
@@ -80,8 +94,8 @@ fn import_archive(work: &Work<'_>, archive: &mut dyn Read, name: &str, limit: Im
     let decoder = Decoder::new(input, compression).map_err(|e| Error::content(format!("{name}: {e}")))?;
     let files = spool::spool(work, decoder, name)?;
     match (files.get("index.json"), files.get("manifest.json")) {
-        (Some(index), _) => oci::import_images(work, &files, index, limit),
-        (None, Some(manifest)) => docker::import_images(work, &files, manifest, limit),
+        (Some(index), _) => oci::import_images(work, &files, index, rules),
+        (None, Some(manifest)) => docker::import_images(work, &files, manifest, rules.limit),
         (None, None) => {
             Err(Error::content(format!("{name} has neither index.json (OCI layout) nor manifest.json (docker archive)")))
         }

@@ -1,6 +1,6 @@
 //! Imports an archive that contains an OCI image layout (OCI image specification, layout).
 
-use super::{ImageLimit, spool::Files};
+use super::{Rules, StoredBlobs, spool::Files};
 use crate::{
     error::{Error, Result, io_error},
     format::{
@@ -46,12 +46,15 @@ impl Source for Files<'_> {
 }
 
 /// Imports the layout's images, choosing the variant for this server's platform.
-pub fn import_images(work: &Work<'_>, files: &Files<'_>, index: &Path, limit: ImageLimit) -> Result<Vec<LoadedImage>> {
+pub fn import_images(work: &Work<'_>, files: &Files<'_>, index: &Path, rules: Rules) -> Result<Vec<LoadedImage>> {
     let named = format!("index.json of {}", files.what);
     let index = Document::parse(&Files::read(index, MAX_MANIFEST, &named)?, &named)?;
     let listed = list_images(&index.manifests, &named)?;
-    limit.check(listed.len(), files.what)?;
-    listed.into_iter().map(|(names, start)| Ok(LoadedImage { names, image: import_image(work, files, start)? })).collect()
+    rules.limit.check(listed.len(), files.what)?;
+    listed
+        .into_iter()
+        .map(|(names, start)| Ok(LoadedImage { names, image: import_image(work, files, start, rules.stored)? }))
+        .collect()
 }
 
 /// Returns the images in an index, each with its names. The platform variants of one name count as one image.
@@ -86,10 +89,12 @@ fn name(descriptor: &Descriptor) -> Option<String> {
     Some(short.unwrap_or(named).to_owned()).filter(|name| name.contains(['/', ':']))
 }
 
-fn import_image(work: &Work<'_>, files: &Files<'_>, start: Descriptor) -> Result<LocalImage> {
+fn import_image(work: &Work<'_>, files: &Files<'_>, start: Descriptor, stored: StoredBlobs) -> Result<LocalImage> {
     let open = |digest: &Digest| fetch::read_verified(files, digest, MAX_MANIFEST, &format!("a manifest of {}", files.what));
     let (digest, bytes) = fetch::resolve(start, &open, &format!("index.json of {}", files.what))?;
-    fetch::verify_source(work.store, &bytes, files, &[])?;
+    if stored == StoredBlobs::Required {
+        fetch::verify_source(work.store, &bytes, files, &[])?;
+    }
     let _busy = match work.store.claim_image(&digest) {
         ImageClaim::Stored(image) => return Ok(*image),
         ImageClaim::Acquired(busy) => busy,

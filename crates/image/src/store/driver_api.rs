@@ -63,11 +63,27 @@ impl Images for ContentStore {
 
 impl Archives for ContentStore {
     fn import(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> driver::Result<LocalImage> {
-        import::import(self, archive, name, progress).map_err(|e| self.driver_error(e))
+        self.start_work(progress)
+            .and_then(|work| import::import(&work, archive, name, import::StoredBlobs::Optional))
+            .map_err(|e| self.driver_error(e))
+    }
+
+    fn import_complete(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> driver::Result<LocalImage> {
+        self.start_work(progress)
+            .and_then(|work| import::import(&work, archive, name, import::StoredBlobs::Required))
+            .map_err(|e| self.driver_error(e))
+    }
+
+    fn load_complete(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> driver::Result<Vec<LoadedImage>> {
+        self.start_work(progress)
+            .and_then(|work| import::load(&work, archive, name, import::StoredBlobs::Required))
+            .map_err(|e| self.driver_error(e))
     }
 
     fn load(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> driver::Result<Vec<LoadedImage>> {
-        import::load(self, archive, name, progress).map_err(|e| self.driver_error(e))
+        self.start_work(progress)
+            .and_then(|work| import::load(&work, archive, name, import::StoredBlobs::Optional))
+            .map_err(|e| self.driver_error(e))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::fixtures::*;
 use api::spec::ContainerKind;
-use driver::Images as _;
+use driver::{Archives as _, Images as _};
 use std::{
     fs,
     os::unix::fs::{FileTypeExt as _, MetadataExt as _},
@@ -278,14 +278,16 @@ fn archives_from_umoci_and_skopeo_are_imported() {
 }
 
 #[test]
-fn an_archive_does_not_obtain_a_stored_layer_by_its_digest() {
+fn an_archive_that_must_be_complete_does_not_obtain_a_stored_layer_by_its_digest() {
     let (mut blobs, store, layer) = (Blobs::default(), test_store(), small_root());
     let (digest, blob) = (blobs.image(std::slice::from_ref(&layer)), sha(&gzip(&layer)));
+    let import = |mut bytes: &[u8]| store.store.import_complete(&mut bytes, "the archive", &|_| {});
     for _ in 0..2 {
-        store.import(&blobs.layout(&digest)).unwrap();
+        import(&blobs.layout(&digest)).unwrap();
     }
     blobs.0.get_mut(&blob).unwrap().fill(0);
-    assert!(store.import(&blobs.layout(&digest)).unwrap_err().contains("damaged"));
+    assert!(import(&blobs.layout(&digest)).unwrap_err().message.contains("damaged"));
     blobs.0.remove(&blob);
-    assert!(store.import(&blobs.layout(&digest)).unwrap_err().contains("incomplete"));
+    assert!(import(&blobs.layout(&digest)).unwrap_err().message.contains("incomplete"));
+    store.import(&blobs.layout(&digest)).unwrap();
 }

@@ -37,7 +37,7 @@ impl Images {
         files: impl AsyncRead + Send + Unpin + 'static,
         progress: &Progress,
     ) -> Result<ImageRecord> {
-        let running = self.start_build(None, request.qualified(actor.scope)?, files).await?;
+        let running = self.start_build(actor, None, request.qualified(actor.scope)?, files).await?;
         self.finish_build(actor, running, progress).await
     }
 
@@ -50,13 +50,14 @@ impl Images {
     ) -> Result<ProgressLines> {
         let request = read_request(&mut archive).await?.qualified(actor.scope)?;
         check_privileges(actor, &request)?;
-        let running = self.start_build(server, request, archive).await?;
+        let running = self.start_build(actor, server, request, archive).await?;
         let (images, actor) = (self.clone(), actor.clone());
         Ok(self.stream_image_task(|progress| async move { images.finish_build(&actor, running, &progress).await }))
     }
 
     async fn start_build(
         &self,
+        actor: &Actor,
         server: Option<&Name>,
         mut request: BuildRequest,
         files: impl AsyncRead + Send + Unpin + 'static,
@@ -69,6 +70,8 @@ impl Images {
         let agent = self.agents.of(&cached.state, &server)?;
         let project = ProjectId::of(&name);
         request.project = cached.state.projects.has_others().then_some(project);
+        // Other servers take a build for the server that it runs on, which may connect to every project.
+        request.confined = request.project.is_some() && !(project.is_default() && actor.may(Verb::Root).is_ok());
         request.images = runnable_images(&cached.state, project);
         request.registries = cached.registry;
         let archive = Cursor::new(encode_request_member(&cluster::codec::encode(&request)?)?).chain(files);

@@ -173,7 +173,8 @@ impl Images {
     ) -> Result<Lines<ImageProgress>> {
         let state = self.cluster.state();
         let server = &self.agents.choose_server(&state, server)?.name;
-        let path = format!("{}:{verb}?name={}", path::IMAGES, path::segment(local_name(name)));
+        let complete = state.projects.has_others();
+        let path = format!("{}:{verb}?name={}&complete={complete}", path::IMAGES, path::segment(local_name(name)));
         self.agents.of(&state, server)?.post_upload(&path, archive).await.map_err(|error| with_server_name(server, error))
     }
 

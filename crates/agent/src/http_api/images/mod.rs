@@ -46,13 +46,19 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 #[derive(Deserialize)]
 pub struct ImportQuery {
     name: String,
+    /// Whether the archive must contain all its blobs, because stored ones may belong to another project.
+    #[serde(default)]
+    complete: bool,
 }
 
 /// Handles `POST /v1/images:import?name=`: imports an image from an archive.
 pub async fn import(State(ctx): AppState, ApiQuery(asked): ApiQuery<ImportQuery>, body: Body) -> Result<Response, ApiError> {
     let name = normalise(&asked.name)?;
     let mut archive = file_copy::body_reader(&ctx.scope, body);
-    create_image(ctx, name, move |images, progress| images.import(&mut archive, &asked.name, progress))
+    create_image(ctx, name, move |images, progress| match asked.complete {
+        true => images.import_complete(&mut archive, &asked.name, progress),
+        false => images.import(&mut archive, &asked.name, progress),
+    })
 }
 
 /// Handles `POST /v1/images:load?name=`: loads every image in an archive. An unnamed image gets `name`.
@@ -60,7 +66,10 @@ pub async fn load(State(ctx): AppState, ApiQuery(asked): ApiQuery<ImportQuery>, 
     let mut archive = file_copy::body_reader(&ctx.scope, body);
     let own = Arc::clone(&ctx);
     stream_task(&ctx, move |progress| {
-        let loaded = own.drivers.images.load(&mut archive, &asked.name, progress);
+        let loaded = match asked.complete {
+            true => own.drivers.images.load_complete(&mut archive, &asked.name, progress),
+            false => own.drivers.images.load(&mut archive, &asked.name, progress),
+        };
         let loaded = loaded.map_err(|error| Error::failed(error.message))?;
         let named = loaded.into_iter().flat_map(|one| one.names.into_iter().map(move |name| (name, one.image.clone())));
         Ok(ImageProgress::Loaded { images: named.map(|(name, image)| register_image(&own, name, image)).collect() })

@@ -56,6 +56,7 @@ impl ObjectNames for BuildRequest {
             registries: _,
             images: _,
             project: _,
+            confined: _,
         } = self;
         name.visit_names(action)
     }

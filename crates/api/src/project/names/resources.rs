@@ -1,6 +1,6 @@
 //! The names in resources, and in requests about stacks, apps, launches and backups.
 
-use super::{NameAction, ObjectNames, visit_keys};
+use super::{NameAction, ObjectNames, check_text, visit_keys};
 use crate::{
     Error, Name, Result,
     backup::{BackupRestore, Subject},
@@ -198,8 +198,9 @@ impl ObjectNames for Spec {
                 visit_network(to, action)
             }
             Self::Webserver(webserver) => webserver.visit_names(action),
+            Self::Config(config) => check_text(&config.text, action),
             // The filters of a webhook are compared with the local names of its project's events.
-            Self::Autoscaler(_) | Self::Config(_) | Self::Network(_) | Self::Secret(_) | Self::Webhook(_) => Ok(()),
+            Self::Autoscaler(_) | Self::Network(_) | Self::Secret(_) | Self::Webhook(_) => Ok(()),
             Self::Fleet(_) | Self::Pool(_) | Self::Share(_) | Self::Vip(_) => Ok(()),
         }
     }

@@ -1,6 +1,6 @@
 //! The names in containers, jobs and volumes, and in the requests that change them.
 
-use super::{NameAction, ObjectNames, visit_keys};
+use super::{NameAction, ObjectNames, check_text, visit_keys};
 use crate::{
     Error, Name, Result,
     cluster::transfer::TransferRequest,
@@ -46,9 +46,10 @@ names! {
         publish, stop_grace, drain_timeout, healthy_deadline, labels, network, allow, shared
     }
     ContainerTemplate {
-        image, mounts, copied_volumes, files, secret_env by visit_secret_env;
-        name, kind, entrypoint, command, env, user, workdir, volumes, folders, on_change, limits, health, image_health,
-        image_pace, probes, init_container, after, restart, restarts_max, user_namespace, read_only, terminal, stdin,
+        image, mounts, copied_volumes, files, secret_env by visit_secret_env, entrypoint by check_text,
+        command by check_text, env by check_text, on_change by check_text, health by check_text, probes by check_text;
+        name, kind, user, workdir, volumes, folders, limits, image_health,
+        image_pace, init_container, after, restart, restarts_max, user_namespace, read_only, terminal, stdin,
         foreground, identity, rights, tuning, logging, system
     }
     Mount { source by visit_volume; target, read_only, create, subpath, no_copy }
@@ -74,8 +75,8 @@ names! {
     JobRequest { base by visit_base, name, template, placement; count, update, vip, task, schedule, dry_run }
     ScaleRequest { group; count, relative, per_server, dry_run }
     UpgradeRequest {
-        image by visit_new_image, files, remove_files, edit by visit_edit;
-        interval, parallel, monitor, env, command, limits, rollback, dry_run
+        image by visit_new_image, files, remove_files, edit by visit_edit, env by check_text, command by check_text;
+        interval, parallel, monitor, limits, rollback, dry_run
     }
     TransferRequest { name; server, moves, start, skip_binds, bandwidth, grace, dry_run }
     Volume {
@@ -91,7 +92,7 @@ names! {
 impl ObjectNames for Source {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
         match self {
-            Self::Text(_) => Ok(()),
+            Self::Text(text) => check_text(text, action),
             Self::Config(name) | Self::Secret(name) => name.visit_names(action),
             // The key contains the stored name of the resource for which the text is generated.
             Self::Rendered(key) => {
@@ -175,6 +176,14 @@ mod tests {
     use serde_json::json;
 
     const PREFIX: &str = "0p000001--";
+
+    #[test]
+    fn text_with_a_prefix_is_refused_in_the_requests_of_a_project() {
+        let mut container = ContainerTemplate::new("main".parse().unwrap(), ImageRef { name: "web".to_owned(), digest: None });
+        container.env.insert("URL".to_owned(), format!("http://{PREFIX}db"));
+        container.visit_names(NameAction::Qualify(ProjectId::DEFAULT)).unwrap();
+        assert!(container.visit_names(NameAction::Qualify(ProjectId::of(PREFIX))).unwrap_err().message.contains("reserved"));
+    }
 
     /// Returns a definition as JSON, with `@` before each name of an object.
     fn marked() -> String {

@@ -113,6 +113,7 @@ fn open_network(session: &BuildSession<'_>, run: &Run, id: InstanceId, work: &Wo
             std::os::unix::fs::symlink(outer, &path).map_err(Error::io(io_context("make", &path)))?;
             Ok(BuildNamespace { path, address: Ipv4Addr::LOCALHOST, server: Ipv4Addr::LOCALHOST })
         }
+        (Network::Default, None) if session.input.request.confined => Ok(session.builder.drivers.networks.open_confined(id)?),
         (Network::Default, None) => Ok(session.builder.drivers.networks.open(id, true)?),
         (Network::None, _) => Ok(session.builder.drivers.networks.open(id, false)?),
     }

@@ -258,7 +258,7 @@ const INSTALLED_COLUMNS: &[Column<WithMetadata<AppRecord>>] = &[
 ];
 
 async fn show_installed(global: &Global, args: InstalledArgs) -> Result<()> {
-    let client = connect::client(global)?;
+    let client = connect::checked_client(global).await?;
     let Some(name) = args.name else {
         return output::list(client.get::<Vec<WithMetadata<AppRecord>>>(path::APPS).await?, INSTALLED_COLUMNS, &args.list);
     };
@@ -268,7 +268,7 @@ async fn show_installed(global: &Global, args: InstalledArgs) -> Result<()> {
 }
 
 async fn delete(global: &Global, args: DeleteArgs) -> Result<u8> {
-    let client = connect::client(global)?;
+    let client = connect::checked_client(global).await?;
     let mut all = Batch::default();
     for name in &args.names {
         let path = format!("{}/{name}?keep_volumes={}", path::APPS, args.keep_volumes);

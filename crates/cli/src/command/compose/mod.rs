@@ -114,6 +114,9 @@ struct Session {
 /// Runs a `compose` command. Only `config` works without a cluster.
 pub async fn run(global: &Global, args: ComposeArgs) -> Result<u8> {
     let options = args.project.options(disk::shell()?);
+    if !matches!(args.command, ComposeCommand::Config(_)) {
+        connect::checked_client(global).await?;
+    }
     let connect =
         || Ok::<_, api::Error>(Session { client: connect::client(global)?, options: options.clone(), dry_run: args.dry_run });
     let outcome = match args.command {

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     client::change::print_dry_run,
+    docker::is_project_flag,
     launch::{Launcher, signal_exit_code},
     output::{self, message},
     pod_flags::TemplateArgs,
@@ -158,9 +159,13 @@ pub async fn create(client: &Client, args: CreateArgs) -> Result<u8> {
 /// Returns `None` if there were no such flags.
 fn reordered_command_line(verb: &str, typed: &PositionalArgs, subject: &Positionals) -> Result<Option<Vec<String>>> {
     // The project was chosen before these flags were found.
-    if subject.flags.iter().any(|flag| matches!(flag.split('=').next(), Some("--project" | "--all-projects"))) {
-        let error = api::Error::usage("the project must be selected before the container's name");
-        return Err(error.hint("if the flag is for the container's program, put -- before it"));
+    if subject.flags.iter().any(|flag| is_project_flag(flag)) {
+        return Err(Error::usage("the project must be selected before the container's name"));
+    }
+    if let Some(word) = subject.command.first().filter(|word| is_project_flag(word))
+        && !typed.words.iter().any(|word| word == "--")
+    {
+        message::note(&format!("{word} is passed to the container's program; to select a project, put it before {verb}"));
     }
     let head = ["roost", verb].map(str::to_owned);
     let flags = typed.flags.iter().chain(&subject.flags).cloned();

@@ -53,7 +53,7 @@ async fn apply_files(client: &Client, args: &SourceArgs, base: Options) -> Resul
 pub async fn run(global: &Global, command: StackCommand) -> Result<u8> {
     match command {
         StackCommand::Schema => output::print(&manifest::schema()).map(|()| 0),
-        StackCommand::Cluster(command) => Box::pin(run_on_cluster(&connect::client(global)?, command)).await,
+        StackCommand::Cluster(command) => Box::pin(run_on_cluster(&connect::checked_client(global).await?, command)).await,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Content, ProjectRules, TABLE};
 use crate::{
-    identifiers::{BUILD_PREFIX, BUILD_RANGE},
+    identifiers::{BUILD_PREFIX, BUILD_RANGE, CONFINED_BUILD_PREFIX},
     pods::interfaces::ADDITIONAL_PREFIX,
 };
 use api::{
@@ -115,7 +115,7 @@ add rule inet {TABLE} {ip}-from-{project} {ip} daddr @{ip}-of-{project} accept"
     {ip} saddr vmap @{ip}-from
     {ip} saddr @{ip}-members goto {ip}-check
     {ip} daddr @{ip}-members goto {ip}-check
-    iifname "{BUILD_PREFIX}*" {ip} daddr @{ip}-cluster goto {ip}-check
+    iifname "{CONFINED_BUILD_PREFIX}*" {ip} daddr @{ip}-cluster goto {ip}-check
   }}
 }}
 "#
@@ -124,7 +124,7 @@ add rule inet {TABLE} {ip}-from-{project} {ip} daddr @{ip}-of-{project} accept"
 }
 
 /// Renders the chains that only IPv4 needs. `public` masquerades a connection to another project's published port at an address
-/// outside the cluster's networks, so that the backend's server accepts it. `names` closes the DNS server to builds.
+/// outside the cluster's networks, so that the backend's server accepts it. `names` closes the DNS server to confined builds.
 fn ipv4_chains(gateway: Ipv4Addr) -> String {
     format!(
         r#"table inet {TABLE} {{
@@ -138,7 +138,7 @@ fn ipv4_chains(gateway: Ipv4Addr) -> String {
   }}
   chain names {{
     type filter hook input priority filter; policy accept;
-    iifname "{BUILD_PREFIX}*" ip daddr {gateway} meta l4proto {{ tcp, udp }} th dport 53 drop
+    iifname "{CONFINED_BUILD_PREFIX}*" ip daddr {gateway} meta l4proto {{ tcp, udp }} th dport 53 drop
   }}
 }}
 "#
