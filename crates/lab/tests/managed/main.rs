@@ -14,6 +14,7 @@ mod floating_ips;
 mod flockport;
 mod host_config;
 mod l4_balancers;
+mod projects;
 mod proxying;
 mod rollouts;
 mod webserver;

@@ -79,6 +79,13 @@ fn contents(cached: &CachedState, id: ProjectId) -> Vec<String> {
     objects.chain(volumes(&cached.state, id).into_iter().map(|(name, _)| format!("volume {}", local_name(&name)))).collect()
 }
 
+/// Describes an object that only a forced deletion may remove. An image that can be pulled again is not one.
+fn first_blocker<'a>(state: &ClusterState, id: ProjectId, contents: &'a [String]) -> Option<&'a String> {
+    let pulled = id.entries(&state.images).filter(|(_, image)| image.upstream().is_some());
+    let pulled: BTreeSet<String> = pulled.map(|(_, image)| format!("image {}", local_name(&image.name))).collect();
+    contents.iter().find(|object| !pulled.contains(*object))
+}
+
 fn stage_start(txn: &mut Transaction, name: &Name, force: bool) -> Result<()> {
     let cached = txn.cached();
     let project = find(&cached.state, txn.actor(), name)?;
@@ -96,7 +103,7 @@ fn stage_start(txn: &mut Transaction, name: &Name, force: bool) -> Result<()> {
         return Ok(());
     }
     let contents = contents(&cached, id);
-    if let Some(first) = contents.first().filter(|_| !force && !project.deleting) {
+    if let Some(first) = first_blocker(&cached.state, id, &contents).filter(|_| !force && !project.deleting) {
         return Err(Error::conflict(format!("project {name} is not empty: it has {first}"))
             .hint(format!("to delete all its objects and their data: roost project delete {name} --force")));
     }

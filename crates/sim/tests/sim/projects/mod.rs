@@ -1,9 +1,11 @@
 //! Tests projects, users, quotas and the audit log.
 
 mod audit;
+mod boundaries;
 mod discovery;
 mod lifecycle;
 mod quotas;
 mod resources;
+mod situations;
 mod workers;
 mod workloads;
