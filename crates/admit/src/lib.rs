@@ -24,6 +24,7 @@ pub mod resource;
 pub mod resource_rights;
 pub mod secret_values;
 pub mod server;
+pub mod shared_capacity;
 pub mod sites;
 pub mod snapshot;
 pub mod target;

@@ -36,6 +36,7 @@ pub fn check(state: &ClusterState, actor: &Actor, name: &Name, spec: &Spec) -> R
         require(actor, Verb::Administer, "a floating IP is an address of the servers")?;
     }
     let change = Change { state, actor, name };
+    change.check_unlimited(&spec, before)?;
     match (&spec, before) {
         (Spec::Endpoint(_), _) if name.project().is_default() => {
             require(actor, Verb::Root, "an endpoint mounts a socket of its server")
@@ -61,7 +62,7 @@ pub fn check(state: &ClusterState, actor: &Actor, name: &Name, spec: &Spec) -> R
 pub fn check_removal(state: &ClusterState, actor: &Actor, record: &Record) -> Result<()> {
     check_kind(actor, &record.name, &record.spec)?;
     let Spec::Webserver(own) = &record.spec else { return Ok(()) };
-    Change { state, actor, name: &record.name }.check_settings(own)?;
+    Change { state, actor, name: &record.name }.check_settings()?;
     let mut tenants = own.sites.iter().filter(|(_, site)| !site.project.is_default());
     match tenants.find_map(|(host, site)| Some((host, state.projects.name_of(site.project)?))) {
         Some((host, project)) => Err(Error::conflict(format!("webserver {} serves {host} for project {project}", record.name))
@@ -129,9 +130,23 @@ struct Change<'a> {
 }
 
 impl Change<'_> {
+    /// The proxies of the default project have no limits, so under a quota an administrator chooses their images and servers.
+    fn check_unlimited(&self, spec: &Spec, before: Option<&Spec>) -> Result<()> {
+        let quota = self.state.projects.get(ProjectId::DEFAULT).map(|project| project.settings.quota).unwrap_or_default();
+        let runs = |spec: &Spec| {
+            let images: Vec<_> = spec.clone().images().into_iter().map(|image| image.clone()).collect();
+            (images, spec.instance_servers().to_vec())
+        };
+        let is_unlimited = self.name.project().is_default() && matches!(spec, Spec::Lb(_) | Spec::Webserver(_));
+        if is_unlimited && (quota.cpu.is_some() || quota.memory.is_some()) && before.map(runs) != Some(runs(spec)) {
+            return require(self.actor, Verb::Administer, "this would run without limits, and the project has a quota");
+        }
+        Ok(())
+    }
+
     fn check_webserver(&self, own: &Webserver, before: Option<&Webserver>) -> Result<()> {
         if before.is_none_or(|before| sites::without_sites(before) != sites::without_sites(own)) {
-            self.check_settings(own)?;
+            self.check_settings()?;
         }
         for (host, site) in &own.sites {
             let known = before.and_then(|before| before.sites.get(host));
@@ -149,10 +164,8 @@ impl Change<'_> {
     }
 
     /// Only administrators change the settings of a shared web server, since its image sees the requests of other projects.
-    fn check_settings(&self, own: &Webserver) -> Result<()> {
-        let is_shared = self.name.project().is_default()
-            && (own.sites.values().any(|site| !site.project.is_default())
-                || self.state.projects.all().any(|project| project.settings.allowed.hosts.contains_key(self.name)));
+    fn check_settings(&self) -> Result<()> {
+        let is_shared = sites::is_shared(self.state, self.name);
         if is_shared { require(self.actor, Verb::Administer, "this web server is shared with other projects") } else { Ok(()) }
     }
 
@@ -165,7 +178,15 @@ impl Change<'_> {
             return Err(sites::unavailable(host));
         }
         let known: BTreeSet<_> = known.into_iter().flat_map(backends).collect();
-        backends(site).filter(|place| !known.contains(place)).try_for_each(|place| self.check_backend(&place))
+        for place in backends(site).filter(|place| !known.contains(place)) {
+            self.check_backend(&place)?;
+            let needs_dns = matches!(place, BackendTarget::Host(..)) && self.workload(&place).is_none();
+            if needs_dns && sites::is_shared(self.state, self.name) {
+                let reason = format!("on a shared web server, {place} could resolve to a container of another project");
+                require(self.actor, Verb::Administer, &reason)?;
+            }
+        }
+        Ok(())
     }
 
     /// A shared web server reaches several projects, so a site may name only what cannot lead elsewhere. A service can be

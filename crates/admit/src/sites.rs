@@ -36,6 +36,14 @@ pub fn shared_with(state: &ClusterState, project: ProjectId) -> impl Iterator<It
     all.filter(move |record| !project.is_default() && is_shared(record))
 }
 
+/// Whether another project has sites or host names on a web server.
+pub fn is_shared(state: &ClusterState, name: &Name) -> bool {
+    let spec = state.records.get(Kind::Webserver, name).map(|record| &record.spec);
+    name.project().is_default()
+        && (matches!(spec, Some(Spec::Webserver(own)) if own.sites.values().any(|site| !site.project.is_default()))
+            || state.projects.all().any(|project| project.settings.allowed.hosts.contains_key(name)))
+}
+
 /// Returns the stored name of the web server that a project means by a name: its own, or else a shared one.
 pub fn resolve(state: &ClusterState, scope: ProjectScope, stored: Name) -> Name {
     if state.records.managed(&stored).is_some() {

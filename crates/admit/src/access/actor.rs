@@ -193,18 +193,6 @@ impl Actor {
         self.may(Verb::Root).map_err(|error| Error { message: format!("{error}: it runs with {}", powers.join(", ")), ..error })
     }
 
-    /// Checks that the caller may push to a repository. Every container and job that uses the repository runs the pushed code
-    /// after its next upgrade, so the caller must pass [`Self::may_control`] for all of them.
-    pub fn may_push(&self, state: &ClusterState, name: &str) -> Result<()> {
-        self.may_in(Verb::Push, name)?;
-        // Only the default project's images can be shared with other projects.
-        let users = Some(ProjectId::of(name)).filter(|id| !id.is_default()).map_or(ProjectScope::All, ProjectScope::One);
-        let jobs = users.entries(&state.jobs).map(|(_, job)| &job.template);
-        jobs.chain(users.entries(&state.containers).map(|(_, container)| &container.template))
-            .filter(|template| template.containers.iter().any(|container| repository(&container.image.name) == name))
-            .try_for_each(|template| self.may_control(template))
-    }
-
     /// Authorises the image and the other changes that an upgrade requests. Access to the job itself was checked with the route.
     pub fn may_upgrade(&self, state: &ClusterState, job: &JobSpec, request: &UpgradeRequest) -> Result<()> {
         if request.limits.is_some() {
@@ -288,7 +276,7 @@ fn sensitive_values(probe: &mut Probe) -> Vec<&mut String> {
 }
 
 /// Returns an image's name without its tag and digest.
-fn repository(image: &str) -> &str {
+pub(super) fn repository(image: &str) -> &str {
     let name = image.split_once('@').map_or(image, |(name, _)| name);
     name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
 }

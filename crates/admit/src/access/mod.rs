@@ -1,11 +1,13 @@
 //! Authorisation: all rules on which caller may perform which action. Does no I/O.
 
 mod actor;
+mod protected;
 mod roles;
 mod routes;
 mod table;
 
 pub use actor::{Actor, Caller};
+pub use protected::Protected;
 pub use roles::no_project;
 pub use routes::{Route, is_open_path, listed_route, names_workloads, route};
 pub use table::{Permit, Verb};

@@ -8,6 +8,7 @@ mod commit;
 mod growth;
 mod metadata;
 mod projects;
+mod rights;
 mod stored;
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,6 @@ use api::{
     object::{ObjectKind, ObjectRef},
     project::{NameAction, ObjectNames, ProjectId, ProjectScope},
     resource::{Kind, Spec},
-    spec::PodTemplate,
 };
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -66,6 +65,7 @@ impl Transaction {
         if changed.is_empty() {
             return Ok(());
         }
+        changed.iter().try_for_each(|project| self.check_rights(*project))?;
         let after = &self.view().state;
         plan::quota::check_new_ports(before, after)?;
         changed.into_iter().try_for_each(|project| plan::quota::check(before, after, project))
@@ -94,24 +94,14 @@ impl Transaction {
     }
 
     fn check_object(&self, object: &ObjectRef, project: ProjectId) -> Result<()> {
-        let (old, new, name) = (&self.base.state, &self.staged.state, object.name.as_str());
+        let (new, name) = (&self.staged.state, object.name.as_str());
         match object.kind {
-            ObjectKind::Job => {
-                check_names(new.jobs.get(name), project)?;
-                self.check_control([old, new].map(|state| state.jobs.get(name).map(|job| &job.template)))
-            }
-            ObjectKind::Container => {
-                check_names(new.containers.get(name), project)?;
-                self.check_control([old, new].map(|state| state.containers.get(name).map(|container| &container.template)))
-            }
+            ObjectKind::Job => check_names(new.jobs.get(name), project),
+            ObjectKind::Container => check_names(new.containers.get(name), project),
             ObjectKind::Volume => check_names(new.volumes.get(name), project),
             ObjectKind::Other(kind) => check_names(object.parsed_name().and_then(|name| new.records.get(kind, &name)), project),
             _ => Ok(()),
         }
-    }
-
-    fn check_control(&self, [old, new]: [Option<&Arc<PodTemplate>>; 2]) -> Result<()> {
-        new.filter(|_| !self.actor.is_admin() && old != new).map_or(Ok(()), |template| self.actor.may_control(template))
     }
 }
 

@@ -8,7 +8,7 @@ use api::{
 };
 use axum::{
     Json, Router,
-    extract::{FromRequest as _, Query, Request, State},
+    extract::{FromRequest as _, Query, Request},
     http::{Uri, header::CONTENT_LENGTH},
     response::{IntoResponse as _, Response},
     routing::{get, post},
@@ -40,7 +40,7 @@ async fn forward_if_running(
     action: &'static str,
 ) -> Result<Response, ApiError> {
     let destination = instances.locate_running(&target, action)?;
-    destination.authorise_entry(&actor)?;
+    instances.authorise_entry(&actor, &target, &destination)?;
     if action != "exec" || actor.may(Verb::Root).is_ok() {
         return send(&instances, destination, request).await;
     }
@@ -66,17 +66,18 @@ async fn forward(
 ) -> Result<Response, ApiError> {
     let destination = instances.locate(&target, action)?;
     if action == "archive" {
-        destination.authorise_entry(&actor)?;
+        instances.authorise_entry(&actor, &target, &destination)?;
     }
     send(&instances, destination, request).await
 }
 
 async fn logs(
-    State(instances): State<Instances>,
+    Acting { subject: instances, actor }: Acting<Instances>,
     NamedTarget(target): NamedTarget,
     Query(query): Query<LogQuery>,
     request: Request,
 ) -> Result<Response, ApiError> {
+    instances.authorise_logs(&actor, &target)?;
     send(&instances, instances.locate_logs(&target, &query).await?, request).await
 }
 

@@ -2,7 +2,7 @@
 
 use super::Commits;
 use crate::{containers::find_standalone, images::commit::resolve_subject};
-use admit::{Actor, committed_image};
+use admit::{Actor, access::Protected, committed_image};
 use api::{
     Error, Name, Result, Target,
     image::ImageRecord,
@@ -19,6 +19,9 @@ impl Commits {
         let before = find_standalone(&cached, target)?;
         let volumes = admit::snapshot::volumes(admit::snapshot::find(&cached.state, &before.name, name)?);
         let saved = volumes.as_ref().map(|order| order.volumes.clone()).unwrap_or_default();
+        let protected = Protected::from_actor(&cached.state, actor, before.name.project());
+        protected.check_workload(&before.name)?;
+        saved.iter().try_for_each(|volume| protected.check_volume(volume))?;
         let warnings = plan::storage::locality::warnings::restore_snapshot(&cached.state, &before, &saved)?;
         let volumes = volumes.filter(|_| !dry_run);
         let power = volumes.as_ref().map(|_| before.power);

@@ -27,7 +27,7 @@ pub use sharing::stage_image;
 pub use task::{PROGRESS_BUFFER, Progress, ProgressLines, no_progress, stream_task};
 
 use crate::agents::{Agents, with_server_name};
-use api::{ClusterState, Name, Result, path};
+use api::{ClusterState, Error, Name, Result, network::isolation, path, project::ProjectId};
 use base::supervise::Scope;
 use cluster::Cluster;
 use serde::{Serialize, de::DeserializeOwned};
@@ -56,6 +56,16 @@ impl Images {
             prune_lock: Arc::default(),
             uploads: Arc::default(),
         }
+    }
+
+    /// Chooses the server that builds or receives an image, and refuses one that would mix the layers and caches of projects.
+    fn server_for<'a>(&self, state: &'a ClusterState, image: &str, requested: Option<&Name>) -> Result<&'a Name> {
+        let server = self.agents.choose_server(state, requested)?;
+        if ProjectId::of(image).is_default() || server.facts.features.iter().any(|own| own == isolation::FEATURE) {
+            return Ok(&server.name);
+        }
+        Err(Error::conflict(format!("server {} cannot keep projects apart", server.name))
+            .hint("upgrade it, or choose another server"))
     }
 
     /// Starts long-running image work on a server's agent, and returns its stream of progress lines.

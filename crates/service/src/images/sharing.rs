@@ -1,11 +1,10 @@
 //! Shares images with all projects, and decides who may point a name to other content.
 
 use super::Images;
-use admit::{Actor, Verb};
+use admit::{Actor, access::Protected};
 use api::{
     ClusterState, Error, Result,
     image::{ImageRecord, normalise},
-    spec::PodTemplate,
     view::ChangeSummary,
 };
 use cluster::Transaction;
@@ -44,13 +43,6 @@ fn check_may_name(state: &ClusterState, actor: &Actor, image: &ImageRecord) -> R
     if image.shared {
         return Err(Error::not_allowed(format!("image {} is shared, so only an administrator may replace it", image.name)));
     }
-    if actor.may(Verb::Root).is_ok() {
-        return Ok(());
-    }
-    let uses = |template: &&PodTemplate| {
-        template.containers.iter().any(|container| normalise(&container.image.name).is_ok_and(|name| name == image.name))
-    };
-    let jobs = image.project().entries(&state.jobs).map(|(_, job)| &*job.template);
-    let containers = image.project().entries(&state.containers).map(|(_, spec)| &*spec.template);
-    jobs.chain(containers).filter(uses).try_for_each(|template| actor.may_control(template))
+    let is_replaced = |name: &str| normalise(name).is_ok_and(|name| name == image.name);
+    Protected::from_actor(state, actor, image.project()).check_images(is_replaced)
 }

@@ -76,3 +76,14 @@ async fn labels_do_not_reach_the_containers_and_volumes_of_another_project() {
     image.config.labels.values_mut().for_each(|value| *value = in_shop(value));
     assert!(image.source_container().is_some() && admit::snapshot::volumes(&image).is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_server_without_projects_builds_and_pulls_only_for_the_default_project() {
+    let (services, _) = with_image("base:1").await;
+    let (mut state, name) = (services.cluster.state(), services.cluster.server());
+    state.liveness.insert(name.clone(), api::cluster::server::Liveness::Alive);
+    services.images.server_for(&state, &in_shop("web"), None).unwrap();
+    std::sync::Arc::make_mut(state.servers.get_mut(name).unwrap()).facts.features.clear();
+    services.images.server_for(&state, "web", None).unwrap();
+    assert_eq!(services.images.server_for(&state, &in_shop("web"), None).unwrap_err().kind, Kind::Conflict);
+}

@@ -6,7 +6,7 @@ mod network_check;
 mod stats;
 
 use crate::agents::{Agents, with_server_name};
-use admit::{Actor, Verb, target::resolve};
+use admit::{Actor, Verb, access::Protected, target::resolve};
 use api::{
     ClusterState, Error, InstanceId, Name, Result, Span, Target,
     cluster::server::{INBOUND_LABEL, Liveness},
@@ -38,11 +38,6 @@ impl Destination {
     fn new(server: &Name, id: InstanceId, action: &str) -> Self {
         Self { server: server.clone(), path: format!("{}/{id}/{action}", path::INSTANCES), template: None }
     }
-
-    /// Checks that the caller may enter the instance or copy its files, which gives it all the privileges of the instance.
-    pub fn authorise_entry(&self, actor: &Actor) -> Result<()> {
-        self.template.as_ref().map_or_else(|| actor.may(Verb::Root), |template| actor.may_control(template))
-    }
 }
 
 /// The running instances of containers and jobs.
@@ -71,6 +66,17 @@ impl Instances {
             template,
             ..Destination::new(check_reachable(&state, target, &placement.server)?, placement.id, action)
         })
+    }
+
+    /// Checks that the caller may enter an instance or copy its files, which gives it all the rights of the instance.
+    pub fn authorise_entry(&self, actor: &Actor, target: &Target, destination: &Destination) -> Result<()> {
+        destination.template.as_ref().map_or_else(|| actor.may(Verb::Root), |template| actor.may_control(template))?;
+        Protected::from_actor(&self.cluster.state(), actor, target.name.project()).check_workload(&target.name)
+    }
+
+    /// Checks that an instance's logs are not about other projects.
+    pub fn authorise_logs(&self, actor: &Actor, target: &Target) -> Result<()> {
+        actor.may_observe(&self.cluster.state(), &target.name)
     }
 
     /// Like [`Self::locate`], for exec and attach. Rejects a container that is stopped or frozen.

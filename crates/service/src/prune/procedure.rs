@@ -6,13 +6,14 @@ use super::{
 };
 use crate::images::{PruneLock, stage_unused_names};
 use api::{
-    Error, Result,
+    ClusterState, Error, Result,
     operation::{OperationKind, OperationProgress, OperationResult},
+    project::ProjectScope,
     prune::{ImagePrune, PruneReport, PrunedObject, WAITING_FOR_TRANSFERS},
 };
 use operation::{Context, Procedure};
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 /// The number of removals whose outcomes are stored together. Each commit rewrites the whole operation.
 const BATCH_SIZE: usize = 16;
@@ -113,6 +114,12 @@ impl Procedure for Prune {
     }
 }
 
+/// Returns the content of the image names that a scope has lost.
+fn removed_digests(before: &ClusterState, after: &ClusterState, scope: ProjectScope) -> BTreeSet<String> {
+    let gone = scope.entries(&before.images).filter(|(name, _)| !after.images.contains_key(*name));
+    gone.map(|(_, image)| image.digest.clone()).collect()
+}
+
 impl Prune {
     async fn remove_pending(&self, kind: Kind, ctx: &Context<Data>) -> Result<()> {
         // After a manager's start, a volume without a record would appear gone until its server has reported.
@@ -132,11 +139,20 @@ impl Prune {
     async fn remove_images(&self, ctx: &Context<Data>) -> Result<()> {
         let lock = self.wait_for_transfers(ctx).await?;
         ctx.progress(OperationProgress::message("removing unused content"));
+        let before = self.cluster.state();
         let deleted = ctx.transact(|txn, data| {
             data.report.images.names += stage_unused_names(txn, data.images == Some(ImagePrune::All))?;
             Ok(())
         });
         deleted.await?;
+        // A sweep would also clear the build caches of other projects.
+        if before.projects.has_others() && !ctx.actor().is_admin() {
+            drop(lock);
+            for digest in removed_digests(&before, &self.cluster.state(), ctx.actor().scope) {
+                self.images.remove_unused_content(&digest).await;
+            }
+            return Ok(());
+        }
         let freed = self.images.prune_content(lock).await?;
         ctx.update(|data| data.report.images.freed.0 += freed.0).await
     }

@@ -75,9 +75,9 @@ impl Volumes {
         self.run_detached(work).await
     }
 
-    /// Checks the project's quota before an agent allocates space. The transaction that stores the volume checks it again.
+    /// Checks the quota and the caller's rights before an agent acts. The transaction that stores the volume checks them again.
     async fn check_quota(&self, actor: &Actor, volume: &Volume) -> Result<()> {
-        if self.cluster.state().projects.get(ProjectId::of(&volume.name)).is_none() {
+        if actor.is_admin() && self.cluster.state().projects.get(ProjectId::of(&volume.name)).is_none() {
             return Ok(());
         }
         self.cluster.transact(actor, true, |txn| stage_volume(txn, volume.clone())).await.map(drop)

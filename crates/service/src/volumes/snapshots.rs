@@ -1,7 +1,7 @@
 //! Snapshots and clones of volumes. Snapshots exist only on the servers and are not recorded in the store.
 
 use super::{Selector, Volumes, summary_only};
-use admit::{Actor, volume as admission};
+use admit::{Actor, access::Protected, volume as admission};
 use api::{
     Error, Name, Result,
     cluster::event::EventReason,
@@ -72,6 +72,7 @@ impl Volumes {
     pub async fn restore_snapshot(&self, actor: &Actor, selector: &Selector, name: &str, dry_run: bool) -> Result<ChangeSummary> {
         let (volume, server) = (&selector.name, self.locate(selector, name).await?);
         let (state, view) = self.find(selector).await?;
+        Protected::from_actor(&state, actor, actor.scope.project()).check_volume(volume)?;
         let holder = admission::snapshot_server(&state, &view)?;
         if holder != server {
             let error = Error::conflict(format!("snapshot {name} is on {server}, and volume {volume} is on {holder}"));

@@ -5,12 +5,26 @@
 
 use crate::resource::{container_spec, part_name};
 use api::{
-    ClusterState, Error, Name, Result,
+    Bytes, ClusterState, Cpu, Error, Name, Result,
     network::request_chain::{Link, Part},
     resource::Record,
-    spec::{ContainerSpec, PodTemplate},
+    spec::{ContainerSpec, Limits, PodTemplate},
 };
 use std::{net::Ipv4Addr, sync::Arc};
+
+/// Returns the limits of a proxy's container. They are fixed outside the default project, so that a quota can count them.
+pub(crate) fn limits(record: &Record) -> Limits {
+    if record.name.project().is_default() {
+        return Limits::default();
+    }
+    Limits {
+        cpu: Some(Cpu(1_000)),
+        memory: Some(Bytes(512 << 20)),
+        cpu_reservation: Some(Cpu(10)),
+        memory_reservation: Some(Bytes(16 << 20)),
+        ..Limits::default()
+    }
+}
 
 fn container_name(name: &Name, servers: &[Name], server: &Name) -> Result<Name> {
     if servers == std::slice::from_ref(server) { Ok(name.clone()) } else { part_name(name, server) }

@@ -39,6 +39,7 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Exp
     let identity = spec.sites.values().any(|site| site.require_sign_in);
     let main = ContainerTemplate {
         identity,
+        limits: instances::limits(record),
         health: Some(HealthCheck::new(Probe::Tcp(80))),
         ..dir.into_container(&record.name, &spec.image, &mut out)
     };

@@ -1,0 +1,154 @@
+//! Finds the workloads that have more rights than a caller, and everything that decides what they run.
+
+use super::{
+    actor::{Actor, repository},
+    table::Verb,
+};
+use crate::sites;
+use api::{
+    ClusterState, Error, Name, Result,
+    cluster::access::Role,
+    project::{ProjectId, ProjectScope},
+    resource::Kind,
+    spec::{JobSpec, PodTemplate},
+    user::JOB,
+    volume::anonymous::Slot,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a caller may not change or enter in one project, each with the refusal.
+#[derive(Default)]
+pub struct Protected {
+    workloads: BTreeMap<String, Error>,
+    volumes: BTreeMap<String, Error>,
+    files: BTreeMap<(Kind, Name), Error>,
+    images: BTreeMap<String, Error>,
+}
+
+fn refuse(refusal: Option<&Error>) -> Result<()> {
+    refusal.cloned().map_or(Ok(()), Err)
+}
+
+/// Returns the templates that a project's workloads run, or are about to run.
+fn templates(state: &ClusterState, project: ProjectId) -> Vec<(&Name, &PodTemplate)> {
+    let mut all: Vec<_> = project.entries(&state.containers).map(|(name, spec)| (name, &*spec.template)).collect();
+    for (name, job) in project.entries(&state.jobs) {
+        let plan = state.job_plans.get(name).map(AsRef::as_ref);
+        let mut revisions = BTreeSet::from([job.revision, plan::effective_revision(job, plan)]);
+        revisions.extend(plan.into_iter().flat_map(|plan| &plan.placements).map(|placement| placement.revision));
+        all.extend(revisions.into_iter().filter_map(|revision| Some((name, &**plan::template_of(job, revision)?))));
+    }
+    // The only host mount of a project's endpoint is the socket of that project.
+    all.retain(|(name, _)| project.is_default() || !matches!(state.owners.get(*name), Some((Kind::Endpoint, _))));
+    all
+}
+
+impl Protected {
+    pub fn from_actor(state: &ClusterState, actor: &Actor, project: ProjectId) -> Self {
+        let mut found = Self::default();
+        let mut open = if actor.is_admin() { Vec::new() } else { templates(state, project) };
+        for &(name, template) in &open {
+            let role = state.jobs.get(name).map_or(Ok(()), |job| actor.may_act_as(state, job));
+            if let Err(error) = actor.may_control(template).and(role).and(actor.may_observe(state, name)) {
+                found.workloads.insert(name.to_string(), error);
+            }
+        }
+        // A workload that writes to a protected volume is protected too, and so are its other volumes.
+        loop {
+            let count = open.len();
+            open.retain(|&(name, template)| {
+                let Err(error) = found.check_workload(name).and_then(|()| found.check_mounts(template)) else { return true };
+                found.images.extend(template.containers.iter().map(|one| (one.image.name.clone(), error.clone())));
+                // A token without a user cannot choose a job's volumes and files.
+                if actor.user.is_some() {
+                    found.add_inputs(name, template, &error);
+                }
+                found.workloads.insert(name.to_string(), error);
+                false
+            });
+            if open.len() == count {
+                return found;
+            }
+        }
+    }
+
+    fn add_inputs(&mut self, name: &Name, template: &PodTemplate, error: &Error) {
+        let refusal = |what: &str, input: &str| error.clone().detail(format!("{name} uses {what} {input}"));
+        for volume in template.volumes() {
+            self.volumes.entry(volume.to_owned()).or_insert_with(|| refusal("volume", volume));
+        }
+        let files = template.containers.iter().flat_map(|container| &container.files);
+        for (kind, file) in files.filter_map(|file| file.from.resource()) {
+            self.files.insert((kind, file.clone()), refusal(kind.as_str(), file.as_str()));
+        }
+        let copies = template.containers.iter().flat_map(|container| &container.copied_volumes);
+        let jobs = template.volumes().filter_map(Slot::from_volume_name).map(|slot| slot.job);
+        for source in copies.filter_map(|copy| copy.from.split('/').next()).chain(jobs) {
+            self.workloads.entry(source.to_owned()).or_insert_with(|| refusal("a volume of", source));
+        }
+    }
+
+    /// Checks that the caller may change or enter a container or job.
+    pub fn check_workload(&self, name: &Name) -> Result<()> {
+        refuse(self.workloads.get(name.as_str()))
+    }
+
+    /// Checks that the caller may change a volume or its data.
+    pub fn check_volume(&self, name: &str) -> Result<()> {
+        refuse(self.volumes.get(name).or_else(|| self.workloads.get(Slot::from_volume_name(name)?.job)))
+    }
+
+    /// Checks that a template mounts no protected volume for writing.
+    pub fn check_mounts(&self, template: &PodTemplate) -> Result<()> {
+        let mounts = template.containers.iter().flat_map(|container| &container.mounts);
+        mounts.filter(|mount| !mount.read_only).try_for_each(|mount| self.check_volume(&mount.source))
+    }
+
+    /// Checks that the caller may change a config or secret.
+    pub fn check_file(&self, kind: Kind, name: Name) -> Result<()> {
+        refuse(self.files.get(&(kind, name)))
+    }
+
+    /// Checks that the caller may replace the images whose names match.
+    pub fn check_images(&self, matches: impl Fn(&str) -> bool) -> Result<()> {
+        refuse(self.images.iter().find_map(|(name, error)| matches(name).then_some(error)))
+    }
+}
+
+impl Actor {
+    /// Checks that the caller has at least the role of a job. A run has the role of the job that it was made from.
+    pub fn may_act_as(&self, state: &ClusterState, job: &JobSpec) -> Result<()> {
+        let name = job.run.as_ref().map_or(&job.name, |run| &run.job);
+        let Some(holder) = state.users.get(&format!("{JOB}{name}")).filter(|_| !self.is_admin()) else { return Ok(()) };
+        for (project, role) in &holder.roles {
+            if self.scope != ProjectScope::One(*project) || !matches!(self.role, Role::Project(own) if own >= *role) {
+                let (own, role) = (&self.role, role.word());
+                return Err(Error::not_allowed(format!("the role {own} may not control job {name}, which has the role {role}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a container does not show the caller the requests and keys of other projects.
+    pub fn may_observe(&self, state: &ClusterState, container: &Name) -> Result<()> {
+        match state.owners.get(container) {
+            Some((Kind::Webserver, name)) if !self.is_admin() && sites::is_shared(state, name) => {
+                Err(Error::not_allowed(format!("webserver {name} is shared with other projects, so this needs an administrator")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the caller may push to a repository. Every container and job that uses the repository runs the pushed code
+    /// after its next upgrade, so none of them may be [`Protected`].
+    pub fn may_push(&self, state: &ClusterState, name: &str) -> Result<()> {
+        self.may_in(Verb::Push, name)?;
+        Protected::from_actor(state, self, ProjectId::of(name)).check_images(|image| repository(image) == name)?;
+        // Only the default project's images can be shared with other projects.
+        let users = Some(ProjectId::of(name)).filter(|id| !id.is_default()).map_or(ProjectScope::All, ProjectScope::One);
+        let jobs = users.entries(&state.jobs).map(|(_, job)| &job.template);
+        jobs.chain(users.entries(&state.containers).map(|(_, container)| &container.template))
+            .filter(|template| template.containers.iter().any(|container| repository(&container.image.name) == name))
+            .try_for_each(|template| self.may_control(template))
+    }
+}

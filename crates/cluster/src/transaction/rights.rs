@@ -1,0 +1,64 @@
+//! Keeps a caller who is not an administrator from gaining a workload's rights, and from using up what all projects share.
+
+use super::Transaction;
+use admit::access::Protected;
+use api::{
+    Name, Result,
+    object::{ObjectKind, ObjectRef},
+    project::ProjectId,
+    resource::Kind,
+    spec::PodTemplate,
+};
+use std::{cell::LazyCell, collections::BTreeSet};
+
+impl Transaction {
+    /// Checks the objects of one project that the transaction writes.
+    pub(super) fn check_rights(&self, project: ProjectId) -> Result<()> {
+        if self.actor.is_admin() {
+            return Ok(());
+        }
+        let (old, new, mut kinds) = (&self.base.state, &self.staged.state, BTreeSet::new());
+        let protected = LazyCell::new(|| Protected::from_actor(old, &self.actor, project));
+        let check_pod = |name: &Name, template: &PodTemplate| -> Result<()> {
+            self.actor.may_control(template)?;
+            protected.check_workload(name)?;
+            protected.check_mounts(template)
+        };
+        let written = self.writes.iter().filter_map(|(key, value)| value.as_ref().and(ObjectRef::of_store_key(key)));
+        for object in written.filter(|object| project.owns(&object.name)) {
+            let name = object.name.as_str();
+            // Offers count as a change, because their checks run commands in the pod.
+            match (object.kind, new.jobs.get(name), new.containers.get(name)) {
+                (ObjectKind::Job, Some(job), _)
+                    if old.jobs.get(name).is_none_or(|old| old.template != job.template || old.offers != job.offers) =>
+                {
+                    self.actor.may_act_as(old, job)?;
+                    check_pod(&job.name, &job.template)?;
+                }
+                (ObjectKind::Container, _, Some(spec))
+                    if old.containers.get(name).is_none_or(|old| old.template != spec.template || old.offers != spec.offers) =>
+                {
+                    check_pod(&spec.name, &spec.template)?;
+                }
+                (ObjectKind::Volume, ..) => protected.check_volume(name)?,
+                (ObjectKind::Other(kind), ..) => {
+                    kinds.insert(kind);
+                    match kind {
+                        Kind::Config | Kind::Secret => protected.check_file(kind, name.parse()?)?,
+                        Kind::Db => self.check_database(&protected, name.parse()?)?,
+                        _ => {}
+                    }
+                }
+                _ => {}
+            }
+        }
+        kinds.into_iter().try_for_each(|kind| admit::shared_capacity::check(old, new, project, kind))
+    }
+
+    /// A database runs an image of the caller's choice on the volumes that its name selects.
+    fn check_database(&self, protected: &Protected, name: Name) -> Result<()> {
+        let (state, project, owner) = (&self.view().state, name.project(), (Kind::Db, name));
+        let mut own = project.entries(&state.containers).filter(|(name, _)| state.owners.get(*name) == Some(&owner));
+        own.try_for_each(|(_, spec)| protected.check_mounts(&spec.template))
+    }
+}
