@@ -64,7 +64,7 @@ const PROJECT_ROUTES: &[Row] = &[
     ("PUT|DELETE", "/v1/backups|webhooks/*", Verb::Deploy),
     ("POST", "/v1/webhooks/*/test", Verb::Deploy),
     ("GET", "/v1/backups/**", Verb::Secrets),
-    ("POST", "/v1/backups/*/run|prove|cancel|release|restore", Verb::Deploy),
+    ("POST", "/v1/backups/*/run|prove|cancel|release|restore", Verb::Administer),
     // Only the default project has these.
     ("GET", "/v1/fleets|pools|shares|vips", Verb::List),
     ("GET", "/v1/fleets|pools|shares|vips/*", Verb::List),

@@ -59,7 +59,7 @@ impl Transaction {
             // A server that joins must not be refused because a global job would run on it.
             if let Some(object) = ObjectRef::of_store_key(key).filter(|object| object.kind != ObjectKind::Server) {
                 self.check_object(&object, project)?;
-                changed.insert(project);
+                changed.extend((!self.is_backup_proof(&object)).then_some(project));
             }
         }
         if changed.is_empty() {
@@ -69,6 +69,13 @@ impl Transaction {
         let after = &self.view().state;
         plan::quota::check_new_ports(before, after)?;
         changed.into_iter().try_for_each(|project| plan::quota::check(before, after, project))
+    }
+
+    /// Whether the manager writes the container of a test restore, which a quota must not refuse. Any user can set the label.
+    fn is_backup_proof(&self, object: &ObjectRef) -> bool {
+        let container = self.staged.state.containers.get(object.name.as_str()).filter(|_| object.kind == ObjectKind::Container);
+        self.actor.scope == ProjectScope::All
+            && container.is_some_and(|spec| spec.template.labels.contains_key(api::backup::PROOF_LABEL))
     }
 
     fn check_scope(&self, key: &str, project: ProjectId) -> Result<()> {

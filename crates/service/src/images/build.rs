@@ -66,7 +66,7 @@ impl Images {
         api::spec::validate::check(request.commands.validate())?;
         let blocker = self.block_pruning().await;
         let cached = self.cluster.cached();
-        let server = self.agents.choose_server(&cached.state, server)?.name.clone();
+        let server = self.server_for(&cached.state, &name, server)?.clone();
         let agent = self.agents.of(&cached.state, &server)?;
         let project = ProjectId::of(&name);
         request.project = cached.state.projects.has_others().then_some(project);

@@ -65,7 +65,7 @@ impl Images {
         let blocker = self.block_pruning().await;
         let cached = self.cluster.cached();
         let (request, state) = (with_registry_settings(&cached, request), cached.state);
-        let server = &self.agents.choose_server(&state, request.server.as_ref())?.name;
+        let server = self.server_for(&state, &name, request.server.as_ref())?;
         let visible = || state.visible_images(ProjectId::of(&name)).map(|image| image.digest.clone()).collect();
         let request = PullRequest { reusable: state.projects.has_others().then(visible), ..request };
         let lines = self.start_on_agent(&state, server, "pull", &request).await?;
@@ -155,7 +155,8 @@ impl Images {
     ) -> Result<ProgressLines> {
         normalise(name)?;
         let blocker = self.block_pruning().await;
-        let lines = self.forward_archive("load", name, server, archive).await?;
+        let name = name.to_owned().qualified(actor.scope)?;
+        let lines = self.forward_archive("load", &name, server, archive).await?;
         let (images, actor) = (self.clone(), actor.clone());
         Ok(stream_task(&self.scope, failed_line, |progress| async move {
             let _blocker = blocker;
@@ -172,7 +173,7 @@ impl Images {
         archive: impl AsyncRead + Send + Unpin + 'static,
     ) -> Result<Lines<ImageProgress>> {
         let state = self.cluster.state();
-        let server = &self.agents.choose_server(&state, server)?.name;
+        let server = self.server_for(&state, name, server)?;
         let complete = state.projects.has_others();
         let path = format!("{}:{verb}?name={}&complete={complete}", path::IMAGES, path::segment(local_name(name)));
         self.agents.of(&state, server)?.post_upload(&path, archive).await.map_err(|error| with_server_name(server, error))

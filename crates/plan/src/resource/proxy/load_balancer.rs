@@ -70,7 +70,8 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion 
     let dir = config_dir(spec, Https::for_frontend(state, spec.frontend()), resolver.proxy_pool(&spec.backends));
     out.checked = dir.contents();
     let health = Some(HealthCheck::new(Probe::Tcp(STATISTICS_PORT)));
-    let main = ContainerTemplate { health, limits: instances::limits(record), ..dir.into_container(&record.name, image, &mut out) };
+    let main =
+        ContainerTemplate { health, limits: instances::limits(record), ..dir.into_container(&record.name, image, &mut out) };
     let template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
     out.containers.extend(instances::containers(state, record, template.clone()));
     out.jobs.extend(spec.servers.is_empty().then(|| job(record, template)));

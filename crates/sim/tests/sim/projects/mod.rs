@@ -6,6 +6,7 @@ mod discovery;
 mod lifecycle;
 mod quotas;
 mod resources;
+mod rights;
 mod situations;
 mod workers;
 mod workloads;
