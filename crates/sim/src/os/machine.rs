@@ -78,7 +78,7 @@ impl Machine {
     }
 
     /// Does to the files below a directory what a power cut does. A file that has changed since it was last flushed keeps its
-    /// content, returns to the flushed content, or becomes empty. A file that was only appended to keeps its flushed part.
+    /// content, returns to the flushed content, or becomes empty.
     pub(crate) fn lose_unsynced_writes(&self, directory: &Path) -> io::Result<()> {
         let mut paths: Vec<_> = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
         paths.sort();
@@ -94,7 +94,6 @@ impl Machine {
             match (choose(|random| random.within(0..=2)), synced) {
                 (0, Some(content)) => fs::write(&path, content)?,
                 (0, None) => fs::remove_file(&path)?,
-                (1, Some(content)) if fs::read(&path)?.starts_with(&content) => fs::write(&path, content)?,
                 (1, _) => fs::write(&path, "")?,
                 _ => {}
             }

@@ -30,8 +30,6 @@ struct Tail {
     assignment: Arc<Assignment>,
     /// How many bytes may be appended before the next compaction.
     room: usize,
-    /// Whether the file has been flushed since it was replaced and since the list of managers changed.
-    has_flushed_managers: bool,
 }
 
 impl Journal {
@@ -70,25 +68,12 @@ impl Journal {
     /// Appends the changes since the last write, or else replaces the journal with a snapshot.
     pub fn write(&self, assignment: &Arc<Assignment>) -> Result<(), LedgerError> {
         let mut tail = self.tail.lock().ignore_poison();
-        let appended = tail.take().and_then(|tail| {
-            Some((self.append(&tail, assignment)?, tail.has_flushed_managers && tail.assignment.managers == assignment.managers))
-        });
-        let (room, has_flushed_managers) = match appended {
-            Some(appended) => appended,
-            None => (file::store(&self.path, assignment)?.max(COMPACTION_MIN), false),
+        let room = match tail.take().and_then(|tail| self.append(&tail, assignment)) {
+            Some(room) => room,
+            None => file::store(&self.path, assignment)?.max(COMPACTION_MIN),
         };
-        *tail = Some(Tail { assignment: Arc::clone(assignment), room, has_flushed_managers });
+        *tail = Some(Tail { assignment: Arc::clone(assignment), room });
         Ok(())
-    }
-
-    /// Calls `flush`, unless the present list of managers would already survive a power cut.
-    pub fn flush_managers(&self, flush: impl FnOnce() -> Result<(), LedgerError>) -> Result<(), LedgerError> {
-        let mut tail = self.tail.lock().ignore_poison();
-        match &mut *tail {
-            Some(tail) if tail.has_flushed_managers => Ok(()),
-            Some(tail) => flush().map(|()| tail.has_flushed_managers = true),
-            None => flush(),
-        }
     }
 
     /// Deletes the journal, if it exists.
@@ -135,7 +120,7 @@ fn replay<'a>(mut assignment: Assignment, lines: impl Iterator<Item = &'a [u8]>)
 mod tests {
     use super::*;
     use crate::testing;
-    use api::{InstanceId, assignment::ProjectedContent, cluster::managers::ManagerAddress};
+    use api::{InstanceId, assignment::ProjectedContent};
 
     fn assignment(generation: u64) -> Arc<Assignment> {
         let pods = [(InstanceId(generation), testing::pod("c1", 5))].into();
@@ -189,26 +174,6 @@ mod tests {
         let next = Journal::new(directory.path());
         next.write(&assignment(3)).unwrap();
         assert_eq!(next.read().unwrap().map(Arc::new), Some(assignment(3)));
-    }
-
-    #[test]
-    fn the_managers_are_flushed_only_if_they_or_the_file_are_new() {
-        let directory = tempfile::tempdir().unwrap();
-        let journal = Journal::new(directory.path());
-        let flushes = |generation, port: u16| {
-            let manager = ManagerAddress { server: testing::name("s1"), address: (std::net::Ipv4Addr::LOCALHOST, port).into() };
-            write(&journal, &Arc::new(Assignment { managers: Arc::new(vec![manager]), ..testing::assignment(generation) }));
-            let mut is_flushed = false;
-            let flush = || {
-                is_flushed = true;
-                Ok(())
-            };
-            journal.flush_managers(flush).unwrap();
-            is_flushed
-        };
-        assert_eq!([flushes(1, 80), flushes(2, 80), flushes(3, 81), flushes(4, 81)], [true, false, true, false]);
-        fs::remove_file(&journal.path).unwrap();
-        assert!(flushes(5, 81));
     }
 
     #[test]

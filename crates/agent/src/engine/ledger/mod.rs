@@ -198,11 +198,10 @@ impl Ledger {
     /// Flushes the assignment to disk if no manager could replace it after a power cut. Without new WireGuard keys the server would
     /// be cut off, only the assignment records strays, and the agent of a manager has no other list of the other managers.
     pub fn flush_if_irreplaceable(&self, written: &Assignment) -> Result<(), LedgerError> {
-        if !written.network.mesh.successors.is_empty() || written.sections.contains_key(api::report::strays::SECTION) {
-            return self.flush();
-        }
-        let is_manager = written.managers.iter().any(|manager| manager.server == written.server);
-        if is_manager { self.journal.flush_managers(|| self.flush()) } else { Ok(()) }
+        let is_irreplaceable = !written.network.mesh.successors.is_empty()
+            || written.sections.contains_key(api::report::strays::SECTION)
+            || written.managers.iter().any(|manager| manager.server == written.server);
+        if is_irreplaceable { self.flush() } else { Ok(()) }
     }
 
     /// Flushes the assignment to the disk.
