@@ -26,6 +26,10 @@ const MAX_MESSAGE_CHARS: usize = 4096;
 const MAX_DELETES: usize = store::MAX_WRITES / 2;
 /// The pause after a commit, during which further events collect.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(50);
+/// The pause while events keep arriving. Frequent commits would take processor time from the work that the events report.
+const BURST_INTERVAL: Duration = Duration::from_millis(400);
+/// The number of events that must arrive during [`COMMIT_INTERVAL`] to count as a burst.
+const BURST_EVENTS: u64 = 2;
 
 /// Continues the log that the store holds, if any. Call it before an event is recorded and before the file's writer starts.
 pub(crate) async fn restore(cluster: &Cluster) -> Result<()> {
@@ -114,6 +118,10 @@ fn start_copying(cluster: &Cluster, events: &Arc<Events>, scope: &Scope) {
             }
             events.stored.send_replace(last_sequence(&batches));
             tokio::time::sleep(COMMIT_INTERVAL).await;
+            let recorded = *events.last.borrow();
+            if recorded >= last_sequence(&batches) + BURST_EVENTS {
+                tokio::time::sleep(BURST_INTERVAL).await;
+            }
         }
     });
 }
