@@ -86,7 +86,8 @@ impl OperationAccess {
         let id = self.full_id(actor, id)?;
         let is_cluster_wide =
             |one: &StoredOperation| one.actor.scope == ProjectScope::All && !is_per_project(one.view.target.kind);
-        if self.cluster.cached().operations.get(&id).is_some_and(|one| is_cluster_wide(one)) {
+        let is_backup = |kind| matches!(kind, OperationKind::Backup | OperationKind::BackupProof | OperationKind::Restore);
+        if self.cluster.cached().operations.get(&id).is_some_and(|one| is_cluster_wide(one) || is_backup(one.view.kind)) {
             actor.may(Verb::Administer)?;
         }
         let changed = self.runner.cancel(actor, &id, dry_run).await?;
@@ -194,9 +195,11 @@ mod tests {
     async fn the_restore_of_a_database_is_hidden_from_a_role_without_secrets() {
         let scope = Scope::new();
         let access = access(&scope).await;
-        let view = access.get(&Actor::ROOT, &start(&access, "container/web").await).unwrap();
-        let restore = OperationView { kind: OperationKind::DbRestore, ..view.clone() };
-        assert!(may_read(&token("read"), &view) && may_read(&Actor::ROOT, &restore));
+        let id = start(&access, "container/web").await;
+        let other = StoredOperation::clone(&access.cluster.cached().operations[&id]);
+        let mut restore = other.clone();
+        restore.view.kind = OperationKind::DbRestore;
+        assert!(may_read(&token("read"), &other) && may_read(&Actor::ROOT, &restore));
         assert!(!may_read(&token("read"), &restore));
     }
 

@@ -19,6 +19,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, ops::Deref};
 
+/// The name of the project that a request without one is about.
+pub const DEFAULT_PROJECT: &str = "default";
 /// The number of leading characters of a token's hash that form its public id, which is also its name.
 pub const TOKEN_ID_LENGTH: usize = 12;
 
@@ -134,7 +136,7 @@ impl ObjectMeta {
     pub fn new(object: &ObjectRef, uid: Uid, created: Timestamp) -> Self {
         Self {
             kind: object.kind,
-            project: crate::project::DEFAULT.to_owned(),
+            project: DEFAULT_PROJECT.to_owned(),
             name: object.name.clone(),
             uid,
             labels: BTreeMap::new(),

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// The name of the project that a request without one is about.
-pub const DEFAULT: &str = "default";
+pub const DEFAULT: &str = crate::object::DEFAULT_PROJECT;
 /// The request header that names the project.
 pub const HEADER: &str = "roost-project";
 /// The value of [`HEADER`] that selects the whole cluster.
