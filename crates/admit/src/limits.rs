@@ -1,6 +1,6 @@
 //! The limits on the size of a cluster.
 
-use api::{ClusterState, Error, Result};
+use api::{ClusterState, Error, Name, Result, primitives::diff::changed_keys};
 
 /// The maximum number of servers in a cluster. Every server keeps routes to all others.
 pub const SERVERS_MAX: usize = 5_000;
@@ -18,6 +18,11 @@ pub fn check_new_server(state: &ClusterState) -> Result<()> {
 
 /// Checks that a change does not raise the number of instances beyond the limit.
 pub fn check_instances(before: &ClusterState, after: &ClusterState) -> Result<()> {
+    let count = |state: &ClusterState, name: &Name| state.jobs.get(name).filter(|job| !job.is_idle()).map_or(0, |job| job.count);
+    let has_larger_job = changed_keys(&before.jobs, &after.jobs).any(|name| count(after, name) > count(before, name));
+    if !has_larger_job && after.containers.len() <= before.containers.len() {
+        return Ok(());
+    }
     let wanted = instances(after);
     if wanted <= INSTANCES_MAX || wanted <= instances(before) {
         return Ok(());

@@ -39,7 +39,7 @@ pub enum SsoCommand {
 ///
 /// The client must be allowed to use the device flow. The settings are tested before they are stored.
 ///
-/// Example: roost sso set --issuer https://id.example.org --client-id roost --secret-file secret.txt
+/// Example: roost sso set --issuer https://id.example.org --client-id cluster --secret-file secret.txt
 #[derive(Args)]
 pub struct SetArgs {
     /// The provider's issuer URL

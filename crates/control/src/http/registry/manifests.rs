@@ -13,6 +13,7 @@ use axum::{
 };
 use service::registry::{PushedManifest, Registry, RegistryCaller, referenced_digests, registry_error};
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
 
 /// The response header that names the subject of a pushed manifest.
 const SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
@@ -99,15 +100,40 @@ pub async fn put(
 async fn check_references(registry: &Registry, caller: &RegistryCaller, bytes: &[u8]) -> Result<(), OciError> {
     let invalid = || OciError::new(Code::ManifestInvalid, "the manifest is no JSON object with descriptors");
     let digests = referenced_digests(bytes).ok_or_else(invalid)?;
-    let is_index = serde_json::from_slice::<serde_json::Value>(bytes).is_ok_and(|document| !document["manifests"][0].is_null());
+    let document: serde_json::Value = serde_json::from_slice(bytes).map_err(|_| invalid())?;
+    let listed = document["manifests"].as_array().map_or(&[][..], Vec::as_slice);
+    // The agent verifies the sizes, and reads no larger blob as a manifest.
+    let small = listed.iter().filter(|one| one["size"].as_u64().is_none_or(|size| size <= MANIFEST_MAX as u64));
+    let small: BTreeSet<&str> = small.filter_map(|one| one["digest"].as_str()).collect();
     for digest in digests {
-        let is_allowed =
-            if is_index { registry.may_use_manifest(caller, &digest) } else { blobs::may_use(registry, caller, &digest).await };
+        let is_allowed = if small.contains(digest.as_str()) {
+            registry.may_use_manifest(caller, &digest) || is_own_data(registry, caller, &digest).await?
+        } else {
+            blobs::may_use(registry, caller, &digest).await
+        };
         if !is_allowed {
             return Err(OciError::new(Code::ManifestBlobUnknown, format!("the manifest names {digest}: upload it first")));
         }
     }
     Ok(())
+}
+
+/// Whether a blob is the caller's and refers to nothing. BuildKit's cache is an index of such blobs.
+async fn is_own_data(registry: &Registry, caller: &RegistryCaller, digest: &str) -> Result<bool, OciError> {
+    if !registry.may_use_blob(caller, digest) {
+        return Ok(false);
+    }
+    let bytes = blobs::read_small(&registry.blob_sources(&caller.repository), digest, MANIFEST_MAX).await?;
+    Ok(bytes.is_some_and(|bytes| cannot_be_manifest(&bytes)))
+}
+
+fn cannot_be_manifest(bytes: &[u8]) -> bool {
+    const GZIP: &[u8] = &[0x1f, 0x8b];
+    const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
+    let fields = serde_json::from_slice::<serde_json::Map<String, serde_json::Value>>(bytes);
+    // An uncompressed layer ends in zero bytes.
+    let is_layer = bytes.starts_with(GZIP) || bytes.starts_with(ZSTD) || bytes.ends_with(&[0; 4]);
+    is_layer || fields.is_ok_and(|fields| !fields.contains_key("schemaVersion"))
 }
 
 /// Reads the body of a pushed manifest, up to the size limit.
@@ -121,4 +147,17 @@ async fn parse_agent_response(answer: Response) -> Result<HeldManifest, OciError
     let bytes = bytes.map_err(|error| OciError::new(Code::Unknown, format!("the content store's answer broke off: {error}")))?;
     serde_json::from_slice(&bytes)
         .map_err(|error| OciError::new(Code::Unknown, format!("the content store's answer is not understood: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_blobs_of_a_build_cache_are_not_manifests() {
+        assert!(cannot_be_manifest(b"\x1f\x8b\x08") && cannot_be_manifest(br#"{"layers": [{"blob": "sha256:1"}]}"#));
+        for text in [r#"{"schemaVersion": 2}"#, r#"{"schema\u0056ersion": 2}"#, "[2]"] {
+            assert!(!cannot_be_manifest(text.as_bytes()), "{text}");
+        }
+    }
 }

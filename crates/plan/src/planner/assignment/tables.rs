@@ -95,7 +95,10 @@ impl ClusterTables {
         impact.everywhere |= self.routes.update(&view, &changes.workloads);
         impact.everywhere |= std::mem::replace(&mut self.names_on_demand, is_large(&new)) != self.names_on_demand;
         impact.projects = self.projects.update_addresses(&old, &new, &changes.workloads);
-        if impact.everywhere || impact.topology || !changes.workloads.is_empty() || !old.projects.is_same(&new.projects) {
+        // A workload of the default project may be a shared web server.
+        let has_moved = !impact.projects.is_empty() || changes.workloads.iter().any(|one| one.name().project().is_default());
+        let has_new_rules = !old.projects.is_same(&new.projects) || !old.records.is_same(&new.records);
+        if impact.everywhere || impact.topology || has_moved || has_new_rules || old.forwards != new.forwards {
             impact.everywhere |= self.projects.update_rules(&new, self.routes.shared());
         }
         impact.pods.extend(self.update_deferred(&old, &changes));

@@ -124,6 +124,7 @@ impl<'a> Draft<'a> {
         if !has_moves && plan.is_some_and(|plan| is_steady(view, groups, Job { spec, plan }, &wanted)) {
             return None;
         }
+        let stored = plan;
         let plan = plan.cloned().unwrap_or_else(|| data_homes::initial_plan(view, spec));
         let mut draft = Self {
             name: &spec.name,
@@ -142,7 +143,14 @@ impl<'a> Draft<'a> {
             moves: Vec::new(),
         };
         draft.reconcile(view, groups);
-        Some(draft)
+        Some(draft).filter(|draft| has_moves || !draft.is_settled_schedule(stored))
+    }
+
+    /// Whether the job only starts scheduled runs, and its unchanged plan has nothing that depends on servers or on the time.
+    fn is_settled_schedule(&self, stored: Option<&JobPlan>) -> bool {
+        let plan = &self.plan;
+        let is_empty = plan.placements.is_empty() && plan.homes.is_empty() && plan.completed.is_empty() && plan.hold.is_none();
+        self.spec.schedule.is_some() && is_empty && self.wake.is_none() && self.notes.is_empty() && stored == Some(plan)
     }
 
     /// Applies every change that needs no new placement. During an upgrade this repeats until the plan stops changing, because

@@ -37,7 +37,9 @@ fn each_project_has_its_own_services_and_checks() {
         ok(lab, "project add blog");
         assert!(listed(lab, "blog", "check").is_empty());
         for (project, at) in PROJECTS.iter().zip(&addresses).take(2) {
-            eventually(TIMEOUT, project, || listed(lab, project, "service") == [format!("db {at}"), format!("web {at}")]);
+            eventually(TIMEOUT, project, || {
+                listed(lab, project, "service") == [format!("db {at}"), format!("web {at}"), format!("up tcp {at}")]
+            });
             assert_eq!(listed(lab, project, "check"), [format!("up tcp {at}")]);
         }
     });

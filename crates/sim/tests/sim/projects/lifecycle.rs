@@ -13,7 +13,7 @@ fn show(lab: &Lab, name: &str) -> ProjectView {
 fn fill(lab: &Lab) {
     ok(lab, "image share tiny");
     let file = lab.files().join("roost.yaml");
-    fs::write(&file, "name: app\nvolumes:\n  files: {}\n").unwrap();
+    fs::write(&file, "stack: app\nvolumes:\n  files: {}\n").unwrap();
     for project in ["shop", "blog"] {
         ok(lab, &format!("project add {project}"));
         run_with_stdin(lab, &format!("--project {project} secret add key"), "text").assert_code(0);

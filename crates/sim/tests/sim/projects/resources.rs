@@ -137,7 +137,7 @@ fn each_project_has_only_its_own_sites_on_a_shared_web_server() {
         }
         alice(lab, "site delete edge blog.example").assert_code(3);
         alice(lab, "webserver delete edge").assert_code(3);
-        fails(lab, "webserver delete edge", 4, "for project blog");
+        fails(lab, "webserver delete edge", 4, "for project shop");
 
         ok(lab, "project delete shop --force");
         eventually(TIMEOUT, "only the sites of shop are gone", || hosts(lab, "*") == ["blog.example", "own.example"]);

@@ -57,7 +57,7 @@ fn what_a_privileged_pod_uses_needs_root() {
 fn a_job_with_a_higher_role_is_neither_changed_nor_entered() {
     with_deployer(|lab| {
         run_with_stdin(lab, "config add app", "one").assert_code(0);
-        ok(lab, "image tag tiny own");
+        lab.import("own");
         ok(lab, "job add own 1 --name web --config app -- /bin/sleep 600");
         ok(lab, "user grant job:web owner");
         for line in ["job upgrade web -e A=1", "job run web", "exec web/1 -- /bin/true", "config set app", "image tag tiny own"] {

@@ -1,7 +1,7 @@
 //! Tests that the containers, jobs and volumes of a project are separate from those of other projects.
 
 use crate::commands::harness::{Lab, TIMEOUT, advance, block_on, eventually, fails, ok, run_with_stdin, with_tiny, words};
-use api::view::{ContainerView, Token};
+use api::view::ContainerView;
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -37,8 +37,8 @@ fn names(lab: &Lab, project: &str) -> Vec<String> {
 
 /// Returns the stored name of a container outside the default project.
 fn stored_name(lab: &Lab, local: &str) -> String {
-    let admin: Token = lab.get(&words("token create --role admin"));
-    let (_, text) = Client { lab, project: "*", token: admin.token.unwrap() }.send("GET", "/v1/containers", &Value::Null);
+    let token = ok(lab, "token create --role admin").stdout.trim().to_owned();
+    let (_, text) = Client { lab, project: "*", token }.send("GET", "/v1/containers", &Value::Null);
     let all: Vec<ContainerView> = serde_json::from_str(&text).unwrap();
     all.into_iter().map(|view| view.name).find(|name| name.ends_with(&format!("--{local}"))).unwrap()
 }
@@ -53,8 +53,8 @@ impl<'a> Client<'a> {
     fn owner(lab: &'a Lab, project: &'static str) -> Self {
         ok(lab, &format!("user add {project}-owner"));
         ok(lab, &format!("user grant {project}-owner owner --project {project}"));
-        let token: Token = lab.get(&words(&format!("token create --user {project}-owner")));
-        Self { lab, project, token: token.token.unwrap() }
+        let token = ok(lab, &format!("token create --user {project}-owner")).stdout.trim().to_owned();
+        Self { lab, project, token }
     }
 
     /// Returns the status and the body. A stream is read until it pauses.
