@@ -36,7 +36,7 @@ fn a_deployer_runs_managed_services_that_an_administrator_backs_up() {
     alice(lab, "job add --stop-timeout 0 --health-tcp 80 --name web tiny 2 -- /bin/sh -c", &[BACKEND_SCRIPT])
         .run()
         .assert_code(0);
-    run("lb add haproxy s1 -n lb -b job:web:80 -p 8000");
+    run("lb add haproxy s1 -n lb -b job:web:80 -p 8000:80");
     let url = format!("http://{}:8000/", lab.address("s1"));
     eventually(TIMEOUT, "both instances answer", || {
         pages(lab, &url, 20).iter().filter(|page| page.starts_with("web")).count() == 2

@@ -7,11 +7,12 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+use super::local_names::Verbatim;
 use super::{
     apply, apps, backups, databases, drill, launch, logs, objects, operations, prune, rebalance, resources, stacks, volumes,
 };
 use api::path;
-use axum::Json;
+use axum::{Extension, Json};
 use operation::{Operation, PathParameter};
 use serde_json::{Map, Value, json};
 use table::{OLD_PATHS, OPERATIONS, PATH_PARAMETERS};
@@ -76,8 +77,8 @@ fn path_parameters() -> impl Iterator<Item = &'static PathParameter> {
 }
 
 /// `GET /v1/openapi.json`.
-pub async fn document() -> Json<Value> {
-    Json(describe())
+pub async fn document() -> (Extension<Verbatim>, Json<Value>) {
+    (Extension(Verbatim), Json(describe()))
 }
 
 fn describe() -> Value {

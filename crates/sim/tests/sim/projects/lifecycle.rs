@@ -45,7 +45,7 @@ fn an_owner_sees_and_changes_only_what_is_theirs() {
         for line in ["show blog", "set blog --default-cpu 1", "delete blog"] {
             alice(&format!("project {line}")).assert_code(3);
         }
-        fails(lab, "create c1 tiny --project shop", 2, "before the container's name");
+        assert!(ok(lab, "create c1 tiny --project shop").stderr.contains("passed to the container's program"));
     });
 }
 

@@ -51,7 +51,8 @@ fn stored_name(lab: &Lab, kind: &str) -> String {
 }
 
 fn hosts(lab: &Lab, project: &str) -> Vec<String> {
-    let rows: Vec<Value> = lab.get(&words(&format!("--project {project} site list")));
+    let flag = if project == "*" { "--all-projects".to_owned() } else { format!("--project {project}") };
+    let rows: Vec<Value> = lab.get(&words(&format!("{flag} site list")));
     rows.iter().map(|row| row["url"].as_str().unwrap().to_owned()).collect()
 }
 
