@@ -37,6 +37,8 @@ struct AppliedRules {
     projects: Option<ProjectRules>,
     /// The nftables generation after Roost's last transaction.
     generation: u32,
+    /// The generation at which the tables for projects were last known to be correct.
+    projects_generation: u32,
     /// The kernel's handle for the table, which changes if the table is recreated.
     handle: Option<u64>,
     at: Instant,
@@ -70,12 +72,23 @@ impl Table {
     /// can wait if the last transaction is recent, `wanted` is unchanged and the table still exists.
     fn can_defer_rewrite(&mut self, wanted: &Ruleset, projects: Option<&ProjectRules>) -> Result<bool> {
         let Some(applied) = &self.applied else { return Ok(false) };
-        if applied.projects.as_ref() != projects || projects.is_some() && self.netfilter.table_handle(projects::TABLE)?.is_none()
-        {
+        if applied.projects.as_ref() != projects {
             return Ok(false);
         }
         let same = applied.ruleset == *wanted && base::env::instant().duration_since(applied.at) < self.rewrite_delay;
         Ok(same && applied.handle.is_some() && self.netfilter.table_handle("roost")? == applied.handle)
+    }
+
+    /// Replaces the tables for projects if another program may have changed them, and returns whether it did. This is never
+    /// deferred. Unlike the main table, they have no state, such as the position of a round robin, that a replacement resets.
+    fn restore_projects(&mut self, generation: u32) -> Result<bool> {
+        let Some(applied) = &mut self.applied else { return Ok(false) };
+        if applied.projects.is_none() || applied.projects_generation == generation {
+            return Ok(false);
+        }
+        apply(&self.nft, &projects::changes(None, applied.projects.as_ref()))?;
+        applied.projects_generation = generation.wrapping_add(1);
+        Ok(true)
     }
 
     /// Reconciles the table with `wanted`. Returns whether a transaction was needed.
@@ -88,7 +101,7 @@ impl Table {
         if self.applied.as_ref().is_some_and(|applied| applied.generation != generation)
             && self.can_defer_rewrite(&wanted, projects.as_ref())?
         {
-            return Ok(false);
+            return self.restore_projects(generation);
         }
         let applied = self.applied.take().filter(|applied| applied.generation == generation);
         let text = match &applied {
@@ -121,6 +134,7 @@ impl Table {
             ruleset: wanted,
             projects,
             generation: now,
+            projects_generation: now,
             handle,
             at: base::env::instant(),
         });

@@ -155,4 +155,26 @@ fn nothing_crosses_projects_without_a_rule() {
         assert!(!connects(&pod.netns, (blog.address, 80).into()), "the other direction is open");
     }
     assert_eq!(blog.resolve("web.shop.svc.internal"), [shop[0].vip()]);
+
+    ok(&lab, "project set shop --remove-allow-from blog:80");
+    eventually(TIMEOUT, "the rule is gone", || {
+        let is_open = shop.iter().flat_map(Pod::ways).any(|way| connects(&blog.netns, way));
+        !is_open && blog.resolve("web.shop.svc.internal").is_empty()
+    });
+}
+
+#[test]
+fn emptied_tables_for_projects_are_restored_within_seconds() {
+    let lab = Lab::with_tiny(1);
+    for line in ["image share tiny", "project add shop", "--project shop run -d --stop-timeout 0 tiny /bin/sleep 600"] {
+        ok(&lab, line);
+    }
+    for family in ["inet", "bridge"] {
+        let nft = |verb: &str| lab.exec_on("s1", &["nft", verb, "table", family, "roost-projects"]).run().assert_code(0).stdout;
+        let drops = || nft("list").matches("drop").count();
+        let before = drops();
+        assert!(before > 0);
+        nft("flush");
+        eventually(Duration::from_secs(8), "the rules are back", || drops() == before);
+    }
 }
