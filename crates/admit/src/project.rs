@@ -1,5 +1,6 @@
 //! Admission of a project's settings, and the defaults that they give its containers.
 
+use crate::sites::covers;
 use api::{
     ClusterState, Error, Name, Result,
     project::{Project, ProjectId},
@@ -86,8 +87,4 @@ fn problems(state: &ClusterState, Project { name, id, settings, .. }: &Project) 
 fn is_host_pattern(pattern: &str) -> bool {
     let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     pattern.strip_prefix("*.").unwrap_or(pattern).split('.').all(|label| !label.is_empty() && label.bytes().all(is_letter))
-}
-
-fn covers(pattern: &str, host: &str) -> bool {
-    pattern.strip_prefix('*').map_or(pattern == host, |suffix| host.ends_with(suffix))
 }

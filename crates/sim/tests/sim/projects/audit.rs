@@ -1,7 +1,7 @@
 //! The audit log and the rate limits.
 
 use crate::{
-    commands::harness::{TIMEOUT, advance, block_on, eventually, fails, ok, with_tiny, words},
+    commands::harness::{TIMEOUT, advance, block_on, eventually, fails, ok, run_with_stdin, with_tiny, words},
     managers::fixtures::{SECOND, read, roles, wait_for_takeover, write},
 };
 use api::{
@@ -58,6 +58,20 @@ fn every_changing_route_writes_an_entry() {
         called.retain(|(method, route)| !all.iter().any(|record| record.method == *method && record.path == *route));
         assert!(called.is_empty(), "not recorded: {called:?}");
         assert!(!format!("{all:?}").contains("hunter2"));
+    });
+}
+
+#[test]
+fn a_secret_is_recorded_without_its_value() {
+    with_tiny(1, |lab| {
+        run_with_stdin(lab, "secret add key", "hunter2").assert_code(0);
+        let client = &lab.cluster.root;
+        let before = block_on(results(client, "/v1/secrets/key"));
+        assert!(before.contains(&AuditResult::Committed), "{before:?}");
+        block_on(client.get::<Value>("/v1/secrets/key")).unwrap();
+        assert_eq!(block_on(results(client, "/v1/secrets/key")).len(), before.len() + 1);
+        let log = ok(lab, "audit -o json").stdout;
+        assert!(!log.contains("hunter2") && !log.contains("aHVudGVyMg"), "{log}");
     });
 }
 

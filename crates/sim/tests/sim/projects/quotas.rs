@@ -1,31 +1,15 @@
 //! Tests quotas, default limits and port ranges.
 
-use crate::commands::harness::{Lab, advance, block_on, fails, ok, with_tiny, words};
-use api::{
-    Bytes, Kind,
-    project::{ProjectUsage, ProjectView},
-    spec::JobSpec,
-};
+use super::situations::{usage, with_shop};
+use crate::commands::harness::{advance, block_on, fails, ok, words};
+use api::{Bytes, Kind, spec::JobSpec};
 use futures_util::{StreamExt as _, stream};
 use http::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Creates the project `shop` with these flags.
-fn with_shop(flags: &'static str, body: impl FnOnce(&Lab) + Send + 'static) {
-    with_tiny(2, move |lab| {
-        ok(lab, "image share tiny");
-        ok(lab, &format!("project add shop {flags}"));
-        body(lab);
-    });
-}
-
 fn add(flags: &str) -> String {
     format!("--project shop job add tiny {flags} -- /bin/sleep 600")
-}
-
-fn usage(lab: &Lab) -> ProjectUsage {
-    lab.get::<ProjectView>(&words("project show shop")).usage
 }
 
 #[test]
@@ -63,6 +47,17 @@ fn a_quota_needs_limits_and_lets_a_project_shrink() {
         fails(lab, "--project shop job scale web 3", 4, "quota");
         ok(lab, "project set shop --memory none");
         ok(lab, "--project shop job scale web 3");
+    });
+}
+
+#[test]
+fn cpu_limits_and_the_sizes_of_volumes_count() {
+    with_shop("--cpu 1 --storage 1G", |lab| {
+        fails(lab, &add("2 --name web"), 4, "every instance needs a limit");
+        ok(lab, "project set shop --default-cpu 0.5");
+        ok(lab, &add("2 --name web"));
+        fails(lab, "--project shop job scale web 3", 4, "quota of project shop for CPU");
+        fails(lab, "--project shop volume add data --server s1 --driver btrfs --size 2G", 4, "quota of project shop for storage");
     });
 }
 

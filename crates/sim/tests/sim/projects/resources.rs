@@ -1,13 +1,11 @@
 //! Tests resources, stacks and shared web servers in several projects.
 
+use super::situations::{alice, assert_refused};
 use crate::commands::harness::{Lab, Output, TIMEOUT, block_on, eventually, fails, ok, run_with_stdin, with_tiny, words};
 use api::{Result, path, resource::Kind};
 use http::Method;
 use serde_json::{Value, json};
-use std::{fs, time::Duration};
-
-/// The simulated time that a change of a stack may take.
-const CHANGE: Duration = Duration::from_secs(300);
+use std::fs;
 
 /// Creates the projects `shop` and `blog`, each with a job `web`, and the context of a deployer of `shop`.
 fn with_projects(body: impl FnOnce(&Lab) + Send + 'static) {
@@ -25,20 +23,11 @@ fn with_projects(body: impl FnOnce(&Lab) + Send + 'static) {
     });
 }
 
-fn alice(lab: &Lab, line: &str) -> Output {
-    lab.laptop(&format!("--context alice --project shop {line}")).start().wait(CHANGE)
-}
-
 /// Applies a stack file as the deployer.
 fn apply(lab: &Lab, sections: &str) -> Output {
     let file = lab.files().join("stack.yaml");
     fs::write(&file, format!("stack: app\n{sections}\n")).unwrap();
     alice(lab, &format!("apply -f {}", file.display()))
-}
-
-#[track_caller]
-fn assert_refused(out: &Output, message: &str) {
-    assert!(out.code != 0 && out.stderr.contains(message), "expected: {message}\n{out}");
 }
 
 fn put(lab: &Lab, kind: Kind, name: &str, spec: Value) -> Result<Value> {
@@ -139,6 +128,8 @@ fn each_project_has_only_its_own_sites_on_a_shared_web_server() {
         alice(lab, "site delete edge blog.example").assert_code(3);
         alice(lab, "webserver delete edge").assert_code(3);
         fails(lab, "webserver delete edge", 4, "for project shop");
+        fails(lab, "project set blog --remove-host edge=blog.example", 4, "delete that site first");
+        fails(lab, "project set blog --host edge=new.shop.example", 4, "project shop has the host name");
 
         ok(lab, "project delete shop --force");
         eventually(TIMEOUT, "only the sites of shop are gone", || hosts(lab, "*") == ["blog.example", "own.example"]);

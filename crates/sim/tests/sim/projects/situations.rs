@@ -69,7 +69,7 @@ pub fn pull(lab: &Lab, project: &str, name: &str) -> String {
     lab.get::<ImageRecord>(&["--project", project, "image", "show", name]).digest
 }
 
-fn usage(lab: &Lab) -> ProjectUsage {
+pub fn usage(lab: &Lab) -> ProjectUsage {
     lab.get::<ProjectView>(&words("project show shop")).usage
 }
 
