@@ -36,5 +36,6 @@ pub fn with_image(template: &PodTemplate, image: &ImageRecord) -> Arc<PodTemplat
 pub fn base_of(state: &ClusterState, template: &PodTemplate) -> Option<Target> {
     let image = &template.containers.first()?.image;
     let record = state.images.get(&image.name).filter(|record| record.is_generated_commit())?;
-    record.source_container()?.parse().ok()
+    // Users can set the label, and a server in front of the name hides the name's prefix.
+    record.source_container()?.parse::<Target>().ok().filter(|base| base.name.project() == record.project())
 }

@@ -6,6 +6,7 @@ use api::{
     project::{ProjectId, ProjectScope, local_name},
     spec::{ContainerKind, ImageRef, PodTemplate},
 };
+use std::sync::Arc;
 
 /// Finds an image by a reference that the user typed: a name with an optional tag, or the digest of a known image. The
 /// prefix of `text` selects the project, which may also use shared images.
@@ -70,6 +71,20 @@ pub fn deletion_blocker(state: &ClusterState, record: &ImageRecord) -> Option<St
         return None;
     }
     needed_in(state, ProjectScope::One(record.project()), &record.digest)
+}
+
+/// Describes a container or job whose image could no longer be resolved if `record` were not shared.
+pub fn unsharing_blocker(state: &ClusterState, record: &ImageRecord) -> Option<String> {
+    let mut after = state.clone();
+    after.images.insert(record.name.clone(), Arc::new(ImageRecord { shared: false, ..record.clone() }));
+    let resolves = |seen: &ClusterState, image: &ImageRef| seen.pinned_image(image).is_some() || find(seen, &image.name).is_ok();
+    let loses = |template: &PodTemplate| {
+        template.containers.iter().any(|one| !resolves(&after, &one.image) && resolves(state, &one.image))
+    };
+    let job =
+        state.jobs.values().find(|job| loses(&job.template) || loses(plan::workload::follow_tag::effective_template(state, job)));
+    job.map(|job| format!("job {}", job.name))
+        .or_else(|| state.containers.values().find(|spec| loses(&spec.template)).map(|spec| format!("container {}", spec.name)))
 }
 
 /// Returns the digests of the images that database instances could be rolled back to, each with the instance's name.

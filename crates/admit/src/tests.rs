@@ -425,6 +425,10 @@ fn a_job_of_a_container_is_made_of_its_image_and_finds_its_base_again() {
     let back = UpgradeRequest { rollback: Some(0), ..UpgradeRequest::default() };
     let spec = job::upgrade(&seen, &spec, &back, NOW).unwrap();
     assert_eq!(spec.template.containers[0].image.digest.as_deref(), Some("sha256:0123456789abcdef"));
+    let mut forged = image;
+    forged.config.labels.insert(COMMIT_LABEL.to_owned(), "s1:0p000001--db/1".to_owned());
+    add_image(&mut seen, &forged);
+    assert_eq!(crate::committed_image::base_of(&seen, &spec.template), None, "the base is in another project");
     // An image that the user named is not treated as a commit of a container.
     assert_eq!(crate::committed_image::base_of(&seen, &template("web", |_| {})), None);
 }

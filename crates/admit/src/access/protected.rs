@@ -4,7 +4,7 @@ use super::{
     actor::{Actor, repository},
     table::Verb,
 };
-use crate::sites;
+use crate::{committed_image, sites};
 use api::{
     ClusterState, Error, Name, Result,
     cluster::access::Role,
@@ -62,6 +62,11 @@ impl Protected {
                 // A token without a user cannot choose a job's volumes and files.
                 if actor.user.is_some() {
                     found.add_inputs(name, template, &error);
+                    // An upgrade commits a job's base container again.
+                    if let Some(base) = committed_image::base_of(state, template).filter(|_| state.jobs.contains_key(name)) {
+                        let refusal = error.clone().detail(format!("{name} is made of {base}"));
+                        found.workloads.entry(base.name.to_string()).or_insert(refusal);
+                    }
                 }
                 found.workloads.insert(name.to_string(), error);
                 false
@@ -98,8 +103,10 @@ impl Protected {
         refuse(self.volumes.get(name).or_else(|| self.workloads.get(Slot::from_volume_name(name)?.job)))
     }
 
-    /// Checks that a template mounts no protected volume for writing.
+    /// Checks that a template mounts no protected volume for writing, and copies no directory out of a protected workload.
     pub fn check_mounts(&self, template: &PodTemplate) -> Result<()> {
+        let copies = template.containers.iter().flat_map(|container| &container.copied_volumes);
+        copies.filter_map(|copy| copy.from.split('/').next()).try_for_each(|source| refuse(self.workloads.get(source)))?;
         let mounts = template.containers.iter().flat_map(|container| &container.mounts);
         mounts.filter(|mount| !mount.read_only).try_for_each(|mount| self.check_volume(&mount.source))
     }

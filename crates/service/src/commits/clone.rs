@@ -5,7 +5,7 @@ use crate::{
     containers::find_standalone,
     images::{
         Progress,
-        commit::{Subject, resolve_subject},
+        commit::{Subject, readable_subject},
     },
     transfers,
 };
@@ -39,7 +39,7 @@ impl Commits {
     pub async fn clone_container(&self, actor: &Actor, target: &Target, request: CloneRequest) -> Result<Accepted> {
         self.cluster.wait_for_reports().await;
         let state = self.cluster.state_with_liveness().await;
-        let clone = ClonePlan::new(&state, resolve_subject(&state, target)?, request);
+        let clone = ClonePlan::new(&state, readable_subject(&state, actor, target)?, request);
         // Reject an invalid request before any files are read.
         let by_transfer = clone.transfer(&self.cluster.cached())?.is_some();
         if !by_transfer {

@@ -8,7 +8,7 @@ use crate::{
     agents::Agents,
     images::{
         Images, ProgressLines,
-        commit::{commit_order, resolve_subject},
+        commit::{commit_order, readable_subject},
         no_progress,
     },
     transfers::Transfers,
@@ -51,7 +51,7 @@ impl Commits {
     /// Creates an image from a container's current files.
     pub fn commit(&self, actor: &Actor, target: &Target, request: &CommitRequest) -> Result<Accepted> {
         let name = normalise(&request.image)?;
-        let subject = resolve_subject(&self.cluster.state(), target)?;
+        let subject = readable_subject(&self.cluster.state(), actor, target)?;
         if request.dry_run {
             return Ok(Accepted::dry_run(vec![format!("make image {name} of {}", subject.name)]));
         }
@@ -69,8 +69,8 @@ impl Commits {
 
     /// Commits the container that a job is created from to an image, and returns that image for the job to run. The caller blocks
     /// pruning until it has stored the record.
-    pub async fn commit_base(&self, base: &Target) -> Result<ImageRecord> {
-        let subject = resolve_subject(&self.cluster.state(), base)?;
+    pub async fn commit_base(&self, actor: &Actor, base: &Target) -> Result<ImageRecord> {
+        let subject = readable_subject(&self.cluster.state(), actor, base)?;
         self.images.commit_with_generated_name(&subject, true, &no_progress()).await
     }
 }

@@ -5,7 +5,7 @@ use crate::{
     containers::find_standalone,
     images::{
         Progress,
-        commit::{Subject, commit_order, resolve_subject},
+        commit::{Subject, commit_order, readable_subject},
         no_progress, with_metadata,
     },
 };
@@ -30,10 +30,10 @@ struct PendingSnapshot {
 }
 
 impl PendingSnapshot {
-    fn admit(cached: &CachedState, target: &Target, request: &SnapshotRequest) -> Result<Self> {
+    fn admit(cached: &CachedState, actor: &Actor, target: &Target, request: &SnapshotRequest) -> Result<Self> {
         let (state, container) = (&cached.state, find_standalone(cached, target)?.name.clone());
         let name = admit::snapshot::choose_name(state, &container, request.name.as_deref())?;
-        let subject = resolve_subject(state, target)?;
+        let subject = readable_subject(state, actor, target)?;
         let volumes: BTreeSet<&str> = subject.template.volumes().filter(|_| request.volumes).collect();
         for volume in &volumes {
             let server = Some(&subject.server).filter(|_| !state.volumes.contains_key(*volume));
@@ -59,7 +59,7 @@ impl Commits {
 
     /// Starts taking a snapshot of a container.
     pub fn start_snapshot(&self, actor: &Actor, target: &Target, request: &SnapshotRequest) -> Result<Accepted> {
-        let pending = PendingSnapshot::admit(&self.cluster.cached(), target, request)?;
+        let pending = PendingSnapshot::admit(&self.cluster.cached(), actor, target, request)?;
         if request.dry_run {
             return Ok(Accepted::dry_run(vec![format!("make snapshot {} of {}", pending.name, pending.container)]));
         }
@@ -70,7 +70,7 @@ impl Commits {
 
     /// Takes a snapshot of a container, and returns once it is stored.
     pub async fn take_snapshot(&self, actor: &Actor, target: &Target, request: &SnapshotRequest) -> Result<ImageRecord> {
-        let pending = PendingSnapshot::admit(&self.cluster.cached(), target, request)?;
+        let pending = PendingSnapshot::admit(&self.cluster.cached(), actor, target, request)?;
         self.create_snapshot(actor, &pending, &no_progress()).await
     }
 
@@ -133,7 +133,7 @@ impl Commits {
                 return txn.delete(key);
             };
             let request = SnapshotRequest { name: None, volumes: plan.volumes, expire: None, pause: true, dry_run: true };
-            PendingSnapshot::admit(&cached, target, &request)?;
+            PendingSnapshot::admit(&cached, actor, target, &request)?;
             txn.note(format!("take a snapshot of {target} every {}", schedule.every));
             txn.put_at(key, plan)
         });

@@ -2,7 +2,7 @@
 
 use super::{Images, Progress};
 use crate::{agents::with_server_name, view};
-use admit::{Actor, committed_image::commit_image_name};
+use admit::{Actor, access::Protected, committed_image::commit_image_name};
 use api::{
     ClusterState, Error, InstanceId, Kind, Name, Result, Target,
     cluster::server::Liveness,
@@ -39,6 +39,18 @@ pub fn resolve_subject(state: &ClusterState, target: &Target) -> Result<Subject>
     }
     let name = owner.instance_name(placement);
     Ok(Subject { name, server: placement.server.clone(), id: placement.id, template: Arc::clone(template) })
+}
+
+/// Like [`resolve_subject`], and checks that the caller may read the container's files.
+pub fn readable_subject(state: &ClusterState, actor: &Actor, target: &Target) -> Result<Subject> {
+    let subject = resolve_subject(state, target)?;
+    Protected::from_actor(state, actor, target.name.project()).check_workload(&target.name)?;
+    // The instance of a removed container may still run after another container has taken its name.
+    let is_standalone = state.containers.contains_key(subject.name.as_str());
+    if !actor.is_admin() && is_standalone && admit::transfer::current_placement(state, &target.name).is_none() {
+        return Err(Error::conflict(format!("{target} is just being replaced")));
+    }
+    Ok(subject)
 }
 
 /// Builds the commit request for the agent. Its labels record the source container and, for a snapshot, the snapshot's name.

@@ -2,7 +2,7 @@
 
 use super::{Images, Progress, ProgressLines, PruneBlocker, stage_image, stream_task, task::failed_line};
 use crate::agents::with_server_name;
-use admit::Actor;
+use admit::{Actor, Verb};
 use api::{
     Error, Kind, Name, Reason, Result,
     image::{ImageProgress, ImageRecord, Pulled, normalise},
@@ -90,6 +90,9 @@ impl Images {
 
     /// Like [`Self::bootstrap`], in a task of its own that also waits until other servers have the image.
     pub async fn stream_bootstrap(&self, actor: &Actor, request: BootstrapRequest) -> Result<ProgressLines> {
+        if !request.include.is_empty() {
+            actor.may(Verb::Root).map_err(|error| error.detail("the scripts of included packages run as root on the server"))?;
+        }
         let incoming = self.start_bootstrap(request.qualified(actor.scope)?).await?;
         let (images, actor) = (self.clone(), actor.clone());
         Ok(self.stream_image_task(|progress| async move {

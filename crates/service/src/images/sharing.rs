@@ -3,7 +3,7 @@
 use super::Images;
 use admit::{Actor, access::Protected};
 use api::{
-    ClusterState, Error, Result,
+    ClusterState, Error, Name, Result,
     image::{ImageRecord, normalise},
     view::ChangeSummary,
 };
@@ -20,6 +20,10 @@ impl Images {
             }
             if shared && image.is_internal() {
                 return Err(Error::usage(format!("image {} belongs to a container or job: tag it first", image.name)));
+            }
+            if !shared && let Some(user) = admit::image::unsharing_blocker(&state, image) {
+                let hint = format!("remove it, or run this in its project: roost image tag {0} {0}", image.name);
+                return Err(Error::conflict(format!("image {} is used by {user}", image.name)).hint(hint));
             }
             txn.note(format!("{} image {} with all projects", if shared { "share" } else { "stop sharing" }, image.name));
             if image.shared == shared { Ok(()) } else { txn.put(&ImageRecord { shared, ..image.clone() }) }
@@ -44,5 +48,10 @@ fn check_may_name(state: &ClusterState, actor: &Actor, image: &ImageRecord) -> R
         return Err(Error::not_allowed(format!("image {} is shared, so only an administrator may replace it", image.name)));
     }
     let is_replaced = |name: &str| normalise(name).is_ok_and(|name| name == image.name);
-    Protected::from_actor(state, actor, image.project()).check_images(is_replaced)
+    let protected = Protected::from_actor(state, actor, image.project());
+    // Its name and labels can make any image a snapshot, which its container runs after a restore.
+    if let Some(container) = image.snapshot().and(image.source_container()).and_then(|name| name.parse::<Name>().ok()) {
+        protected.check_workload(&container)?;
+    }
+    protected.check_images(is_replaced)
 }

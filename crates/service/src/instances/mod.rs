@@ -147,6 +147,7 @@ impl Instances {
         if !(1..=64).contains(&signal) {
             return Err(Error::usage(format!("{signal} is not a signal: use 1 to 64")));
         }
+        actor.may_observe(&self.cluster.state(), &target.name)?;
         if signal != SIGKILL || target.slot.is_some() {
             return Ok(false);
         }

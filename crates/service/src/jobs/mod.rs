@@ -179,7 +179,7 @@ impl Jobs {
         };
         // Reject an invalid request before the base container's files are read.
         admit::references::check_avoided_exist(&state, &admit::job::create(&state, request.clone(), clock::now())?)?;
-        let image = if request.dry_run { None } else { Some(self.commits.commit_base(&base).await?) };
+        let image = if request.dry_run { None } else { Some(self.commits.commit_base(actor, &base).await?) };
         let created = self.cluster.transact_with(actor, request.dry_run, |txn| {
             let mut state = txn.state();
             if let Some(image) = &image {

@@ -35,7 +35,7 @@ impl Jobs {
         authorise(actor, &self.cluster.state(), name, &request)?;
         let _blocker = self.images.block_pruning().await;
         // Committing the base container copies its files, so it requires the exec permission.
-        let image = if actor.may(admit::Verb::Exec).is_ok() { self.recommit_base(name, &request).await? } else { None };
+        let image = if actor.may(admit::Verb::Exec).is_ok() { self.recommit_base(actor, name, &request).await? } else { None };
         let request = UpgradeRequest { image: image.as_ref().map(|image| image.name.clone()).or(request.image), ..request };
         let changed = self.cluster.transact(actor, request.dry_run, |txn| {
             image.iter().try_for_each(|image| txn.put(image))?;
@@ -46,7 +46,7 @@ impl Jobs {
 
     /// Commits the job's base container again, if the job was created from one, and returns the new image. Does nothing if the
     /// request names an image or an earlier revision.
-    async fn recommit_base(&self, name: &Name, request: &UpgradeRequest) -> Result<Option<ImageRecord>> {
+    async fn recommit_base(&self, actor: &Actor, name: &Name, request: &UpgradeRequest) -> Result<Option<ImageRecord>> {
         let names_images =
             request.edit.iter().flat_map(|edit| &edit.to.template.containers).any(|one| one.image.digest.is_none());
         if request.image.is_some() || names_images || request.rollback.is_some() || request.dry_run {
@@ -75,6 +75,6 @@ impl Jobs {
         };
         // Reject an invalid request before the base container's files are read.
         admit::job::upgrade(&state, spec, request, clock::now())?;
-        self.commits.commit_base(&base).await.map(Some).map_err(|error| base_commit_error(error, name))
+        self.commits.commit_base(actor, &base).await.map(Some).map_err(|error| base_commit_error(error, name))
     }
 }

@@ -14,14 +14,14 @@ mod task;
 mod tests;
 
 use crate::{agents::Agents, containers::find_standalone, images::Images};
-use admit::Actor;
+use admit::{Actor, access::Protected};
 use api::{
     Error, InstanceId, Result, Target,
     cluster::{
         server::Liveness,
         transfer::{Transfer, TransferAccepted, TransferProgress, TransferRequest, TransferState, TransferView},
     },
-    project::ProjectScope,
+    project::{NameAction, ObjectNames as _, ProjectScope},
     view::ChangeSummary,
 };
 use base::sync::IgnorePoison as _;
@@ -147,10 +147,21 @@ impl Transfers {
 /// Stages a transfer with its operation, and returns the operation's id. The transfer must have been drafted from the
 /// transaction's current state, and must have passed [`admit::transfer::check`].
 pub fn stage_start(txn: &mut Transaction, transfer: &Transfer) -> Result<String> {
+    authorise(txn, transfer)?;
     let (mut transfer, operation) = (transfer.clone(), procedure::stage_operation(txn, transfer)?);
     transfer.view.operation = Some(operation.clone());
     steps::start(txn, &transfer)?;
     Ok(operation)
+}
+
+/// Checks both ends of a transfer. Its files and volumes are written before any transaction stores the target's spec.
+fn authorise(txn: &Transaction, Transfer { source, target, .. }: &Transfer) -> Result<()> {
+    target.clone().visit_names(NameAction::Check(target.name.project()))?;
+    let state = txn.state();
+    let protected = Protected::from_actor(&state, txn.actor(), source.name.project());
+    protected.check_workload(&source.name)?;
+    protected.check_workload(&target.name)?;
+    plan::storage::volume::local(&state, &target.template).try_for_each(|volume| protected.check_volume(volume))
 }
 
 /// Admits a request and stages its transfer. Returns the transfer's id, or `None` if there is nothing to do.

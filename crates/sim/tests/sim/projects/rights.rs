@@ -1,6 +1,6 @@
 //! Tests that a deployer gains no rights through workloads, and cannot use up what projects share.
 
-use crate::commands::harness::{Lab, Output, TIMEOUT, block_on, eventually, ok, run_with_stdin, with_tiny, words};
+use crate::commands::harness::{Lab, Output, TIMEOUT, block_on, eventually, fails, ok, run_with_stdin, with_tiny, words};
 use api::{Bytes, project::ProjectView};
 use http::Method;
 use serde_json::{Value, json};
@@ -75,6 +75,7 @@ fn a_shared_web_server_is_closed_to_deployers_of_the_default_project() {
         put(lab, "default", "/v1/webservers/edge", &webserver()).unwrap();
         eventually(TIMEOUT, "the web server runs", || lab.pod("edge").is_some());
         ok(lab, "project set shop --host edge=shop.example");
+        refused(lab, "kill edge", "shared with other projects");
         refused(lab, "logs edge", "shared with other projects");
         refused(lab, "exec edge -- /bin/true", "shared with other projects");
         refused(lab, "site add edge own.example backend.example:80", "could resolve");
@@ -129,5 +130,60 @@ fn only_an_administrator_prunes_the_build_cache() {
         assert_eq!(sweeps(), 0);
         ok(lab, "image prune");
         assert_eq!(sweeps(), 1);
+    });
+}
+
+#[test]
+fn the_files_of_a_privileged_container_are_not_copied() {
+    with_deployer(|lab| {
+        ok(lab, "run -d --privileged -v /data --name agent tiny /bin/sleep 600");
+        ok(lab, "snapshot agent before");
+        for line in [
+            "commit agent copy",
+            "clone agent copy --dry-run",
+            "snapshot agent",
+            "snapshot schedule agent --every 1h",
+            "push agent s1:copy --dry-run",
+            "create --volumes-from agent:ro copy tiny",
+            "image tag snapshot/agent:before snapshot/agent:other",
+        ] {
+            refused(lab, line, "--privileged");
+        }
+        ok(lab, "project set default --allow-root");
+        alice(lab, "commit agent copy").assert_code(0);
+    });
+}
+
+#[test]
+fn the_base_container_of_a_job_with_a_higher_role_is_not_entered() {
+    with_deployer(|lab| {
+        ok(lab, "run -d --name base tiny /bin/sleep 600");
+        ok(lab, "job add base 1 --name web");
+        ok(lab, "user grant job:web owner");
+        refused(lab, "exec base -- /bin/true", "which has the role owner");
+    });
+}
+
+#[test]
+fn the_name_of_a_copied_volume_stays_in_its_project() {
+    with_deployer(|lab| {
+        ok(lab, "run -d --volume=-data:/data --name c1 tiny /bin/sleep 600");
+        refused(lab, "push c1 s1:0p000001 --dry-run", "no data in this project");
+    });
+}
+
+#[test]
+fn choosing_the_packages_of_a_base_image_needs_root() {
+    with_deployer(|lab| refused(lab, "--project shop image bootstrap debian bookworm --include curl", "root on a server"));
+}
+
+#[test]
+fn an_image_stays_shared_while_a_project_needs_it() {
+    with_deployer(|lab| {
+        ok(lab, "--project shop job add tiny 1 --name web -- /bin/sleep 600");
+        fails(lab, "image unshare tiny", 4, "is used by job");
+        ok(lab, "--project shop image tag tiny tiny");
+        ok(lab, "image unshare tiny");
+        ok(lab, "--project shop job upgrade web -e A=1");
     });
 }
