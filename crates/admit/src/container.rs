@@ -189,12 +189,10 @@ fn check_host_names(state: &ClusterState, spec: &ContainerSpec) -> Result<()> {
     if !spec.hosts.is_empty() && spec.template.network == NetworkMode::None {
         return Err(Error::usage(format!("{} cannot point to a container without a network", spec.hosts[0])));
     }
-    let others = || state.containers.values().filter(|other| other.name != spec.name);
+    let others =
+        || spec.name.project().entries(&state.containers).map(|(_, other)| other).filter(|other| other.name != spec.name);
     match spec.hosts.iter().find_map(|host| Some((host, others().find(|other| other.hosts.contains(host))?))) {
-        Some((host, other)) => Err(Error::conflict(format!(
-            "host name {host} points to container {} already",
-            spec.name.mention(other.name.as_str())
-        ))),
+        Some((host, other)) => Err(Error::conflict(format!("host name {host} points to container {} already", other.name))),
         None => Ok(()),
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     access::{Actor, Verb},
-    sites,
+    site_limits, sites,
 };
 use api::{
     ClusterState, Error, Name, Result,
@@ -148,10 +148,21 @@ impl Change<'_> {
         if before.is_none_or(|before| sites::without_sites(before) != sites::without_sites(own)) {
             self.check_settings()?;
         }
+        if !self.actor.is_admin() {
+            site_limits::check_size(own, before, sites::tenant(self.name, self.actor.scope.project()))?;
+        }
+        let is_shared = sites::is_shared(self.state, self.name);
+        let has_sign_in = |spec: &Webserver| spec.sites.values().any(|site| site.require_sign_in);
+        if is_shared && has_sign_in(own) && !before.is_some_and(has_sign_in) {
+            require(self.actor, Verb::Administer, "the first site that requires sign-in restarts this shared web server")?;
+        }
         for (host, site) in &own.sites {
             let known = before.and_then(|before| before.sites.get(host));
             if known == Some(site) {
                 continue;
+            }
+            if is_shared {
+                site_limits::check_loadable(host, site)?;
             }
             if site.project.is_default() {
                 self.check_own_site(host, site, known)?;

@@ -86,6 +86,15 @@ fn a_server_that_is_lost_or_deleted_blocks_no_change() {
 }
 
 #[test]
+fn a_site_of_another_project_does_not_divert_a_host_name() {
+    let world = &mut world(&format!("{SERVERS}\ncontainer app server=s3 host=a.example"));
+    let mut shared = spec("webserver", &["s1"]);
+    shared["sites"] = json!({"a.example": {"backend": "redirect:/a", "project": api::project::ProjectId::from_random([1; 3])}});
+    put(world, "webserver", "w", shared).unwrap();
+    assert_eq!(format!("{:?}", crate::name_table(&world.state).hosts["a.example"]), "[192.168.1.3]");
+}
+
+#[test]
 fn the_floating_ip_follows_nginx_and_leaves_a_drained_server() {
     let world = &mut world(SERVERS);
     let mut pair = spec("webserver", &["s1", "s2"]);

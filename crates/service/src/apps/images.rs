@@ -1,7 +1,7 @@
 //! Obtains an app's image, either by pulling it from the upstream registry or by building it from a distribution's packages.
 
 use crate::images::{Images, PROGRESS_BUFFER, Progress, is_temporary};
-use admit::Actor;
+use admit::{Actor, Verb};
 use api::{
     Error, Result,
     cluster::app::{GetProgress, Origin},
@@ -123,7 +123,7 @@ impl ImageProvider<'_> {
             let made = |progress| async move { self.images.bootstrap(self.actor, request, &progress).await };
             with_progress(self.progress, &packages.base(), made).await?;
         }
-        let (request, files) = build_request(&self.stored(name)?, packages)?;
+        let (request, files) = build_request(&self.stored(name)?, packages, self.actor)?;
         let built = |progress| async move { self.images.build(self.actor, request, files, &progress).await };
         let outcome = with_progress(self.progress, name, built).await;
         if outcome.as_ref().is_err_and(is_fault_of_base) {
@@ -159,11 +159,19 @@ fn base_image_request(packages: &Packages) -> BootstrapRequest {
 }
 
 /// Returns the request that builds an app's image from packages, and its build context.
-fn build_request(name: &str, packages: &Packages) -> Result<(BuildRequest, Cursor<Vec<u8>>)> {
+///
+/// The caller can replace the base image, and so choose the code that installs the packages. That step therefore gets the
+/// server's network and apt settings only with the permission for root.
+fn build_request(name: &str, packages: &Packages, actor: &Actor) -> Result<(BuildRequest, Cursor<Vec<u8>>)> {
     let (name, file) = (name.to_owned(), "Dockerfile".to_owned());
-    let (text, secret) = packages.recipe_for_server();
+    let (text, secrets) = if actor.may(Verb::Root).is_ok() {
+        let (text, secret) = packages.recipe_for_server();
+        (text, [(secret, Secret(String::new()))].into())
+    } else {
+        (packages.recipe(), BTreeMap::new())
+    };
     let text = text.replacen(Packages::BASE, &packages.base(), 1);
-    let request = BuildRequest { name, file, text, secrets: [(secret, Secret(String::new()))].into(), ..BuildRequest::default() };
+    let request = BuildRequest { name, file, text, secrets, ..BuildRequest::default() };
     let files = archive(&packages.context()).map_err(|error| Error::failed(format!("cannot pack an app's files: {error}")))?;
     Ok((request, Cursor::new(files)))
 }

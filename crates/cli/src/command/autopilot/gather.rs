@@ -22,13 +22,14 @@ use crate::{
 use api::{
     Error, Kind, Name, Result,
     cluster::{
+        access::Role,
         app::{AppImageRequest, Origin},
         server::Liveness,
     },
     image::{ImageRecord, normalise},
     path,
     stack::{self, StackObject, StackOrigin, StackRequest},
-    view::ServerView,
+    view::{ServerView, Whoami},
 };
 use catalogue::Part;
 use std::collections::BTreeMap;
@@ -122,7 +123,8 @@ async fn cluster_facts(client: &Client, name: &Name) -> Result<ClusterFacts> {
     let usable = servers.into_iter().filter(|server| server.liveness == Liveness::Alive && !server.spec.draining);
     // The oldest server is the least likely to be removed again.
     let server = usable.min_by_key(|server| server.spec.joined).ok_or_else(|| Error::not_placed("no server is available"))?;
-    Ok(ClusterFacts { own, all, data_server: server.spec.name })
+    let may_back_up = client.get::<Whoami>(path::WHOAMI).await?.role == Role::Admin;
+    Ok(ClusterFacts { own, all, data_server: server.spec.name, may_back_up })
 }
 
 impl Gatherer<'_> {

@@ -14,7 +14,7 @@ use api::{
     assignment::NameTable,
     cluster::server::Liveness,
     plan::{Placement, Wanted},
-    resource::{Kind, Webserver},
+    resource::{Kind, Site, Spec, Webserver},
     spec::{NetworkMode, PodTemplate},
 };
 use std::{
@@ -77,10 +77,12 @@ fn host_names(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
     let state = view.state;
     let claimants = view.placements().claimants().filter_map(|one| state.containers.get_key_value(one.container()?));
     let named = claimants.flat_map(|(name, spec)| spec.hosts.iter().map(move |host| (name, host)));
-    let webserver = |host: &String| {
-        state.records.of_kind(Kind::Webserver).find_map(|record| match &record.spec {
-            api::resource::Spec::Webserver(own) if own.sites.contains_key(host) => Some(own),
-            _ => None,
+    let webserver = |name: &Name, host: &String| {
+        state.records.of_kind(Kind::Webserver).find_map(|record| {
+            let Spec::Webserver(own) = &record.spec else { return None };
+            // Any project can have a site of this name on a web server of its own.
+            let project = |site: &Site| if site.project.is_default() { record.name.project() } else { site.project };
+            (project(own.sites.get(host)?) == name.project()).then_some(own)
         })
     };
     let address = |name: &Name, host| {
@@ -88,7 +90,7 @@ fn host_names(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
         if !is_routable(view, placement) {
             return None;
         }
-        match (webserver(host), state.servers.get(&placement.server)?.address) {
+        match (webserver(name, host), state.servers.get(&placement.server)?.address) {
             (Some(own), _) => Some(entry_addresses(state, own)),
             (None, IpAddr::V4(address)) => Some(vec![address]),
             (None, IpAddr::V6(_)) => None,

@@ -2,6 +2,7 @@
 
 mod audit;
 mod boundaries;
+mod deploying;
 mod discovery;
 mod lifecycle;
 mod quotas;

@@ -53,6 +53,10 @@ pub fn add(draft: &mut Draft, facts: &Facts) -> Result<Vec<Name>> {
         draft.explain("backup", "none, because --backup-to says so");
         return Ok(Vec::new());
     }
+    if !facts.cluster.may_back_up && facts.choices.backup_to.is_none() && earlier(&facts.cluster).next().is_none() {
+        draft.explain("backup", "none, because only administrators create backups");
+        return Ok(Vec::new());
+    }
     let to = repository(&facts.name, &facts.choices, &facts.cluster);
     data::place_volumes(draft, facts, &Location::parse(&to)?);
     // A proof starts its copy without a network, where a program that needs another part cannot become healthy.

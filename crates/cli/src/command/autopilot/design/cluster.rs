@@ -20,6 +20,8 @@ pub struct ClusterFacts {
     pub all: Vec<StackObject>,
     /// The server for new data.
     pub data_server: Name,
+    /// Whether the caller may create backups.
+    pub may_back_up: bool,
 }
 
 impl ClusterFacts {

@@ -32,7 +32,8 @@ fn folder(name: &str, text: &str) -> Input {
 /// Returns the facts of a run with these flags, after runs that have left the objects `before`.
 fn facts_after(before: &[StackObject], input: Input, flags: &str) -> Facts {
     let mut choices = Line::parse_from(["autopilot"].into_iter().chain(flags.split_whitespace())).choices;
-    let cluster = ClusterFacts { own: before.to_vec(), all: before.to_vec(), data_server: "s1".parse().unwrap() };
+    let cluster =
+        ClusterFacts { own: before.to_vec(), all: before.to_vec(), data_server: "s1".parse().unwrap(), may_back_up: true };
     choices.recall(&cluster, false, &[]).unwrap();
     let (name, origin) = ("shop".parse().unwrap(), "test".to_owned());
     Facts { name, origin, input, choices, certificate: Certificate::default(), keys: Default::default(), cluster }

@@ -10,10 +10,7 @@ mod trusted_proxies;
 mod upstream;
 
 use super::backends::Member;
-use crate::resource::{
-    config_dir::{ConfigDir, Https, ca_file},
-    fingerprint,
-};
+use crate::resource::config_dir::{ConfigDir, Https, ca_file};
 use api::resource::{
     Backend, Site,
     frontend::{backend::Scheme, proxy::HttpOptions},
@@ -21,6 +18,7 @@ use api::resource::{
 use headers::Module;
 use ipnet::IpNet;
 use location::Rewrite;
+use sha2::{Digest as _, Sha256};
 use std::{collections::BTreeSet, net::Ipv4Addr};
 use trusted_proxies::TrustedProxies;
 use upstream::Upstream;
@@ -253,6 +251,12 @@ impl Route {
     pub fn from_backend(backend: &Backend, members: Vec<Member>) -> Self {
         Self::Pool(Pool { members, scheme: backend.scheme, path: backend.path.clone() })
     }
+}
+
+/// Returns the number in the name of a variable, upstream or relay. All sites share these names, so a project must not be able to
+/// find other settings with the same number.
+fn fingerprint(text: &[u8]) -> u128 {
+    Sha256::digest(text).iter().take(16).fold(0, |number, byte| (number << 8) | u128::from(*byte))
 }
 
 /// Formats a configuration block with an indented body.

@@ -1,0 +1,111 @@
+//! Keeps a project's sites from disturbing the manager, or the other sites of a shared web server.
+
+use api::{
+    Error, Result,
+    project::ProjectId,
+    resource::{
+        Site, Webserver,
+        frontend::proxy::{HttpOptions, pem_certificates},
+    },
+};
+
+/// The longest header name that fits the hash tables of Nginx's gRPC module, whose size is fixed.
+const HEADER_NAME_MAX: usize = 46;
+/// The most that a project's sites take of a shared web server's record.
+const STORED_MAX: usize = 1 << 20;
+/// The most configuration that is generated for a project's sites on one web server.
+const GENERATED_MAX: usize = 8 << 20;
+/// The estimated size of a route's directives, without its header rules.
+const ROUTE_BYTES: usize = 1 << 10;
+/// The estimated size of a header directive, without the header's name and value.
+const LINE_BYTES: usize = 32;
+
+/// Refuses settings with which Nginx would reject the configuration of all sites. Nginx's own check is not enough: it is skipped
+/// while the web server is down, and does not see the settings of a backend that has no instances yet.
+pub fn check_loadable(host: &str, site: &Site) -> Result<()> {
+    let refuse = |why: &str| Err(Error::usage(format!("{host}: on a shared web server, {why}")));
+    if site.max_body.is_some_and(|size| i64::try_from(size.0).is_err()) {
+        return refuse("this body size is too large");
+    }
+    for options in site.path_http.values().chain([&site.http]) {
+        if options.request_headers.keys().chain(options.response_headers.keys()).any(|name| name.len() > HEADER_NAME_MAX) {
+            return refuse(&format!("a header name has at most {HEADER_NAME_MAX} characters"));
+        }
+        if !options.backend_ca.as_deref().is_none_or(has_only_certificates) {
+            return refuse("the backend CA must have only intact PEM certificates, in lines of 64 characters");
+        }
+    }
+    Ok(())
+}
+
+fn has_only_certificates(text: &str) -> bool {
+    pem_certificates(text).is_some_and(|all| {
+        all.concat().lines().eq(text.lines()) && all.iter().all(|one| wire::certificates::site::expiry(one).is_some())
+    })
+}
+
+/// Refuses a change that makes the sites with this [`Site::project`] grow beyond a limit.
+pub fn check_size(next: &Webserver, before: Option<&Webserver>, tenant: ProjectId) -> Result<()> {
+    let bound = |size: fn(&Site) -> usize, limit: usize, what: &str| {
+        let total = |own: &Webserver| own.sites.values().filter(|site| site.project == tenant).map(size).sum::<usize>();
+        let needed = total(next);
+        if needed <= limit || needed <= before.map_or(0, total) {
+            return Ok(());
+        }
+        Err(Error::conflict(format!("a project's sites on this web server have at most {}M of {what}", limit >> 20))
+            .hint("use fewer paths, headers or certificates"))
+    };
+    if !tenant.is_default() {
+        bound(|site| serde_json::to_vec(site).map_or(0, |text| text.len()), STORED_MAX, "settings")?;
+    }
+    bound(generated_size, GENERATED_MAX, "generated configuration")
+}
+
+/// Estimates the size of a site's configuration. Each path repeats the site's header rules in two blocks, and a request header
+/// has a line for each spelling with hyphens and underscores.
+fn generated_size(site: &Site) -> usize {
+    let rules = |options: &HttpOptions| {
+        let spellings = |name: &str| 1_usize << name.matches(['-', '_']).count().min(16);
+        let request = options.request_headers.iter().map(|(name, value)| (spellings(name), name, value));
+        let all = request.chain(options.response_headers.iter().map(|(name, value)| (3, name, value)));
+        all.map(|(lines, name, value)| lines * (LINE_BYTES + name.len()) + value.as_ref().map_or(0, String::len)).sum::<usize>()
+    };
+    site.routes().count() * (ROUTE_BYTES + 2 * rules(&site.http)) + 2 * site.path_http.values().map(rules).sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn settings_that_nginx_cannot_load_are_refused() {
+        let passes = |site: Value| check_loadable("a.example", &serde_json::from_value(site).unwrap()).is_ok();
+        let header = |length: usize| json!({"path_http": {"/a": {"request_headers": {("a".repeat(length)): "x"}}}});
+        assert!(passes(header(46)) && !passes(header(47)));
+        let ca = |text: &str| json!({"http": {"backend_ca": text}});
+        let (good, _) = wire::certificates::site::self_signed("a.example").unwrap();
+        assert!(passes(ca(&good)));
+        for label in ["CERTIFICATE", "X509 CRL"] {
+            assert!(!passes(ca(&format!("{good}-----BEGIN {label}-----\nAAAA\n-----END {label}-----\n"))), "{label}");
+        }
+        assert!(check_loadable("a.example", &Site { max_body: Some(api::Bytes(u64::MAX)), ..Site::default() }).is_err());
+    }
+
+    #[test]
+    fn sites_cannot_grow_beyond_the_limits_but_can_shrink() {
+        let project = ProjectId::from_random([1; 3]);
+        let with = |count: usize, header: &str, target: &str| {
+            let paths = (0..count).map(|number| (format!("/{number}"), target.to_owned())).collect();
+            let http = HttpOptions { request_headers: [(header.to_owned(), None)].into(), ..HttpOptions::default() };
+            let empty: Webserver = serde_json::from_value(json!({"server": "s1", "image": {"name": "nginx"}})).unwrap();
+            Webserver { sites: [("a.example".to_owned(), Site { paths, http, project, ..Site::default() })].into(), ..empty }
+        };
+        assert!(check_size(&with(1000, "a", "job:web"), None, project).is_ok());
+        assert!(check_size(&with(1100, "a", &format!("redirect:/{}", "a".repeat(1000))), None, project).is_err());
+        let [large, larger] = [1000, 1001].map(|count| with(count, "a-b-c-d-e-f-g-h", "job:web"));
+        assert!(check_size(&larger, Some(&large), project).is_err());
+        assert!(check_size(&large, Some(&larger), project).is_ok());
+        assert!(check_size(&large, None, ProjectId::DEFAULT).is_ok());
+    }
+}
