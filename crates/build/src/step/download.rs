@@ -1,6 +1,7 @@
 //! Downloads the URLs of an `ADD` step. In a sandbox (a simulated cluster on one machine), the download thread enters the network
 //! namespace of `RUN` commands.
 
+use super::confined::Confinement;
 use crate::{
     error::{Error, Result, io_context},
     filesystem::{overlay, work_dir::WorkDir},
@@ -8,12 +9,13 @@ use crate::{
 };
 use nix::sched::{CloneFlags, setns};
 use recipe::effect::{AddEffect, Url};
+use reqwest::ClientBuilder;
 use sha2::{Digest as _, Sha256};
 use std::{
     fs::{self, File, Permissions},
     io::{BufWriter, Write as _},
     os::unix::fs::PermissionsExt as _,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -46,31 +48,48 @@ pub fn download_all(session: &BuildSession<'_>, added: &AddEffect, work: &WorkDi
         let url = &repository.url;
         return Err(Error::Invalid(format!("ADD {url} is a repository, which Roost does not clone: write RUN git clone {url}")));
     }
-    added.urls.iter().map(|url| overlay::with_private_cwd(|| download_one(session, url, work))).collect()
+    added.urls.iter().map(|url| download_one(session, url, work)).collect()
 }
 
 fn download_one(session: &BuildSession<'_>, url: &Url, work: &WorkDir) -> Result<Download> {
-    if let Some(network) = &session.builder.options.network {
-        let file = File::open(network).map_err(Error::io(io_context("open", network)))?;
-        setns(file, CloneFlags::CLONE_NEWNET).map_err(Error::errno("enter the machine's network"))?;
+    let outer = session.builder.options.network.as_deref();
+    if session.input.request.project.unwrap_or_default().is_default() {
+        return in_network(outer, || save(session, url, work, ClientBuilder::new()));
     }
+    let confinement = in_network(outer, || Confinement::new(&*session.builder.drivers.networks))?;
+    let network = outer.map_or_else(|| confinement.open_network(), |path| Ok(path.to_owned()))?;
+    in_network(Some(&network), || save(session, url, work, confinement.restrict(ClientBuilder::new(), &url.url)?))
+}
+
+/// Runs `work` on a new thread, in this network namespace or else in the server's.
+fn in_network<T: Send>(network: Option<&Path>, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    overlay::with_private_cwd(|| {
+        if let Some(network) = network {
+            let file = File::open(network).map_err(Error::io(io_context("open", network)))?;
+            setns(file, CloneFlags::CLONE_NEWNET).map_err(Error::errno("enter the network for a download"))?;
+        }
+        work()
+    })
+}
+
+fn save(session: &BuildSession<'_>, url: &Url, work: &WorkDir, client: ClientBuilder) -> Result<Download> {
     let path = work.create_subdir()?.join(&url.name);
     // The HTTP client uses the process-wide crypto provider. An error only means that one is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(Error::io("begin to fetch"))?;
-    let digest = runtime.block_on(download(session, url, &path))?;
+    let digest = runtime.block_on(download(session, url, &path, client))?;
     if let Some(wanted) = url.checksum.as_ref().filter(|wanted| **wanted != digest) {
         return Err(Error::Invalid(format!("{} is not what its checksum says: it has {digest}, not {wanted}", url.url)));
     }
     Ok(Download { path, unpack: url.unpack, digest })
 }
 
-async fn download(session: &BuildSession<'_>, url: &Url, path: &std::path::Path) -> Result<String> {
+async fn download(session: &BuildSession<'_>, url: &Url, path: &Path, client: ClientBuilder) -> Result<String> {
     let broken = |error: reqwest::Error| {
         Error::Driver(driver::DriverError::retryable(format!("{} cannot be fetched: {}", url.url, causes(&error))))
     };
-    let client = reqwest::Client::builder().connect_timeout(HTTP_TIMEOUT).read_timeout(HTTP_TIMEOUT).build().map_err(broken)?;
+    let client = client.connect_timeout(HTTP_TIMEOUT).read_timeout(HTTP_TIMEOUT).build().map_err(broken)?;
     let mut answer = client.get(&url.url).send().await.and_then(reqwest::Response::error_for_status).map_err(broken)?;
     let modified = answer.headers().get(reqwest::header::LAST_MODIFIED).and_then(|value| value.to_str().ok());
     let modified = modified.and_then(|text| jiff::fmt::rfc2822::parse(text).ok()).map(|time| time.timestamp());
