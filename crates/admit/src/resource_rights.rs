@@ -161,8 +161,8 @@ impl Change<'_> {
             if known == Some(site) {
                 continue;
             }
-            if is_shared {
-                site_limits::check_loadable(host, site)?;
+            if is_shared && !self.actor.is_admin() {
+                site_limits::check_loadable(host, site, known)?;
             }
             if site.project.is_default() {
                 self.check_own_site(host, site, known)?;

@@ -5,7 +5,7 @@ use api::{
     project::ProjectId,
     resource::{
         Site, Webserver,
-        frontend::proxy::{HttpOptions, pem_certificates},
+        frontend::proxy::{HeaderRules, HttpOptions, pem_certificates},
     },
 };
 
@@ -22,20 +22,31 @@ const LINE_BYTES: usize = 32;
 
 /// Refuses settings with which Nginx would reject the configuration of all sites. Nginx's own check is not enough: it is skipped
 /// while the web server is down, and does not see the settings of a backend that has no instances yet.
-pub fn check_loadable(host: &str, site: &Site) -> Result<()> {
+///
+/// These rules are stricter than Nginx, so the headers and CAs that the stored site `known` has in the same place pass.
+pub fn check_loadable(host: &str, site: &Site, known: Option<&Site>) -> Result<()> {
     let refuse = |why: &str| Err(Error::usage(format!("{host}: on a shared web server, {why}")));
     if site.max_body.is_some_and(|size| i64::try_from(size.0).is_err()) {
         return refuse("this body size is too large");
     }
-    for options in site.path_http.values().chain([&site.http]) {
-        if options.request_headers.keys().chain(options.response_headers.keys()).any(|name| name.len() > HEADER_NAME_MAX) {
+    let empty = HttpOptions::default();
+    let paths = site.path_http.iter().map(|(path, options)| (options, known.and_then(|known| known.path_http.get(path))));
+    for (options, stored) in paths.chain([(&site.http, known.map(|known| &known.http))]) {
+        let stored = stored.unwrap_or(&empty);
+        if adds_long_name(&options.request_headers, &stored.request_headers)
+            || adds_long_name(&options.response_headers, &stored.response_headers)
+        {
             return refuse(&format!("a header name has at most {HEADER_NAME_MAX} characters"));
         }
-        if !options.backend_ca.as_deref().is_none_or(has_only_certificates) {
+        if options.backend_ca != stored.backend_ca && !options.backend_ca.as_deref().is_none_or(has_only_certificates) {
             return refuse("the backend CA must have only intact PEM certificates, in lines of 64 characters");
         }
     }
     Ok(())
+}
+
+fn adds_long_name(rules: &HeaderRules, stored: &HeaderRules) -> bool {
+    rules.keys().any(|name| name.len() > HEADER_NAME_MAX && !stored.contains_key(name))
 }
 
 fn has_only_certificates(text: &str) -> bool {
@@ -80,7 +91,7 @@ mod tests {
 
     #[test]
     fn settings_that_nginx_cannot_load_are_refused() {
-        let passes = |site: Value| check_loadable("a.example", &serde_json::from_value(site).unwrap()).is_ok();
+        let passes = |site: Value| check_loadable("a.example", &serde_json::from_value(site).unwrap(), None).is_ok();
         let header = |length: usize| json!({"path_http": {"/a": {"request_headers": {("a".repeat(length)): "x"}}}});
         assert!(passes(header(46)) && !passes(header(47)));
         let ca = |text: &str| json!({"http": {"backend_ca": text}});
@@ -89,7 +100,17 @@ mod tests {
         for label in ["CERTIFICATE", "X509 CRL"] {
             assert!(!passes(ca(&format!("{good}-----BEGIN {label}-----\nAAAA\n-----END {label}-----\n"))), "{label}");
         }
-        assert!(check_loadable("a.example", &Site { max_body: Some(api::Bytes(u64::MAX)), ..Site::default() }).is_err());
+        assert!(check_loadable("a.example", &Site { max_body: Some(api::Bytes(u64::MAX)), ..Site::default() }, None).is_err());
+    }
+
+    #[test]
+    fn stored_settings_do_not_block_other_changes() {
+        let http = json!({"request_headers": {("a".repeat(47)): "x"}, "backend_ca": "# with a comment"});
+        let stored: Site = serde_json::from_value(json!({"http": http})).unwrap();
+        let mut next = Site { backend: "job:web".to_owned(), ..stored.clone() };
+        assert!(check_loadable("a.example", &next, Some(&stored)).is_ok());
+        next.http.response_headers.insert("a".repeat(47), None);
+        assert!(check_loadable("a.example", &next, Some(&stored)).is_err());
     }
 
     #[test]
