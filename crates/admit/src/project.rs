@@ -3,7 +3,7 @@
 use crate::sites::covers;
 use api::{
     ClusterState, Error, Name, Result,
-    project::{Project, ProjectId},
+    project::{Project, ProjectId, local_name},
     resource::{Kind, Spec},
     spec::{Limits, PodTemplate, validate},
 };
@@ -18,6 +18,14 @@ pub fn check_open(state: &ClusterState, id: ProjectId) -> Result<()> {
         None if !id.is_default() => Err(Error::not_found("the project does not exist")),
         _ => Ok(()),
     }
+}
+
+/// Refuses the name of a new object if a name that is derived from it by a suffix could start with a project's prefix.
+pub fn check_new_name(stored: &str) -> Result<()> {
+    if ProjectId::of(&format!("{}--", local_name(stored))).is_default() {
+        return Ok(());
+    }
+    Err(Error::usage("names that consist of 0p and six hex digits are reserved for projects"))
 }
 
 /// Gives the containers of the workload `name` its project's default limits where they have none. A larger reservation raises the

@@ -1,11 +1,13 @@
 //! Admission checks that need a resource's decrypted secrets. One unusable certificate would keep all sites of a web server down.
 
 use super::https;
+use crate::access::Actor;
 use api::{
     Error, Result, Timestamp,
     resource::{Record, Secret, Spec},
 };
 use base64::Engine as _;
+use std::collections::BTreeMap;
 use wire::encryption::Keys;
 
 /// The maximum length of a database user's password, in bytes.
@@ -27,6 +29,22 @@ pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys, now: T
     https::check(&mut record.spec, &record.name, before, &|key| decrypt_secret(key, secrets))?;
     https::check_expiry(&record.spec, before, now)?;
     Ok(record)
+}
+
+/// Refuses an encrypted value in a request, unless the stored resource has it in the same place. All projects' secrets have the
+/// same key, so the manager would decrypt another project's value for the caller.
+pub fn check_supplied(actor: &Actor, requested: &Spec, before: Option<&Record>) -> Result<()> {
+    if actor.is_admin() {
+        return Ok(());
+    }
+    let (mut requested, mut before) = (requested.clone(), before.map(|before| before.spec.clone()));
+    let known: BTreeMap<_, _> = before.iter_mut().flat_map(Spec::secrets).collect();
+    for (what, secret) in requested.secrets() {
+        if secret.sealed.is_some() && known.get(&what).is_none_or(|known| known.sealed != secret.sealed) {
+            return Err(Error::not_allowed(format!("{what} is encrypted by the manager: give its value")));
+        }
+    }
+    Ok(())
 }
 
 /// Returns warnings about the certificates that a request changes.

@@ -14,7 +14,10 @@ use api::{
     user::JOB,
     volume::anonymous::Slot,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 /// What a caller may not change or enter in one project, each with the refusal.
 #[derive(Default)]
@@ -111,6 +114,13 @@ impl Protected {
         mounts.filter(|mount| !mount.read_only).try_for_each(|mount| self.check_volume(&mount.source))
     }
 
+    /// Checks that the caller may choose what a database instance writes to the volumes that its name selects.
+    pub fn check_database(&self, state: &ClusterState, name: &Name) -> Result<()> {
+        let owner = (Kind::Db, name.clone());
+        let mut own = name.project().entries(&state.containers).filter(|(name, _)| state.owners.get(*name) == Some(&owner));
+        own.try_for_each(|(_, spec)| self.check_mounts(&spec.template))
+    }
+
     /// Checks that the caller may change a config or secret.
     pub fn check_file(&self, kind: Kind, name: Name) -> Result<()> {
         refuse(self.files.get(&(kind, name)))
@@ -144,6 +154,32 @@ impl Actor {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns the digests of the snapshots of [`Protected`] containers, each with the refusal. A snapshot that has been given an
+    /// ordinary name is left out.
+    pub fn protected_snapshots(&self, state: &ClusterState, project: ProjectId) -> BTreeMap<String, Error> {
+        let mut found = BTreeMap::new();
+        if self.is_admin() || self.user.is_none() {
+            return found;
+        }
+        let protected = LazyCell::new(|| Protected::from_actor(state, self, project));
+        for (_, image) in project.entries(&state.images) {
+            if let Some(container) = image.snapshot().and(image.source_container())
+                && let Some(error) = protected.workloads.get(container)
+            {
+                found.insert(image.digest.clone(), error.clone().detail(format!("the image is a snapshot of {container}")));
+            }
+        }
+        for (_, image) in project.entries(&state.images).filter(|(_, image)| !image.is_internal()) {
+            found.remove(&image.digest);
+        }
+        found
+    }
+
+    /// Checks that the caller may read or run the image with this digest in its project.
+    pub fn may_read_image(&self, state: &ClusterState, digest: &str) -> Result<()> {
+        refuse(self.protected_snapshots(state, self.scope.project()).get(digest))
     }
 
     /// Checks that the caller may push to a repository. Every container and job that uses the repository runs the pushed code

@@ -58,6 +58,9 @@ impl Transaction {
             }
             // A server that joins must not be refused because a global job would run on it.
             if let Some(object) = ObjectRef::of_store_key(key).filter(|object| object.kind != ObjectKind::Server) {
+                if !self.base.revisions.contains_key(key) {
+                    admit::project::check_new_name(&object.name)?;
+                }
                 self.check_object(&object, project)?;
                 changed.extend((!self.is_backup_proof(&object)).then_some(project));
             }
@@ -145,6 +148,9 @@ mod tests {
         assert_eq!(put(&cluster, all, "0p000001--a", "v").await, Err(Kind::NotFound));
         assert_eq!(put(&cluster, all, "a", "0p000001--v").await, Err(Kind::NotFound));
         assert_eq!(put(&cluster, all, "0p000002--a", "0p000002--v").await, Err(Kind::NotFound));
+        assert_eq!(put(&cluster, all, "0p000001", "v").await, Err(Kind::Usage));
+        assert_eq!(put(&cluster, inside, "0p000001--0p000002", "0p000001--v").await, Err(Kind::Usage));
+        assert_eq!(put(&cluster, all, "0p000001-a", "v").await, Ok(()));
         shop.deleting = true;
         cluster.transact(&Actor::ROOT, false, |txn| txn.put(&shop)).await.unwrap();
         assert_eq!(put(&cluster, inside, "0p000001--b", "0p000001--v").await, Err(Kind::Conflict));

@@ -7,7 +7,7 @@ use api::{
     object::{ObjectKind, ObjectRef},
     project::ProjectId,
     resource::Kind,
-    spec::PodTemplate,
+    spec::{ImageRef, PodTemplate},
 };
 use std::{cell::LazyCell, collections::BTreeSet};
 
@@ -19,18 +19,26 @@ impl Transaction {
         }
         let (old, new, mut kinds) = (&self.base.state, &self.staged.state, BTreeSet::new());
         let protected = LazyCell::new(|| Protected::from_actor(old, &self.actor, project));
+        let snapshots = LazyCell::new(|| self.actor.protected_snapshots(old, self.actor.scope.project()));
+        let check_image = |image: &ImageRef| -> Result<()> {
+            image.digest.as_ref().and_then(|digest| snapshots.get(digest).cloned()).map_or(Ok(()), Err)
+        };
         let check_pod = |name: &Name, template: &PodTemplate| -> Result<()> {
             self.actor.may_control(template)?;
             protected.check_workload(name)?;
+            template.containers.iter().try_for_each(|container| check_image(&container.image))?;
             protected.check_mounts(template)
         };
         let written = self.writes.iter().filter_map(|(key, value)| value.as_ref().and(ObjectRef::of_store_key(key)));
         for object in written.filter(|object| project.owns(&object.name)) {
             let name = object.name.as_str();
-            // Offers count as a change, because their checks run commands in the pod.
+            // Offers count as a change, because their checks run commands in the pod. So does following a tag, because
+            // the manager then upgrades the job with its own rights.
             match (object.kind, new.jobs.get(name), new.containers.get(name)) {
                 (ObjectKind::Job, Some(job), _)
-                    if old.jobs.get(name).is_none_or(|old| old.template != job.template || old.offers != job.offers) =>
+                    if old.jobs.get(name).is_none_or(|old| {
+                        old.template != job.template || old.offers != job.offers || old.follow.is_some() != job.follow.is_some()
+                    }) =>
                 {
                     self.actor.may_act_as(old, job)?;
                     check_pod(&job.name, &job.template)?;
@@ -43,9 +51,12 @@ impl Transaction {
                 (ObjectKind::Volume, ..) => protected.check_volume(name)?,
                 (ObjectKind::Other(kind), ..) => {
                     kinds.insert(kind);
+                    if let Some(record) = new.records.get(kind, &name.parse()?) {
+                        record.spec.clone().images().into_iter().try_for_each(|image| check_image(image))?;
+                    }
                     match kind {
                         Kind::Config | Kind::Secret => protected.check_file(kind, name.parse()?)?,
-                        Kind::Db => self.check_database(&protected, name.parse()?)?,
+                        Kind::Db => protected.check_database(&self.view().state, &name.parse()?)?,
                         _ => {}
                     }
                 }
@@ -53,12 +64,5 @@ impl Transaction {
             }
         }
         kinds.into_iter().try_for_each(|kind| admit::shared_capacity::check(old, new, project, kind))
-    }
-
-    /// A database runs an image of the caller's choice on the volumes that its name selects.
-    fn check_database(&self, protected: &Protected, name: Name) -> Result<()> {
-        let (state, project, owner) = (&self.view().state, name.project(), (Kind::Db, name));
-        let mut own = project.entries(&state.containers).filter(|(name, _)| state.owners.get(*name) == Some(&owner));
-        own.try_for_each(|(_, spec)| protected.check_mounts(&spec.template))
     }
 }

@@ -126,8 +126,8 @@ async fn tags(State(images): State<Images>, Body(request): Body<PullRequest>) ->
     upstream_response(images.tags(request).await)
 }
 
-async fn push(State(images): State<Images>, NamedBody(request): NamedBody<PushRequest>) -> StreamResult {
-    Ok(ndjson_results(images.push(request).await?))
+async fn push(Acting { subject: images, actor }: Acting<Images>, NamedBody(request): NamedBody<PushRequest>) -> StreamResult {
+    Ok(ndjson_results(images.push(&actor, request).await?))
 }
 
 async fn history(State(images): State<Images>, Named(name): Named<String>) -> JsonResult<Vec<HistoryEntry>> {
@@ -143,8 +143,12 @@ pub struct ExportQuery {
     format: ArchiveFormat,
 }
 
-async fn export(State(images): State<Images>, Named(name): Named<String>, Query(query): Query<ExportQuery>) -> StreamResult {
-    let ExportSource { server, agent, path } = images.export_source(&name, query.format)?;
+async fn export(
+    Acting { subject: images, actor }: Acting<Images>,
+    Named(name): Named<String>,
+    Query(query): Query<ExportQuery>,
+) -> StreamResult {
+    let ExportSource { server, agent, path } = images.export_source(&actor, &name, query.format)?;
     let request = Request::builder().uri(&path).body(HttpBody::empty()).map_err(|error| Error::failed(error.to_string()))?;
     Ok(agent.forward(request).await.map_err(|error| with_server_name(&server, error))?)
 }

@@ -65,7 +65,7 @@ async fn forward(
     action: &'static str,
 ) -> Result<Response, ApiError> {
     let destination = instances.locate(&target, action)?;
-    if action == "archive" {
+    if action != "size" {
         instances.authorise_entry(&actor, &target, &destination)?;
     }
     send(&instances, destination, request).await

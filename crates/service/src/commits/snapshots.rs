@@ -9,7 +9,7 @@ use crate::{
         no_progress, with_metadata,
     },
 };
-use admit::{Actor, committed_image};
+use admit::{Actor, access::Protected, committed_image};
 use api::{
     Name, Result, Target,
     cluster::store_key,
@@ -100,6 +100,8 @@ impl Commits {
             // The volume snapshots must stay if the image cannot be deleted.
             self.images.delete(actor, image, true).await?;
             let state = self.cluster.state();
+            let protected = Protected::from_actor(&state, actor, image.project());
+            order.volumes.iter().try_for_each(|volume| protected.check_volume(volume))?;
             let views = order.volumes.iter().flat_map(|name| admit::volume::views_named(&state, name));
             let servers: BTreeSet<Name> = views.filter_map(|view| view.server).collect();
             for server in &servers {
@@ -129,6 +131,7 @@ impl Commits {
             let cached = txn.cached();
             let key = store_key::for_name(store_key::SCHEDULES, &find_standalone(&cached, target)?.name);
             let Some(schedule) = schedule else {
+                Protected::from_actor(&cached.state, actor, target.name.project()).check_workload(&target.name)?;
                 txn.note(format!("take no more snapshots of {target}"));
                 return txn.delete(key);
             };

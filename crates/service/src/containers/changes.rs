@@ -1,7 +1,7 @@
 //! Changes to an existing container: its run state, its limits and its name.
 
 use super::{Containers, find_standalone, find_view};
-use admit::Actor;
+use admit::{Actor, access::Protected};
 use api::{
     Error, Name, Result, Span, Target,
     cluster::store_key,
@@ -109,6 +109,8 @@ fn stage_rename(txn: &mut Transaction, target: &Target, to: &Name) -> Result<()>
     let cached = txn.cached();
     let spec = find_standalone(&cached, target)?;
     let from = &spec.name;
+    // A container may be protected only because another workload names it.
+    Protected::from_actor(&cached.state, txn.actor(), from.project()).check_workload(from)?;
     admit::container::check_name_available(&cached.state, to)?;
     admit::references::check_renamable(&cached.state, from)?;
     txn.note(format!("rename container {from} to {to}"));

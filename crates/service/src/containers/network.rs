@@ -2,7 +2,7 @@
 
 use super::{Containers, find_standalone, whole_job};
 use crate::records;
-use admit::{Actor, address, network_attach, published_ports};
+use admit::{Actor, access::Protected, address, network_attach, published_ports};
 use api::{ClusterState, Error, Name, Result, Target, resource::Record, view::ChangeSummary};
 use cluster::{Stored, Transaction};
 use std::net::Ipv4Addr;
@@ -33,7 +33,7 @@ impl Containers {
                 let fresh = apply_to_managed(state, record, target, request)?;
                 let is_changed = fresh != **record;
                 if is_changed {
-                    txn.put(&records::upserted(&self.cluster, state, &fresh.name, fresh.spec)?)?;
+                    records::stage_upsert(txn, &self.cluster, &fresh.name, fresh.spec)?;
                 }
                 (record.spec.kind().as_str(), is_changed)
             }
@@ -89,6 +89,7 @@ impl Containers {
         let changed = self.cluster.transact(actor, dry_run, |txn| {
             let cached = txn.cached();
             let spec = find_standalone(&cached, target)?;
+            Protected::from_actor(&cached.state, actor, spec.name.project()).check_workload(&spec.name)?;
             let fresh = address::set(&cached.state, &spec, request.address, request.network.as_ref())?;
             let line = match stage_if_changed(txn, &*spec, &fresh)? {
                 true => format!("{target}: set address {}", request.address),

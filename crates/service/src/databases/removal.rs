@@ -8,7 +8,7 @@ use super::{
     readiness::{InstanceRef, Needed},
 };
 use crate::records;
-use admit::Actor;
+use admit::{Actor, access::Protected};
 use api::{
     Error, Name, Result,
     cluster::event::EventReason,
@@ -46,6 +46,7 @@ impl Databases {
     pub async fn drop_database(&self, actor: &Actor, name: &Name, database: &str, dry_run: bool) -> Result<ChangeSummary> {
         let started = self.cluster.transact(actor, dry_run, |txn| {
             let state = txn.state();
+            Protected::from_actor(&state, actor, name.project()).check_database(&state, name)?;
             let database = choose_database(&state, name, Some(database))?;
             let description = format!("delete all data in {database} of {name}");
             txn.note(&description);

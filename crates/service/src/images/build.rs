@@ -73,6 +73,8 @@ impl Images {
         // Other servers take a build for the server that it runs on, which may connect to every project.
         request.confined = request.project.is_some() && !(project.is_default() && actor.may(Verb::Root).is_ok());
         request.images = runnable_images(&cached.state, project);
+        let snapshots = actor.protected_snapshots(&cached.state, project);
+        request.images.retain(|_, digest| !snapshots.contains_key(digest.as_str()));
         request.registries = cached.registry;
         let archive = Cursor::new(encode_request_member(&cluster::codec::encode(&request)?)?).chain(files);
         let target = format!("{}:build", path::IMAGES);

@@ -2,6 +2,7 @@
 
 use super::Images;
 use crate::agents::with_server_name;
+use admit::Actor;
 use api::{
     ClusterState, Name, Result,
     image::{HistoryEntry, ImageProgress, ImageRecord},
@@ -22,11 +23,16 @@ pub struct ExportSource {
 
 impl Images {
     /// Starts pushing an image to a registry, and returns the progress. Dropping the stream cancels the push.
-    pub async fn push(&self, request: PushRequest) -> Result<impl Stream<Item = Result<ImageProgress>> + Send + use<>> {
+    pub async fn push(
+        &self,
+        actor: &Actor,
+        request: PushRequest,
+    ) -> Result<impl Stream<Item = Result<ImageProgress>> + Send + use<>> {
         let cached = self.cluster.cached();
         let way = cached.registry.for_image(&request.to);
         let (insecure, connection) = (request.insecure || way.insecure, way.connection());
         let record = admit::image::find(&cached.state, &request.image)?;
+        actor.may_read_image(&cached.state, &record.digest)?;
         let server = self.holder(&cached.state, record);
         let request = PushRequest { image: readable_digest(&cached.state, record).to_owned(), insecure, connection, ..request };
         let lines: Lines<ImageProgress> = self.start_on_agent(&cached.state, &server, "push", &request).await?;
@@ -43,9 +49,10 @@ impl Images {
     }
 
     /// Chooses the server that exports an image as an archive.
-    pub fn export_source(&self, name: &str, format: ArchiveFormat) -> Result<ExportSource> {
+    pub fn export_source(&self, actor: &Actor, name: &str, format: ArchiveFormat) -> Result<ExportSource> {
         let state = self.cluster.state();
         let record = admit::image::find(&state, name)?;
+        actor.may_read_image(&state, &record.digest)?;
         let server = self.holder(&state, record);
         let format = match format {
             ArchiveFormat::Oci => "oci",

@@ -64,6 +64,9 @@ impl Images {
         let changed = self.cluster.transact(actor, dry_run, |txn| {
             let state = txn.state();
             admit::image::find(&state, &record.name)?;
+            if record.snapshot().is_some() {
+                actor.may_read_image(&state, &record.digest)?;
+            }
             if let Some(user) = admit::image::deletion_blocker(&state, record) {
                 return Err(Error::conflict(format!("image {} is used by {user}", record.name)));
             }

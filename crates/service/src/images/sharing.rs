@@ -47,6 +47,7 @@ fn check_may_name(state: &ClusterState, actor: &Actor, image: &ImageRecord) -> R
     if image.shared {
         return Err(Error::not_allowed(format!("image {} is shared, so only an administrator may replace it", image.name)));
     }
+    actor.may_read_image(state, &image.digest)?;
     let is_replaced = |name: &str| normalise(name).is_ok_and(|name| name == image.name);
     let protected = Protected::from_actor(state, actor, image.project());
     // Its name and labels can make any image a snapshot, which its container runs after a restore.

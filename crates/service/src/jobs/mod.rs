@@ -197,6 +197,10 @@ impl Jobs {
             let state = txn.state();
             let spec = find(&state, name)?;
             let fresh = admit::job::scale(&state, spec, request)?;
+            if fresh.placement != spec.placement || fresh.history != spec.history {
+                let detail = "only deployers and administrators change the placement of a job";
+                actor.may(Verb::Deploy).map_err(|error| error.detail(detail))?;
+            }
             if fresh == **spec {
                 txn.note(format!("job {name} has {} instances", spec.count));
                 return Ok(());

@@ -1,19 +1,22 @@
 //! Authorises registry requests, which come with a registry token, an API token or neither.
 //! Only API tokens reach projects other than the default one.
 
-use super::{Registry, registry_error, repositories::split_repository, unknown_blob};
+use super::{
+    Registry, registry_error,
+    repositories::{split_repository, tagged_images},
+    unknown_blob,
+};
 use crate::tokens::{self, usage::Bearer};
 use admit::{
     Actor,
     access::{Caller, Verb},
 };
 use api::{
-    ClusterState,
     cluster::access::TOKEN_PREFIX,
     image::registry::{Access, Code, OciError, route::RegistryRoute},
     project::ProjectId,
 };
-use cluster::{clock::now, token_record};
+use cluster::{CachedState, clock::now, token_record};
 use tokio_util::sync::CancellationToken;
 
 /// What a request does with the blob, manifest, upload or list that it names.
@@ -110,7 +113,7 @@ impl Registry {
         }
         let access = if actor.user.is_none() || actor.may(Verb::Push).is_ok() { Access::Push } else { Access::Pull };
         let caller = RegistryCaller { actor, access: Some(access), bearer: Some(bearer), repository };
-        check_role(&state, &caller, route, action).map_err(|error| match route {
+        check_role(&self.cluster.cached(), &caller, route, action).map_err(|error| match route {
             // A push starts with this test, whose response has no room for an error message. Answer "unknown blob", so that the
             // client gets the reason for the refusal on the upload that follows.
             RegistryRoute::Blob { digest, .. } if action == Action::Test => unknown_blob(digest),
@@ -129,8 +132,12 @@ const fn is_read(route: &RegistryRoute, action: Action) -> bool {
     matches!(action, Action::Read | Action::Test) && !matches!(route, RegistryRoute::Upload { .. })
 }
 
-fn check_role(state: &ClusterState, caller: &RegistryCaller, route: &RegistryRoute, action: Action) -> api::Result<()> {
-    let (actor, name) = (&caller.actor, &caller.repository);
+fn check_role(cached: &CachedState, caller: &RegistryCaller, route: &RegistryRoute, action: Action) -> api::Result<()> {
+    let (state, actor, name) = (&cached.state, &caller.actor, &caller.repository);
+    let snapshots = actor.protected_snapshots(state, ProjectId::of(name));
+    if let Some(error) = tagged_images(cached, name).find_map(|(_, image)| snapshots.get(&image.digest)) {
+        return Err(error.clone());
+    }
     match (route, action) {
         (RegistryRoute::Catalog, _) if actor.user.is_none() => actor.may(Verb::List),
         // A user's catalogue is filtered by project.

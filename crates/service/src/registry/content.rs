@@ -15,7 +15,10 @@ use std::cmp::Reverse;
 impl Registry {
     /// Whether there may be content that a caller must not use.
     pub fn is_confined(&self, caller: &RegistryCaller) -> bool {
-        caller.limited_token().is_some() || self.cluster.state().projects.has_others()
+        let state = self.cluster.state();
+        caller.limited_token().is_some()
+            || state.projects.has_others()
+            || !caller.actor.protected_snapshots(&state, ProjectId::DEFAULT).is_empty()
     }
 
     /// Whether the records show that a caller may read a blob, mount it, or refer to it in a manifest.

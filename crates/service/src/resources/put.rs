@@ -142,7 +142,9 @@ impl Resources {
         }
         let stored = id.stored(staged.unwrap_or(&state));
         let tenant = admit::sites::tenant(&id.name, actor.scope.project());
-        let mut spec = keyring::encrypt_secrets(&self.cluster, parse(&id, tenant, spec, stored)?)?;
+        let spec = parse(&id, tenant, spec, stored)?;
+        admit::secret_values::check_supplied(actor, &spec, stored)?;
+        let mut spec = keyring::encrypt_secrets(&self.cluster, spec)?;
         // The transaction checks this again, but the checks below already make servers act on the spec.
         admit::resource_rights::check(
             staged.unwrap_or(&state),
@@ -176,9 +178,11 @@ impl Resources {
     }
 
     /// Returns the spec that a request would store, without contacting any server.
-    pub fn preview(&self, state: &ClusterState, PutRequest { id, spec, .. }: &PutRequest) -> Result<Spec> {
+    pub fn preview(&self, actor: &Actor, state: &ClusterState, PutRequest { id, spec, .. }: &PutRequest) -> Result<Spec> {
         let stored = id.stored(state);
-        let spec = keyring::encrypt_secrets(&self.cluster, parse(id, ProjectId::DEFAULT, spec.clone(), stored)?)?;
+        let spec = parse(id, ProjectId::DEFAULT, spec.clone(), stored)?;
+        admit::secret_values::check_supplied(actor, &spec, stored)?;
+        let spec = keyring::encrypt_secrets(&self.cluster, spec)?;
         let spec = admit::sites::merged(ProjectId::DEFAULT, spec, stored)?;
         let next = next_version(stored, &id.name, records::with_digests(state, spec, stored)?, None)?;
         Ok(records::admit_content(&self.cluster, state, next)?.spec)

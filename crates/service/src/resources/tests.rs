@@ -3,7 +3,11 @@
 use super::{PutOptions, PutRequest, ResourceId};
 use crate::Services;
 use admit::Actor;
-use api::resource::Kind;
+use api::{
+    cluster::access::Role,
+    resource::{Kind, Spec},
+    user::ProjectRole,
+};
 use serde_json::{Value, json};
 
 static ROOT: Actor = Actor::ROOT;
@@ -49,4 +53,20 @@ async fn prepared_resources_are_admitted_against_each_other() {
     let twice = services.cluster.transact(&ROOT, false, |txn| (0..2).try_for_each(|_| resources.stage(txn, &prepared))).await;
     assert_eq!(twice.unwrap_err().kind, api::Kind::Conflict);
     assert_eq!(resources.show(&config, Actor::ROOT.scope).unwrap_err().kind, api::Kind::NotFound);
+}
+
+#[tokio::test]
+async fn a_deployer_supplies_an_encrypted_value_only_where_it_is_stored() {
+    let (resources, edge, mut actor) = (Services::sample().await.resources(), id(Kind::Webserver, "edge"), Actor::ROOT);
+    actor.role = Role::Project(ProjectRole::Deployer);
+    let body = |host: &str| {
+        let site = json!({"backend": "job:web:80", "users": {"sealed": "00"}});
+        json!({"server": "s1", "image": {"name": "web"}, "sites": {(host): site}})
+    };
+    let error = resources.put(&actor, request(&edge, body("a.example"))).await.unwrap_err();
+    assert!(error.message.contains("give its value"), "{error}");
+    let spec = |host: &str| Spec::Webserver(serde_json::from_value(body(host)).unwrap());
+    let stored = crate::records::next_version(None, &edge.name, spec("a.example"), None).unwrap();
+    let passes = |host: &str| admit::secret_values::check_supplied(&actor, &spec(host), Some(&stored)).is_ok();
+    assert!(passes("a.example") && !passes("b.example"));
 }

@@ -116,7 +116,7 @@ impl Stacks {
         let request = PutRequest { id: id.clone(), spec: export::to_value(&spec)?["spec"].take(), options };
         let exact = |spec: &Spec| export::resource(spec.clone(), Detail::Exact(self.cluster.keys()));
         if let Some(stored) = stored
-            && self.resources.preview(&state, &request).is_ok_and(|next| exact(&next) == exact(stored))
+            && self.resources.preview(actor, &state, &request).is_ok_and(|next| exact(&next) == exact(stored))
         {
             return Ok(Ready::Unchanged(Box::new(exact(stored))));
         }

@@ -131,12 +131,13 @@ pub(super) fn stage(txn: &mut Transaction, cluster: &Cluster, name: &Name, spec:
     if stored == Some(&spec) {
         return Ok(Vec::new());
     }
+    let before = state.records.get(Kind::Webserver, name).map(AsRef::as_ref);
+    admit::secret_values::check_supplied(txn.actor(), &spec, before)?;
     admit::resource_rights::check(&state, txn.actor(), name, &spec)?;
     let next = records::upserted(cluster, &state, name, spec)?;
     if stored == Some(&next.spec) {
         return Ok(Vec::new());
     }
-    let before = state.records.get(Kind::Webserver, name).map(AsRef::as_ref);
     let warnings = admit::secret_values::warnings(&next.spec, before, cluster.keys(), txn.now());
     txn.event(ObjectRef::new(Kind::Webserver, name), EventReason::Changed, "a stack has changed one of its sites");
     txn.put(&next).map(|()| warnings)

@@ -37,12 +37,13 @@ impl Volumes {
     /// Takes a snapshot on the server that holds the volume.
     pub async fn take_snapshot(
         &self,
-        _actor: &Actor,
+        actor: &Actor,
         selector: &Selector,
         asked: NewVolumeSnapshot,
         dry_run: bool,
     ) -> Result<VolumeSnapshot> {
         let (volume, (state, view)) = (&selector.name, self.find(selector).await?);
+        Protected::from_actor(&state, actor, actor.scope.project()).check_volume(volume)?;
         let server = admission::snapshot_server(&state, &view)?;
         let all = self.details(&state, view).await.snapshots;
         let is_free = |name: &String| all.iter().all(|one| one.snapshot.name != *name);
@@ -60,8 +61,9 @@ impl Volumes {
     }
 
     /// Deletes a snapshot on the server that has it.
-    pub async fn delete_snapshot(&self, _actor: &Actor, selector: &Selector, name: &str, dry_run: bool) -> Result<ChangeSummary> {
+    pub async fn delete_snapshot(&self, actor: &Actor, selector: &Selector, name: &str, dry_run: bool) -> Result<ChangeSummary> {
         let (volume, server) = (&selector.name, self.locate(selector, name).await?);
+        Protected::from_actor(&self.cluster.state(), actor, actor.scope.project()).check_volume(volume)?;
         if !dry_run {
             self.call_agent::<()>(&server, "forget", &snapshot_order(volume, name)).await?;
         }

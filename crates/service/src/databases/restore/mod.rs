@@ -9,7 +9,7 @@ mod convert;
 pub use convert::Upload;
 
 use super::{BUFFER_BYTES, Databases, choose_database, db_ref, find_db};
-use admit::Actor;
+use admit::{Actor, access::Protected};
 use api::{
     Error, Name, Result,
     operation::{OperationKind, OperationProgress, OperationResult, OperationView},
@@ -89,7 +89,9 @@ impl Databases {
         let first = first.ok_or_else(|| Error::failed("the dump is empty"))?;
         let offer = self.uploads.offer(stream::iter([first]).chain(dump).fuse().boxed());
         let started = self.cluster.transact_with(actor, false, |txn| {
-            let database = choose_database(&txn.state(), instance, options.database.as_deref())?;
+            let state = txn.state();
+            Protected::from_actor(&state, actor, instance.project()).check_database(&state, instance)?;
+            let database = choose_database(&state, instance, options.database.as_deref())?;
             let description =
                 format!("{} {database} of {instance}", if options.verify_only { "verify a dump of" } else { "restore" });
             let (options, upload) = (options.clone(), offer.key.clone());

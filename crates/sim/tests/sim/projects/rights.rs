@@ -63,6 +63,7 @@ fn a_job_with_a_higher_role_is_neither_changed_nor_entered() {
         for line in ["job upgrade web -e A=1", "job run web", "exec web/1 -- /bin/true", "config set app", "image tag tiny own"] {
             refused(lab, line, "which has the role owner");
         }
+        refused(lab, "job set web --follow", "which has the role owner");
         alice(lab, "job scale web 2").assert_code(0);
         ok(lab, "user grant job:web deployer");
         alice(lab, "config set app").assert_code(0);
@@ -76,6 +77,7 @@ fn a_shared_web_server_is_closed_to_deployers_of_the_default_project() {
         eventually(TIMEOUT, "the web server runs", || lab.pod("edge").is_some());
         ok(lab, "project set shop --host edge=shop.example");
         refused(lab, "kill edge", "shared with other projects");
+        refused(lab, "publish edge 8080:80", "shared with other projects");
         refused(lab, "logs edge", "shared with other projects");
         refused(lab, "exec edge -- /bin/true", "shared with other projects");
         refused(lab, "site add edge own.example backend.example:80", "could resolve");
@@ -140,6 +142,10 @@ fn the_files_of_a_privileged_container_are_not_copied() {
         ok(lab, "snapshot agent before");
         for line in [
             "commit agent copy",
+            "diff agent",
+            "create copy snapshot/agent:before",
+            "image tag snapshot/agent:before copy",
+            "snapshot delete agent before",
             "clone agent copy --dry-run",
             "snapshot agent",
             "snapshot schedule agent --every 1h",
@@ -149,6 +155,7 @@ fn the_files_of_a_privileged_container_are_not_copied() {
         ] {
             refused(lab, line, "--privileged");
         }
+        refused(lab, &format!("image export snapshot/agent:before {}", lab.files().join("a.tar").display()), "--privileged");
         ok(lab, "project set default --allow-root");
         alice(lab, "commit agent copy").assert_code(0);
     });
@@ -160,6 +167,7 @@ fn the_base_container_of_a_job_with_a_higher_role_is_not_entered() {
         ok(lab, "run -d --name base tiny /bin/sleep 600");
         ok(lab, "job add base 1 --name web");
         ok(lab, "user grant job:web owner");
+        refused(lab, "rename base other", "which has the role owner");
         refused(lab, "exec base -- /bin/true", "which has the role owner");
     });
 }
@@ -185,5 +193,29 @@ fn an_image_stays_shared_while_a_project_needs_it() {
         ok(lab, "--project shop image tag tiny tiny");
         ok(lab, "image unshare tiny");
         ok(lab, "--project shop job upgrade web -e A=1");
+    });
+}
+
+#[test]
+fn an_operator_scales_a_job_without_changing_its_placement() {
+    with_deployer(|lab| {
+        ok(lab, "job add tiny 1 --name web -- /bin/sleep 600");
+        ok(lab, "user grant alice operator");
+        for line in ["job scale web 2 --group front", "job scale web 2 --per-server 2"] {
+            refused(lab, line, "the role operator may not");
+        }
+        alice(lab, "job scale web 2").assert_code(0);
+    });
+}
+
+#[test]
+fn the_snapshots_of_a_protected_volume_are_not_replaced() {
+    with_deployer(|lab| {
+        ok(lab, "volume add data --server s1");
+        ok(lab, "volume snapshot data before");
+        ok(lab, "run -d --privileged -v data:/data --name agent tiny /bin/sleep 600");
+        for line in ["volume delete data@before", "volume snapshot data"] {
+            refused(lab, line, "--privileged");
+        }
     });
 }
