@@ -107,6 +107,7 @@ bench: packages build ## Benchmark the planner, Compose files, user-space WireGu
 	@ROOST=$(RELEASE) bench/compose.sh
 	@ROOST=$(RELEASE) bench/manager.sh
 	@ROOST=$(RELEASE) bench/managers.sh
+	@ROOST=$(RELEASE) bench/projects.sh
 	cargo build --release $(LOCKED) --package roost-hollow
 	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow bench/scale.sh
 	@ROOST=$(RELEASE) bench/discovery.sh

@@ -238,10 +238,11 @@ impl Actor {
         }
     }
 
-    /// Hides the text of a server's problems, which can name the containers and volumes of any project.
+    /// Hides other projects' volumes, and the text of a server's problems, which can name the objects of any project.
     pub fn redact_server(&self, state: &ClusterState, mut view: ServerView) -> ServerView {
         if !self.sees_all_names(state) {
             view.problems.fill(HIDDEN.to_owned());
+            view.usage.volumes.retain(|volume| self.scope.contains(volume));
         }
         view
     }

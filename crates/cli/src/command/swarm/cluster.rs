@@ -57,7 +57,7 @@ pub enum SwarmCommand {
     },
     /// Create a token, and print the command that joins a server with it
     ///
-    /// The token is valid for 24 hours and 100 servers. Every server can administer the cluster, so keep both kinds of token secret.
+    /// The token is valid for 24 hours and 100 servers. Both kinds give a server an administrator's rights, so keep them secret.
     ///
     /// Example: roost swarm join-token worker
     JoinToken {
