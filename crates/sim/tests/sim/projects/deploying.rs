@@ -1,5 +1,6 @@
 //! Tests the everyday commands of a deployer in a project.
 
+use super::situations::allow_pulls;
 use crate::commands::harness::{Lab, Output, TIMEOUT, TestCommand, advance, eventually, ok, with_tiny, words};
 use api::{
     image::{ImageRecord, build::SERVER_APT_SECRET},
@@ -43,6 +44,7 @@ fn share_database(lab: &Lab, name: &str, engine: Engine) {
 #[test]
 fn an_app_is_installed_with_its_database_and_site() {
     with_deployer(|lab| {
+        allow_pulls(lab);
         alice(lab, "get wordpress -u blog.shop.test");
         assert!(alice(lab, "site list").stdout.contains("blog.shop.test"));
         let variables: Vec<_> = lab.pods("s1").iter().flat_map(|pod| pod.containers[0].env.clone()).collect();
@@ -67,6 +69,7 @@ fn packages_are_installed_without_the_network_of_the_server() {
 #[test]
 fn missing_images_are_pulled_into_the_project() {
     with_deployer(|lab| {
+        allow_pulls(lab);
         alice(lab, "job add registry.example/app:1 1 --name web -- /bin/sleep 600");
         alice(lab, "create one registry.example/app:2");
         assert_eq!(alice(lab, "image list").stdout.matches("registry.example").count(), 2);
@@ -155,6 +158,7 @@ fn a_deployer_cannot_restart_a_shared_web_server_by_requiring_sign_in() {
 fn the_host_name_of_a_container_is_not_taken_from_other_projects() {
     with_deployer(|lab| {
         ok(lab, "project set shop --port-range 8000");
+        allow_pulls(lab);
         alice(lab, "get wordpress -u blog.example.org:8000");
         lab.command(&words("get wordpress -u blog.example.org:9000")).start().wait(CHANGE).assert_code(0);
     });

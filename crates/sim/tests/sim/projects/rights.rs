@@ -176,7 +176,7 @@ fn the_base_container_of_a_job_with_a_higher_role_is_not_entered() {
 fn the_name_of_a_copied_volume_stays_in_its_project() {
     with_deployer(|lab| {
         ok(lab, "run -d --volume=-data:/data --name c1 tiny /bin/sleep 600");
-        refused(lab, "push c1 s1:0p000001 --dry-run", "no data in this project");
+        refused(lab, "push c1 s1:0p000001 --dry-run", "reserved for projects");
     });
 }
 

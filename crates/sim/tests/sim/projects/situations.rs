@@ -60,11 +60,16 @@ pub fn add_backup(lab: &Lab, project: &str, kind: &str, name: &str) {
     put(lab, project, "/v1/backups/daily", &spec);
 }
 
-/// Pulls an image, which the fake image store makes up, and returns its digest.
-pub fn pull(lab: &Lab, project: &str, name: &str) -> String {
+/// Lets the fake image stores make up any image that is pulled.
+pub fn allow_pulls(lab: &Lab) {
     for server in &lab.cluster.servers {
         server.fakes.images.faults.fail("pull", 0, DriverError::fatal("no registry answers"));
     }
+}
+
+/// Pulls an image, and returns its digest.
+pub fn pull(lab: &Lab, project: &str, name: &str) -> String {
+    allow_pulls(lab);
     ok(lab, &format!("--project {project} image pull {name}"));
     lab.get::<ImageRecord>(&["--project", project, "image", "show", name]).digest
 }
