@@ -137,7 +137,7 @@ fn a_database_is_upgraded_and_dumped() {
         alice(lab, "db add mysql s1 ann orders -n db -p secret --image old");
         let primary = || Instance::in_runtime(&lab.server("s1").fakes.runtime).unwrap();
         primary().insert("apple").unwrap();
-        alice(lab, "db upgrade db --image new");
+        alice(lab, "db upgrade db --image new --no-backup");
         assert_eq!(primary().data().unwrap().version, 11);
         let file = lab.files().join("orders.sql");
         alice(lab, &format!("db backup db orders -f {}", file.display()));
