@@ -1,4 +1,4 @@
-//! The identity of applications. Each pod that asks for one has its own socket, so the socket shows who is calling.
+//! The identity of applications. Each pod that asks for one has its own socket, so the socket identifies the calling pod.
 
 pub mod routes;
 pub mod sockets;

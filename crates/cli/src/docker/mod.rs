@@ -63,7 +63,7 @@ pub fn split(args: &[String], command: &Command, unknown: UnknownFlag) -> SplitA
             break;
         }
         let flag = classify_flag(word, command);
-        let may_be_argument = matches!(flag, Flag::Unknown) || is_project_flag(word);
+        let may_be_argument = matches!(flag, Flag::Unknown) || must_precede_image(word);
         if !word.starts_with('-') || word == "-" || (may_be_argument && unknown == UnknownFlag::AsPositional) {
             break;
         }
@@ -94,6 +94,11 @@ pub fn split(args: &[String], command: &Command, unknown: UnknownFlag) -> SplitA
 /// Whether a word selects a project. After the image, it is an argument of the container's program.
 pub fn is_project_flag(word: &str) -> bool {
     matches!(word.split('=').next(), Some("--project" | "--all-projects"))
+}
+
+/// Whether a flag is left to the container's program when it follows the image, as in the releases that lacked this flag.
+fn must_precede_image(word: &str) -> bool {
+    is_project_flag(word) || word.split('=').next() == Some("--identity")
 }
 
 /// The classification of an argument that starts with a dash.
@@ -210,7 +215,7 @@ fn is_instance(name: &str) -> bool {
 pub fn is_mistyped_flag(word: &str, command: &Command) -> bool {
     let tried = command.clone().try_get_matches_from(["", word]);
     let suggested = tried.err().and_then(|error| error.get(clap::error::ContextKind::SuggestedArg).map(ToString::to_string));
-    word.starts_with("--") && suggested.is_some_and(|flag| !is_project_flag(&flag))
+    word.starts_with("--") && suggested.is_some_and(|flag| !must_precede_image(&flag))
 }
 
 #[cfg(test)]
@@ -272,9 +277,9 @@ mod tests {
     }
 
     #[test]
-    fn a_project_flag_after_the_image_is_for_the_program() {
+    fn a_project_or_identity_flag_after_the_image_is_for_the_program() {
         let run = crate::subcommand_definition("run").unwrap();
-        for word in ["--project", "--project=x", "--all-projects", "--project-id"] {
+        for word in ["--project", "--project=x", "--all-projects", "--project-id", "--identity", "--identity-file"] {
             let line = ["-d", word, "x"].map(str::to_owned);
             assert_eq!(split(&line, &run, UnknownFlag::AsPositional).words, [word, "x"]);
             assert!(!is_mistyped_flag(word, &run), "{word}");

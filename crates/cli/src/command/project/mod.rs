@@ -42,7 +42,7 @@ pub enum ProjectCommand {
         #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
         output: Format,
     },
-    /// Change a project; its owners may change the default limits and who may connect
+    /// Change a project; its owners may change the default limits and which projects may connect
     ///
     /// Example: roost project set shop --instances 50 --allow-from blog:5432
     Set {

@@ -8,7 +8,7 @@ use api::{
 use clap::Args;
 use std::{fmt::Display, str::FromStr};
 
-/// A flag's value, which `none` removes.
+/// The value of a flag that sets a limit. The word `none` removes the limit.
 #[derive(Clone, Copy)]
 struct OrNone<T>(Option<T>);
 

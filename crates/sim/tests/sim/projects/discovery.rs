@@ -44,3 +44,14 @@ fn each_project_has_its_own_services_and_checks() {
         }
     });
 }
+
+#[test]
+fn a_published_service_is_deleted_with_its_project_only_by_force() {
+    with_tiny(1, |lab| {
+        ok(lab, "project add shop");
+        ok(lab, "--project shop service publish db 192.0.2.9:5432");
+        fails(lab, "project delete shop", 4, "published services");
+        ok(lab, "--project shop service unpublish db");
+        ok(lab, "project delete shop");
+    });
+}
