@@ -106,7 +106,14 @@ fn check_role_matrix(lab: &Lab, tokens: &[String]) {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert!(send_calls(lab, "roost_0", &calls).0.iter().all(|status| [401, 429].contains(status)));
+    for (call, mut status) in calls.iter().zip(send_calls(lab, "roost_0", &calls).0) {
+        // There are more calls than the rate limit allows failed sign-ins. It admits another one every second.
+        if status == 429 {
+            std::thread::sleep(std::time::Duration::from_secs(1));
+            status = send_calls(lab, "roost_0", std::slice::from_ref(call)).0[0];
+        }
+        assert_eq!(status, 401, "{} {}", call.method, call.url);
+    }
     eprintln!("{} verbs, {} requests for each of {} roles", table.len(), calls.len(), ROLES.len());
 }
 
