@@ -4,12 +4,14 @@
 //! such as a job's instances, derive theirs from their owner.
 
 mod kind;
+mod label_selector;
 mod lookup;
 mod request;
 mod selector;
 mod uid;
 
 pub use kind::ObjectKind;
+pub use label_selector::{LabelOperator, LabelRequirement, LabelSelector};
 pub use request::{APPLY_PATH, ApplyObject, ApplyRequest, CHANGES_PATH, MetadataPatch, ObjectList, PATH};
 pub use selector::Selector;
 pub use uid::Uid;

@@ -1,0 +1,111 @@
+//! The manifest resource: a Kubernetes object. It owns the objects that Roost runs for it.
+
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{Resource, Secret};
+use crate::{Name, Result, Timestamp};
+
+/// A Kubernetes object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "KubernetesManifest")]
+pub struct Manifest {
+    /// The object. It is stored in its preferred API version, with defaults, and without its status, UID and creation time.
+    pub document: Arc<Value>,
+    /// For a Secret, its data and the annotation in which kubectl repeats them. The stored document has neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confidential: Option<Secret>,
+    /// The pod templates of a workload, oldest first. The last is the current one. The manager maintains them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revisions: Vec<ManifestRevision>,
+    /// Why Roost's objects do not follow the document yet. The manager maintains it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<ManifestWait>,
+}
+
+/// One pod template of a Kubernetes workload.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ManifestRevision {
+    /// The number, counted from 1. A template that returns gets a new number.
+    pub number: u64,
+    /// The hash of the template, which its instances have as a label.
+    pub hash: String,
+    /// The `metadata` and `spec` of the pods.
+    pub template: Arc<Value>,
+    /// The annotation `kubernetes.io/change-cause` of this revision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+    /// When the template was first stored.
+    pub created: Timestamp,
+}
+
+/// What a manifest waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ManifestWait {
+    /// The category of the cause.
+    pub cause: ManifestWaitCause,
+    /// The cause as a sentence.
+    pub message: String,
+    /// When this version of the document began to wait.
+    pub since: Timestamp,
+}
+
+/// Why a manifest waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ManifestWaitCause {
+    /// An image is being pulled.
+    Pulling,
+    /// An image is missing, and could not or may not be pulled.
+    PullFailed,
+    /// Another object must first be created, or finish stopping.
+    Dependency,
+    /// The manager refused the objects once it could check them.
+    Refused,
+}
+
+impl Manifest {
+    /// Returns the local name of the record for a Kubernetes object, such as `deployment-web`. It always starts with the kind in
+    /// lower case and a hyphen.
+    pub fn record_name(kind: &str, name: &str) -> Result<Name> {
+        fitting_name(&format!("{}-{name}", kind.to_ascii_lowercase()), PROJECT_NAME_MAX)
+    }
+
+    /// Returns the object's Kubernetes kind.
+    pub fn kind(&self) -> &str {
+        self.document["kind"].as_str().unwrap_or_default()
+    }
+
+    /// Returns the object's Kubernetes name.
+    pub fn name(&self) -> &str {
+        self.document["metadata"]["name"].as_str().unwrap_or_default()
+    }
+}
+
+impl Resource for Manifest {
+    fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
+        self.confidential.iter_mut().map(|secret| ("data".to_owned(), secret)).collect()
+    }
+}
+
+/// The length of the longest local name that every project accepts.
+pub const PROJECT_NAME_MAX: usize = crate::primitives::name::NAME_MAX - crate::project::PREFIX_LEN;
+
+/// Returns `text` if it is a local name of at most `limit` characters, and otherwise its start followed by its hash.
+pub fn fitting_name(text: &str, limit: usize) -> Result<Name> {
+    if let Ok(name) = text.parse::<Name>()
+        && name.as_str() == text
+        && text.len() <= limit
+        && name.project().is_default()
+    {
+        return Ok(name);
+    }
+    // The hash is FNV-1a. Stored names depend on it.
+    let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
+    let words: Vec<_> = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    let start: String = words.join("-").to_ascii_lowercase().chars().take(limit.saturating_sub(11)).collect();
+    Name::parse("object", format!("{}-{:010x}", start.trim_end_matches('-'), hash & 0xff_ffff_ffff).trim_start_matches('-'))
+}

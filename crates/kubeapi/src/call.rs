@@ -1,0 +1,30 @@
+//! One authorised request for a resource.
+
+use std::sync::Arc;
+
+use admit::access::Actor;
+use kubeobject::path::Target;
+use service::Services;
+
+/// A request without its headers and body.
+#[derive(Clone)]
+pub struct Call {
+    pub services: Arc<Services>,
+    /// The caller, whose scope is the project of the target's namespace if it has one.
+    pub actor: Actor,
+    pub target: Target,
+    /// The decoded query parameters, in order.
+    pub query: Vec<(String, String)>,
+}
+
+impl Call {
+    /// Returns the first value of a query parameter, unless it is empty.
+    pub fn parameter(&self, key: &str) -> Option<&str> {
+        self.query.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
+    }
+
+    /// Whether a Boolean query parameter is set. As in Kubernetes, every value but `0` and `false` is true.
+    pub fn flag(&self, key: &str) -> bool {
+        self.parameter(key).is_some_and(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
+    }
+}

@@ -1,0 +1,7 @@
+//! The pure mapping between Kubernetes and Roost. [`compile`] turns a manifest into Roost's objects, and [`status`] derives what
+//! Kubernetes clients see from the cluster state.
+
+pub mod compile;
+pub mod fields;
+pub mod names;
+pub mod status;
