@@ -45,6 +45,27 @@ pub struct PodRun {
     pub containers: Vec<ContainerRun>,
 }
 
+impl PodRun {
+    /// Whether the pod runs until all its containers but sidecars have exited.
+    pub fn waits_for_all(&self) -> bool {
+        self.containers.iter().any(|container| container.lifecycle.wait_for_all)
+    }
+}
+
+/// The rules for a container's start, exit and removal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Lifecycle {
+    /// Whether the container starts in order with the init containers, and is stopped last.
+    pub sidecar: bool,
+    /// Whether the other containers keep running after an exit with 0.
+    pub wait_for_all: bool,
+    /// Whether the start fails if the user is root.
+    pub non_root: bool,
+    /// Whether the data in [`ContainerRun::volumes`] is discarded when a job's instance is removed.
+    pub temporary_volumes: bool,
+}
+
 /// One container of a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerRun {
@@ -93,6 +114,9 @@ pub struct ContainerRun {
     /// start. The pod's first container is never one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub init_container: bool,
+    /// The rules for the container's start, exit and removal.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lifecycle: Lifecycle,
     /// The containers of the same pod that this container waits for before it starts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub after: Vec<StartDependency>,
@@ -143,7 +167,7 @@ pub struct MountRun {
 pub struct PodStatus {
     pub id: InstanceId,
     pub state: PodState,
-    /// Each container's progress in the pod's start order, while the pod runs.
+    /// Each container's progress in the pod's start order. A stopped pod lists the containers that ran.
     pub turns: BTreeMap<Name, StartState>,
     /// The host pid of the first container's main process, while it runs.
     pub pid: Option<u32>,
@@ -159,6 +183,11 @@ impl PodStatus {
     /// Returns whether a container has started. A container without an entry in `turns` started together with the pod.
     pub fn has_started(&self, container: &Name) -> bool {
         self.turns.get(container).is_none_or(StartState::has_started)
+    }
+
+    /// Returns whether a container is known to have exited.
+    pub fn has_ended(&self, container: &Name) -> bool {
+        matches!(self.turns.get(container), Some(StartState::Ended { .. }))
     }
 
     /// Returns whether all containers of the pod have started.
@@ -177,11 +206,13 @@ pub enum StartState {
     Next,
     /// The container started at this time.
     Begun(Timestamp),
+    /// The container has exited. Shims never send this state, because older agents cannot read it.
+    Ended { started: Timestamp, at: Option<Timestamp>, exit_code: i32 },
 }
 
 impl StartState {
     const fn has_started(&self) -> bool {
-        matches!(self, Self::Begun(_))
+        matches!(self, Self::Begun(_) | Self::Ended { .. })
     }
 }
 

@@ -120,6 +120,7 @@ fn pod(id: InstanceId, layer: &Path) -> Result<PodRun, Box<dyn Error>> {
             stdin: false,
             awaited: false,
             init_container: false,
+            lifecycle: Default::default(),
             after: Vec::new(),
             rights: api::spec::Privileges::default(),
             tuning: api::spec::Tuning::default(),

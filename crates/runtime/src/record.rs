@@ -5,6 +5,7 @@ use api::{Name, Timestamp, spec::ContainerKind};
 use driver::runtime::{PodRun, StartState};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
+    collections::BTreeMap,
     fs,
     io::Write as _,
     os::unix::fs::OpenOptionsExt as _,
@@ -48,9 +49,21 @@ pub struct RunningContainer {
     /// Whether the container is waiting for another, is starting or has started. Older shims do not report it.
     #[serde(default)]
     pub turn: Option<StartState>,
+    /// When the container exited. Older shims do not report it.
+    #[serde(default)]
+    pub ended: Option<Timestamp>,
 }
 
 impl Running {
+    /// Returns the progress of each container.
+    pub fn turns(&self) -> BTreeMap<Name, StartState> {
+        let turn = |one: &RunningContainer| match (one.turn.clone()?, one.exit_code) {
+            (StartState::Begun(started), Some(exit_code)) => Some(StartState::Ended { started, at: one.ended, exit_code }),
+            (turn, _) => Some(turn),
+        };
+        self.containers.iter().filter_map(|one| Some((one.name.clone(), turn(one)?))).collect()
+    }
+
     /// Whether any container is still waiting to start.
     pub fn is_waiting(&self) -> bool {
         self.containers.iter().any(|container| matches!(container.turn, Some(StartState::After(_) | StartState::Next)))
@@ -67,6 +80,9 @@ pub struct ExitRecord {
     pub exit_code: i32,
     /// The reason for the exit, if the code alone does not explain it.
     pub message: Option<String>,
+    /// The exits of the containers that ran.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub turns: BTreeMap<Name, StartState>,
 }
 
 /// The disk space that is reserved for the exit record when a pod starts, so that the record can be written on a full disk.
@@ -75,6 +91,12 @@ const EXIT_RESERVE_BYTES: usize = 4096;
 const MAX_EXIT_MESSAGE_CHARS: usize = 600;
 
 impl ExitRecord {
+    /// Creates the record of a pod whose start failed, or whose shim was killed.
+    pub fn failure(exit_code: i32, message: &str) -> Self {
+        let ended = Timestamp(base::env::now_millis());
+        Self { started: None, ended, exit_code, message: Some(message.to_owned()), turns: BTreeMap::new() }
+    }
+
     /// Reserves disk space for the exit record. The pod may still run if this fails.
     pub fn reserve_space(path: &Path) -> std::io::Result<()> {
         create(&reserve_path(path))?.write_all(&[b' '; EXIT_RESERVE_BYTES])
@@ -91,7 +113,7 @@ impl ExitRecord {
     /// remains after it.
     fn write_reserved(&self, path: &Path) -> std::io::Result<()> {
         let message = self.message.as_ref().map(|message| message.chars().take(MAX_EXIT_MESSAGE_CHARS).collect());
-        let text = serde_json::to_vec(&Self { message, ..self.clone() })?;
+        let text = serde_json::to_vec(&Self { message, turns: BTreeMap::new(), ..self.clone() })?;
         let room = reserve_path(path);
         fs::File::options().write(true).open(&room)?.write_all(&text)?;
         fs::rename(room, path)
@@ -163,7 +185,7 @@ mod tests {
         let new = path.with_extension(format!("new{}", std::process::id()));
         fs::create_dir(&new).unwrap();
         let message = Some("\u{1}".repeat(10_000));
-        let record = ExitRecord { started: None, ended: Timestamp(7), exit_code: 3, message };
+        let record = ExitRecord { started: None, ended: Timestamp(7), exit_code: 3, message, turns: BTreeMap::new() };
         record.write(&path).unwrap();
         let found: ExitRecord = read_json(&path).unwrap().unwrap();
         assert_eq!((found.ended, found.exit_code), (record.ended, 3));

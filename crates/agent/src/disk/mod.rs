@@ -8,7 +8,7 @@ mod usage;
 
 use crate::{
     engine::{context::AgentContext, ledger::Failure, state::State},
-    volumes::mirrors,
+    volumes::{mirrors, scratch::Scratch},
 };
 use accounting::{Consumer, DiskAccounting, DiskSpace, DiskUsage, Size, Violation};
 use api::{
@@ -144,9 +144,13 @@ fn monitored_container(
     // A shared volume, or one with a size limit, cannot fill this server's disk.
     let is_apart = |storage: &api::volume::Storage| storage.driver.capabilities().shared || storage.size.is_some();
     let named = named.filter(|mount| state.volume(&mount.source).is_none_or(|told| !is_apart(&told.storage)));
+    let scratch = container.scratch_mounts.iter().filter(|mount| !mount.read_only);
+    let scratch = scratch.map(|mount| Scratch::of(ctx, id).disk.join(&mount.source));
+    // Several mounts may be parts of one directory.
+    let paths: std::collections::BTreeSet<PathBuf> = named.map(|mount| ctx.volumes.join(&mount.source)).chain(scratch).collect();
     MonitoredContainer {
         consumer: Consumer { key: (id, container.name.clone()), limit: container.limits.disk.map(|disk| disk.0) },
-        volumes: named.map(|mount| ctx.volumes.join(&mount.source)).collect(),
+        volumes: paths.into_iter().collect(),
     }
 }
 
@@ -216,9 +220,10 @@ fn measure_container(ctx: &AgentContext, (id, container): &ContainerKey, volumes
     let sum = |paths: &mut dyn Iterator<Item = PathBuf>| {
         paths.fold(Size::default(), |sum, path| sum.saturating_add(usage::tree_size(&path)))
     };
+    let (volumes, scratch): (Vec<_>, Vec<_>) = volumes.iter().cloned().partition(|path| path.starts_with(&ctx.volumes));
     DiskUsage {
-        own: sum(&mut changed.into_iter().map(|upper| upper.path).chain(logs)),
-        volumes: sum(&mut volumes.iter().cloned()),
+        own: sum(&mut changed.into_iter().map(|upper| upper.path).chain(logs).chain(scratch)),
+        volumes: sum(&mut volumes.into_iter()),
     }
 }
 

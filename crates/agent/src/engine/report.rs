@@ -90,6 +90,11 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
         started_with: had.map(|(told, had)| projected::restart_versions(told.template, had)).unwrap_or_default(),
         undelivered: pod.is_up() && pod.has_failed(&Step::Deliver),
         last_crash: pod.record.last_crash.clone(),
+        previous_start: pod.record.previous_start,
+        containers: status
+            .filter(|_| state.desired(id).is_some_and(|told| told.template.containers.len() > 1))
+            .map(|status| crate::health::container_reports(&pod.checks, status))
+            .unwrap_or_default(),
     }
 }
 

@@ -330,6 +330,24 @@ async fn health_follows_the_check() {
     agent.wait_until(POD_ID, "healthy again", |report| report.health == Health::Healthy).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_failed_post_start_hook_restarts_the_pod_and_the_grace_period_limits_the_pre_stop_hook() {
+    use api::spec::{ContainerHook, ContainerHooks};
+    let bed = TestBed::new();
+    bed.runtime.set_script(Box::new(|_, _| (1, Vec::new())));
+    let hooks = ContainerHooks {
+        post_start: Some(ContainerHook::Command(vec!["register".to_owned()])),
+        pre_stop: Some(ContainerHook::Sleep(Span::seconds(100_000))),
+    };
+    let agent = bed.agent().await;
+    let began = base::env::timer();
+    let edit = |template: &mut PodTemplate| (template.containers[0].hooks, template.stop_grace) = (hooks, Span::seconds(3));
+    agent.assign(1, |assignment| edit_template(assignment, edit)).await;
+    let waits = agent.wait_for_phase(POD_ID, Phase::BackOff).await;
+    assert_eq!(waits.message.as_deref(), Some("post-start hook: command register exited with code 1"));
+    assert!((3..100_000).contains(&began.elapsed().as_secs()));
+}
+
 /// Returns an edit that adds command probes to the container. From now on, commands exit with the value of `code`.
 fn with_probes(bed: &TestBed, code: &Arc<AtomicU32>, probes: fn(HealthCheck) -> Probes) -> impl Fn(&mut Assignment) + use<> {
     let answer = Arc::clone(code);

@@ -6,11 +6,11 @@ pub mod service_status;
 
 use api::{
     primitives::name::Name,
-    report::Health,
-    spec::{ContainerTemplate, HealthCheck, PodTemplate},
+    report::{ContainerReport, Health},
+    spec::{ContainerHook, ContainerTemplate, HealthCheck, PodTemplate},
 };
-use driver::runtime::{PodStatus, StartState};
-use std::time::Duration;
+use driver::runtime::{PodState, PodStatus, StartState};
+use std::{collections::BTreeMap, time::Duration};
 
 /// The purpose of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +23,15 @@ pub enum Role {
     Readiness,
     /// A liveness probe, whose failure restarts the pod.
     Liveness,
+    /// A post-start hook. It is like a startup probe that runs before all other checks, and only once.
+    PostStart,
+}
+
+impl Role {
+    /// Whether a check in this role is part of the container's start, and ends once it has passed.
+    const fn is_start(self) -> bool {
+        matches!(self, Self::Startup | Self::PostStart)
+    }
 }
 
 /// Tracks the results of one check of one container.
@@ -42,19 +51,47 @@ pub struct Tracker {
     ever_passed: bool,
     /// The time from the start of the pod until this check became active.
     start_offset: Duration,
+    /// The time from the start of the pod until the container started.
+    container_offset: Duration,
+    /// The number of consecutive successes.
+    successes: u32,
+    is_sidecar: bool,
+    /// Whether the pod keeps running after the container exits with 0.
+    may_complete: bool,
+    /// Whether the container has exited with 0 while the pod keeps running.
+    has_completed: bool,
 }
 
 impl Tracker {
     /// Creates a tracker without results. `healthy` means that a previous agent saw the check pass.
     pub fn new(container: Name, role: Role, check: HealthCheck, healthy: bool) -> Self {
         let state = if healthy { Health::Healthy } else { Health::Starting };
-        let start_offset = Duration::ZERO;
-        Self { container, role, check, state, error: None, lines: Vec::new(), failures: 0, ever_passed: healthy, start_offset }
+        Self {
+            container,
+            role,
+            check,
+            state,
+            error: None,
+            lines: Vec::new(),
+            failures: 0,
+            ever_passed: healthy,
+            start_offset: Duration::ZERO,
+            container_offset: Duration::ZERO,
+            successes: 0,
+            is_sidecar: false,
+            may_complete: false,
+            has_completed: false,
+        }
     }
 
-    /// Returns whether this is a startup probe that has passed and need not run again.
+    /// Returns whether the check need not run again: it is part of the start and has passed, or its container has completed.
     pub fn is_finished(&self) -> bool {
-        self.role == Role::Startup && self.state == Health::Healthy
+        self.has_completed || self.role.is_start() && self.state == Health::Healthy
+    }
+
+    /// Returns what is left of the check's initial delay, `since_start` after the pod started.
+    pub fn remaining_delay(&self, since_start: Duration) -> Duration {
+        self.check.initial_delay.duration().saturating_sub(since_start.saturating_sub(self.container_offset))
     }
 
     /// Returns the error of the last attempt, prefixed with the kind of probe.
@@ -63,6 +100,7 @@ impl Tracker {
         Some(match self.role {
             Role::Health => error.clone(),
             Role::Startup => format!("startup probe: {error}"),
+            Role::PostStart => format!("post-start hook: {error}"),
             Role::Readiness => format!("readiness probe: {error}"),
             Role::Liveness => format!("liveness probe: {error}"),
         })
@@ -76,10 +114,14 @@ impl Tracker {
         let before = self.state;
         match result {
             Ok(()) => {
-                (self.ever_passed, self.failures, self.state, self.error) = (true, 0, Health::Healthy, None);
+                (self.successes, self.failures, self.error) = (self.successes.saturating_add(1), 0, None);
+                if self.successes >= self.check.successes.unwrap_or(1) {
+                    (self.ever_passed, self.state) = (true, Health::Healthy);
+                }
             }
+            Err(why) if self.role == Role::PostStart => (self.state, self.error) = (Health::Unhealthy, Some(why)),
             Err(why) => {
-                self.failures = self.failures.saturating_add(1);
+                (self.successes, self.failures) = (0, self.failures.saturating_add(1));
                 self.error = Some(why);
                 if self.failures >= self.check.retries
                     && (self.ever_passed || since_start >= self.start_offset + self.startup_allowance())
@@ -94,8 +136,12 @@ impl Tracker {
     /// Returns the delay until the next attempt. However long the start interval is, an attempt is made within one normal
     /// interval of the end of the start period.
     pub fn next_delay(&self, since_start: Duration) -> Duration {
+        let delay = self.remaining_delay(since_start);
+        if !delay.is_zero() {
+            return delay.min(self.check.interval.duration());
+        }
         // Nothing waits for a liveness probe's first success, so it never uses the faster start interval.
-        if self.ever_passed || self.role == Role::Liveness {
+        if self.ever_passed || self.successes > 0 || self.role == Role::Liveness {
             self.check.interval.duration()
         } else {
             let first = self.check.start_interval.unwrap_or(HealthCheck::STARTING_INTERVAL.min(self.check.interval)).duration();
@@ -106,7 +152,7 @@ impl Tracker {
 
     const fn startup_allowance(&self) -> Duration {
         let tries = self.check.interval.0.saturating_mul(self.check.retries as u64);
-        Duration::from_millis(self.check.start_period.0.saturating_add(tries))
+        Duration::from_millis(self.check.start_period.0.saturating_add(self.check.initial_delay.0).saturating_add(tries))
     }
 }
 
@@ -114,14 +160,19 @@ impl Tracker {
 pub fn trackers(template: &PodTemplate, healthy: bool) -> Vec<Tracker> {
     let of = |container: &ContainerTemplate| {
         let probes = &container.probes;
+        let hook = container.hooks.post_start.as_ref().map(ContainerHook::to_check);
         let all = [
+            (Role::PostStart, hook.as_ref()),
             (Role::Startup, probes.startup.as_ref()),
             (Role::Health, container.check()),
             (Role::Readiness, probes.readiness.as_ref()),
             (Role::Liveness, probes.liveness.as_ref()),
         ];
         let checks = all.into_iter().filter_map(|(role, check)| Some((role, check?.clone())));
-        checks.map(|(role, check)| Tracker::new(container.name.clone(), role, check, healthy)).collect::<Vec<_>>()
+        let trackers = checks.map(|(role, check)| Tracker::new(container.name.clone(), role, check, healthy));
+        trackers
+            .map(|tracker| Tracker { is_sidecar: container.sidecar, may_complete: template.wait_for_all, ..tracker })
+            .collect::<Vec<_>>()
     };
     template.containers.iter().filter(|container| !template.ends_early(container)).flat_map(of).collect()
 }
@@ -133,14 +184,36 @@ pub fn pod_health(trackers: &[Tracker]) -> Health {
     match () {
         () if any(Role::Health, Health::Unhealthy) => Health::Unhealthy,
         () if any(Role::Health, Health::Starting) => Health::Starting,
-        () if trackers.iter().any(|tracker| tracker.role == Role::Startup && !tracker.is_finished()) => Health::Starting,
+        () if trackers.iter().any(|tracker| tracker.role.is_start() && !tracker.is_finished()) => Health::Starting,
         () if any(Role::Readiness, Health::Starting) => Health::Starting,
         () if any(Role::Readiness, Health::Unhealthy) => Health::Unready,
         () => Health::Healthy,
     }
 }
 
-/// Returns whether one container is healthy, so that the containers that wait for it can start. Liveness probes are ignored.
+/// Returns whether the containers that wait for this one can start. A sidecar need only have finished its start, because its other
+/// checks may depend on them.
+pub fn allows_dependants(trackers: &[Tracker], container: &Name) -> bool {
+    let mut own = trackers.iter().filter(|tracker| tracker.container == *container);
+    is_healthy(trackers, container) || own.all(|one| one.is_sidecar && (!one.role.is_start() || one.is_finished()))
+}
+
+/// Returns the state of each container that has started.
+pub fn container_reports(trackers: &[Tracker], status: &PodStatus) -> BTreeMap<Name, ContainerReport> {
+    let report = |name: &Name, turn: &StartState| match *turn {
+        StartState::Begun(started) => {
+            let ready = status.state != PodState::Stopped && is_healthy(trackers, name);
+            Some(ContainerReport { started, ended: None, exit_code: status.exit_code, ready })
+        }
+        StartState::Ended { started, at, exit_code } => {
+            Some(ContainerReport { started, ended: at, exit_code: Some(exit_code), ready: false })
+        }
+        StartState::After(_) | StartState::Next => None,
+    };
+    status.turns.iter().filter_map(|(name, turn)| Some((name.clone(), report(name, turn)?))).collect()
+}
+
+/// Returns whether one container is healthy. Liveness probes are ignored.
 pub fn is_healthy(trackers: &[Tracker], container: &Name) -> bool {
     let mut own = trackers.iter().filter(|tracker| tracker.container == *container && tracker.role != Role::Liveness);
     own.all(|tracker| tracker.state == Health::Healthy)
@@ -153,14 +226,16 @@ pub fn all_passing(trackers: &[Tracker]) -> bool {
 
 /// Returns the error of a failed startup or liveness probe, which requires the pod to be restarted.
 pub fn restart_reason(trackers: &[Tracker]) -> Option<String> {
-    let causes_restart = |tracker: &&Tracker| matches!(tracker.role, Role::Startup | Role::Liveness);
+    let causes_restart = |tracker: &&Tracker| matches!(tracker.role, Role::PostStart | Role::Startup | Role::Liveness);
     trackers.iter().filter(causes_restart).find(|tracker| tracker.state == Health::Unhealthy).and_then(Tracker::failure_message)
 }
 
-/// Returns whether a check must wait because its container's startup probe has not passed yet.
+/// Returns whether a check must wait because its container's post-start hook or startup probe has not passed yet.
 pub fn awaits_startup(trackers: &[Tracker], one: &Tracker) -> bool {
-    let starts = |other: &Tracker| other.role == Role::Startup && other.container == one.container && !other.is_finished();
-    one.role != Role::Startup && trackers.iter().any(starts)
+    let starts = |other: &Tracker| {
+        other.role.is_start() && other.role != one.role && other.container == one.container && !other.is_finished()
+    };
+    one.role != Role::PostStart && trackers.iter().any(starts)
 }
 
 /// If the check at `index` is a startup probe that has passed, starts the clocks of the container's other checks. `age` is the
@@ -173,11 +248,16 @@ pub fn activate_after_startup(trackers: &mut [Tracker], index: usize, age: Durat
     trackers.iter_mut().filter(|tracker| tracker.container == started).for_each(|tracker| tracker.start_offset = age);
 }
 
-/// Makes each container's checks measure elapsed time from the start of that container rather than of the pod.
+/// Makes each container's checks measure elapsed time from the start of that container rather than of the pod, and ends
+/// the checks of containers that have completed.
 pub fn update_start_offsets(trackers: &mut [Tracker], status: &PodStatus) {
     for tracker in trackers {
         if let (Some(StartState::Begun(at)), Some(started)) = (status.turns.get(&tracker.container), status.started) {
-            tracker.start_offset = tracker.start_offset.max(at.since(started).duration());
+            tracker.container_offset = at.since(started).duration();
+            tracker.start_offset = tracker.start_offset.max(tracker.container_offset);
+        }
+        if tracker.may_complete && matches!(status.turns.get(&tracker.container), Some(StartState::Ended { exit_code: 0, .. })) {
+            (tracker.has_completed, tracker.state, tracker.error) = (true, Health::Healthy, None);
         }
     }
 }
@@ -190,7 +270,6 @@ mod tests {
         primitives::quantity::{Span, Timestamp},
         spec::Probe,
     };
-    use driver::runtime::PodState;
 
     fn tracker(healthy: bool) -> Tracker {
         let check = HealthCheck { start_period: Span::seconds(2), ..HealthCheck::new(Probe::Tcp(80)) };
@@ -234,6 +313,24 @@ mod tests {
         let results = [failed(), failed(), Ok(()), failed(), failed(), failed()];
         let changes: Vec<_> = results.into_iter().map(|result| tracker.record(result, Duration::from_secs(60))).collect();
         assert_eq!(changes, [false, false, false, false, false, true]);
+    }
+
+    #[test]
+    fn a_check_waits_for_its_initial_delay_and_for_consecutive_successes() {
+        let mut tracker = tracker(false);
+        (tracker.check.initial_delay, tracker.check.successes) = (Span::seconds(3), Some(2));
+        assert_eq!(tracker.next_delay(Duration::from_secs(1)), Duration::from_secs(2));
+        let changes = [Ok(()), failed(), Ok(()), Ok(())].map(|result| tracker.record(result, Duration::from_secs(4)));
+        assert_eq!(changes, [false, false, false, true]);
+    }
+
+    #[test]
+    fn containers_wait_for_the_start_of_a_sidecar_but_not_for_its_readiness() {
+        let mut all = probes("startup readiness");
+        all.iter_mut().for_each(|tracker| tracker.is_sidecar = true);
+        assert!(!allows_dependants(&all, &all[0].container));
+        all[0].record(Ok(()), Duration::ZERO);
+        assert!(allows_dependants(&all, &all[0].container));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use crate::{
     engine::context::AgentContext,
-    health::{self, Tracker},
+    health::{self, Role, Tracker},
     network::dns_config,
     pod::exec,
 };
@@ -42,6 +42,7 @@ struct NextAttempt {
     target: Option<Target>,
     /// The delay until the following attempt.
     pause: Duration,
+    is_hook: bool,
 }
 
 /// A check together with the container that it probes.
@@ -65,7 +66,11 @@ async fn run_check(ctx: Arc<AgentContext>, check: Check) {
     let mut failing = None;
     while let Some(round) = check.next_attempt(&ctx) {
         if let Some(target) = round.target {
-            let result = attempt(&ctx, check.id, &target).await;
+            let result = if round.is_hook {
+                Box::pin(run_hook(&ctx, check.id, &target)).await
+            } else {
+                attempt(&ctx, check.id, &target).await
+            };
             let now = base::env::timer();
             let since = if result.is_ok() { None } else { Some(*failing.get_or_insert(now)) };
             let lines = match since {
@@ -80,6 +85,9 @@ async fn run_check(ctx: Arc<AgentContext>, check: Check) {
                 }
             };
             check.record_result(&ctx, result, lines);
+            if round.is_hook {
+                return;
+            }
         }
         let pause = check.next_attempt(&ctx).map_or(round.pause, |next| next.pause);
         tokio::time::sleep(pause).await;
@@ -107,10 +115,10 @@ impl Check {
             Some(Target { address, container: tracker.container.clone(), check: tracker.check.clone() })
         };
         let begun = pod.status.as_ref().is_some_and(|status| status.has_started(&tracker.container));
-        let tried = moving && begun && !health::awaits_startup(&pod.checks, tracker);
-        let pause =
-            if begun { tracker.next_delay(pod.age(base::env::timer())) } else { HealthCheck::STARTING_INTERVAL.duration() };
-        Some(NextAttempt { target: tried.then(|| target(tracker)).flatten(), pause })
+        let age = pod.age(base::env::timer());
+        let tried = moving && begun && tracker.remaining_delay(age).is_zero() && !health::awaits_startup(&pod.checks, tracker);
+        let pause = if begun { tracker.next_delay(age) } else { HealthCheck::STARTING_INTERVAL.duration() };
+        Some(NextAttempt { target: tried.then(|| target(tracker)).flatten(), pause, is_hook: tracker.role == Role::PostStart })
     }
 
     /// Records the result of an attempt, and the container's last lines of output if they were read.
@@ -119,7 +127,7 @@ impl Check {
         let mut state = ctx.lock();
         let Some(pod) = state.pods.get_mut(&self.id).filter(|pod| pod.run == self.run && pod.is_up()) else { return };
         let age = pod.age(now);
-        let Some(tracker) = pod.checks.get_mut(self.index) else { return };
+        let Some(tracker) = pod.checks.get_mut(self.index).filter(|tracker| !tracker.is_finished()) else { return };
         let erred = tracker.error.is_some();
         let verdict = tracker.record(result, age);
         let lines = lines.filter(|lines| *lines != tracker.lines);
@@ -148,6 +156,19 @@ pub async fn attempt(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -
         return Err("a container without a network has no port to check".to_owned());
     }
     let _permit = ctx.probes.acquire().await;
+    run_probe(ctx, id, target).await
+}
+
+/// Runs a hook. Unlike a probe, it may leave processes running, and it takes no permit because it may last long.
+pub async fn run_hook(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> Result<(), String> {
+    let Probe::Command(argv) = &target.check.probe else { return run_probe(ctx, id, target).await };
+    let name = argv.first().cloned().unwrap_or_default();
+    let request = ExecRequest::new(target.container.clone(), argv.clone());
+    let command = exec::start(ctx, id, request).await.map_err(|error| error.message)?;
+    exec::wait_for_success(command, &name, target.check.timeout.duration()).await
+}
+
+async fn run_probe(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> Result<(), String> {
     let most = target.check.timeout.duration();
     match &target.check.probe {
         Probe::Tcp(port) => with_timeout(most, tcp(target.address, *port)).await,

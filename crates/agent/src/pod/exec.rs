@@ -219,8 +219,14 @@ pub async fn run_to_end(
     limit: Duration,
 ) -> std::result::Result<(), String> {
     let name = request.command.first().cloned().unwrap_or_default();
-    let RunningCommand { stdin, stdout, stderr, control } = start(ctx, id, request).await.map_err(|error| error.message)?;
-    control.kill_leftovers();
+    let command = start(ctx, id, request).await.map_err(|error| error.message)?;
+    command.control.kill_leftovers();
+    wait_for_success(command, &name, limit).await
+}
+
+/// Discards the output of the command `name`, and fails unless it exits with 0 within `limit`.
+pub async fn wait_for_success(command: RunningCommand, name: &str, limit: Duration) -> std::result::Result<(), String> {
+    let RunningCommand { stdin, stdout, stderr, control } = command;
     drop(stdin);
     let drain = async {
         let each = |pipe: Option<Pipe>| async move {

@@ -6,6 +6,7 @@ pub mod boot_order;
 pub mod desired;
 pub mod exec;
 pub mod hold;
+pub mod lifecycle;
 pub mod run_spec;
 pub mod steps;
 pub mod stop_signal;
@@ -272,7 +273,7 @@ impl Pod {
         let status = self.status.as_ref()?;
         let awaited = self.waiting_containers().map(|(_, after)| after).filter(|after| after.is == Condition::Healthy);
         let mut begun = awaited.map(|after| &after.name).filter(|name| status.has_started(name));
-        begun.find(|name| health::is_healthy(&self.checks, name)).cloned()
+        begun.find(|name| health::allows_dependants(&self.checks, name)).cloned()
     }
 
     /// Makes each container's health checks measure time from that container's own start, and updates the health in the pod's

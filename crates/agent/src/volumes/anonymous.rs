@@ -42,6 +42,9 @@ pub(super) fn create(ctx: &AgentContext, id: InstanceId, container: &ContainerRu
     let mut created = false;
     for (at, mount) in all.iter().enumerate().filter(|(_, mount)| !ctx.volumes.join(&mount.source).exists()) {
         let fill = |new: &Path| {
+            if mount.no_copy {
+                return Ok(());
+            }
             if ctx.drivers.inspect.writable_layer(id, Some(&container.name))?.is_some() {
                 return copy_from_pod(ctx, PodContainer { id, name: &container.name }, &mount.target, new);
             }
@@ -70,7 +73,7 @@ fn copy_from_outer(ctx: &AgentContext, outer: &[Mount], path: &str, into: &Path)
 /// before the layer is removed.
 pub fn save(ctx: &AgentContext, instance: &str, run: &PodRun) -> Result<(), DriverError> {
     let Some(slot) = Slot::from_instance_name(instance) else { return Ok(()) };
-    for container in &run.containers {
+    for container in run.containers.iter().filter(|container| !container.lifecycle.temporary_volumes) {
         let mut unsaved: Vec<Mount> = container.volumes.iter().map(|path| slot.mount(container.name.as_str(), path)).collect();
         unsaved.retain(|mount| is_in_layer(container, &mount.target));
         let has_layer = || ctx.drivers.inspect.writable_layer(run.id, Some(&container.name));

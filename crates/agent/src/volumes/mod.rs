@@ -4,11 +4,13 @@
 pub mod anonymous;
 pub mod backup;
 pub mod gate;
+mod group;
 pub mod leases;
 pub mod lifecycle;
 mod locks;
 pub mod mirrors;
 pub mod roles;
+pub mod scratch;
 pub mod shared_storage;
 pub mod snapshots;
 pub mod staging;
@@ -39,6 +41,7 @@ use nix::{
     errno::Errno,
     fcntl::{AT_FDCWD, OFlag, RenameFlags, renameat2},
 };
+use scratch::Scratch;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ffi::OsString,
@@ -129,14 +132,34 @@ pub fn prepare_all(ctx: &AgentContext, run: &PodRun) -> Result<(), DriverError> 
             })?;
         }
     }
+    prepare_scratch_and_group(ctx, run)
+}
+
+/// Creates a pod's scratch directories, and gives its volume group access to them and to its writable volumes.
+fn prepare_scratch_and_group(ctx: &AgentContext, run: &PodRun) -> Result<(), DriverError> {
+    let applies = |template: &&PodTemplate| !template.scratch.is_empty() || template.volume_group.is_some();
+    let template = ctx.lock().desired(run.id).map(|told| told.template).filter(applies).cloned();
+    let Some(template) = template else { return Ok(()) };
+    let created = Scratch::of(ctx, run.id).create(&template);
+    let scratch = created.map_err(|error| DriverError::retryable(format!("cannot create a scratch directory: {error}")))?;
+    let Some(gid) = template.volume_group else { return Ok(()) };
+    let writable = run.containers.iter().flat_map(|container| &container.mounts).filter(|mount| !mount.read_only);
+    let volumes = writable.map(|mount| &mount.source).filter(|source| source.parent() == Some(ctx.volumes.as_path()));
+    for path in volumes.chain(&scratch) {
+        // A share may forbid the change and still be writable.
+        if let Err(error) = group::grant(path, gid) {
+            tracing::warn!(id = %run.id, path = %path.display(), %error, "cannot give the volume group access");
+        }
+    }
     Ok(())
 }
 
-/// Returns the mounts that a container has in addition to its template's: its anonymous volumes, and copies of other containers'
-/// volumes.
+/// Returns the mounts that a container has in addition to its template's `mounts`: the volumes of its slot, copies of other
+/// containers' volumes, and scratch directories.
 pub fn implied_mounts(ctx: &AgentContext, state: &State, id: InstanceId, container: &ContainerTemplate) -> Vec<MountRun> {
     let own = anonymous::mounts(state, id, container).into_iter().map(|mount| run_spec::mount_run(&mount, &ctx.volumes));
-    own.chain(volumes_from::mounts(ctx, id, container)).collect()
+    let scratch = state.desired(id).map(|told| Scratch::of(ctx, id).mounts(told.template, container)).unwrap_or_default();
+    own.chain(volumes_from::mounts(ctx, id, container)).chain(scratch).collect()
 }
 
 /// Returns the names of all volumes that a pod mounts, including anonymous ones.
@@ -152,6 +175,7 @@ pub fn remove_pod(ctx: &AgentContext, runtime: &dyn Runtime, id: InstanceId, nam
     let is_run = ctx.lock().pods.get(&id).is_some_and(|pod| pod.record.run_of.is_some());
     runtime.last_run(id).filter(|_| !is_run).map_or(Ok(()), |run| anonymous::save(ctx, name, &run))?;
     volumes_from::remove(ctx, id)?;
+    Scratch::of(ctx, id).remove().map_err(retryable)?;
     runtime.remove(id)
 }
 

@@ -146,6 +146,27 @@ pub struct InstanceReport {
     /// The latest run that ended by itself with an exit code other than 0. It stays after an automatic restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_crash: Option<Crash>,
+    /// When the run before the one of `started` began. Its log lines are those between the two times.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_start: Option<Timestamp>,
+    /// The containers that have started in the current or last run. It is empty for a pod of one container.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub containers: BTreeMap<Name, ContainerReport>,
+}
+
+/// The state of one started container of a pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+pub struct ContainerReport {
+    /// When the container started.
+    pub started: Timestamp,
+    /// When the container exited, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<Timestamp>,
+    /// The exit code, once the container has exited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<i32>,
+    /// Whether the container runs and its own checks pass.
+    pub ready: bool,
 }
 
 /// A run of an instance that ended by itself with an exit code other than 0.

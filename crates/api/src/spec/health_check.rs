@@ -25,6 +25,12 @@ pub struct HealthCheck {
     /// The time between probes until the container first becomes healthy. Default: [`HealthCheck::STARTING_INTERVAL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_interval: Option<Span>,
+    /// The time after the container starts in which no probe runs.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub initial_delay: Span,
+    /// The number of consecutive successes after which the check passes. Default: 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successes: Option<u32>,
 }
 
 impl HealthCheck {
@@ -44,6 +50,12 @@ impl HealthCheck {
     pub const fn failure_detection_time(&self) -> Span {
         Span(self.interval.0.saturating_mul(self.retries as u64))
     }
+    /// Returns the time that a start may take before failures count: the initial delay, the start period, and the intervals
+    /// between the required successes.
+    pub fn uncounted_time(&self) -> Span {
+        let repeats = self.interval.0.saturating_mul(u64::from(self.successes.unwrap_or(1).saturating_sub(1)));
+        Span(self.initial_delay.0.saturating_add(self.start_period.0).saturating_add(repeats))
+    }
     /// Creates a check with the default timing.
     pub const fn new(probe: Probe) -> Self {
         Self {
@@ -53,6 +65,8 @@ impl HealthCheck {
             retries: Self::default_retries(),
             start_period: Span(0),
             start_interval: None,
+            initial_delay: Span(0),
+            successes: None,
         }
     }
 }
@@ -78,12 +92,12 @@ impl CheckTiming {
     /// Returns the check with these overrides applied.
     pub fn apply_to(&self, check: HealthCheck) -> HealthCheck {
         HealthCheck {
-            probe: check.probe,
             interval: self.interval.unwrap_or(check.interval),
             timeout: self.timeout.unwrap_or(check.timeout),
             retries: self.retries.unwrap_or(check.retries),
             start_period: self.start_period.unwrap_or(check.start_period),
             start_interval: self.start_interval.or(check.start_interval),
+            ..check
         }
     }
 }

@@ -34,6 +34,7 @@ fn pod(id: InstanceId) -> PodRun {
         stdin: false,
         awaited: false,
         init_container: false,
+        lifecycle: Default::default(),
         after: Vec::new(),
         rights: api::spec::Privileges::default(),
         tuning: api::spec::Tuning::default(),

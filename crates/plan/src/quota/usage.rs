@@ -66,7 +66,8 @@ impl Tally {
         self.add_template(state, &spec.name, template, count);
         let job = spec.run.as_ref().map_or(&spec.name, |run| &run.job);
         let paths = template.containers.iter().flat_map(|container| anonymous::paths(container, &[]));
-        self.without_size.extend(paths.map(|path| format!("{path} of job {job}")));
+        let named = template.containers.iter().flat_map(|container| &container.slot_mounts).map(|mount| mount.target.as_str());
+        self.without_size.extend(paths.chain(named).map(|path| format!("{path} of job {job}")));
     }
 
     /// Adds instances that may run any of these templates.
@@ -100,9 +101,10 @@ fn instances(state: &ClusterState, spec: &JobSpec) -> u64 {
     if spec.placement.global { eligible_servers(state, spec).len() as u64 } else { u64::from(spec.count) }
 }
 
-/// Returns the most that a pod can use at a time. Its init containers run alone.
+/// Returns the most that a pod can use at a time. Its init containers run one by one, beside its sidecars.
 fn pod_limit(template: &PodTemplate, amount: fn(&Limits) -> u64) -> u64 {
     let of =
         |init: bool| template.containers.iter().filter(move |one| one.init_container == init).map(move |one| amount(&one.limits));
-    of(false).fold(0, u64::saturating_add).max(of(true).max().unwrap_or(0))
+    let sidecars = template.containers.iter().filter(|one| one.sidecar).map(|one| amount(&one.limits));
+    of(false).fold(0, u64::saturating_add).max(sidecars.chain(of(true).max()).fold(0, u64::saturating_add))
 }

@@ -131,6 +131,9 @@ impl ContainerSetup<'_> {
         Rootfs { layers: &container.layers, paths: &paths, userns }.mount(&root)?;
         let directory = sys::open_directory(&root)?;
         let user = user::lookup(directory.as_fd(), &container.user, &container.rights.groups)?;
+        if container.lifecycle.non_root && user.uid == 0 {
+            return Err(Error::text("it must not run as root, but its user is root: give it another user"));
+        }
         let owner = if userns.is_some() { idmap::FIRST_HOST_ID } else { 0 };
         mount_points::check_required_paths(directory.as_fd(), container)?;
         rootfs::create_dir_in_root(directory.as_fd(), Path::new(&container.workdir), owner)?;

@@ -21,7 +21,7 @@ use crate::{
     sys,
 };
 use api::{
-    InstanceId, Timestamp,
+    InstanceId,
     primitives::quantity::Span,
     spec::{ContainerKind, Limits},
 };
@@ -156,8 +156,8 @@ impl Engine {
         let running = self.inner.start_shim(&paths.run)?;
         // A pod that has already exited is reported from its exit record.
         match self.inner.connect(pod.id) {
-            // Some containers have yet to start. Request the status, because the shim notifies only clients that have done so.
-            Ok(_) if running.is_waiting() => Ok(self.status(pod.id)),
+            // Some containers will start or exit. Request the status, because the shim notifies only clients that have done so.
+            Ok(_) if running.is_waiting() || pod.waits_for_all() => Ok(self.status(pod.id)),
             Ok(connection) => {
                 self.watcher.add(pod.id, connection.into());
                 Ok(self.inner.status_of(pod.id, &running))
@@ -306,7 +306,7 @@ impl EngineState {
         PodStatus {
             id,
             state: if frozen { PodState::Frozen } else { PodState::Running },
-            turns: running.containers.iter().filter_map(|c| Some((c.name.clone(), c.turn.clone()?))).collect(),
+            turns: running.turns(),
             pid: running.containers.first().and_then(|c| c.pid).and_then(|pid| u32::try_from(pid).ok()),
             started: Some(running.started),
             exit_code: None,
@@ -345,7 +345,7 @@ impl EngineState {
         PodStatus {
             id,
             state: PodState::Stopped,
-            turns: BTreeMap::new(),
+            turns: record.turns,
             pid: None,
             started: record.started,
             exit_code: Some(record.exit_code),
@@ -366,12 +366,7 @@ impl EngineState {
             let _ = fs::remove_file(task);
             return self.record(id);
         }
-        let record = ExitRecord {
-            started: None,
-            ended: Timestamp(base::env::now_millis()),
-            exit_code: 128 + libc::SIGKILL,
-            message: Some("the pod's shim was killed from outside, so the pod was stopped".to_owned()),
-        };
+        let record = ExitRecord::failure(128 + libc::SIGKILL, "the pod's shim was killed from outside, so the pod was stopped");
         // The shim may have written an exit record just before it died. Do not overwrite that one.
         if let Some(first) = self.record(id) {
             return Some(first);

@@ -178,6 +178,7 @@ mod tests {
             stdin: false,
             awaited: false,
             init_container: false,
+            lifecycle: Default::default(),
             after: Vec::new(),
             rights: api::spec::Privileges::default(),
             tuning: api::spec::Tuning::default(),

@@ -5,7 +5,7 @@ use crate::{Error, Result, paths::create_private_dir, record::write_file, sys};
 use driver::runtime::MountRun;
 use nix::{
     fcntl::{AtFlags, OFlag},
-    sys::stat::{Mode, fstat, mkdirat},
+    sys::stat::{Mode, fstat, mkdirat, umask},
     unistd::fchownat,
 };
 use std::{
@@ -39,7 +39,11 @@ fn open(volume: &OwnedFd, path: &Path) -> nix::Result<OwnedFd> {
     if let (Some(above), Some(name)) = (path.parent(), path.file_name()) {
         let parent = open(volume, above)?;
         let stat = fstat(&parent)?;
-        if mkdirat(&parent, name, Mode::from_bits_truncate(stat.st_mode)).is_ok() {
+        // The process that creates a container has one thread, so nothing else sees the changed mask.
+        let mask = umask(Mode::empty());
+        let created = mkdirat(&parent, name, Mode::from_bits_truncate(stat.st_mode));
+        umask(mask);
+        if created.is_ok() {
             fchownat(&parent, name, Some(stat.st_uid.into()), Some(stat.st_gid.into()), AtFlags::AT_SYMLINK_NOFOLLOW)?;
         }
     }

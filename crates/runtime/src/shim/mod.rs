@@ -97,8 +97,7 @@ fn run_pod(task: &ShimTask) -> Result<()> {
             event_loop.run_until_exit()
         }
         Err(refusal) => {
-            let record =
-                ExitRecord { started: None, ended: now(), exit_code: refusal.code, message: Some(refusal.message.clone()) };
+            let record = ExitRecord::failure(refusal.code, &refusal.message);
             let written = record.write(&exit);
             let _ = std::fs::remove_file(task.paths.run.join(SOCKET));
             report_failure(&refusal);

@@ -53,6 +53,10 @@ pub struct Container {
     pub main: i32,
     /// The exit code, once the container has exited.
     pub exit_code: Option<i32>,
+    /// When the container exited.
+    pub ended: Option<Timestamp>,
+    /// Whether the container is stopped only after the others have exited.
+    pub sidecar: bool,
     /// The requested signal, if the shim killed the container because of it. It is either SIGKILL, or a fatal signal that the
     /// kernel would not deliver to pid 1 and that the shim replaced with SIGKILL.
     pub fatal_signal: Option<i32>,
@@ -111,6 +115,7 @@ impl Container {
             (code, _) => code,
         };
         self.exit_code = Some(code);
+        self.ended = Some(now());
         code
     }
 }
@@ -127,6 +132,7 @@ impl Pod {
                 name: one.name.clone(),
                 pid: begun.filter(|c| c.exit_code.is_none()).and_then(Container::main),
                 exit_code: begun.and_then(|c| c.exit_code),
+                ended: begun.and_then(|c| c.ended),
                 turn: Some(begun.map_or_else(|| self.start_state(task, one), |c| StartState::Begun(c.started))),
             }
         };
@@ -147,6 +153,11 @@ impl Pod {
                 Condition::Completed => other.exit_code == Some(0),
             })
         })
+    }
+
+    /// Whether every started container but the sidecars has exited.
+    pub fn has_only_sidecars_left(&self) -> bool {
+        self.containers.iter().all(|container| container.sidecar || container.exit_code.is_some())
     }
 
     /// Returns the container with this name, if it has started.
@@ -229,6 +240,8 @@ fn start_container(setup: &ContainerSetup<'_>, listener: BorrowedFd<'_>) -> Resu
         child,
         main,
         exit_code: None,
+        ended: None,
+        sidecar: container.lifecycle.sidecar,
         fatal_signal: None,
         killed_externally: false,
         stop_signal: container.stop_signal,

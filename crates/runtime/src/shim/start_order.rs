@@ -6,15 +6,17 @@ use api::{
 };
 use driver::runtime::ContainerRun;
 
-/// Returns the first unmet dependency of a container. The init containers that precede it are checked first, then its own `after`
-/// list.
+/// Returns the first unmet dependency of a container. The init containers and sidecars that precede it are checked first, then
+/// its own `after` list.
 pub fn unmet_dependency(
     all: &[ContainerRun],
     one: &ContainerRun,
     is_met: impl Fn(&StartDependency) -> bool,
 ) -> Option<StartDependency> {
-    let init = all.iter().filter(|other| other.init_container).take_while(|other| other.name != one.name);
-    let init = init.map(|other| StartDependency { name: other.name.clone(), is: Condition::Completed });
+    let init =
+        all.iter().filter(|other| other.init_container || other.lifecycle.sidecar).take_while(|other| other.name != one.name);
+    let condition = |other: &ContainerRun| if other.init_container { Condition::Completed } else { Condition::Healthy };
+    let init = init.map(|other| StartDependency { name: other.name.clone(), is: condition(other) });
     init.chain(one.after.iter().cloned()).find(|after| !is_met(after))
 }
 

@@ -17,6 +17,7 @@ mod privileges;
 mod retryable_starts;
 mod security;
 mod shared_namespaces;
+mod sidecars;
 mod system_containers;
 mod test_bed;
 mod tuning;

@@ -115,6 +115,7 @@ impl TestBed {
             stdin: false,
             awaited: false,
             init_container: false,
+            lifecycle: Default::default(),
             after: Vec::new(),
             rights: api::spec::Privileges::default(),
             tuning: api::spec::Tuning::default(),

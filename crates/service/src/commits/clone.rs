@@ -126,6 +126,7 @@ impl ClonePlan {
         for container in &mut template.containers {
             let anonymous = plan::storage::locality::instance_volumes(state, &subject.name, &subject.server, container);
             container.mounts = [anonymous, std::mem::take(&mut container.mounts)].concat();
+            container.slot_mounts.clear();
             let is_local = |source: &str| !source.starts_with('/') && !plan::storage::volume::is_shared(state, source);
             for mount in container.mounts.iter_mut().filter(|mount| is_local(&mount.source)) {
                 let copy = admit::transfer::copy_name(&request.name, &mount.source);

@@ -115,6 +115,12 @@ pub struct PodRecord {
     /// The latest crash since the last start that a user requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_crash: Option<Crash>,
+    /// The pre-stop hooks, by container. They must also run once the pod has left the assignment.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pre_stop: BTreeMap<Name, api::spec::ContainerHook>,
+    /// When the run before the latest one started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_start: Option<api::Timestamp>,
 }
 
 impl PodRecord {
@@ -145,6 +151,8 @@ impl PodRecord {
             main_container: None,
             run_of: None,
             last_crash: None,
+            pre_stop: BTreeMap::new(),
+            previous_start: None,
         }
     }
 }

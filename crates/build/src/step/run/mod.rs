@@ -142,6 +142,7 @@ fn pod_run(pod: &Pod<'_>, way: BuildNamespace, command: &Command<'_>, prepared: 
         stdin: false,
         awaited: true,
         init_container: false,
+        lifecycle: Default::default(),
         after: Vec::new(),
         rights: commands.rights.clone(),
         tuning: commands.tuning.clone(),

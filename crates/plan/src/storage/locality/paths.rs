@@ -21,9 +21,12 @@ pub(super) fn declared_volumes<'a>(state: &'a ClusterState, container: &Containe
     image_of(state, container).map_or(&[], |record| record.config.volumes.as_slice())
 }
 
-/// The paths of a template's anonymous volumes.
+/// The paths of a template's anonymous volumes, and of the named volumes of its slots.
 pub(super) fn anonymous_paths<'a>(state: &'a ClusterState, template: &'a PodTemplate) -> BTreeSet<&'a str> {
-    template.containers.iter().flat_map(|container| anonymous::paths(container, declared_volumes(state, container))).collect()
+    let named = template.containers.iter().flat_map(|container| &container.slot_mounts).map(|mount| mount.target.as_str());
+    let unnamed =
+        template.containers.iter().flat_map(|container| anonymous::paths(container, declared_volumes(state, container)));
+    unnamed.chain(named).collect()
 }
 
 /// Returns the host directories and files that a template mounts writable. Devices and sockets are not data and are omitted.

@@ -27,6 +27,7 @@ fn container() -> ContainerRun {
         stdin: false,
         awaited: false,
         init_container: false,
+        lifecycle: Default::default(),
         after: Vec::new(),
         rights: api::spec::Privileges::default(),
         tuning: api::spec::Tuning::default(),

@@ -13,6 +13,7 @@ use crate::{
     },
 };
 use api::{Name, spec::ContainerKind};
+use driver::runtime::StartState;
 use std::{os::fd::AsFd as _, time::Duration};
 
 /// The grace period for the other containers when one container's exit stops the pod.
@@ -31,9 +32,11 @@ impl EventLoop<'_> {
             let Some(container) = self.pod.containers.iter_mut().find(|c| c.child == pid) else { continue };
             let code = container.record_exit(status);
             container.console = None;
-            let name = container.name.clone();
+            let (name, is_sidecar) = (container.name.clone(), container.sidecar);
             if !self.stopping {
                 self.handle_exit(name, code);
+            } else if !is_sidecar && self.pod.has_only_sidecars_left() {
+                self.request_stop(false);
             }
         }
         if !self.stopping {
@@ -44,6 +47,9 @@ impl EventLoop<'_> {
     /// Handles a container that exited without being asked to. The pod continues if the exit code is 0 and other containers wait
     /// for this one to complete. Any other exit stops the remaining containers.
     fn handle_exit(&mut self, name: Name, code: i32) {
+        if code == 0 && self.task.pod.waits_for_all() {
+            return self.handle_completion();
+        }
         let all = &self.task.pod.containers;
         let early = |name| start_order::runs_to_completion(all, name);
         let lone = all.iter().filter(|container| !early(&container.name)).count() == 1;
@@ -54,8 +60,16 @@ impl EventLoop<'_> {
         }
     }
 
-    /// Starts the containers whose dependencies are met. Clients that watch the pod are then disconnected, which prompts them to
-    /// request the status again.
+    /// Handles an exit with 0 in a pod that waits for all its containers. After the last one, it stops the sidecars.
+    fn handle_completion(&mut self) {
+        if self.pod.containers.len() == self.task.pod.containers.len() && self.pod.has_only_sidecars_left() {
+            self.stop(OTHERS_GRACE);
+        } else {
+            self.notify_watchers();
+        }
+    }
+
+    /// Starts the containers whose dependencies are met.
     fn start_pending(&mut self) {
         let before = self.pod.containers.len();
         if let Err(refusal) = self.pod.start_pending(self.task, self.listener.as_fd()) {
@@ -64,8 +78,13 @@ impl EventLoop<'_> {
         }
         if self.pod.containers.len() > before {
             self.register_outputs();
-            self.clients.retain(|client| client.console.is_some() || !client.answered);
+            self.notify_watchers();
         }
+    }
+
+    /// Disconnects the clients that watch the pod, which prompts them to request the status again.
+    fn notify_watchers(&mut self) {
+        self.clients.retain(|client| client.console.is_some() || !client.answered);
     }
 
     /// Writes the exit record and then cleans up. This order ensures that the exit code is never lost.
@@ -77,7 +96,10 @@ impl EventLoop<'_> {
             self.pod.containers[output.container].log.write(&encoded);
         }
         let layout = CgroupLayout::detect();
+        let mut turns = self.pod.running(self.task).turns();
+        turns.retain(|_, turn| matches!(turn, StartState::Ended { .. }));
         let record = ExitRecord {
+            turns,
             started: Some(self.pod.started),
             ended: at,
             exit_code: self.exit_code(),
@@ -103,6 +125,9 @@ impl EventLoop<'_> {
         if let Some(refusal) = &self.start_failure {
             return refusal.code;
         }
+        if let Some(code) = self.first_failure().filter(|_| self.task.pod.waits_for_all()) {
+            return code;
+        }
         match self.first() {
             Some(first) => first.exit_code.unwrap_or(KILLED),
             None => {
@@ -110,6 +135,13 @@ impl EventLoop<'_> {
                 self.first_exit.as_ref().map(|(_, code)| *code).or_else(last).filter(|code| *code != 0).unwrap_or(KILLED)
             }
         }
+    }
+
+    /// Returns the code of the failure that stopped the pod, or else that of a failed container other than a sidecar. A pod that
+    /// waits for all its containers exits with it.
+    fn first_failure(&self) -> Option<i32> {
+        let others = self.pod.containers.iter().filter(|one| !one.sidecar).filter_map(|one| one.exit_code);
+        self.first_exit.iter().map(|(_, code)| *code).chain(others).find(|code| *code != 0)
     }
 
     /// Returns the first container of the pod's spec, if it has started.

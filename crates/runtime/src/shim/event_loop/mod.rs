@@ -313,10 +313,11 @@ impl<'a> EventLoop<'a> {
     }
 
     /// Sends each running container its stop request. With `retry`, only containers that could not receive the last request get
-    /// it.
+    /// it. Sidecars get it once the other containers have exited.
     fn request_stop(&mut self, retry: bool) {
+        let is_last = self.pod.has_only_sidecars_left();
         for container in self.pod.containers.iter_mut().filter(|c| c.exit_code.is_none() && (c.stop_undelivered || !retry)) {
-            let Some(main) = container.main() else { continue };
+            let Some(main) = container.main().filter(|_| is_last || !container.sidecar) else { continue };
             match container.kind {
                 ContainerKind::System => container.stop_undelivered = !lxc::init::request_stop(container.stop_signal, main),
                 ContainerKind::App => {
