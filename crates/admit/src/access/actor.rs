@@ -234,6 +234,7 @@ impl Actor {
             let commands = container.entrypoint.iter_mut().chain(&mut container.command).flatten();
             let told = if let OnChange::Exec(words) = &mut container.on_change { &mut words[..] } else { &mut [] };
             let variables = container.env.values_mut().chain(container.secret_env.values_mut());
+            let variables = variables.chain(container.variables.iter_mut().filter_map(|variable| variable.text_mut()));
             variables.chain(commands).chain(told).chain(checked).for_each(|value| HIDDEN.clone_into(value));
         }
     }

@@ -6,7 +6,7 @@
 use api::{
     assignment::ProjectedContent,
     path::segment,
-    spec::{ContainerTemplate, OnChange, PodTemplate},
+    spec::{BundleRef, ContainerTemplate, OnChange, PodTemplate},
 };
 use driver::runtime::MountRun;
 use std::{
@@ -25,9 +25,9 @@ fn source_keys(container: &ContainerTemplate) -> impl Iterator<Item = String> {
     container.files.iter().filter_map(|file| file.from.key())
 }
 
-/// Returns the versions of the projected files that a pod should have now.
+/// Returns the versions of the projected files and bundles that a pod should have now.
 pub fn versions(template: &PodTemplate, given: &BTreeMap<String, ProjectedContent>) -> FileVersions {
-    let all = template.containers.iter().flat_map(source_keys);
+    let all = template.containers.iter().flat_map(source_keys).chain(template.bundles().map(BundleRef::key));
     all.filter_map(|key| given.get(&key).map(|given| (key, given.version))).collect()
 }
 

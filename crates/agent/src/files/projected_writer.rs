@@ -3,7 +3,10 @@
 
 use crate::{
     engine::context::AgentContext,
-    files::projected::{FileVersions, containers_to_notify, host_path, mounts, versions},
+    files::{
+        bundles::PodBundles,
+        projected::{FileVersions, containers_to_notify, host_path, mounts, versions},
+    },
     pod::{desired::Desired, exec},
 };
 use api::{
@@ -49,6 +52,7 @@ struct PendingFile {
 pub struct Delivery {
     files: Vec<PendingFile>,
     directories: Vec<PathBuf>,
+    bundles: Option<Box<PodBundles>>,
     notifications: Vec<Notification>,
     versions: FileVersions,
 }
@@ -87,7 +91,13 @@ impl Delivery {
             .containers
             .iter()
             .flat_map(|container| mounts(container, directory).into_iter().take(container.folders.len()));
-        Self { files: files.collect(), directories: own.map(|mount| mount.source).collect(), notifications, versions }
+        Self { files: files.collect(), directories: own.map(|mount| mount.source).collect(), bundles: None, notifications, versions }
+    }
+
+    /// Adds the pod's bundle mounts.
+    #[must_use]
+    pub fn with_bundles(self, bundles: PodBundles) -> Self {
+        Self { bundles: Some(Box::new(bundles)), ..self }
     }
 
     /// Writes the files, and deletes files that no longer belong in the projected directories. This blocks.
@@ -112,7 +122,7 @@ impl Delivery {
             write_in_place(host_path, file, &text)
                 .map_err(|error| DriverError::retryable(format!("{path} cannot be written: {error}")))?;
         }
-        Ok(())
+        self.bundles.as_ref().map_or(Ok(()), |bundles| bundles.write(keys))
     }
 }
 

@@ -7,6 +7,7 @@ use crate::{
         state::State,
     },
     files::{
+        bundles::{self, PodBundles},
         projected::{self, FileVersions},
         projected_writer::{self, Delivery},
     },
@@ -101,7 +102,9 @@ impl Action {
                 Self::Limit(runtime(pod.record.kind)?, containers.map(|c| (c.name.clone(), c.limits.clone())).collect())
             }
             Step::Deliver => {
-                Self::Deliver(Delivery::new(assignment()?.0, pod.record.given.as_ref(), &ctx.projected_dir.join(id.to_string())))
+                let ((told, assignment), pod_dir) = (assignment()?, ctx.projected_dir.join(id.to_string()));
+                let bundles = PodBundles::new(id, told, assignment, &pod_dir).for_update();
+                Self::Deliver(Delivery::new(told, pod.record.given.as_ref(), &pod_dir).with_bundles(bundles))
             }
             Step::Fail(why) => Self::Fail(assignment()?.0.template.containers.first().map(|c| c.name.clone()), why.clone()),
             Step::CountConnections if assignment()?.0.template.network == NetworkMode::Host => {
@@ -123,6 +126,9 @@ impl Action {
         let told = state.desired(id).ok_or_else(not_assigned)?;
         let (mut run, runtime) = pod_run(ctx, state, id, netns)?;
         crate::files::secret_env::add(&mut run, told, &ctx.secrets)?;
+        let pod_dir = ctx.projected_dir.join(id.to_string());
+        let bundles = PodBundles::new(id, told, state.assignment.as_ref().ok_or_else(not_assigned)?, &pod_dir);
+        bundles.prepare_start(&mut run, told.template, &ctx.secrets)?;
         let leases = state.leases(id);
         run.leases = leases.iter().map(|lease| volumes::leases::directory(ctx).join(lease)).collect();
         let asked = pod.record.halted || pod.record.asked.is_none_or(|asked| told.pod.restarts > asked);
@@ -148,7 +154,7 @@ impl Action {
         };
         // The projected files and the pod's record come from the same assignment, so the record names the file versions that are
         // written.
-        Ok(Self::Run(Box::new(run), runtime, record, Delivery::new(told, None, &ctx.projected_dir.join(id.to_string()))))
+        Ok(Self::Run(Box::new(run), runtime, record, Delivery::new(told, None, &pod_dir).with_bundles(bundles)))
     }
 
     /// Executes the action, using a blocking thread for driver calls.
@@ -181,6 +187,7 @@ impl Action {
                 ctx.identity_sockets.prepare(&run)?;
                 volumes::create_bind_sources(&asked, &run, ctx.drivers.inspect.as_ref())?;
                 volumes::prepare_all(ctx, &run)?;
+                bundles::create_mount_points(&run, &ctx.projected_dir.join(id.to_string()))?;
                 reset_delegated_network(ctx, id, runtime.as_ref())?;
                 flush_start_of_task(ctx, id, &record)?;
                 ActionResult::Status(runtime.ensure(&run)?)

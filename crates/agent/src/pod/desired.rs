@@ -39,6 +39,11 @@ pub fn is_job(display: &str) -> bool {
     display.contains('/')
 }
 
+/// Returns the slot in a display name such as `web/3`. A standalone container counts as slot 1.
+pub fn slot(display: &str) -> u32 {
+    display.split_once('/').and_then(|(_, slot)| slot.parse().ok()).unwrap_or(1)
+}
+
 /// Returns whether a container is a system container in a user namespace, which is the default for system containers.
 pub fn is_unprivileged_system(template: &ContainerTemplate) -> bool {
     let is_privileged = template.system.privileged || template.rights.privileged;

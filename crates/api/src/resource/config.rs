@@ -1,7 +1,7 @@
 //! The config resource: text that is projected into containers as a file.
 
 use super::Resource;
-use crate::primitives::quantity::Bytes;
+use crate::primitives::{bundle, quantity::Bytes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -14,14 +14,14 @@ const TEXT_MAX: usize = 1 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The text, at most 1 MiB.
+    /// The text, at most 1 MiB, or 1.5 MiB for a bundle.
     pub text: Arc<str>,
 }
 
 impl Resource for Config {
     fn validate(&self) -> Vec<String> {
         let size = self.text.len();
-        let large = size > TEXT_MAX;
+        let large = size > TEXT_MAX && bundle::decode(self.text.as_bytes()).is_none();
         large
             .then(|| format!("the text has {}, and a config at most {}", Bytes(size as u64), Bytes(TEXT_MAX as u64)))
             .into_iter()

@@ -1,6 +1,7 @@
 //! The secret resource: a value that only the containers which mount it can read.
 
 use super::{Resource, Seal};
+use crate::primitives::bundle;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
@@ -12,7 +13,7 @@ const VALUE_MAX: usize = 1 << 20;
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Secret {
-    /// The value in Base64, at most 1 MiB after encoding. Responses omit it.
+    /// The value in Base64, at most 1 MiB after encoding, or 2 MiB for a bundle. Responses omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     /// The stored value, encrypted by the manager. Requests and responses omit it.
@@ -25,7 +26,7 @@ impl Resource for Secret {
         let wrong = match (&self.value, &self.sealed) {
             (_, Some(_)) => "a secret is encrypted by the manager: give its value",
             (None, None) => "a secret needs a value",
-            (Some(value), None) if value.len() > VALUE_MAX => "a secret has at most 1 MiB in Base64",
+            (Some(value), None) if value.len() > VALUE_MAX && bundle::decode_secret(value.as_bytes()).is_none() => "a secret has at most 1 MiB in Base64",
             (Some(_), None) => return Vec::new(),
         };
         vec![wrong.to_owned()]
@@ -50,6 +51,13 @@ impl fmt::Debug for Secret {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bundle_holds_one_mebibyte_of_values() {
+        let problems = |value: String| Secret { value: Some(value), sealed: None }.validate().len();
+        let of_size = |size: usize| bundle::encode_secret(&[("key".to_owned(), vec![0; size])].into());
+        assert_eq!([of_size(1 << 20), of_size(5 << 18), "A".repeat(VALUE_MAX + 4)].map(problems), [0, 1, 1]);
+    }
 
     #[test]
     fn a_secret_value_is_never_shown() {

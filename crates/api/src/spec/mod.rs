@@ -4,6 +4,7 @@ mod container;
 mod definition;
 mod follow;
 mod health_check;
+mod instance_name;
 mod namespaces;
 mod offers;
 mod ports;
@@ -19,7 +20,9 @@ mod template;
 pub mod validate;
 mod vip;
 
+pub use container::bundles::{BundleItem, BundleMount, BundleRef, BundleSource, Variable};
 pub use container::disk_io::{DeviceIoLimits, DiskIoLimits};
+pub use container::launch::{Foreground, ImageRef, Restart};
 pub use container::logging::Logging;
 pub use container::privileges::{ALL_CAPABILITIES, CAPABILITIES, Device, DeviceRule, Privileges, capability_mask, is_cdi_name};
 pub use container::projected_files::{OnChange, ProjectedFile, Source, validate as validate_files};
@@ -29,6 +32,7 @@ pub use container::tuning::{HostSharing, Tuning, ULIMITS, Ulimit, UlimitArg};
 pub use definition::{ContainerDefinition, JobDefinition};
 pub use follow::Follow;
 pub use health_check::{CheckTiming, HealthCheck, HttpOptions, Probe, Probes};
+pub use instance_name::{InstanceFact, InstanceName, NameSuffix, instance_uid};
 pub use namespaces::{Attachment, DnsOptions, HostEntry, HostNamespaces, NetworkMode};
 pub use offers::{Offer, OfferChange, Offers};
 pub use ports::{FIRST_EPHEMERAL_PORT, PortRange, normalize_ports, validate_ports};
@@ -40,7 +44,7 @@ pub use stack_scope::StackScope;
 pub use start_order::{Condition, StartDependency};
 pub use task::{CatchUp, Overlap, Run, Schedule, SkippedRun, TaskRules, Timetable};
 pub use template::{
-    ContainerTemplate, CopiedVolume, Foreground, ImageRef, Mount, PodTemplate, Restart, default_drain, default_grace,
+    ContainerTemplate, CopiedVolume, Mount, PodTemplate, default_drain, default_grace,
     default_healthy,
 };
 pub use vip::{Spread, Vip, VipPort};

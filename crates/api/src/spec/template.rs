@@ -1,6 +1,7 @@
 //! Pod and container templates.
 
 use super::{
+    BundleMount, Foreground, ImageRef, InstanceName, Restart, Variable,
     Attachment, CheckTiming, ContainerKind, DnsOptions, HealthCheck, HostNamespaces, Limits, Logging, NetworkMode, OnChange,
     Privileges, Probe, Probes, ProjectedFile, PublishedPort, StackScope, StartDependency, Tuning, is_default,
 };
@@ -51,6 +52,9 @@ pub struct PodTemplate {
     /// The host name, aliases and DNS resolver settings.
     #[serde(default, skip_serializing_if = "is_default")]
     pub naming: DnsOptions,
+    /// The rule for the instances' own names, which are their default host names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance_name: Option<InstanceName>,
     /// The server's namespaces that the pod uses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub shared: HostNamespaces,
@@ -87,6 +91,7 @@ impl PodTemplate {
             attachments: Vec::new(),
             allow: Vec::new(),
             naming: DnsOptions::default(),
+            instance_name: None,
             shared: HostNamespaces::default(),
             stack: None,
         }
@@ -153,6 +158,12 @@ pub struct ContainerTemplate {
     /// in when the container starts. An entry of `env` with the same name wins.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secret_env: BTreeMap<String, String>,
+    /// Variables that are resolved in this order at each start. Each replaces an earlier one, or one of `env`, with its name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub variables: Vec<Variable>,
+    /// Whether `$(NAME)` in `entrypoint` and `command` stands for one of `variables` or `env`, and `$$` for `$`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub expand_command: bool,
     /// `uid`, `name` or `uid:gid` as in the image; replaces the image's user.
     #[serde(default)]
     pub user: Option<String>,
@@ -175,6 +186,9 @@ pub struct ContainerTemplate {
     /// Directories that hold only projected files. Their files can be added and removed while the container runs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub folders: Vec<String>,
+    /// Directories and files that are made from bundles. `on_change` does not apply to them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub bundle_mounts: Vec<BundleMount>,
     /// How the container is notified when a projected file changes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub on_change: OnChange,
@@ -274,6 +288,8 @@ impl ContainerTemplate {
             command: None,
             env: BTreeMap::new(),
             secret_env: BTreeMap::new(),
+            variables: Vec::new(),
+            expand_command: false,
             user: None,
             workdir: None,
             mounts: Vec::new(),
@@ -281,6 +297,7 @@ impl ContainerTemplate {
             copied_volumes: Vec::new(),
             files: Vec::new(),
             folders: Vec::new(),
+            bundle_mounts: Vec::new(),
             on_change: OnChange::default(),
             limits: Limits::default(),
             health: None,
@@ -322,25 +339,6 @@ impl ContainerTemplate {
     }
 }
 
-/// Settings for a container that runs in the foreground. The client attaches as soon as the program runs, and receives its output
-/// from the first byte.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Foreground {
-    /// The columns and rows of the client's terminal, if the program gets a terminal.
-    #[serde(default)]
-    pub size: Option<(u16, u16)>,
-}
-
-/// A reference to an image: the name that the user typed and, once the manager has accepted the spec, the digest of its manifest.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
-pub struct ImageRef {
-    /// The name as typed: `web`, `debian/bookworm`, `127.0.0.1:5000/nginx:1.29`.
-    pub name: String,
-    /// `sha256:<64 hex digits>` of the manifest. The manager always fills it in when it accepts the spec.
-    #[serde(default)]
-    pub digest: Option<String>,
-}
-
 /// A directory or volume inside the container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Mount {
@@ -374,18 +372,4 @@ pub struct CopiedVolume {
     /// Whether the volume is read-only if the manager mounts it instead of copying it. A copy is always read-only.
     #[serde(default)]
     pub read_only: bool,
-}
-
-/// The restart policy for a container whose program exits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Restart {
-    /// The container is not restarted.
-    #[default]
-    No,
-    /// The container is restarted after a non-zero exit, with back-off.
-    OnFailure,
-    /// The container is always restarted, with back-off, unless a user stopped it. A system container that was shut down from
-    /// inside stays down.
-    Always,
 }

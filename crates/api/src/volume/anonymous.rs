@@ -46,6 +46,7 @@ pub fn is_temporary(path: &str) -> bool {
 /// Whether the template mounts something at or above a path.
 pub fn is_covered(container: &ContainerTemplate, path: &str) -> bool {
     let mounts = container.mounts.iter().map(|mount| &mount.target);
+    let mounts = mounts.chain(container.bundle_mounts.iter().map(|mount| &mount.target));
     let copies = container.copied_volumes.iter().map(|copy| &copy.path);
     mounts.chain(copies).chain(container.tuning.tmpfs.keys()).chain(&container.folders).any(|target| is_within(path, target))
 }

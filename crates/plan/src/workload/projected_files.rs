@@ -8,7 +8,7 @@ use api::{
     ClusterState, Name,
     assignment::{ProjectedContent, ProjectedText},
     resource::{Kind, Record, Spec},
-    spec::{PodTemplate, Source},
+    spec::{BundleRef, PodTemplate, Source},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -24,7 +24,11 @@ fn text(record: &Record) -> Option<ProjectedText> {
     }
 }
 
-/// Returns the current content of every projected file that these templates use.
+fn content(record: &Record) -> Option<ProjectedContent> {
+    Some(ProjectedContent { version: record.changed.0, text: text(record)? })
+}
+
+/// Returns the current content of every projected file and bundle that these templates use.
 pub(crate) fn contents<'a>(
     state: &ClusterState,
     templates: impl Iterator<Item = &'a Arc<PodTemplate>>,
@@ -35,12 +39,16 @@ pub(crate) fn contents<'a>(
         }
         let (kind, name) = source.resource()?;
         let record = state.records.get(kind, name)?;
-        Some((source.key()?, ProjectedContent { version: record.changed.0, text: text(record)? }))
+        Some((source.key()?, content(record)?))
     };
-    templates.flat_map(|template| sources(template)).filter_map(given).collect()
+    let bundle = |bundle: &BundleRef| {
+        let (kind, name) = bundle.resource();
+        Some((bundle.key(), content(state.records.get(kind, name)?)?))
+    };
+    templates.flat_map(|template| sources(template).filter_map(given).chain(template.bundles().filter_map(bundle))).collect()
 }
 
-/// Returns the configs, secrets and networks that a template refers to.
+/// Returns the configs, secrets and networks that a template refers to. Bundles are left out, because they need not exist.
 fn referenced_resources(template: &PodTemplate) -> impl Iterator<Item = (Kind, &Name)> {
     let networks = template.attachments.iter().map(|attachment| (Kind::Network, &attachment.network));
     sources(template).filter_map(Source::resource).chain(networks)

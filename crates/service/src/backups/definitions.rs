@@ -17,9 +17,10 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::encryption::{Keys, SealKey};
 
-/// Returns the configs and secrets that a template mounts.
+/// Returns the configs and secrets that a template mounts or reads as bundles.
 pub fn mounted_resources(template: &PodTemplate) -> BTreeSet<(Kind, &Name)> {
-    template.containers.iter().flat_map(|member| &member.files).filter_map(|file| file.from.resource()).collect()
+    let files = template.containers.iter().flat_map(|member| &member.files).filter_map(|file| file.from.resource());
+    files.chain(template.bundles().map(|bundle| bundle.resource())).collect()
 }
 
 #[derive(Default)]
@@ -72,7 +73,8 @@ pub fn export(cluster: &ClusterState, subject: &Subject, keys: &Keys) -> Result<
             }
             Some(record)
         });
-        if resealed.is_none() {
+        // A bundle need not exist.
+        if resealed.is_none() && cluster.records.get(kind, name).is_some() {
             warnings.push(format!("the {} {name} of {subject} is not saved, because the manager cannot read it", kind.as_str()));
         }
         store.put(store_key::for_resource(kind, name), resealed)?;

@@ -98,6 +98,7 @@ async fn start_and_check(session: &mut Session, original: &Workload, mut templat
     for member in &mut template.containers {
         member.files.retain(|file| !matches!(&file.from, Source::Rendered(key) if !rendered.contains_key(key)));
         member.files.retain(|file| file.from.resource().is_none_or(|(kind, name)| records.get(kind, name).is_some()));
+        member.make_bundles_optional();
         if !api::spec::validate_secret_env(member).is_empty() {
             member.secret_env.clear();
         }

@@ -50,7 +50,9 @@ pub struct PodContext<'a> {
 
 /// Resolves a pod completely. An error is a message for the user, and a retry will not fix it.
 pub fn pod_run(template: &PodTemplate, images: &LocalImages, place: &PodContext<'_>) -> Result<PodRun, String> {
-    let hostname = dns_config::hostname(template, &place.pod.hostname, place.machine);
+    let own = template.instance_name.as_ref().map(|rule| rule.hostname(super::desired::slot(&place.pod.display), place.id));
+    let hostname = dns_config::hostname(template, own.as_ref().unwrap_or(&place.pod.hostname), place.machine);
+    let qualified = dns_config::qualified_host(template, &hostname, place.pod.address, place.network);
     let containers = template.containers.iter().map(|container| container_run(container, images, place, &hostname));
     Ok(PodRun {
         id: place.id,
@@ -58,7 +60,7 @@ pub fn pod_run(template: &PodTemplate, images: &LocalImages, place: &PodContext<
         netns: place.netns.clone(),
         address: dns_config::address(template, place.pod.address, place.network),
         resolv_conf: dns_config::resolv_conf(&template.naming, place.network),
-        hosts: dns_config::hosts(template, place.network),
+        hosts: qualified.into_iter().chain(dns_config::hosts(template, place.network)).collect(),
         shared: template.shared,
         containers: containers.collect::<Result<_, _>>()?,
         hostname,
@@ -96,6 +98,7 @@ fn container_run(
         workdir: workdir(template, config),
         mounts: {
             let own = template.mounts.iter().map(|mount| mount_run(mount, place.volumes));
+            let own = own.chain(crate::files::bundles::mounts(template, place.projected_dir));
             let socket = template.identity.then(|| crate::identity::sockets::mount(place.projected_dir));
             own.chain(projected::mounts(template, place.projected_dir)).chain(socket).collect()
         },

@@ -1,5 +1,6 @@
 //! Finds the names of a project's objects in requests and specs, in order to qualify or check them.
 
+mod bundles;
 mod images;
 mod resources;
 mod workloads;

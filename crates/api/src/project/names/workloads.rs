@@ -42,13 +42,15 @@ macro_rules! names {
 // The `name` and `after` of a `ContainerTemplate` are names within its pod.
 names! {
     PodTemplate {
+        instance_name by check_text,
         containers, after, attachments, naming, stack;
         publish, stop_grace, drain_timeout, healthy_deadline, labels, network, allow, shared
     }
     ContainerTemplate {
+        variables, bundle_mounts,
         image, mounts, copied_volumes, files, secret_env by visit_secret_env, entrypoint by check_text,
         command by check_text, env by check_text, on_change by check_text, health by check_text, probes by check_text;
-        name, kind, user, workdir, volumes, folders, limits, image_health,
+        expand_command, name, kind, user, workdir, volumes, folders, limits, image_health,
         image_pace, init_container, after, restart, restarts_max, user_namespace, read_only, terminal, stdin,
         foreground, identity, rights, tuning, logging, system
     }
@@ -193,6 +195,8 @@ mod tests {
             "mounts": [{"source": "@data", "target": "/data"}, {"source": "/srv", "target": "/srv"}],
             "copied_volumes": [{"from": "@db/1", "path": "/db", "read_only": true}],
             "files": [{"path": "/key", "from": {"secret": "@key"}}, {"path": "/conf", "from": {"config": "@conf"}}],
+            "variables": [{"bundle": {"bundle": {"secret": "@key"}}}],
+            "bundle_mounts": [{"target": "/app", "sources": [{"keys": {"bundle": {"config": "@conf"}}}]}],
             "secret_env": {"URL": "a:${@key}/b"},
             "after": [{"name": "init", "is": "completed"}],
         });

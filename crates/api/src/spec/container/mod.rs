@@ -1,6 +1,9 @@
 //! The settings of one container: resource limits, privileges, kernel tuning, projected files and logging.
 
+mod bundle_uses;
+pub mod bundles;
 pub mod disk_io;
+pub mod launch;
 pub mod logging;
 pub mod privileges;
 pub mod projected_files;

@@ -41,11 +41,13 @@ pub fn pod(template: &PodTemplate) -> Vec<String> {
             out.push(format!("two containers of the pod are named {}", container.name));
         }
         out.extend(validate_container(container));
+        out.extend(container.validate_bundles());
         let host = HostSharing { network: template.network == NetworkMode::Host, ipc: template.shared.ipc };
         out.extend(container.tuning.validate(host));
     }
     out.extend(crate::spec::validate_ports(&template.publish));
     out.extend(template.naming.validate());
+    out.extend(template.instance_name.iter().flat_map(super::InstanceName::validate));
     out.extend(start_order::validate(template));
     out.extend(validate_namespaces(template));
     out.extend(template.stack.iter().flat_map(validate_stack_names));
@@ -154,6 +156,7 @@ fn validate_container(container: &ContainerTemplate) -> Vec<String> {
 /// known once its image is resolved.
 pub fn system_container(container: &ContainerTemplate) -> Vec<String> {
     let rights = &container.rights;
+    let mut projected = container.files.iter().map(|file| &file.path).chain(container.bundle_mounts.iter().map(|one| &one.target));
     let all = [
         (container.tuning.init, "a small init: it has its own"),
         (!rights.described.is_empty(), "--gpus: give what their description lists with --lxc"),
@@ -165,7 +168,7 @@ pub fn system_container(container: &ContainerTemplate) -> Vec<String> {
         (!rights.groups.is_empty(), "further groups: its users have those of its own files"),
         (rights.unfiltered || rights.unmasked, "--security-opt: see --privileged and --nesting"),
         (
-            container.files.iter().any(|file| file.path.starts_with("/run/") || file.path.starts_with("/tmp/")),
+            projected.any(|path| path.starts_with("/run/") || path.starts_with("/tmp/")),
             "files below /run and /tmp, which it makes anew when it boots: give them another place, as in --secret db:/etc/secrets/db",
         ),
     ];
@@ -220,6 +223,7 @@ fn duplicate_mount_target(container: &ContainerTemplate) -> Option<String> {
         .iter()
         .map(|mount| &mount.target)
         .chain(container.tuning.tmpfs.keys())
+        .chain(container.bundle_mounts.iter().map(|mount| &mount.target))
         .chain(container.files.iter().map(|file| &file.path));
     targets.map(|target| place(target)).find(|place: &String| !seen.insert(place.clone()))
 }

@@ -305,7 +305,10 @@ pub fn host_entries(pod: &driver::runtime::PodRun) -> String {
     let (address, hostname) = (pod.address, &pod.hostname);
     let short = hostname.split('.').next().unwrap_or(hostname);
     let names = if short == hostname { hostname.clone() } else { format!("{hostname} {short}") };
-    let further = pod.hosts.iter().map(|(name, address)| format!("{address}\t{name}\n"));
+    // A first extra host that qualifies the pod's own name leads the pod's line, which is where `hostname -f` reads it.
+    let qualified = pod.hosts.first().filter(|(name, at)| *at == address && name.starts_with(&format!("{hostname}.")));
+    let names = qualified.map(|(name, _)| format!("{name} {names}")).unwrap_or(names);
+    let further = pod.hosts.iter().skip(usize::from(qualified.is_some())).map(|(name, address)| format!("{address}\t{name}\n"));
     std::iter::once(format!("{address}\t{names}\n")).chain(further).collect()
 }
 
