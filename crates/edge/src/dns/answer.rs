@@ -13,6 +13,9 @@ pub fn handle_query(zone: &Zone, bytes: &[u8], transport: Transport) -> Verdict 
         Ok(question) => question,
         Err(verdict) => return verdict,
     };
+    if let Some(verdict) = zone.answer_vservice(&question, transport) {
+        return verdict;
+    }
     let place = match zone.find(&question) {
         ZoneLookup::Elsewhere if is_single_label(&question) => zone.find_single_label(&question.name),
         place => place,

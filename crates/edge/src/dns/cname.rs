@@ -20,10 +20,10 @@ pub fn has_external_target(reply: &[u8]) -> bool {
 
 /// Appends the upstream resolvers' answers for the CNAME's target to the reply. Returns the reply unchanged if there are none, or
 /// if the result would not fit into a datagram.
-pub async fn complete(forwarder: &Forwarder, reply: Vec<u8>, how: Transport) -> Vec<u8> {
+pub async fn complete(forwarder: &Forwarder, reply: Vec<u8>, how: Transport, project: ProjectId) -> Vec<u8> {
     let completed = async {
         let mut message = Message::from_vec(&reply).ok()?;
-        let found = forwarder.forward(&next_question(&message)?, how, ProjectId::DEFAULT).await;
+        let found = forwarder.forward(&next_question(&message)?, how, project).await;
         message.answers.extend(Message::from_vec(&found).ok()?.answers);
         let limit = message.max_payload().min(SAFE_UDP_LEN);
         message.to_vec().ok().filter(|bytes| matches!(how, Transport::Tcp) || bytes.len() <= usize::from(limit))
@@ -31,11 +31,14 @@ pub async fn complete(forwarder: &Forwarder, reply: Vec<u8>, how: Transport) -> 
     completed.await.unwrap_or(reply)
 }
 
-/// Builds the query for the addresses of a reply's CNAME target. Returns `None` for a target in the same top-level domain as the
+/// Builds the query for the addresses of a reply's CNAME target. Returns `None` for a target in the same domain as the
 /// question, because that query would come back to this server and could loop.
 fn next_question(reply: &Message) -> Option<Vec<u8>> {
     let (asked, RData::CNAME(target)) = (reply.queries.first()?, &reply.answers.last()?.data) else { return None };
-    if !matches!(asked.query_type(), RecordType::A | RecordType::AAAA) || asked.name().trim_to(1) == target.0.trim_to(1) {
+    // Of `local`, this server answers only for `cluster.local`.
+    let labels = if asked.name().iter().next_back().is_some_and(|last| last.eq_ignore_ascii_case(b"local")) { 2 } else { 1 };
+    if !matches!(asked.query_type(), RecordType::A | RecordType::AAAA) || asked.name().trim_to(labels) == target.0.trim_to(labels)
+    {
         return None;
     }
     let mut question = Message::query();

@@ -154,7 +154,8 @@ impl<A: QueryHandler> UdpServer<A> {
         let Some(turn) = self.handler.forwarder().try_acquire() else { return Some(reply) };
         let server = Arc::clone(self);
         self.scope.job(async move {
-            server.socket.send_reply(&cname::complete(server.handler.forwarder(), reply, Transport::Udp).await, from);
+            let project = server.handler.project_of(from.ip());
+            server.socket.send_reply(&cname::complete(server.handler.forwarder(), reply, Transport::Udp, project).await, from);
             drop(turn);
         });
         None
@@ -220,7 +221,7 @@ async fn serve_connection(mut stream: TcpStream, from: IpAddr, shared: &impl Que
         }
         let reply = match verdict {
             Verdict::Reply(reply) => reply,
-            Verdict::Alias(reply) => cname::complete(shared.forwarder(), reply, Transport::Tcp).await,
+            Verdict::Alias(reply) => cname::complete(shared.forwarder(), reply, Transport::Tcp, shared.project_of(from)).await,
             Verdict::Ignore => return Ok(()),
             Verdict::Hold(Uncovered { may_be_external: false, .. }) => error_reply(&question, ResponseCode::ServFail),
             Verdict::Forward | Verdict::Hold(_) => match shared.forwarder().try_acquire() {

@@ -1,7 +1,8 @@
-//! Allocates the virtual addresses of jobs.
+//! Allocates the virtual addresses of jobs and virtual services.
 
 use api::{
     ClusterState, Error, Result,
+    resource::Vservice,
     spec::{PodTemplate, Vip, VipPort},
 };
 use ipnet::Ipv4Net;
@@ -20,9 +21,16 @@ pub fn virtual_address(state: &ClusterState, mut vip: Vip, template: &PodTemplat
     if let Some(server) = vip.weights.keys().find(|server| !state.servers.contains_key(*server)) {
         return Err(Error::not_found(format!("no server {server} to give a weight to")).hint("see: roost server list"));
     }
+    vip.address = Some(free_address(state, vip.address)?);
+    Ok(vip)
+}
+
+/// Returns the address that was asked for if it is free, or the next free one if none was.
+pub(crate) fn free_address(state: &ClusterState, asked: Option<Ipv4Addr>) -> Result<Ipv4Addr> {
     let home = vip_subnet(state)?;
+    let of_services: BTreeSet<Ipv4Addr> = Vservice::all(&state.records).filter_map(|(_, spec)| spec.address).collect();
     let taken: BTreeSet<Ipv4Addr> = state.jobs.values().filter_map(|job| job.vip.as_ref()?.address).collect();
-    vip.address = Some(match vip.address {
+    Ok(match asked {
         Some(address) if !home.contains(&address) => {
             return Err(Error::usage(format!("virtual address {address} is outside of {home}"))
                 .hint("leave it out, and the next free one is taken"));
@@ -30,13 +38,15 @@ pub fn virtual_address(state: &ClusterState, mut vip: Vip, template: &PodTemplat
         Some(address) if taken.contains(&address) => {
             return Err(Error::conflict(format!("virtual address {address} is another job's")));
         }
+        Some(address) if of_services.contains(&address) => {
+            return Err(Error::conflict(format!("virtual address {address} is taken by a vservice")));
+        }
         Some(address) => address,
         None => home
             .hosts()
-            .find(|address| !taken.contains(address))
+            .find(|address| !taken.contains(address) && !of_services.contains(address))
             .ok_or_else(|| Error::conflict(format!("no virtual address is left in {home}")))?,
-    });
-    Ok(vip)
+    })
 }
 
 /// Returns the subnet for virtual addresses. This is the first subnet of the cluster's range, which a server gets only when no

@@ -4,6 +4,7 @@ use api::{
     ClusterState, Error, Name, Result,
     primitives::diff::changed_keys,
     project::ProjectId,
+    resource::{Vservice, vservice::NODE_PORTS},
     spec::{PortRange, PublishedPort},
 };
 
@@ -27,6 +28,12 @@ pub fn obstacle(state: &ClusterState, project: ProjectId, wanted: PortRange) -> 
     let spans = own.map(PortRange::span).collect::<Vec<_>>().join(", ");
     let spans = if spans.is_empty() { "an administrator has given it none" } else { spans.as_str() };
     Some((wanted, format!("outside the port ranges of this project ({spans})")))
+}
+
+/// Whether a project's virtual services may take a port. All projects share the node ports that are in no project's ranges.
+pub fn allows_vservice(state: &ClusterState, project: ProjectId, port: PortRange) -> bool {
+    obstacle(state, project, port).is_none()
+        || NODE_PORTS.contains(&port.first) && obstacle(state, ProjectId::DEFAULT, port).is_none()
 }
 
 /// Returns the ports that the container, job or load balancer of this name publishes.
@@ -54,6 +61,17 @@ pub fn check_new_ports(before: &ClusterState, after: &ClusterState) -> Result<()
 pub fn check_ranges_in_use(before: &ClusterState, after: &ClusterState, changed: ProjectId) -> Result<()> {
     if ranges_of(before, changed) == ranges_of(after, changed) {
         return Ok(());
+    }
+    for (name, spec) in Vservice::all(&after.records) {
+        let project = name.project();
+        let is_lost = |port: &PortRange| allows_vservice(before, project, *port) && !allows_vservice(after, project, *port);
+        if let Some(port) = spec.host_ports().find(is_lost) {
+            let (name, project) = (name.local(), after.projects.name_of(project).unwrap_or_default());
+            return Err(Error::conflict(format!(
+                "vservice {name} in project {project} has {}: change it first",
+                port.describe()
+            )));
+        }
     }
     for name in after.jobs.keys().chain(after.containers.keys()).chain(after.forwards.keys()) {
         let project = name.project();

@@ -9,6 +9,7 @@ use api::{
     network::dataplane::RESERVED_PORTS,
     path::STORE_PORT,
     report::Phase,
+    resource::Vservice,
     spec::{FIRST_EPHEMERAL_PORT, PodTemplate, PortRange, Protocol, PublishedPort},
 };
 
@@ -56,7 +57,7 @@ impl Conflict {
     }
 }
 
-/// Returns the conflicts with the ports of load balancers, jobs and containers, except those of the workload `requester`.
+/// Returns the conflicts with the ports of load balancers, virtual services and workloads other than `requester`.
 fn workload_conflicts(state: &ClusterState, wanted: PortRange, requester: &Name, reach: PortScope<'_>) -> Vec<Conflict> {
     // Only ports outside a project's ranges can be taken by another project, whose workloads must not be named.
     if let Some((other, reason)) = port_ranges::obstacle(state, requester.project(), wanted) {
@@ -73,6 +74,11 @@ fn workload_conflicts(state: &ClusterState, wanted: PortRange, requester: &Name,
             });
         }
     }
+    for (name, spec) in Vservice::all(&state.records) {
+        let Some(other) = spec.host_ports().find(|other| other.overlap(wanted).is_some()) else { continue };
+        let owner = if name.project() == requester.project() { name.local() } else { "of another project" };
+        out.push(Conflict { wanted, other, cause: format!("taken on every server by the vservice {owner}:") });
+    }
     for owner in claimants(state, &state.index()).filter(|owner| owner.name != requester) {
         let Some(other) = overlapping(owner.template(), wanted) else { continue };
         let cause = match owner.port_scope() {
@@ -87,6 +93,11 @@ fn workload_conflicts(state: &ClusterState, wanted: PortRange, requester: &Name,
         out.push(Conflict { wanted, other, cause });
     }
     out
+}
+
+/// Whether Roost itself or a program on any server uses one of these ports.
+pub(crate) fn is_used_by_host(state: &ClusterState, wanted: PortRange) -> bool {
+    !host_conflicts(state, wanted, PortScope::Everywhere).is_empty()
 }
 
 /// Returns the conflicts with Roost's own ports and with programs that listen on the servers.

@@ -1,7 +1,10 @@
 //! Computes each server's routes: its published ports, and the pods that they forward to.
 
 use crate::{
-    network::dns_names::{is_routable, routable_by_slot},
+    network::{
+        dns_names::{is_routable, routable_by_slot},
+        vservices::tracker::{Resolved, Tracker},
+    },
     planner::cluster_view::{ClusterView, ObservedState},
     workload::template::{effective_revision, template_of, templates},
 };
@@ -9,7 +12,7 @@ use api::{
     ClusterState, Name, Timestamp,
     assignment::{Backend, Route},
     plan::{Owner, Placement, Wanted, WorkloadId},
-    spec::{JobSpec, PodTemplate, PortRange, Power, Spread, Vip},
+    spec::{JobSpec, NetworkMode, PodTemplate, PortRange, Power, Spread, Vip},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -42,22 +45,29 @@ pub fn routes(state: &ClusterState, server: &Name) -> Vec<Route> {
     Arc::unwrap_or_clone(jobs.on(state, server, &state.containers.keys().cloned().collect()))
 }
 
-/// The routes of all jobs, which are the same on every server.
+/// The routes of all jobs and virtual services, which are the same on every server.
 #[derive(Clone, Default)]
 pub(crate) struct JobRoutes {
     by_job: BTreeMap<Name, RouteTable>,
+    by_vservice: BTreeMap<Name, RouteTable>,
+    vservices: Tracker,
     /// The routes of a server that has none of its own.
     shared: Arc<Vec<Route>>,
 }
 
 impl JobRoutes {
-    /// Computes the routes of the changed jobs again, and returns whether any differ.
+    /// Computes the routes of the changed jobs and of the affected virtual services again, and returns whether any differ.
     pub fn update(&mut self, view: &ClusterView<'_>, changed: &BTreeSet<WorkloadId>) -> bool {
         let mut differs = false;
         for job in changed.iter().filter_map(WorkloadId::job) {
             let fresh = view.state.jobs.get(job).map(|spec| job_routes(view, spec)).filter(|table| !table.is_empty());
             differs |= self.by_job.remove(job) != fresh;
             self.by_job.extend(fresh.map(|table| (job.clone(), table)));
+        }
+        for name in self.vservices.update(view.state, changed) {
+            let fresh = self.vservices.resolve(view, &name).and_then(|service| vservice_routes(&name, &service));
+            differs |= self.by_vservice.remove(&name) != fresh;
+            self.by_vservice.extend(fresh.map(|table| (name, table)));
         }
         if differs {
             self.shared = Arc::new(finish(self.merged()));
@@ -89,7 +99,7 @@ impl JobRoutes {
 
     fn merged(&self) -> RouteTable {
         let mut table = RouteTable::new();
-        for (port, claim) in self.by_job.values().flatten() {
+        for (port, claim) in self.by_vservice.values().chain(self.by_job.values()).flatten() {
             table.entry(*port).or_insert_with(|| claim.clone());
         }
         table
@@ -143,6 +153,20 @@ fn vip_routes(owner: &Name, vip: &Vip, behind: &[(Ipv4Addr, &Name)]) -> impl Ite
             Claim { owner: owner.clone(), address: None, spread: vip.spread, targets },
         )
     })
+}
+
+/// Returns the ports of a virtual service at its address and on the servers, or `None` if it has no address.
+fn vservice_routes(owner: &Name, Resolved { spec, endpoints }: &Resolved<'_>) -> Option<RouteTable> {
+    let (address, mut table) = (spec.address?, RouteTable::new());
+    for (index, port) in spec.ports.iter().enumerate() {
+        // Through an instance in the host's network, a service could lead to any port of a server.
+        let routed = endpoints.iter().filter(|one| one.template.network != NetworkMode::Host);
+        let targets = routed.filter_map(|one| Some(Backend::from(SocketAddrV4::new(one.address, one.ports[index]?)))).collect();
+        let claim = Claim { owner: owner.clone(), address: None, spread: spec.spread, targets };
+        table.extend(port.host_ports().map(|ports| ((None, ports), claim.clone())));
+        table.insert((Some(address), PortRange::new(port.port, 1, port.protocol)), claim);
+    }
+    Some(table)
 }
 
 /// Adds the published ports of a standalone container.

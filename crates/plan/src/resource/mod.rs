@@ -54,11 +54,14 @@ fn expand_with_resolver(resolver: &Resolver<'_>, record: &Record) -> Expansion {
         | Spec::Backup(_)
         | Spec::Config(_)
         | Spec::Fleet(_)
+        | Spec::Manifest(_)
+        | Spec::Policy(_)
         | Spec::Pool(_)
         | Spec::Share(_)
         | Spec::Secret(_)
         | Spec::Network(_)
         | Spec::Rule(_)
+        | Spec::Vservice(_)
         | Spec::Webhook(_) => Expansion::default(),
     }
 }
@@ -81,6 +84,7 @@ pub fn admit_record(state: &ClusterState, record: Record, before: Option<&Record
         (Spec::Network(spec), Some(Spec::Network(before))) => network::admit(state, &record.name, spec, Some(before))?.into(),
         (Spec::Network(spec), _) => network::admit(state, &record.name, spec, None)?.into(),
         (Spec::Rule(spec), _) => network::rule::admit(state, spec)?.into(),
+        (Spec::Vservice(spec), _) => crate::network::vservices::allocate(state, &record.name, spec)?.into(),
         (spec, _) => spec,
     };
     Ok(Record { spec, ..record })

@@ -8,7 +8,7 @@ use crate::{
     object::{ApplyObject, ApplyRequest},
     project::ProjectId,
     resource::{
-        Backend, Backup, Db, DbClient, Endpoint, Lb, Record, Rule, Site, Spec, Webserver, endpoint::ConsulAccess,
+        Backend, Backup, Db, DbClient, Endpoint, Lb, Record, Rule, Site, Spec, Vservice, Webserver, endpoint::ConsulAccess,
         frontend::backend::BackendTarget, network, webserver::Destination,
     },
     stack::{StackObject, StackRequest, StackSite},
@@ -197,6 +197,18 @@ impl ObjectNames for Spec {
                 visit_network(from, action)?;
                 visit_network(to, action)
             }
+            Self::Vservice(Vservice {
+                selector: _,
+                address: _,
+                headless: _,
+                alias: _,
+                ports: _,
+                expose: _,
+                spread: _,
+                unready: _,
+            }) => Ok(()),
+            // A manifest has Kubernetes' names, and a policy selects by label.
+            Self::Manifest(_) | Self::Policy(_) => Ok(()),
             Self::Webserver(webserver) => webserver.visit_names(action),
             Self::Config(config) => check_text(&config.text, action),
             // The filters of a webhook are compared with the local names of its project's events.

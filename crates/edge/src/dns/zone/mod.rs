@@ -5,6 +5,7 @@ mod key;
 mod projects;
 mod reverse;
 mod selection;
+mod vservices;
 
 use super::question::{Question, Uncovered};
 use api::{Name, assignment::NameTable, project::ProjectId};

@@ -31,7 +31,7 @@ impl Zone {
         self.clients().is_none_or(|clients| clients.may_resolve(self.client, project))
     }
 
-    fn project_named(&self, name: &str) -> Option<ProjectId> {
+    pub(super) fn project_named(&self, name: &str) -> Option<ProjectId> {
         if name == DEFAULT {
             return Some(ProjectId::DEFAULT);
         }

@@ -1,6 +1,6 @@
 //! Keeps the name table up to date by replacing the records of the workloads that have changed.
 
-use super::{forwarded_domains, host_names, instance_name, stacks, workload::WorkloadNames};
+use super::{forwarded_domains, host_names, instance_name, stacks, vservices::VserviceIndex, workload::WorkloadNames};
 use crate::{planner::cluster_view::ClusterView, resource::network, workload::Workload};
 use api::{ClusterState, Name, assignment::NameTable, plan::WorkloadId, primitives::diff::changed_items};
 use std::{
@@ -17,6 +17,7 @@ pub(crate) struct NameIndex {
     aliases: Contributors<Name>,
     stacks: Contributors<Name>,
     leases: Contributors<Ipv4Addr>,
+    vservices: VserviceIndex,
 }
 
 /// The parts of the name table that an update has changed.
@@ -91,6 +92,7 @@ impl NameIndex {
 
     /// Brings the table up to date. `changed` must include every workload that has changed since the last call.
     pub fn update(&mut self, view: &ClusterView<'_>, changed: &BTreeSet<WorkloadId>) -> ChangedNames {
+        self.vservices.update(view, changed);
         let mut edit = self.begin(view);
         for workload in changed {
             let new = Workload::find(view.state, workload.owner()).map(|found| WorkloadNames::new(view, found));
@@ -126,6 +128,7 @@ impl NameIndex {
             networks: network::subnets(view.state),
             lans: network::lan_subnets(view.state),
             ipv6: network::ipv6_prefixes(view.state),
+            vservices: self.vservices.table(),
             ..NameTable::clone(&self.table)
         };
         let changed = ChangedNames { common: table != *self.table, ..ChangedNames::default() };

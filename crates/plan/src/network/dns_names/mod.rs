@@ -3,6 +3,7 @@
 pub(crate) mod index;
 pub(crate) mod partial;
 mod stacks;
+mod vservices;
 mod workload;
 
 use crate::{

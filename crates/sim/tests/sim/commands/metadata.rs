@@ -55,7 +55,9 @@ fn resource_spec(lab: &Lab, kind: Kind) -> Value {
         Kind::Endpoint => json!({"server": "s1", "address": "10.0.1.200", "image": image}),
         Kind::Fleet => json!({"provider": "spare", "max": 1, "machines": ["192.0.2.50"]}),
         Kind::Lb => json!({"engine": "haproxy", "servers": ["s1"], "image": image, "port": 80}),
+        Kind::Manifest => unreachable!("the Kubernetes API creates a manifest"),
         Kind::Network => json!({}),
+        Kind::Policy => json!({"selector": [], "ingress": []}),
         Kind::Pool => {
             let parts = ["s1", "s2"].map(|server| json!({"server": server, "path": "/srv/pool"}));
             json!({"type": "moosefs", "replicas": 2, "parts": parts})
@@ -67,6 +69,7 @@ fn resource_spec(lab: &Lab, kind: Kind) -> Value {
         Kind::Secret => secret,
         Kind::Share => json!({"server": "s1", "path": "/srv/share"}),
         Kind::Vip => json!({"servers": ["s1", "s2"], "address": "192.0.2.100", "password": secret, "image": image}),
+        Kind::Vservice => json!({"ports": [{"port": 80}]}),
         Kind::Webhook => unreachable!("the command creates a webhook"),
         Kind::Webserver => json!({"server": "s1", "image": image}),
     }
@@ -180,6 +183,6 @@ fn check_kind(lab: &Lab, kind: ObjectKind) {
 fn every_kind_shows_its_metadata_and_has_a_new_uid_when_it_is_created_again() {
     // Each kind has its own thread, so that one failure does not hide the others.
     let fails = |kind: ObjectKind| std::thread::spawn(move || with_tiny(2, move |lab| check_kind(lab, kind))).join().is_err();
-    let failed: Vec<_> = ObjectKind::all().filter(|kind| fails(*kind)).collect();
+    let failed: Vec<_> = ObjectKind::all().filter(|kind| *kind != Kind::Manifest.into() && fails(*kind)).collect();
     assert_eq!(failed, []);
 }

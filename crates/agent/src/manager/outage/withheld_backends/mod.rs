@@ -143,6 +143,8 @@ pub fn locate(assignment: &Assignment) -> BTreeMap<BackendKey, BackendLocation<'
 
     let mut located = BTreeMap::new();
     let routed = assignment.routes.iter().flat_map(|route| &route.targets).map(|target| *target.address.ip());
+    let headless = table.vservices.iter().flat_map(|all| all.values()).filter(|service| service.address.is_none());
+    let routed = routed.chain(headless.flat_map(|service| service.instances.values()).map(|instance| instance.address));
     for address in routed.chain(table.hosts.values().chain(table.domains.values()).flatten().copied()) {
         let server = by_instance(address).or_else(|| by_machine(address));
         located.extend(server.map(|server| ((address, None), BackendLocation { server, is_instance: false })));

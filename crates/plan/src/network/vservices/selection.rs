@@ -1,0 +1,104 @@
+//! Finds the instances that a virtual service selects.
+
+use crate::{
+    planner::cluster_view::{ClusterView, ObservedState},
+    workload::{Workload, template::templates},
+};
+use api::{
+    ClusterState, Name, Timestamp,
+    plan::{Owner, Placement, Wanted},
+    project::{ProjectId, ProjectScope},
+    resource::{Vservice, vservice::INSTANCE_LABEL},
+    spec::{NetworkMode, PodTemplate},
+};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr},
+};
+
+/// An instance that a virtual service selects, and that is meant to run.
+#[derive(Clone, Debug)]
+pub struct Endpoint<'a> {
+    pub owner: Owner<'a>,
+    pub placement: &'a Placement,
+    /// The template of the instance's own revision.
+    pub template: &'a PodTemplate,
+    /// The instance's name, without a project's prefix.
+    pub name: String,
+    pub address: Ipv4Addr,
+    /// Whether the instance itself is ready. A service with `unready` also uses the others.
+    pub ready: bool,
+    /// The target of each of the service's ports, in their order, or `None` for a name that the instance lacks.
+    pub ports: Vec<Option<u16>>,
+}
+
+/// Returns the endpoints of the service with this stored name, ordered by workload and slot.
+pub fn endpoints<'a>(state: &'a ClusterState, name: &Name, spec: &Vservice) -> Vec<Endpoint<'a>> {
+    let view = ClusterView::new(state, Timestamp::default());
+    candidates(state, name.project(), spec).into_iter().flat_map(|owner| endpoints_of(&view, spec, owner)).collect()
+}
+
+/// Whether the virtual address of any service may lead to a job.
+pub(crate) fn routes_to_job(state: &ClusterState, job: &Name) -> bool {
+    Vservice::in_scope(&state.records, ProjectScope::One(job.project()))
+        .any(|(_, spec)| spec.address.is_some() && may_select(state, spec, Owner::Job(job)))
+}
+
+/// Returns the workloads of a project for which [`may_select`] holds.
+pub(super) fn candidates<'a>(state: &'a ClusterState, project: ProjectId, spec: &Vservice) -> Vec<Owner<'a>> {
+    let jobs = project.entries(&state.jobs).map(|(name, _)| Owner::Job(name));
+    let containers = project.entries(&state.containers).map(|(name, _)| Owner::Container(name));
+    jobs.chain(containers).filter(|owner| may_select(state, spec, *owner)).collect()
+}
+
+/// Whether any revision of a workload has the labels that a service selects. The containers of resources are never selected,
+/// because a resource decides itself where it can be reached.
+pub(super) fn may_select(state: &ClusterState, spec: &Vservice, owner: Owner<'_>) -> bool {
+    let has_labels = match owner {
+        Owner::Job(name) => state.jobs.get(name).is_some_and(|job| templates(job).any(|own| selects(spec, &own.labels, None))),
+        Owner::Container(name) => state.containers.get(name).is_some_and(|own| selects(spec, &own.template.labels, None)),
+    };
+    has_labels && !state.owners.contains_key(owner.name())
+}
+
+/// Whether a service selects an instance. Without a name, the requirements on the name count as met.
+fn selects(spec: &Vservice, labels: &BTreeMap<String, String>, name: Option<&str>) -> bool {
+    let Some(selector) = spec.selector.as_ref().filter(|_| spec.alias.is_none()) else { return false };
+    selector.0.iter().all(|requirement| match requirement.key.as_str() {
+        INSTANCE_LABEL => name.is_none() || requirement.accepts(name),
+        key => requirement.accepts(labels.get(key).map(String::as_str)),
+    })
+}
+
+/// Returns a service's endpoints among the instances of one workload. In each slot, the newest ready instance comes last.
+pub(super) fn endpoints_of<'a>(view: &ClusterView<'a>, spec: &Vservice, owner: Owner<'_>) -> Vec<Endpoint<'a>> {
+    let Some(workload) = Workload::find(view.state, owner).filter(|found| !found.is_powered_off()) else { return Vec::new() };
+    let endpoint = |placement: &'a Placement| {
+        let template: &'a PodTemplate = workload.template_of(placement)?.as_ref();
+        let (name, observed) = (instance_name(owner, template, placement), view.observe(placement));
+        let is_gone = matches!(observed, ObservedState::NoServer | ObservedState::Lost | ObservedState::Completed);
+        if is_gone || !selects(spec, &template.labels, Some(&name)) {
+            return None;
+        }
+        let address = match (template.network, view.server(&placement.server)?.spec.address) {
+            (NetworkMode::Host, IpAddr::V4(address)) => address,
+            (NetworkMode::Host | NetworkMode::None, _) => return None,
+            (network, _) => placement.primary_address(network)?,
+        };
+        let ports = spec.ports.iter().map(|port| port.target_in(&template.ports)).collect();
+        let ready = observed == ObservedState::Serving;
+        Some(Endpoint { owner: workload.owner(), placement, template, name, address, ready, ports })
+    };
+    let running = workload.placements().iter().filter(|one| one.wanted == Wanted::Run && !workload.is_predecessor(one));
+    let mut all: Vec<_> = running.filter_map(endpoint).collect();
+    all.sort_by_key(|one| (one.placement.slot, one.ready, one.placement.id));
+    all
+}
+
+fn instance_name(owner: Owner<'_>, template: &PodTemplate, placement: &Placement) -> String {
+    match (&template.instance_name, owner) {
+        (Some(naming), _) => naming.of(placement.slot, placement.id),
+        (None, Owner::Job(job)) => format!("{}-{}", job.local(), placement.slot),
+        (None, Owner::Container(name)) => name.local().to_owned(),
+    }
+}
