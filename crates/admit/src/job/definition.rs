@@ -19,6 +19,9 @@ pub enum DefineMode {
     /// A stack returns to a definition that it had before. If the job still has that revision, its number becomes current again,
     /// so that instances which run it stay and a task that completed it does not run again.
     Restore,
+    /// An owner states the definition, possibly many times. A job that cannot be placed is accepted and waits, and a template whose
+    /// upgrade has just failed is not tried again. While `paused`, an upgrade replaces no instances.
+    Declare { paused: bool },
 }
 
 /// A request to make a job equal to a definition.
@@ -50,7 +53,7 @@ pub fn define(state: &ClusterState, request: DefineRequest<'_>, now: Timestamp) 
     }
     let existing = state.jobs.get(name).map(AsRef::as_ref);
     let mut template = resolve_images(state, existing, &definition.template)?;
-    if request.mode == DefineMode::Apply {
+    if request.mode != DefineMode::Restore {
         crate::project::apply_default_limits(state, name, &mut template);
     }
     references::check_no_rendered_files(&template)?;
@@ -65,6 +68,7 @@ pub fn define(state: &ClusterState, request: DefineRequest<'_>, now: Timestamp) 
     let mut spec = JobSpec::new(name.clone(), template, now);
     spec.set_settings(JobSettings { vip, ..definition.settings() });
     set_unrevised(&mut spec, definition);
+    spec.paused = matches!(request.mode, DefineMode::Declare { paused: true });
     check_new(state, spec, "").map(Defined::New)
 }
 
@@ -85,6 +89,8 @@ fn change(state: &ClusterState, spec: &JobSpec, request: DefineRequest<'_>, now:
     let is_same_revision = revision == in_force(state, spec) && settings == current.settings();
     let mut fresh = spec.clone();
     set_unrevised(&mut fresh, definition);
+    let paused = if let DefineMode::Declare { paused } = mode { Some(paused) } else { None };
+    fresh.paused = paused.unwrap_or(fresh.paused);
     if plan::autoscale::rule_of(state, &spec.name).is_some() {
         fresh.count = spec.count;
     }
@@ -92,19 +98,24 @@ fn change(state: &ClusterState, spec: &JobSpec, request: DefineRequest<'_>, now:
     if is_same_revision && fresh == *spec && (mode == DefineMode::Apply || revision == spec.revision) {
         return Ok(Defined::Unchanged);
     }
-    if revision == spec.revision {
+    if revision == spec.revision && revision != in_force(state, spec) && spec.failed_settings.is_some() {
+        fresh.failed_settings = Some(settings);
+    } else if revision == spec.revision {
         fresh.set_settings(settings);
     } else {
         references::check(state, &template)?;
-        plan::check_platform(state, &template, &settings.placement.servers)?;
+        if !matches!(mode, DefineMode::Declare { .. }) {
+            plan::check_platform(state, &template, &settings.placement.servers)?;
+        }
         let is_known = revision != spec.next_revision();
         let rejected = plan::workload::follow_tag::after_upgrade(state, &fresh, &template, false);
         fresh =
             JobSpec { follow: rejected, ..revised(state, &fresh, NextRevision { number: revision, template, settings }, now) };
         fresh.unmonitored = mode == DefineMode::Restore || is_known;
+        fresh.paused = paused.unwrap_or(false);
     }
     check_changed(state, &current, &fresh)?;
-    Ok(Defined::Changed(fresh))
+    Ok(if fresh == *spec { Defined::Unchanged } else { Defined::Changed(fresh) })
 }
 
 /// Sets the parts of a definition that belong to no revision.
@@ -116,7 +127,7 @@ fn set_unrevised(spec: &mut JobSpec, definition: &JobDefinition) {
 }
 
 /// Finds a revision whose instances would equal those of the definition: the one in force or, for a restore, the latest earlier
-/// one that has not failed.
+/// one that has not failed. A declaration also matches the newest revision if that has failed.
 fn matching_revision(
     state: &ClusterState,
     spec: &JobSpec,
@@ -125,7 +136,8 @@ fn matching_revision(
 ) -> Option<(u32, PodTemplate)> {
     let earlier = spec.history.iter().rev().filter(|past| mode == DefineMode::Restore && !past.failed).map(|past| past.revision);
     let is_task = definition.task.is_some() || definition.schedule.is_some();
-    std::iter::once(in_force(state, spec)).chain(earlier).find_map(|revision| {
+    let newest = matches!(mode, DefineMode::Declare { .. }).then_some(spec.revision);
+    std::iter::once(in_force(state, spec)).chain(newest).chain(earlier).find_map(|revision| {
         let known = plan::template_of(spec, revision).filter(|_| spec.is_task_at(revision) == is_task)?;
         Some((revision, with_assigned_values(state, &definition.template, known))).filter(|(_, template)| *template == **known)
     })

@@ -11,7 +11,7 @@ use api::{
     view::{JobEdit, UpgradeRequest},
 };
 use plan::storage::locality::carry_volumes;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// Returns the revision whose template and settings the job has in force.
 pub(super) fn in_force(state: &ClusterState, spec: &JobSpec) -> u32 {
@@ -81,9 +81,13 @@ pub(super) fn revised(state: &ClusterState, spec: &JobSpec, next: NextRevision, 
     let mut fresh = spec.clone();
     fresh.revise(next.number, Arc::new(next.template), has_failed, now);
     fresh.set_settings(next.settings);
+    let mut needed: BTreeSet<u32> = held.into_iter().chain([active]).collect();
+    if let Some(plan) = state.job_plans.get(&spec.name).filter(|_| spec.update.has_limits() || fresh.update.has_limits()) {
+        needed.extend(plan.placements.iter().map(|one| one.revision).chain(plan.kept_revision));
+    }
     while fresh.history.len() > JobSpec::HISTORY_MAX {
-        let oldest = fresh.history.iter().position(|old| old.revision != active && Some(old.revision) != held);
-        fresh.history.remove(oldest.unwrap_or(0));
+        let Some(oldest) = fresh.history.iter().position(|old| !needed.contains(&old.revision)) else { break };
+        fresh.history.remove(oldest);
     }
     fresh
 }

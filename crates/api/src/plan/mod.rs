@@ -180,6 +180,24 @@ pub struct JobPlan {
     /// If set, the rollout of the job's newest revision waits for another job of its stack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
+    /// The ready instances of a job that has a minimum ready time, in the order of their ids.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ready: Vec<ReadyInstance>,
+    /// The earlier revision at which instances start in the job's partition, or while its upgrade is paused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_revision: Option<u32>,
+}
+
+/// An instance that the planner has seen ready.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadyInstance {
+    /// The slot number, counted from 1.
+    pub slot: u32,
+    pub id: InstanceId,
+    /// The time since which the instance has been ready.
+    pub since: Timestamp,
+    /// Whether the job's minimum ready time has passed.
+    pub available: bool,
 }
 
 /// The reason why the rollout of a job in a stack has not started.
@@ -217,6 +235,9 @@ pub struct TaskStatus {
     /// The time since which the task has waited for a lost server that has one of its instances.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost_since: Option<Timestamp>,
+    /// The number of failed attempts, if the task has `total_retries` and any has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_attempts: Option<u32>,
 }
 
 /// A slot whose program exited with 0, in a job that runs to completion.

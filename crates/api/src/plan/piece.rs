@@ -4,7 +4,8 @@
 //! differences from the row before.
 
 use super::{
-    Completed, Home, JobPlan, Lease, Placement, PlacementReason, SlotFailures, WaitReason, WaitReasons, Waiting, Wanted,
+    Completed, Home, JobPlan, Lease, Placement, PlacementReason, ReadyInstance, SlotFailures, WaitReason, WaitReasons, Waiting,
+    Wanted,
 };
 use crate::{InstanceId, Name, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,8 @@ struct Rows {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     completed: Vec<(u32, u32, Timestamp)>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    ready: Vec<(u32, InstanceId, Timestamp, bool)>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     reasons: Vec<PlacementReason>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     names: Vec<Name>,
@@ -75,6 +78,7 @@ impl From<&JobPlan> for Rows {
             failures: plan.failures.iter().map(|&SlotFailures { slot, count, last }| (slot, count, last)).collect(),
             homes: plan.homes.iter().map(|Home { slot, server, since }| (*slot, server.clone(), *since)).collect(),
             completed: plan.completed.iter().map(|&Completed { slot, revision, at }| (slot, revision, at)).collect(),
+            ready: plan.ready.iter().map(|&ReadyInstance { slot, id, since, available }| (slot, id, since, available)).collect(),
             ..Self::default()
         };
         let (mut last_id, mut last_time) = (0, 0);
@@ -104,6 +108,11 @@ impl TryFrom<Rows> for PlanPiece {
             failures: rows.failures.into_iter().map(|(slot, count, last)| SlotFailures { slot, count, last }).collect(),
             homes: rows.homes.into_iter().map(|(slot, server, since)| Home { slot, server, since }).collect(),
             completed: rows.completed.into_iter().map(|(slot, revision, at)| Completed { slot, revision, at }).collect(),
+            ready: rows
+                .ready
+                .into_iter()
+                .map(|(slot, id, since, available)| ReadyInstance { slot, id, since, available })
+                .collect(),
             ..JobPlan::default()
         };
         let (mut id, mut placed) = (InstanceId(0), Timestamp(0));

@@ -1,6 +1,6 @@
 //! Splits a job's plan into a header and pieces, and assembles it again.
 
-use super::{Completed, Home, JobPlan, Placement, PlanPiece, SLOTS_PER_PIECE, SlotFailures, Waiting};
+use super::{Completed, Home, JobPlan, Placement, PlanPiece, ReadyInstance, SLOTS_PER_PIECE, SlotFailures, Waiting};
 use std::collections::BTreeMap;
 
 /// Pieces of one plan by their number. An empty piece stands for one that is deleted.
@@ -51,6 +51,7 @@ macro_rules! lists {
                     last_failure: self.last_failure.clone(),
                     task: self.task.clone(),
                     hold: self.hold.clone(),
+                    kept_revision: self.kept_revision,
                 }
             }
 
@@ -76,6 +77,7 @@ lists! {
     failures: SlotFailures, by |entry| entry.slot.into();
     homes: Home, by |entry| entry.slot.into();
     completed: Completed, by |entry| entry.slot.into();
+    ready: ReadyInstance, by |entry| entry.id.0;
 }
 
 fn sort<T: Entry>(list: &mut [T]) {

@@ -27,6 +27,8 @@ pub enum WaitReason {
     Predecessor(Name),
     /// The slot has failed this many times in a row.
     BackOff(u32),
+    /// The slot of an exclusive job has an instance on this lost server.
+    MayStillRun(Name),
     /// The slot has the same reasons as many before it.
     AsAbove,
     /// A sentence, such as one from the API or from an older store.
@@ -63,6 +65,10 @@ pub enum Exclusion {
     Group { name: String, on: Name },
     Avoided { other: Name, by: Name },
     PerServer(u32),
+    NotSelected,
+    Affinity { topology: String },
+    AntiAffinity { topology: String },
+    Skew { topology: String },
     Ports { first: u16, last: u16, protocol: Protocol, owners: Vec<String> },
     AddressOutside(Ipv4Addr),
     AddressTaken(Ipv4Addr),
@@ -132,6 +138,7 @@ impl fmt::Display for WaitReason {
                 let times = if *count == 1 { "once".to_owned() } else { format!("{count} times in a row") };
                 write!(f, "failed {times}: tried again after a pause of {}", retry_delay(*count))
             }
+            Self::MayStillRun(server) => write!(f, "{server} is lost, and the previous instance may still run there"),
             Self::AsAbove => f.write_str("waits for the same reason as the instances before it"),
             Self::Text(sentence) => f.write_str(sentence),
         }
@@ -169,6 +176,10 @@ impl fmt::Display for Exclusion {
             Self::Label { key, value } => write!(f, "without label {key}={value}"),
             Self::Group { name, on } => write!(f, "group {name} is on {on}"),
             Self::Avoided { other, by } => write!(f, "{other} is there, which {by} must avoid"),
+            Self::NotSelected => f.write_str("not matched by the job's server selectors"),
+            Self::Affinity { topology } => write!(f, "no instance that it must run with has the same {topology}"),
+            Self::AntiAffinity { topology } => write!(f, "an instance that it must be apart from has the same {topology}"),
+            Self::Skew { topology } => write!(f, "without label {topology}, or the spread over it would be too uneven"),
             Self::PerServer(most) => write!(f, "at most {most} per server"),
             Self::Ports { first, last, protocol, owners } => {
                 let ports = PortRange { first: *first, last: *last, protocol: *protocol };

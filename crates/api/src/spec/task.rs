@@ -21,6 +21,9 @@ pub struct TaskRules {
     /// The maximum number of instances that run at once. Default: all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parallelism: Option<u32>,
+    /// How many failed attempts of all instances together are run again before the task fails. If set, `retries` has no effect.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub total_retries: Option<u32>,
 }
 
 impl TaskRules {
@@ -29,7 +32,7 @@ impl TaskRules {
 }
 
 /// The times at which a job runs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "JobSchedule")]
 pub struct Schedule {
@@ -44,6 +47,15 @@ pub struct Schedule {
     /// Which runs are made up for after their time has passed, for example while no manager ran.
     #[serde(default, skip_serializing_if = "is_default")]
     pub catch_up: CatchUp,
+    /// How long after its time a missed or queued run may still start. Default: no limit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub start_deadline: Option<Span>,
+    /// The number of completed runs that are kept, at most 1000. Default: 10.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keep_completed: Option<u32>,
+    /// The number of failed runs that are kept, at most 1000. Default: 10.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keep_failed: Option<u32>,
 }
 
 impl Schedule {

@@ -52,7 +52,9 @@ impl JobView {
             // While an upgrade is running or about to start, the planner decides whether its instances have failed.
             _ => return None,
         };
-        if settled && self.ready() == self.spec.count { Some(Ok(())) } else { fatal_error(self).map(Err) }
+        // Instances that keep an earlier revision on purpose count as well.
+        let ready = if self.spec.update.keeps(1) { self.running.saturating_add(self.completed) } else { self.ready() };
+        if settled && ready == self.spec.count { Some(Ok(())) } else { fatal_error(self).map(Err) }
     }
 
     /// Returns how a task has ended. Retries, and instances that wait for others of the task to free capacity, are not errors.

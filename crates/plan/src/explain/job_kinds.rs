@@ -26,6 +26,9 @@ pub fn why(state: &ClusterState, target: &Target, now: Timestamp) -> Result<Expl
     let mut explanation = why::why(&seen, target, now)?;
     let hold = state.job_plans.get(&spec.name).and_then(|plan| plan.hold.as_ref());
     explanation.facts.extend(hold.map(|hold| format!("the upgrade to revision {} waits: {}", hold.revision, hold.reason)));
+    if spec.update.ordered {
+        explanation.facts.push("the job is ordered, so an instance starts only when all lower ones are available".to_owned());
+    }
     if spec.paused {
         explanation.facts.push(format!("its rollout is paused; to continue: roost job resume {}", spec.name));
     }

@@ -1,14 +1,14 @@
 //! Builds the scheduler's model of each server's free capacity from the totals of the placement index.
 
 use crate::{
-    planner::cluster_view::ClusterView,
+    planner::cluster_view::{ClusterView, ObservedState},
     schedule::fleet::{Fleet, Resources},
     workload::claimants,
 };
 use api::{
     Name,
     cluster::index::WorkloadSpec,
-    plan::{Completed, Owner, Placement, WorkloadId},
+    plan::{Completed, Owner, Placement, Wanted, WorkloadId},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +38,7 @@ pub(crate) fn build_fleet<'a>(view: &ClusterView<'a>, pending: &Pending<'_>, see
     replace_pending(view, &mut fleet, pending);
     reserve_ports(view, &mut fleet, pending);
     locate_avoided(view, &mut fleet, pending);
+    locate_neighbours(view, &mut fleet, pending);
     reserve_parked(view, &mut fleet);
     fleet
 }
@@ -81,6 +82,25 @@ fn locate_avoided(view: &ClusterView<'_>, fleet: &mut Fleet<'_>, pending: &Pendi
     for owner in avoided.into_iter().flat_map(|name| [Owner::Job(name), Owner::Container(name)]) {
         for at in pending.placements(view, owner).iter().filter_map(|one| view.index(&one.server)) {
             fleet.anti_affinity.add(owner.name(), at);
+        }
+    }
+}
+
+/// Records the instances that affinity and spread rules can select, in the projects that have such rules.
+fn locate_neighbours<'a>(view: &ClusterView<'a>, fleet: &mut Fleet<'a>, pending: &Pending<'_>) {
+    let jobs = view.placements().claimants().filter_map(|one| view.state.jobs.get(one.job()?));
+    let mut projects: BTreeSet<_> =
+        jobs.filter(|spec| spec.placement.selects_instances()).map(|spec| spec.name.project()).collect();
+    projects.retain(|project| pending.scope.is_none_or(|scope| scope.iter().any(|one| one.name().project() == *project)));
+    for project in projects {
+        fleet.neighbours.track(project);
+        for (name, _) in project.entries(&view.state.jobs) {
+            for one in pending.placements(view, Owner::Job(name)).iter().filter(|one| one.wanted == Wanted::Run) {
+                let is_over = matches!(view.observe(one), ObservedState::Lost | ObservedState::Completed | ObservedState::Ended);
+                if let Some(at) = view.index(&one.server).filter(|_| !is_over) {
+                    fleet.neighbours.add(view.state, name, one, at);
+                }
+            }
         }
     }
 }

@@ -154,9 +154,13 @@ fn check_job(state: &ClusterState, spec: &JobSpec, plan: &JobPlan, out: &mut Vec
             slots.entry(one.slot).or_default().push(one);
         }
     }
-    for (slot, ones) in &slots {
+    // An ordered job removes its surplus from the highest slot down, so the lower ones still run meanwhile.
+    let highest = plan.placements.iter().map(|one| one.slot).max().unwrap_or(0);
+    let awaits_removal = |slot: u32| spec.update.ordered && slot < highest && (spec.stopped || slot > spec.count);
+    for (slot, ones) in slots.iter().filter(|(slot, _)| !awaits_removal(**slot)) {
         out.extend(check_slot(state, spec, *slot, ones));
     }
+    check_exclusive(spec, plan, out);
     let newest: Vec<&Placement> = slots.values().filter_map(|ones| ones.iter().max_by_key(|one| one.id).copied()).collect();
     // A task's instance finishes its work where it began.
     for one in newest.iter().filter(|one| is_on_stable_server(state, one) && spec.task.is_none()) {
@@ -169,6 +173,15 @@ fn check_job(state: &ClusterState, spec: &JobSpec, plan: &JobPlan, out: &mut Vec
     if let Some(hold) = plan.hold.as_ref().filter(|hold| hold.revision == spec.revision) {
         let early = slots.values().flatten().filter(|one| one.revision == hold.revision && one.placed >= spec.revised());
         out.extend(early.map(|one| format!("{name}/{} runs revision {}, whose rollout is held", one.slot, hold.revision)));
+    }
+}
+
+/// Reports the slots of an exclusive job that have two instances, even if one is stopping.
+fn check_exclusive(spec: &JobSpec, plan: &JobPlan, out: &mut Vec<String>) {
+    if spec.update.is_exclusive() && !spec.is_task() {
+        let mut seen = BTreeSet::new();
+        let repeated = plan.placements.iter().filter(|one| !seen.insert(one.slot));
+        out.extend(repeated.map(|one| format!("{}/{} has two instances, and the job is exclusive", spec.name, one.slot)));
     }
 }
 
@@ -203,7 +216,7 @@ fn check_slot(state: &ClusterState, spec: &JobSpec, slot: u32, ones: &[&Placemen
     }
     let answering: Vec<_> = ones.iter().filter(|one| is_on_stable_server(state, one) && is_healthy(state, one)).collect();
     let mut revisions = BTreeSet::new();
-    if answering.iter().any(|one| !revisions.insert(one.revision)) {
+    if spec.update.min_ready.0 == 0 && answering.iter().any(|one| !revisions.insert(one.revision)) {
         out.push(format!("{name}/{slot} is answered by two instances of one revision, and none of them is being replaced"));
     }
     out

@@ -71,8 +71,12 @@ impl<'a> Drafts<'a> {
             Draft::prepare(view, groups, state.jobs.get(name)?, plan)
         });
         let mut jobs: Vec<Draft<'a>> = jobs.collect();
-        // Place the largest jobs first, because small ones can still fit into the remaining capacity.
-        jobs.sort_by_key(|draft| (Reverse(draft.spec.template.memory()), Reverse(draft.spec.template.cpu())));
+        // Place the largest jobs first, because small ones can still fit into the remaining capacity. Jobs that seek other
+        // instances come last, so that they find them.
+        jobs.sort_by_key(|draft| {
+            let seeks_others = draft.spec.placement.affinity.iter().any(|rule| !rule.apart);
+            (seeks_others, Reverse(draft.spec.template.memory()), Reverse(draft.spec.template.cpu()))
+        });
         let containers = scope.iter().filter_map(WorkloadId::container).filter_map(|name| {
             match (state.containers.get(name).map(AsRef::as_ref), state.container_plans.get(name).map(AsRef::as_ref)) {
                 (None, None) => None,

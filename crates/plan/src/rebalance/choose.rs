@@ -16,7 +16,7 @@ use crate::{
         summary,
     },
     workload::{
-        job::{Groups, Job, count_slots, scheduling_request},
+        job::{Groups, Job, PlacementInputs, count_slots, scheduling_request},
         template::effective_revision,
     },
 };
@@ -132,7 +132,11 @@ impl<'v, 'a> Chooser<'v, 'a> {
         running(job).filter_map(|one| self.view.index(&one.server)).for_each(|server| counts.add(server));
         Candidate {
             job,
-            request: scheduling_request(self.view, self.groups, job.spec, revision),
+            request: scheduling_request(
+                PlacementInputs { view: self.view, fleet: &self.fleet, groups: self.groups },
+                job.spec,
+                revision,
+            ),
             counts,
             slots: count_slots(self.view, job),
         }

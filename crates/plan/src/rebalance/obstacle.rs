@@ -45,6 +45,8 @@ fn rule_obstacle(state: &ClusterState, spec: &JobSpec) -> Option<String> {
     let reasons = [
         (spec.is_task(), "it is a task, and a move would repeat its work"),
         (spec.placement.global, "it has one instance on each server"),
+        (spec.update.is_exclusive(), "a replacement may not run beside the instance that it replaces"),
+        (spec.placement.selects_instances() || !spec.placement.prefer.is_empty(), "its own rules rank the servers"),
         (spec.is_idle() || spec.count == 0, "it has no instances"),
         (spec.placement.strategy == Strategy::Binpack, "its strategy binpack uses as few servers as possible"),
     ];

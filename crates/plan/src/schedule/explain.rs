@@ -103,6 +103,8 @@ fn exclusion(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> Exclusio
         Reason::Unschedulable(Unschedulable::Unknown) => Exclusion::NoReport,
         Reason::Unschedulable(Unschedulable::Draining) => Exclusion::Draining,
         Reason::NoIsolation => Exclusion::NoIsolation,
+        Reason::NotSelected => Exclusion::NotSelected,
+        Reason::Topology(why) => why.clone(),
         Reason::NotListed => Exclusion::NotListed,
         Reason::Platform(unmet, own) => unmet.mismatch(own),
         Reason::Volume(affinity) => Exclusion::Volumes { names: vec![affinity.volume.to_owned()], on: affinity.servers.clone() },

@@ -1,11 +1,12 @@
 //! The scheduler's filters: whether an instance can run on a server, and if not, why.
 
-use super::{SchedulingContext, Slot, platform::Requirement};
+use super::{SchedulingContext, Slot, labels, platform::Requirement};
 use crate::{network::address::is_usable, schedule::fleet::Unschedulable, storage::volume::VolumeAffinity};
 use api::{
     Name,
     image::Platform,
     network::isolation,
+    plan::Exclusion,
     spec::{PortRange, PublishedPort},
 };
 
@@ -25,6 +26,10 @@ pub(crate) enum Reason<'r> {
     Volume(&'r VolumeAffinity<'r>),
     /// The server lacks this required label.
     Label(&'r str, &'r str),
+    /// The server matches none of the job's selectors.
+    NotSelected,
+    /// An affinity or spread rule excludes the server.
+    Topology(&'r Exclusion),
     /// The job's placement group runs on another server, which has this index.
     Group(usize),
     /// The server runs this job or container, and an `avoid` rule keeps the two apart.
@@ -79,6 +84,12 @@ fn check_rules<'v>(view: SchedulingContext<'v, '_>, server: usize, slot: &Slot) 
     let carries = |(key, value): &(&String, &String)| fleet.hosts[server].spec.labels.get(*key) == Some(*value);
     if let Some((key, value)) = request.rules.require.iter().find(|label| !carries(label)) {
         return Err(Reason::Label(key, value));
+    }
+    if !labels::is_selected(request.rules, fleet.hosts[server].spec) {
+        return Err(Reason::NotSelected);
+    }
+    if let Some(why) = request.topology.exclusion(server) {
+        return Err(Reason::Topology(why));
     }
     if let Some(anchor) = request.anchor.filter(|anchor| *anchor != server && slot.homes.is_empty()) {
         return Err(Reason::Group(anchor));

@@ -5,12 +5,15 @@ mod explain;
 mod filter;
 pub mod fleet;
 mod free_share;
+pub(crate) mod labels;
 pub(crate) mod platform;
 mod search;
+mod topology;
 
 pub(crate) use explain::{ADD_SERVER, PlacementFailure, explain, summary};
 pub(crate) use filter::fit;
 pub(crate) use search::Search;
+pub(crate) use topology::Topology;
 
 use crate::schedule::fleet::{ByServer, Fleet, Key, Resources, ServerSet, cpu_bucket};
 use api::{
@@ -45,6 +48,8 @@ pub(crate) struct Request<'r> {
     pub standalone: bool,
     /// Whether the instance being replaced stops first. That frees its address, so the server needs no other free address.
     pub stops_first: bool,
+    /// The state of the job's preferences, affinity and spread.
+    pub topology: Topology,
 }
 
 impl Request<'_> {

@@ -28,6 +28,10 @@ impl Search {
         if let Some(listed) = request.allowed.as_ref().filter(|listed| listed.len() <= MAX_LINEAR_SCAN) {
             return Self::Few(listed.iter().copied().collect());
         }
+        // Under these rules, a placement can make another server fit or rank better, so no server can be passed for good.
+        if !request.topology.is_empty() {
+            return Self::Few((0..fleet.hosts.len()).collect());
+        }
         let index = fleet.index_for_labels(&request.rules.require);
         match request.strategy() {
             Strategy::Binpack => Self::Binpack(BinpackSearch::new(index)),
@@ -54,7 +58,7 @@ impl Search {
         // The scan may have wrongly skipped the servers that already run this slot, because their slot count is one lower when
         // this slot is the one being placed.
         let own = best_among(view, slot, &slot.current);
-        walked.into_iter().chain(own).min_by_key(|server| view.score(*server, slot))
+        walked.into_iter().chain(own).min_by_key(|server| rank(view, *server, slot))
     }
 
     /// Records that an instance was placed on this server.
@@ -70,6 +74,10 @@ impl Search {
 /// Returns the best of the given servers that fits and that the slot does not avoid.
 fn best_among(view: SchedulingContext<'_, '_>, slot: &Slot, servers: &[usize]) -> Option<usize> {
     let fitting = servers.iter().copied().filter(|server| !slot.avoid.contains(server) && fit(view, *server, slot).is_ok());
-    let scored = fitting.map(|server| (view.score(server, slot), server));
-    scored.min().map(|(_, server): (Score, usize)| server)
+    fitting.min_by_key(|server| (rank(view, *server, slot), *server))
+}
+
+/// Ranks a server by the job's preferences, and then by its strategy. Smaller is better.
+fn rank(view: SchedulingContext<'_, '_>, server: usize, slot: &Slot) -> (i64, Score) {
+    (view.request.topology.penalty(server), view.score(server, slot))
 }

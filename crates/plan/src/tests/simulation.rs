@@ -158,6 +158,7 @@ impl<'a> Options<'a> {
             avoid: self.list("avoid").into_iter().map(name).collect(),
             servers: self.list("on").into_iter().map(name).collect(),
             global: self.get("global").is_some(),
+            ..PlacementRules::default()
         }
     }
 }
@@ -259,6 +260,7 @@ impl World {
             retries,
             deadline: options.get("deadline").map(|text| text.parse().unwrap()),
             parallelism: options.number("together"),
+            total_retries: options.number("total"),
         });
         let spec = JobSpec {
             count: words[1].parse().unwrap(),
@@ -268,6 +270,7 @@ impl World {
                 interval: options.get("interval").map_or(Span(0), |text| text.parse().unwrap()),
                 parallel: options.number("parallel"),
                 monitor: Some(options.get("monitor").map_or(Span(0), |text| text.parse().unwrap())),
+                ..UpdateRules::default()
             },
             ..JobSpec::new(name(words[0]), options.template(), self.now)
         };
@@ -319,7 +322,7 @@ impl World {
         self.state.containers.insert(spec.name.clone(), Arc::new(spec));
     }
 
-    fn change(&mut self, job: &str, change: impl FnOnce(&mut JobSpec)) {
+    pub fn change(&mut self, job: &str, change: impl FnOnce(&mut JobSpec)) {
         let mut spec = self.state.jobs[job].as_ref().clone();
         change(&mut spec);
         self.state.jobs.insert(spec.name.clone(), Arc::new(spec));
@@ -507,6 +510,8 @@ impl World {
             completed: Vec::new(),
             task: None,
             hold: None,
+            ready: Vec::new(),
+            kept_revision: None,
         };
         self.state.job_plans.get(job).map_or(&NONE, AsRef::as_ref)
     }
@@ -579,6 +584,8 @@ pub fn report(phase: Phase, health: Health) -> InstanceReport {
         started_with: BTreeMap::new(),
         undelivered: false,
         last_crash: None,
+        previous_start: None,
+        containers: Default::default(),
     }
 }
 

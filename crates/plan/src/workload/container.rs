@@ -162,6 +162,7 @@ fn request<'r>(view: &ClusterView<'_>, spec: &'r ContainerSpec, rules: &'r Place
         address: spec.address,
         standalone: true,
         stops_first: false,
+        topology: Default::default(),
     };
     if is_unpinned(spec) {
         request.affinities.extend(locality::conflicting_affinities(view.state, &spec.template));

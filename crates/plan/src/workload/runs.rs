@@ -14,7 +14,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-/// The number of completed runs that are kept for each job. As many failed ones are kept.
+/// The number of completed runs that are kept for a job by default. As many failed ones are kept.
 const KEPT: usize = 10;
 
 /// Returns the runs of every job that has any.
@@ -45,6 +45,7 @@ pub fn is_active(state: &ClusterState, run: &JobSpec) -> bool {
 
 /// Returns the runs that are no longer kept.
 pub fn expired<'a>(state: &ClusterState, runs: &[&'a JobSpec]) -> Vec<&'a JobSpec> {
+    let schedule = runs.first().and_then(|spec| state.jobs.get(&spec.run.as_ref()?.job)?.schedule.as_ref());
     let oldest = |has_failed: bool| {
         let ended = |run: &&'a JobSpec| {
             let status = task_status(state, run).filter(|status| status.failure.is_some() == has_failed)?;
@@ -52,9 +53,10 @@ pub fn expired<'a>(state: &ClusterState, runs: &[&'a JobSpec]) -> Vec<&'a JobSpe
         };
         let mut all: Vec<_> = runs.iter().filter_map(ended).collect();
         all.sort_by_key(|(ended, _)| *ended);
-        all.into_iter().skip(KEPT).map(|(_, run)| run)
+        let kept = schedule.and_then(|schedule| if has_failed { schedule.keep_failed } else { schedule.keep_completed });
+        all.into_iter().skip(kept.map_or(KEPT, |kept| kept as usize)).map(|(_, run)| run)
     };
-    oldest(false).chain(oldest(true)).collect()
+    oldest(false).chain(oldest(true)).filter(|run| !is_active(state, run)).collect()
 }
 
 /// Returns the name of a run, such as `backup-20261130-0200`. The time is in UTC, so that a repeated hour gives other names. A run

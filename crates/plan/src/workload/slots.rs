@@ -1,6 +1,9 @@
 //! The slots (replica numbers) that a job should have instances for.
 
-use crate::{resource::network, schedule::platform::requirements};
+use crate::{
+    resource::network,
+    schedule::{labels, platform::requirements},
+};
 use api::{
     ClusterState,
     cluster::server::{Liveness, ServerSpec},
@@ -64,8 +67,7 @@ pub fn eligible_servers(state: &ClusterState, spec: &JobSpec) -> BTreeSet<u32> {
         let has_network = |name| network::by_name(state, name).is_some_and(|network| network.is_on(&server.name));
         !server.draining
             && state.liveness(&server.name) != Liveness::Lost
-            && (rules.servers.is_empty() || rules.servers.contains(&server.name))
-            && rules.require.iter().all(|(key, value)| server.labels.get(key) == Some(value))
+            && labels::is_allowed(rules, server)
             && platforms.iter().all(|needed| needed.is_met_by(platform.as_ref()))
             && spec.template.attachments.iter().all(|attachment| has_network(&attachment.network))
     };

@@ -13,6 +13,8 @@ use api::{
 const BACKLOG_MAX: usize = 10;
 /// A run that would start later than this after its time counts as missed.
 const ON_TIME: Span = Span::seconds(60);
+/// A shorter start deadline counts as this one, because no run starts in the very millisecond of its time.
+const MIN_START_DEADLINE: Span = Span::seconds(1);
 /// If a timetable is further ahead of the clock than this, the clock was wrong when it was written. Starting the job again or
 /// changing its schedule then discards that time.
 const PLAUSIBLE_LEAD: Span = Span::seconds(86_400);
@@ -67,17 +69,23 @@ impl Decision {
         let handled = std::mem::replace(&mut self.timetable.handled, now);
         self.timetable.next = times.next(now);
         let all: Vec<Timestamp> = times.preceding(now).take_while(|at| *at > handled).take(2 * BACKLOG_MAX).collect();
-        let deadline = spec.task.as_ref().and_then(|task| task.deadline);
+        let deadline = schedule.start_deadline.or(spec.task.as_ref().and_then(|task| task.deadline));
         let late = all.first().map(|latest| now.since(*latest)).unwrap_or_default();
         let wanted = match schedule.catch_up {
             CatchUp::All => BACKLOG_MAX,
             CatchUp::Latest => usize::from(late < ON_TIME || deadline.is_none_or(|deadline| late <= deadline)),
             CatchUp::None => usize::from(late < ON_TIME),
         };
-        let (due, missed) = all.split_at(wanted.min(all.len()));
+        let timely = all.iter().take_while(|at| !is_too_late(schedule, **at, now)).count();
+        let (due, missed) = all.split_at(wanted.min(timely));
         missed.iter().rev().for_each(|at| self.skip(*at, "it was missed"));
         due.iter().rev().copied().collect()
     }
+}
+
+/// Whether the start deadline of the run for the time `at` has passed.
+fn is_too_late(schedule: &Schedule, at: Timestamp, now: Timestamp) -> bool {
+    schedule.start_deadline.is_some_and(|deadline| now.since(at) > deadline.max(MIN_START_DEADLINE))
 }
 
 /// Decides what a job's schedule does at `now`, while `active` of its scheduled runs have not ended. Returns `None` if nothing
@@ -96,6 +104,8 @@ pub fn decide(spec: &JobSpec, active: usize, now: Timestamp) -> Option<Decision>
         });
     }
     let (schedule, mut decision) = (schedule?, Decision { timetable: before, ..Decision::default() });
+    let late: Vec<_> = decision.timetable.queue.extract_if(.., |at| is_too_late(schedule, *at, now)).collect();
+    late.into_iter().for_each(|at| decision.skip(at, "its start deadline had passed"));
     if decision.timetable.next.is_some_and(|next| next <= now) {
         let due = decision.take_due(spec, schedule, now);
         decision.admit(&due, schedule.overlap, active);

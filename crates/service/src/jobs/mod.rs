@@ -16,7 +16,7 @@ pub(crate) use census::Census;
 pub use census::Listed;
 pub use definition::stage_definition;
 pub use rollout::Rollout;
-pub use state::StateChange;
+pub use state::{StateChange, stage_replacement};
 pub use upgrade::stage_upgrade;
 
 use crate::{

@@ -69,5 +69,5 @@ fn limit(job: &JobView) -> Duration {
     let stop = all.map(|one| Span(one.drain_timeout.0.saturating_add(one.stop_grace.0))).max().unwrap_or_default();
     let waits =
         [template.healthy_deadline, template.start_allowance(), spec.update.monitor_time(template), spec.update.interval, stop];
-    waits.into_iter().map(Span::duration).fold(MARGIN, Duration::saturating_add)
+    waits.into_iter().chain([spec.update.min_ready]).map(Span::duration).fold(MARGIN, Duration::saturating_add)
 }

@@ -2,7 +2,12 @@
 
 use super::{Jobs, Rollout, find};
 use admit::Actor;
-use api::{ClusterState, Error, Name, Result, plan::RolloutState, spec::JobSpec, view::ChangeSummary};
+use api::{
+    ClusterState, Error, InstanceId, Name, Result,
+    plan::{Owner, RolloutState, Wanted},
+    spec::JobSpec,
+    view::ChangeSummary,
+};
 use cluster::Transaction;
 
 /// A change to a job that leaves its settings as they are.
@@ -25,6 +30,23 @@ impl Jobs {
     pub async fn change_state(&self, actor: &Actor, name: &Name, change: StateChange, dry_run: bool) -> Result<ChangeSummary> {
         self.cluster.transact(actor, dry_run, |txn| stage(txn, name, change)).await
     }
+}
+
+/// Stages the replacement of one instance of a job. The instance stops at once, whatever the job's limits are, and this does not
+/// count as a failure. A slot that has completed does not run again. Stages nothing if the instance is stopping already.
+pub fn stage_replacement(txn: &mut Transaction, name: &Name, instance: InstanceId) -> Result<()> {
+    let state = txn.state();
+    let (spec, placements) = (find(&state, name)?, state.placements_of(Owner::Job(name)));
+    let Some(placement) = placements.iter().find(|one| one.id == instance) else {
+        return Err(Error::not_found(format!("job {name} has no instance {instance}")));
+    };
+    if placement.wanted != Wanted::Run || spec.replaced.contains(&instance) {
+        return Ok(());
+    }
+    let pending = placements.iter().filter(|one| one.wanted == Wanted::Run && spec.replaced.contains(&one.id));
+    let replaced = pending.map(|one| one.id).chain([instance]).collect();
+    txn.note(format!("replace {name}/{}", placement.slot));
+    txn.put(&JobSpec { replaced, ..JobSpec::clone(spec) })
 }
 
 fn stage(txn: &mut Transaction, name: &Name, change: StateChange) -> Result<()> {

@@ -60,7 +60,7 @@ impl WorkloadSpec {
         match self {
             Self::Job(spec) => {
                 let rules = &spec.placement;
-                let has_rules = rules.global || rules.group.is_some() || !rules.avoid.is_empty();
+                let has_rules = rules.global || rules.group.is_some() || !rules.avoid.is_empty() || rules.selects_instances();
                 has_rules || spec.vip.is_some() || !spec.template.publish.is_empty()
             }
             Self::Container(spec) => {

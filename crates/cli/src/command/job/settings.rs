@@ -155,7 +155,11 @@ impl SettingArgs {
         flags.restart = Some(RestartArg(restart, None));
         Ok(JobDefinition {
             placement: self.placement(),
-            update: UpdateRules { interval: self.interval.unwrap_or_default(), parallel: self.parallel, monitor: None },
+            update: UpdateRules {
+                interval: self.interval.unwrap_or_default(),
+                parallel: self.parallel,
+                ..UpdateRules::default()
+            },
             vip: self.vip.to_vip(),
             task,
             schedule: self.task.to_schedule(),
@@ -206,7 +210,12 @@ impl SettingArgs {
             None if is_task => 0,
             _ => return Ok(None),
         };
-        Ok(Some(TaskRules { retries: retries.unwrap_or(usual), deadline: *deadline, parallelism: *parallelism }))
+        Ok(Some(TaskRules {
+            retries: retries.unwrap_or(usual),
+            deadline: *deadline,
+            parallelism: *parallelism,
+            total_retries: None,
+        }))
     }
 
     fn placement(&self) -> PlacementRules {
@@ -222,6 +231,7 @@ impl SettingArgs {
             avoid: self.avoid.clone(),
             servers: self.on.clone(),
             global: self.global,
+            ..PlacementRules::default()
         }
     }
 }
@@ -243,6 +253,7 @@ impl TaskArgs {
                 Some(CatchUpArg::None) => CatchUp::None,
                 Some(CatchUpArg::All) => CatchUp::All,
             },
+            ..Schedule::default()
         })
     }
 }

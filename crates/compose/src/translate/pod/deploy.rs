@@ -123,6 +123,7 @@ pub(super) fn apply_lifetime(entry: Entry, lifetime: Lifetime, job: &mut JobDefi
             retries: own.retries.map_or(asked, u32::from),
             deadline: own.deadline.map(span),
             parallelism: None,
+            total_retries: None,
         });
         (main.restart, main.on_change) = (Restart::No, OnChange::Nothing);
         return;
@@ -148,5 +149,5 @@ fn schedule(cron: String, own: &ServiceSettings) -> Schedule {
         roost::CatchUp::Latest => CatchUp::Latest,
         roost::CatchUp::All => CatchUp::All,
     };
-    Schedule { cron, tz: given(&own.tz), overlap, catch_up }
+    Schedule { cron, tz: given(&own.tz), overlap, catch_up, ..Schedule::default() }
 }

@@ -2,11 +2,13 @@
 
 mod anti_affinity;
 mod index;
+mod neighbours;
 mod ports;
 mod server_map;
 
 pub(crate) use anti_affinity::AntiAffinity;
 pub(crate) use index::{Index, Key, cpu_bucket, free_memory_key, share_key, size_key};
+pub(crate) use neighbours::Neighbours;
 pub(crate) use server_map::{ByServer, ServerSet};
 
 use crate::{network::address::AddressPool, planner::cluster_view::ClusterView};
@@ -150,6 +152,7 @@ pub(crate) struct Fleet<'a> {
     /// Ports that jobs publish, on every server.
     job_ports: PortOwners,
     pub anti_affinity: AntiAffinity<'a>,
+    pub neighbours: Neighbours<'a>,
     indexes: Vec<Index>,
     next_instance: u64,
     /// The number of times that a server was examined. Tests use it to verify that placement does not scan all servers.
@@ -192,6 +195,7 @@ impl<'a> Fleet<'a> {
             ports: HashMap::new(),
             job_ports: PortOwners::default(),
             anti_affinity: AntiAffinity::new(view),
+            neighbours: Neighbours::default(),
             indexes: Vec::new(),
             next_instance: view.state.next_instance.max(1),
             visits: Cell::new(0),

@@ -1,10 +1,12 @@
 //! Tests of jobs and standalone containers: their lifecycle, upgrades, draining and data.
 
+pub mod affinity;
 pub mod completion;
 pub mod data_locality;
 pub mod drill;
 pub mod global;
 pub mod jobs;
+pub mod limits;
 pub mod monitor_time;
 pub mod rebalance;
 pub mod rollouts;

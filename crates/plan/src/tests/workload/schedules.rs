@@ -34,7 +34,7 @@ const CHANGES: [(&str, &str, i64, i64); 8] = [
 ];
 
 fn schedule(cron: &str, zone: &str) -> Schedule {
-    Schedule { cron: cron.to_owned(), tz: Some(zone.to_owned()), overlap: Overlap::Skip, catch_up: CatchUp::Latest }
+    Schedule { cron: cron.to_owned(), tz: Some(zone.to_owned()), ..Schedule::default() }
 }
 
 /// Whether one field of an expression has a value. `first` is the field's lowest value.
@@ -71,6 +71,16 @@ fn expected(cron: &str, minutes: std::ops::Range<i64>, local: impl Fn(i64) -> i6
         if is_fixed { (seen + 1..=now).any(|passed| names(&fields, passed)) } else { names(&fields, now) }
     };
     minutes.filter(is_due).map(|minute| Timestamp(minute as u64 * MINUTE)).collect()
+}
+
+#[test]
+fn a_run_does_not_start_after_its_start_deadline() {
+    let hourly = Schedule { cron: "0 * * * *".to_owned(), start_deadline: Some(api::Span::seconds(20)), ..Schedule::default() };
+    let mut spec =
+        JobSpec { schedule: Some(hourly), ..JobSpec::new(name("report"), Options::parse(&[]).template(), Timestamp(0)) };
+    spec.timetable = decide(&spec, 0, Timestamp(MINUTE)).map(|decision| decision.timetable);
+    let starts = |late: u64| decide(&spec, 0, Timestamp(60 * MINUTE + late)).unwrap().start.len();
+    assert_eq!((starts(20_000), starts(21_000)), (1, 0));
 }
 
 #[test]

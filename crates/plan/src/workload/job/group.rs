@@ -80,6 +80,7 @@ impl Groups {
             address: None,
             standalone: false,
             stops_first: false,
+            topology: Default::default(),
         };
         let (counts, slot) = (SlotCounts::default(), Slot::default());
         let first = Search::new(fleet, &request, &counts)

@@ -1,10 +1,12 @@
 //! Plans jobs: compares the spec, the plan and the reports, and decides what has to change. Changes that need no new placement
 //! come first (this file, `slot`, `rollout`), so that all released capacity is known before any is allocated (`place`).
 
+mod availability;
 mod completion;
 mod data_homes;
 mod group;
 mod hold;
+mod limits;
 mod moves;
 mod notes;
 mod place;
@@ -14,6 +16,7 @@ mod stop_first;
 mod task;
 mod waiting;
 
+pub use availability::is_available;
 pub(crate) use group::Groups;
 pub(crate) use moves::move_obstacle;
 pub(crate) use place::{count_slots, explain_unplaced, explain_waiting, place, scheduling_request};
@@ -158,7 +161,7 @@ impl<'a> Draft<'a> {
     pub fn reconcile(&mut self, view: &ClusterView<'_>, groups: &Groups) {
         self.reconcile_once(view, groups);
         for _ in 1..MAX_RECONCILE_ROUNDS {
-            if !self.is_upgrading() {
+            if !self.is_upgrading() && !self.is_limited() {
                 return;
             }
             let before = self.plan.clone();
@@ -177,6 +180,7 @@ impl<'a> Draft<'a> {
         self.discard_predecessor();
         self.stop_drained(view);
         self.update_homes(view);
+        self.retire_where(view, |draft, one| draft.spec.replaced.contains(&one.id));
         self.update_hold(view);
         if self.spec.is_task() || self.plan.hold.as_ref().is_some_and(|hold| self.spec.is_task_at(hold.from)) {
             return self.reconcile_task(view, groups);
@@ -187,15 +191,19 @@ impl<'a> Draft<'a> {
         }
         self.check_rollout(view);
         self.target = self.update_held_revision().unwrap_or_else(|| effective_revision(self.spec, Some(&self.plan)));
+        self.record_kept_revision();
         self.update_moves(view, groups);
         self.stop_exited(view);
         self.record_completions(view, groups);
         self.reset_failures(view);
         self.remove_gone(view);
+        self.record_ready(view);
         self.slots = self.evaluate_slots(view, groups);
+        self.reopen_rollout(view);
         self.pace_rollout(view);
         self.apply_backoff(view);
         self.apply_start_order(view);
+        self.delay_starts(view);
         self.plan.last_failure.take_if(|_| self.plan.failures.is_empty());
     }
 
@@ -397,6 +405,9 @@ pub(crate) fn are_instances_steady(view: &ClusterView<'_>, groups: &Groups, Job 
     if !quiet || !is_rollout_finished(spec, plan) || !data_homes::are_recorded(view, spec, plan) {
         return false;
     }
+    if spec.update.min_ready.0 == 0 && !plan.ready.is_empty() {
+        return false;
+    }
     let mut seen = vec![false; wanted.highest() as usize];
     plan.placements.iter().all(|placement| {
         let slot = (placement.slot as usize).wrapping_sub(1);
@@ -404,10 +415,11 @@ pub(crate) fn are_instances_steady(view: &ClusterView<'_>, groups: &Groups, Job 
         first
             && wanted.contains(placement.slot)
             && placement.wanted == Wanted::Run
-            && placement.revision == target
+            && (placement.revision == target || spec.update.keeps(placement.slot))
+            && !spec.replaced.contains(&placement.id)
             && placement.belongs_to(spec.created)
             && match view.observe(placement) {
-                ObservedState::Serving => true,
+                ObservedState::Serving => availability::has_min_ready(spec, plan, placement),
                 ObservedState::Completed => is_completed(plan, placement.slot, target),
                 _ => false,
             }

@@ -11,7 +11,7 @@ use crate::{
     network::lease,
     planner::cluster_view::{ClusterView, ObservedState},
     schedule::{
-        PlacementFailure, Request, SchedulingContext, Search, Slot, SlotCounts, explain, fit,
+        PlacementFailure, Request, SchedulingContext, Search, Slot, SlotCounts, Topology, explain, fit,
         fleet::{Fleet, Resources},
         summary,
     },
@@ -62,13 +62,23 @@ struct ExistingInstance {
 /// Places an instance for each slot that needs one. Returns `true` if an upgrade failed for lack of capacity, in which case the
 /// caller must run `Draft::reconcile` again.
 pub(crate) fn place<'f>(draft: &mut Draft<'_>, view: &ClusterView<'f>, fleet: &mut Fleet<'f>, groups: &mut Groups) -> bool {
+    let (target, needs) = (draft.target, std::mem::take(&mut draft.needs));
+    let (current, kept): (Vec<_>, Vec<_>) = needs.into_iter().partition(|need| draft.revision_for(need) == target);
+    (draft.target, draft.needs) = (draft.plan.kept_revision.unwrap_or(target), kept);
+    let has_failed = place_target(draft, view, fleet, groups);
+    (draft.target, draft.needs) = (target, current);
+    has_failed || place_target(draft, view, fleet, groups)
+}
+
+/// Like [`place`], for needs that all get the revision `draft.target`.
+fn place_target<'f>(draft: &mut Draft<'_>, view: &ClusterView<'f>, fleet: &mut Fleet<'f>, groups: &mut Groups) -> bool {
     let mut needs = std::mem::take(&mut draft.needs);
     if needs.is_empty() {
         return false;
     }
     needs.sort_by_key(|need| matches!(need.cause, Cause::Outdated | Cause::Rebalanced(_)));
     groups.choose_anchor(view, fleet, draft.spec);
-    let request = scheduling_request(view, groups, draft.spec, draft.target);
+    let request = scheduling_request(PlacementInputs { view, fleet, groups }, draft.spec, draft.target);
     let counts = count_slots(view, Job { spec: draft.spec, plan: &draft.plan });
     draft.plan.placements.reserve(needs.len());
     let search = Search::new(fleet, &request, &counts);
@@ -98,7 +108,8 @@ pub(crate) fn place<'f>(draft: &mut Draft<'_>, view: &ClusterView<'f>, fleet: &m
 }
 
 /// Returns the scheduling request for one instance of the job at revision `target`.
-pub(crate) fn scheduling_request<'r>(view: &ClusterView<'r>, groups: &Groups, spec: &'r JobSpec, target: u32) -> Request<'r> {
+pub(crate) fn scheduling_request<'r>(inputs: PlacementInputs<'_, 'r>, spec: &'r JobSpec, target: u32) -> Request<'r> {
+    let PlacementInputs { view, fleet, groups } = inputs;
     let template = template_of(spec, target).unwrap_or(&spec.template);
     Request {
         name: &spec.name,
@@ -113,6 +124,7 @@ pub(crate) fn scheduling_request<'r>(view: &ClusterView<'r>, groups: &Groups, sp
         address: None,
         standalone: false,
         stops_first: false,
+        topology: Topology::new(fleet, spec, template),
     }
 }
 
@@ -153,9 +165,10 @@ impl Placer<'_, '_> {
 
     /// Tries to place an instance for one slot. If a lack of capacity makes the job's upgrade fail, returns the failure message.
     fn place_slot(&mut self, draft: &mut Draft<'_>, need: Need) -> Option<String> {
-        if need.cause == Cause::Outdated && !self.may_replace_outdated(draft) {
+        if need.cause == Cause::Outdated && !draft.is_limited() && !self.may_replace_outdated(draft) {
             return None;
         }
+        self.request.topology.select_slot(need.slot);
         let current: Vec<usize> = self.existing.get(&need.slot).into_iter().flatten().map(|own| own.server).collect();
         if let Cause::Rebalanced(server) = need.cause {
             let slot = Slot { current, ..Slot::default() };
@@ -182,7 +195,8 @@ impl Placer<'_, '_> {
         }
         // A slot with data never gets a second instance while the first one uses its volumes.
         let is_in_the_way = |server: &usize| !draft.spec.placement.global || homes.contains(server);
-        let busy = (!homes.is_empty() || has_address) && current.iter().any(is_in_the_way);
+        let surges = draft.is_limited() && draft.may_overlap(self.view, need.slot);
+        let busy = !surges && (!homes.is_empty() || has_address) && current.iter().any(is_in_the_way);
         let slot = Slot { current, avoid, homes };
         let view = SchedulingContext { fleet: self.fleet, request: &self.request, slot_counts: &self.slot_counts };
         let is_free = |server: &usize| need.cause != Cause::Outdated || !taken.contains(server);
@@ -193,6 +207,10 @@ impl Placer<'_, '_> {
                 // An instance that must be both moved and upgraded blocks the upgrade, so treat it as outdated.
                 Cause::Moved(_) if self.is_outdated(draft, need.slot) => return self.handle_no_capacity(draft, &need, &slot),
                 Cause::Moved(_) => {}
+                Cause::New if draft.is_limited() && !draft.spec.paused && !draft.spec.update.keeps(need.slot) => {
+                    draft.unplaced.push(need.slot);
+                    return self.wait_for_capacity(draft, &slot, &need);
+                }
                 _ => draft.unplaced.push(need.slot),
             },
         }
@@ -224,6 +242,8 @@ impl Placer<'_, '_> {
         };
         self.fleet.add_placement(server, &placement, self.request.resources);
         self.fleet.anti_affinity.add(draft.name, server);
+        self.fleet.neighbours.add(self.view.state, draft.name, &placement, server);
+        self.request.topology.record_placement(server);
         draft.plan.placements.push(placement);
         draft.started += 1;
         let counted = matches!(need.cause, Cause::New | Cause::Failed) && self.in_progress.contains(&need.slot);
@@ -276,6 +296,9 @@ impl Placer<'_, '_> {
     /// Handles a slot whose new instance fits on no server while the old instance runs. If stopping the old instance would make
     /// room, it is stopped first.
     fn handle_no_capacity(&mut self, draft: &mut Draft<'_>, need: &Need, slot: &Slot) -> Option<String> {
+        if draft.is_limited() {
+            return self.wait_for_capacity(draft, slot, need);
+        }
         let outdated = need.cause != Cause::Unhealthy;
         if outdated && self.capacity_pending && slot.homes.is_empty() {
             return None;
@@ -374,7 +397,7 @@ impl Placer<'_, '_> {
 }
 
 impl Draft<'_> {
-    fn mark_batch(&mut self, now: Timestamp) {
+    pub(super) fn mark_batch(&mut self, now: Timestamp) {
         let now = now.max(self.spec.created);
         if let Some(rollout) = self.plan.rollout.as_mut().filter(|rollout| rollout.state == RolloutState::Running) {
             rollout.last_batch = now;
@@ -384,7 +407,8 @@ impl Draft<'_> {
     /// Returns the time until which a running upgrade waits for capacity.
     fn capacity_deadline(&self) -> Option<Timestamp> {
         let rollout = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running)?;
-        Some(rollout.last_batch.after(self.spec.update.interval).after(self.spec.template.healthy_deadline))
+        let rules = &self.spec.update;
+        Some(rollout.last_batch.after(rules.interval).after(rules.min_ready).after(self.spec.template.healthy_deadline))
     }
 }
 
@@ -409,7 +433,7 @@ pub(crate) fn explain_unplaced(
     slot: u32,
 ) -> PlacementFailure {
     let target = crate::workload::template::effective_revision(job.spec, Some(job.plan));
-    let request = scheduling_request(view, groups, job.spec, target);
+    let request = scheduling_request(PlacementInputs { view, fleet, groups }, job.spec, target);
     let counts = count_slots(view, job);
     let slot = Slot { homes: homes(view, job, slot), ..Slot::default() };
     explain(SchedulingContext { fleet, request: &request, slot_counts: &counts }, &slot)

@@ -86,7 +86,9 @@ impl Draft<'_> {
                 continue;
             }
             let due = placement.placed.after(healthy_deadline(&self.spec.template));
-            let relapsed = rollout.healthy_since.is_some_and(|since| placement.placed < since) && has_regressed(view, placement);
+            let relapsed = !self.spec.template.restart_in_place
+                && rollout.healthy_since.is_some_and(|since| placement.placed < since)
+                && has_regressed(view, placement);
             if observed == ObservedState::Ended || relapsed || due <= view.now {
                 failure = Some(self.describe_failure(view, placement, observed, relapsed));
                 break;
@@ -127,8 +129,11 @@ impl Draft<'_> {
 
     /// Returns the phase of the running upgrade.
     pub(super) fn upgrade_phase(&self) -> UpgradePhase {
+        let is_unmonitored = self.spec.update.has_limits() && self.spec.monitor_time().0 == 0;
         match &self.plan.rollout {
-            Some(rollout) if rollout.state == RolloutState::Running && rollout.proven => UpgradePhase::LaterBatches,
+            Some(rollout) if rollout.state == RolloutState::Running && (rollout.proven || is_unmonitored) => {
+                UpgradePhase::LaterBatches
+            }
             Some(rollout) if rollout.state == RolloutState::Running => UpgradePhase::FirstBatch,
             _ => UpgradePhase::None,
         }
@@ -187,6 +192,9 @@ impl Draft<'_> {
 
     /// Limits the replacements of outdated instances to the number that the current batch allows.
     pub(super) fn pace_rollout(&mut self, view: &ClusterView<'_>) {
+        if self.is_limited() {
+            return self.apply_limits(view);
+        }
         self.slots.stopping_first = self.count_stopping_first();
         let under_way = self.slots.starting + self.slots.stopping_first + self.slots.monitored;
         self.batch = match self.rollout_target() {

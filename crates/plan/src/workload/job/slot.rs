@@ -1,9 +1,9 @@
 //! Evaluates each slot (numbered replica) of a job: which of its instances are kept, and whether it needs a new one.
 
-use super::{Cause, Draft, Groups, Need};
+use super::{Cause, Draft, Groups, Need, availability::has_min_ready};
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
-    workload::template::is_completed,
+    workload::template::{is_completed, template_of},
 };
 use api::{
     Name,
@@ -121,7 +121,7 @@ impl Draft<'_> {
         let mut order: Vec<usize> = (0..self.plan.placements.len()).collect();
         order.retain(|at| self.plan.placements[*at].wanted == Wanted::Run);
         order.sort_by_key(|at| (self.plan.placements[*at].slot, self.plan.placements[*at].id));
-        let mut judging = Evaluation { view, groups, slots: SlotSummary::default(), retained: Vec::new() };
+        let mut judging = Evaluation { view, groups, slots: SlotSummary::default(), retained: self.surplus_to_keep(view) };
         let mut rest = order.as_slice();
         let wanted = self.wanted.clone();
         for slot in wanted.iter() {
@@ -137,7 +137,7 @@ impl Draft<'_> {
 
     fn evaluate_slot(&mut self, evaluation: &mut Evaluation<'_, '_>, slot: u32, own: &[usize]) {
         let Evaluation { view, groups, slots, retained } = evaluation;
-        if is_completed(&self.plan, slot, self.target) {
+        if is_completed(&self.plan, slot, self.revision_of_slot(slot)) {
             slots.serving += 1;
             return retained.extend(own.iter().copied().filter(|at| self.should_keep_completed(view, groups, *at)));
         }
@@ -182,15 +182,18 @@ impl Draft<'_> {
         let placement = &self.plan.placements[at];
         let moving = self.move_of(placement.slot);
         let is_on_trial = moving.is_some_and(|moving| moving.is_replacement(placement));
+        let stays = || template_of(self.spec, placement.revision).is_some_and(|template| template.restart_in_place);
         LiveInstance {
             at,
             observed: match view.observe(placement) {
                 ObservedState::Unhealthy | ObservedState::Ended | ObservedState::Completed if is_on_trial => {
                     ObservedState::Pending
                 }
+                ObservedState::Unhealthy if stays() => ObservedState::Pending,
+                ObservedState::Serving if !has_min_ready(self.spec, &self.plan, placement) => ObservedState::Pending,
                 observed => observed,
             },
-            current: placement.revision == self.target,
+            current: self.is_current(placement),
             must_move: moving.is_some_and(|moving| moving.instance == placement.id)
                 || eviction_reason(view, groups, self.spec, placement).is_some(),
         }

@@ -56,7 +56,7 @@ impl Conflict {
 
 impl Draft<'_> {
     /// Whether an upgrade or rollback is starting instances that use host networking.
-    fn replaces_on_host_network(&self) -> bool {
+    pub(super) fn replaces_on_host_network(&self) -> bool {
         self.is_upgrading() && template_of(self.spec, self.target).is_some_and(|template| template.network == NetworkMode::Host)
     }
 

@@ -24,6 +24,7 @@ impl Draft<'_> {
     /// Applies every change to a task that needs no new placement. While its rollout is held, the old instances are left alone.
     pub(super) fn reconcile_task(&mut self, view: &ClusterView<'_>, groups: &Groups) {
         self.target = self.spec.revision;
+        (self.plan.ready, self.plan.kept_revision) = (Vec::new(), None);
         self.record_completions(view, groups);
         if self.plan.hold.is_some() {
             return self.remove_gone(view);
@@ -56,7 +57,7 @@ impl Draft<'_> {
     }
 
     /// Stops the instances that match. Those of a revision that was not a task are drained first.
-    fn retire_where(&mut self, view: &ClusterView<'_>, matches: impl Fn(&Self, &Placement) -> bool) {
+    pub(super) fn retire_where(&mut self, view: &ClusterView<'_>, matches: impl Fn(&Self, &Placement) -> bool) {
         for at in 0..self.plan.placements.len() {
             let one = &self.plan.placements[at];
             if one.wanted == Wanted::Run && matches(self, one) {
@@ -86,7 +87,9 @@ impl Draft<'_> {
         let lost_since = status.lost_since.take().unwrap_or(view.now);
         let mut retried = HashSet::new();
         for one in self.unfinished() {
-            let may_retry = self.has_retry_left(one.slot);
+            let (total, failed) =
+                (self.spec.task.as_ref().and_then(|task| task.total_retries), status.failed_attempts.unwrap_or(0));
+            let may_retry = total.map_or_else(|| self.has_retry_left(one.slot), |total| failed < total);
             let (name, slot, server) = (self.name, one.slot, &one.server);
             let failure = match view.observe(&one) {
                 ObservedState::Ended => self.describe_end(view, &one),
@@ -103,6 +106,7 @@ impl Draft<'_> {
                 }
                 _ => continue,
             };
+            status.failed_attempts = total.map(|_| failed.saturating_add(1));
             if !may_retry {
                 status.exit_code = view.report(&one).and_then(|report| report.exit_code);
                 status.server = Some(one.server.clone());

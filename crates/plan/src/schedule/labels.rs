@@ -1,0 +1,42 @@
+//! The labels of servers, including those that every server has without being given them.
+
+use api::{cluster::server::ServerSpec, image::Platform, object::LabelSelector, spec::PlacementRules};
+use std::{borrow::Cow, collections::BTreeMap};
+
+const IMPLICIT: [&str; 5] =
+    ["kubernetes.io/hostname", "kubernetes.io/os", "kubernetes.io/arch", "beta.kubernetes.io/os", "beta.kubernetes.io/arch"];
+
+/// Returns all labels of a server. A label that a user has set takes precedence over an implicit one.
+pub fn server_labels(server: &ServerSpec) -> BTreeMap<String, String> {
+    let implicit = IMPLICIT.into_iter().filter_map(|key| Some((key.to_owned(), label(server, key)?.into_owned())));
+    implicit.chain(server.labels.clone()).collect()
+}
+
+/// Returns the value of one of [`server_labels`].
+pub(super) fn label<'s>(server: &'s ServerSpec, key: &str) -> Option<Cow<'s, str>> {
+    match (server.labels.get(key), key) {
+        (Some(value), _) => Some(Cow::Borrowed(value.as_str())),
+        (None, "kubernetes.io/hostname") => Some(Cow::Borrowed(server.name.as_str())),
+        (None, "kubernetes.io/os" | "beta.kubernetes.io/os") => Some(Cow::Borrowed("linux")),
+        (None, "kubernetes.io/arch" | "beta.kubernetes.io/arch") => {
+            Platform::from_server(&server.facts).map(|platform| Cow::Owned(platform.architecture().to_owned()))
+        }
+        (None, _) => None,
+    }
+}
+
+pub(super) fn matches(selector: &LabelSelector, server: &ServerSpec) -> bool {
+    selector.0.iter().all(|requirement| requirement.accepts(label(server, &requirement.key).as_deref()))
+}
+
+/// Whether a job's server selectors allow this server.
+pub(crate) fn is_selected(rules: &PlacementRules, server: &ServerSpec) -> bool {
+    rules.selectors.is_empty() || rules.selectors.iter().any(|selector| matches(selector, server))
+}
+
+/// Whether a job's list of servers, its required labels and its selectors all allow this server.
+pub(crate) fn is_allowed(rules: &PlacementRules, server: &ServerSpec) -> bool {
+    (rules.servers.is_empty() || rules.servers.contains(&server.name))
+        && rules.require.iter().all(|(key, value)| server.labels.get(key) == Some(value))
+        && is_selected(rules, server)
+}
