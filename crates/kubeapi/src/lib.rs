@@ -1,8 +1,18 @@
 //! The Kubernetes API. It decodes requests, calls the service layer and encodes the results, and holds no rules.
 
+mod cache;
 mod call;
 mod observed;
+mod present;
+mod read;
+mod reply;
 mod reviews;
+mod router;
+mod scale;
+mod selection;
 mod streams;
+mod watch;
+mod write;
 
 use call::Call;
+pub use router::router;

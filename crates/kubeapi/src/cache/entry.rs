@@ -1,0 +1,111 @@
+//! One version of an object: its JSON text, and what selectors read.
+
+use kubeobject::Kind;
+use serde_json::Value;
+
+pub struct Entry {
+    pub name: Box<str>,
+    pub uid: Box<str>,
+    pub version: u64,
+    /// The object in its preferred API version, with its `resourceVersion`.
+    pub json: Box<[u8]>,
+    pub labels: Pairs,
+    pub fields: Pairs,
+}
+
+impl Entry {
+    pub fn new(kind: Kind, object: &mut Value, version: u64) -> Self {
+        set_version(object, version);
+        let (object, metadata) = (&*object, &object["metadata"]);
+        let labels = metadata["labels"].as_object().into_iter().flatten();
+        Self {
+            name: metadata["name"].as_str().unwrap_or_default().into(),
+            uid: metadata["uid"].as_str().unwrap_or_default().into(),
+            version,
+            // Copying avoids the gaps that shrinking each buffer would leave in the heap.
+            json: serde_json::to_vec(object).unwrap_or_default().as_slice().into(),
+            labels: Pairs::new(labels.map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()))),
+            fields: Pairs::new(selectable_fields(kind).map(|key| (key, field(object, key))).filter(|pair| !pair.1.is_empty())),
+        }
+    }
+
+    pub fn object(&self) -> Value {
+        serde_json::from_slice(&self.json).unwrap_or_default()
+    }
+}
+
+/// Keys and values in one allocation. Each is followed by a NUL.
+pub struct Pairs(Box<str>);
+
+impl Pairs {
+    fn new<'a>(pairs: impl Iterator<Item = (&'a str, impl AsRef<str>)>) -> Self {
+        let mut text = String::new();
+        for (key, value) in pairs {
+            text.extend([key, "\0", value.as_ref(), "\0"]);
+        }
+        Self(text.as_str().into())
+    }
+
+    pub fn get(&self, key: &str) -> Option<&str> {
+        let mut parts = self.0.split('\0');
+        std::iter::from_fn(|| parts.next().zip(parts.next())).find(|pair| pair.0 == key).map(|pair| pair.1)
+    }
+}
+
+pub fn set_version(object: &mut Value, version: u64) {
+    if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
+        metadata.insert("resourceVersion".to_owned(), version.to_string().into());
+    }
+}
+
+/// Returns the keys that a field selector may use.
+pub fn selectable_fields(kind: Kind) -> impl Iterator<Item = &'static str> {
+    let own: &'static [&'static str] = match kind {
+        Kind::Pod => &[
+            "spec.nodeName",
+            "spec.restartPolicy",
+            "spec.schedulerName",
+            "spec.serviceAccountName",
+            "spec.hostNetwork",
+            "status.phase",
+            "status.podIP",
+            "status.nominatedNodeName",
+        ],
+        Kind::Event => &[
+            "involvedObject.kind",
+            "involvedObject.namespace",
+            "involvedObject.name",
+            "involvedObject.uid",
+            "involvedObject.apiVersion",
+            "involvedObject.resourceVersion",
+            "involvedObject.fieldPath",
+            "reason",
+            "reportingComponent",
+            "source",
+            "type",
+        ],
+        Kind::Secret => &["type"],
+        Kind::Service => &["spec.clusterIP", "spec.type"],
+        Kind::Namespace => &["status.phase"],
+        Kind::Node => &["spec.unschedulable"],
+        Kind::ReplicaSet | Kind::ReplicationController => &["status.replicas"],
+        Kind::Job => &["status.successful"],
+        _ => &[],
+    };
+    ["metadata.name", "metadata.namespace"].into_iter().chain(own.iter().copied())
+}
+
+fn field(object: &Value, key: &str) -> String {
+    let (path, default) = match key {
+        "source" => ("source.component", ""),
+        "status.successful" => ("status.succeeded", "0"),
+        "status.replicas" => (key, "0"),
+        "spec.hostNetwork" | "spec.unschedulable" => (key, "false"),
+        _ => (key, ""),
+    };
+    match path.split('.').fold(object, |value, part| &value[part]) {
+        Value::Null => default.to_owned(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,119 @@
+//! Dispatches requests by path and method, and serves discovery, OpenAPI and the health checks.
+
+use std::sync::Arc;
+
+use admit::access::Actor;
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use base::supervise::Scope;
+use kubeobject::{Failure, Kind, Reason, Result, discovery, openapi, path::Target, resource::Origin, schema};
+use service::Services;
+
+use crate::write::{header_text, read_body, read_change};
+use crate::{Call, cache::Cache, present::Presenter, read, reply, reviews, scale, streams, watch, write};
+
+#[derive(Clone)]
+struct Api {
+    services: Arc<Services>,
+    cache: Cache,
+}
+
+/// Returns the Kubernetes API. A request for a resource must be authorised already, and have its [`Actor`] as an extension.
+pub fn router(services: &Services) -> Router {
+    Router::new().fallback(handle).with_state(Api { services: Arc::new(services.clone()), cache: Cache::empty() })
+}
+
+async fn handle(State(api): State<Api>, request: Request) -> Response {
+    dispatch(api, request).await.unwrap_or_else(|failure| reply::failure(&failure))
+}
+
+async fn dispatch(Api { services, cache }: Api, request: Request) -> Result<Response> {
+    let (path, accept) = (request.uri().path().to_owned(), header_text(request.headers(), header::ACCEPT).to_owned());
+    let is_read = [Method::GET, Method::HEAD].contains(request.method());
+    let Some(target) = Target::parse(&path) else {
+        let response = document(path, accept).await?;
+        return if is_read { Ok(response) } else { Err(reply::not_allowed()) };
+    };
+    let actor = request.extensions().get::<Actor>().cloned().ok_or_else(|| Failure::new(Reason::Unauthorized, "Unauthorized"))?;
+    let query = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes()).into_owned().collect();
+    let call = Call { services, actor, target: target.clone(), query };
+    let verb = verb(&call, request.method()).ok_or_else(reply::not_allowed)?;
+    let (kind, name) = (target.resource.kind, target.name.as_deref().unwrap_or_default());
+    match (target.subresource.as_deref(), verb) {
+        (Some(subresource), _) if !has_subresource(kind, subresource) => {
+            Err(Failure::new(Reason::NotFound, format!("Roost does not serve this subresource of {}", target.resource.plural)))
+        }
+        (None, _) | (Some("status"), "get") if discovery::verbs(target.resource).contains(&verb) => {
+            serve_resource(&cache, Presenter::new(call, &accept)?, verb, request).await
+        }
+        (Some("log"), "get") | (Some("exec" | "attach" | "portforward"), "get" | "create") => streams::serve(call, request).await,
+        (Some("eviction"), "create") => write::evict(&call, name, read_body(request).await?).await,
+        (Some("scale"), "get") => scale::get(&cache, &call, name).await,
+        (Some("scale"), "update" | "patch") => scale::update(&cache, &call, name, read_change(request).await?).await,
+        _ => Err(reply::not_allowed()),
+    }
+}
+
+async fn serve_resource(cache: &Cache, presenter: Presenter, verb: &str, request: Request) -> Result<Response> {
+    let call = &presenter.call;
+    let name = call.target.name.as_deref().unwrap_or_default();
+    match verb {
+        "get" => read::get(cache, &presenter, name).await,
+        "list" => {
+            let page = read::Page::select(cache, call).await?;
+            Ok(page.respond(presenter))
+        }
+        "watch" => watch::serve(cache, presenter).await,
+        "delete" => write::delete(cache, &presenter, name, read_body(request).await?).await,
+        "deletecollection" => write::delete_collection(cache, presenter, read_body(request).await?).await,
+        _ if call.target.resource.origin == Origin::Review => {
+            Ok(reply::json(StatusCode::CREATED, &reviews::answer(call, read_body(request).await?)?))
+        }
+        _ => write::store(cache, &presenter, request).await,
+    }
+}
+
+/// Returns the verb that a method has on a path, as discovery names it.
+fn verb(call: &Call, method: &Method) -> Option<&'static str> {
+    let target = &call.target;
+    Some(match (method.as_str(), target.name.is_some()) {
+        ("GET", is_named) if target.watch || (!is_named && call.flag("watch")) => "watch",
+        ("GET", true) => "get",
+        ("GET", false) => "list",
+        _ if target.watch || (target.resource.is_namespaced && target.namespace.is_none()) => return None,
+        ("POST", is_named) if !is_named || target.subresource.is_some() => "create",
+        ("PUT", true) => "update",
+        ("PATCH", true) => "patch",
+        ("DELETE", true) => "delete",
+        ("DELETE", false) => "deletecollection",
+        _ => return None,
+    })
+}
+
+fn has_subresource(kind: Kind, subresource: &str) -> bool {
+    match subresource {
+        "log" | "exec" | "attach" | "portforward" | "eviction" => kind == Kind::Pod,
+        "scale" => kind.is_scalable(),
+        "status" => schema::of(kind.preferred()).is_some_and(|node| node.field("status").is_some()),
+        _ => false,
+    }
+}
+
+/// Answers a path that names no resource.
+async fn document(path: String, accept: String) -> Result<Response> {
+    let response = if matches!(path.trim_end_matches('/').trim_end_matches("/ping"), "/healthz" | "/livez" | "/readyz") {
+        Some("ok".into_response())
+    } else if path.starts_with("/openapi/") {
+        let built = Scope::blocking(move || openapi::document(&path, &accept, kubemap::fields::describe)).await;
+        let built = built.map_err(|why| Failure::new(Reason::InternalError, why))?;
+        built.map(|(content_type, bytes)| ([(header::CONTENT_TYPE, content_type)], bytes).into_response())
+    } else {
+        discovery::document(&path).map(|document| reply::json(StatusCode::OK, &document))
+    };
+    response.ok_or_else(|| {
+        let hint = "Roost has no custom resources, and `kubectl api-resources` lists what it serves";
+        Failure::new(Reason::NotFound, format!("the server could not find the requested resource: {hint}"))
+    })
+}
