@@ -6,7 +6,7 @@ use crate::{
     files::projected,
     health::{self, service_status::ServiceChecks},
     manager::outage::withheld_backends::{PeerRecord, Withheld},
-    network::{dataplane, isolation, stack_members::StackMembers},
+    network::{dataplane, isolation, policies, stack_members::StackMembers},
     pod::{
         Pod,
         boot_order::{self, BootEntry, PredecessorState},
@@ -159,7 +159,7 @@ impl State {
         if changed && pod.link() == LinkState::Ready { LinkState::Unverified } else { pod.link() }
     }
 
-    /// Whether the bridges of all the pod's networks exist, and the firewall knows the pod's project.
+    /// Whether the bridges of all the pod's networks exist, and the firewall knows the pod's project and policies.
     fn has_bridges(&self, id: InstanceId) -> bool {
         let joined = self.desired(id).map(|told| &told.pod.leases[..]).unwrap_or_default();
         let made = |lease: &Lease| {
@@ -172,7 +172,9 @@ impl State {
         };
         let filter = self.applied.as_ref().and_then(|(applied, _)| applied.projects.as_deref());
         let is_isolated = self.desired(id).is_none_or(|told| isolation::is_enforced(filter, id, told.pod));
-        self.is_bridge_ready() && is_isolated && joined.iter().all(made)
+        let both = self.applied.as_ref().zip(self.assignment.as_ref());
+        let is_limited = both.is_some_and(|((applied, _), assignment)| policies::is_enforced(&applied.policies, assignment, id));
+        self.is_bridge_ready() && is_isolated && is_limited && joined.iter().all(made)
     }
 
     fn observed<'a>(&'a self, id: InstanceId, pod: &'a Pod, now: Instant) -> Observed<'a> {

@@ -36,8 +36,9 @@ pub fn dataplane(assignment: &Assignment) -> Dataplane {
         mesh: Mesh { members: Default::default(), workers: Default::default(), ..network.mesh.clone() },
         speaker: network.speaker.clone(),
         fences: fences(assignment),
-        // The reconciler adds this, because it also depends on the pods that are being removed.
+        // The reconciler adds these two, because they also depend on the pods that are being removed.
         projects: None,
+        policies: Default::default(),
         replicated_store: network.replicated_store,
     }
 }

@@ -92,7 +92,7 @@ fn by_address(pods: &LocalPods) -> impl Iterator<Item = (Ipv4Addr, ProjectId)> {
 }
 
 /// Returns a pod's addresses. The loopback address stands for none.
-fn addresses(pod: &PodAssignment) -> impl Iterator<Item = Ipv4Addr> {
+pub(super) fn addresses(pod: &PodAssignment) -> impl Iterator<Item = Ipv4Addr> {
     pod.leases.iter().map(|lease| lease.address).chain([pod.address]).filter(|address| !address.is_loopback())
 }
 

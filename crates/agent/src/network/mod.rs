@@ -4,5 +4,6 @@ pub mod address_change;
 pub mod dataplane;
 pub mod dns_config;
 pub mod isolation;
+pub mod policies;
 pub mod reconciler;
 pub mod stack_members;

@@ -2,7 +2,7 @@
 
 use crate::{
     engine::context::AgentContext,
-    network::{dataplane, isolation},
+    network::{dataplane, isolation, policies},
 };
 use api::{
     network::{
@@ -105,9 +105,10 @@ impl Reconciler {
         let state = ctx.lock();
         let assignment = state.assignment.as_ref()?;
         let pods = isolation::local_pods(assignment, &state.pods);
-        self.lock().assigned.take_if(|assigned| !isolation::is_current(assigned, &pods));
+        let policies = policies::filter(assignment, &state.pods, state.applied.as_ref().map(|(applied, _)| &applied.policies));
+        self.lock().assigned.take_if(|assigned| !isolation::is_current(assigned, &pods) || assigned.policies != policies);
         let compute =
-            || Arc::new(Dataplane { projects: isolation::filter(assignment, pods), ..dataplane::dataplane(assignment) });
+            || Arc::new(Dataplane { projects: isolation::filter(assignment, pods), policies, ..dataplane::dataplane(assignment) });
         let mut wanted = Arc::clone(self.lock().assigned.get_or_insert_with(compute));
         if !state.withheld.is_empty() {
             state.withheld.filter_routes(&mut Arc::make_mut(&mut wanted).routes);

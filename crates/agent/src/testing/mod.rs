@@ -54,6 +54,7 @@ pub fn assignment(generation: u64) -> Assignment {
         generation,
         server: name("s1"),
         network: NetworkAssignment {
+            policies: Default::default(),
             replicated_store: false,
             number: 1,
             underlay: "192.0.2.1".parse().unwrap(),

@@ -50,6 +50,9 @@ pub struct Dataplane {
     /// The firewall between projects. `None` in a cluster without projects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub projects: Option<std::sync::Arc<super::isolation::ProjectFilter>>,
+    /// The pods that policies select, including those that are being removed.
+    #[serde(default, skip_serializing_if = "super::policies::PolicyFilter::is_empty")]
+    pub policies: super::policies::PolicyFilter,
     /// Whether the cluster has several managers or witnesses. The store's port is then closed to containers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replicated_store: bool,

@@ -8,6 +8,7 @@ pub mod ipv6;
 pub mod isolation;
 pub mod mesh;
 pub(crate) mod network_type;
+pub mod policies;
 pub mod request_chain;
 pub mod request_counters;
 pub mod segment;

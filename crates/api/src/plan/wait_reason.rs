@@ -165,7 +165,7 @@ impl fmt::Display for Exclusion {
             Self::AgentAway => f.write_str("agent away"),
             Self::NoReport => f.write_str("no report yet"),
             Self::Draining => f.write_str("draining"),
-            Self::NoIsolation => f.write_str("cannot isolate projects (older release, or no nftables for bridges)"),
+            Self::NoIsolation => f.write_str("cannot isolate projects or enforce policies (older release, or no nftables for bridges)"),
             Self::NotListed => f.write_str("not among the servers asked for"),
             Self::Platform { image, needed, found } => write!(f, "image {image} is for {needed}, not for {found}"),
             Self::Volumes { names, on } => {

@@ -68,6 +68,7 @@ fn the_network_passes_the_suite() {
     let dataplane = Dataplane {
         fences: Default::default(),
         projects: None,
+        policies: Default::default(),
         replicated_store: false,
         bridge,
         overlay: None,

@@ -12,6 +12,7 @@ mod lan;
 mod many_networks;
 mod names_on_demand;
 mod nat;
+mod policies;
 mod port_ranges;
 mod rules;
 mod static_address;

@@ -107,6 +107,7 @@ mod tests {
     fn dataplane(segments: &[Segment]) -> Dataplane {
         let bridge = Bridge { name: "roost0".into(), address: [10, 88, 1, 1].into(), subnet: "10.88.1.0/24".parse().unwrap() };
         Dataplane {
+            policies: Default::default(),
             replicated_store: false,
             fences: Default::default(),
             projects: None,

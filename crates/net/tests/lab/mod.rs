@@ -207,6 +207,7 @@ pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
     };
     Dataplane {
         ipv6: None,
+        policies: Default::default(),
         replicated_store: false,
         fences: Default::default(),
         projects: None,

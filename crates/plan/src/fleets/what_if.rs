@@ -125,7 +125,7 @@ pub(super) fn add_server(state: &mut ClusterState, owner: &Name, kind: &str) -> 
             cpu: size.cpu,
             memory: size.memory,
             arch: manager_arch(state).to_owned(),
-            features: vec![api::network::isolation::FEATURE.to_owned()],
+            features: vec![api::network::isolation::FEATURE.to_owned(), api::network::policies::FEATURE.to_owned()],
             ..ServerFacts::default()
         },
         joined: Timestamp(0),

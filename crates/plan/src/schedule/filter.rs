@@ -5,7 +5,7 @@ use crate::{network::address::is_usable, schedule::fleet::Unschedulable, storage
 use api::{
     Name,
     image::Platform,
-    network::isolation,
+    network::{isolation, policies},
     plan::Exclusion,
     spec::{PortRange, PublishedPort},
 };
@@ -112,7 +112,8 @@ fn check_network<'v>(view: SchedulingContext<'v, '_>, server: usize) -> Result<(
         return Err(Reason::Port(port.host_ports()));
     }
     let host = &fleet.hosts[server];
-    if !request.name.project().is_default() && !host.spec.facts.features.iter().any(|own| own == isolation::FEATURE) {
+    let lacks = |feature: &str| !host.spec.facts.features.iter().any(|own| own == feature);
+    if (!request.name.project().is_default() && lacks(isolation::FEATURE)) || (request.has_policy && lacks(policies::FEATURE)) {
         return Err(Reason::NoIsolation);
     }
     match request.address {

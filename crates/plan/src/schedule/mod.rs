@@ -48,6 +48,8 @@ pub(crate) struct Request<'r> {
     pub standalone: bool,
     /// Whether the instance being replaced stops first. That frees its address, so the server needs no other free address.
     pub stops_first: bool,
+    /// Whether a policy may select the instance, so that its server must enforce policies.
+    pub has_policy: bool,
     /// The state of the job's preferences, affinity and spread.
     pub topology: Topology,
 }

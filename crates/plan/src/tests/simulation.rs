@@ -243,7 +243,7 @@ impl World {
                 memory: words[1].parse::<Bytes>().unwrap(),
                 cpu: words[2].parse::<Cpu>().unwrap(),
                 wireguard: Some(api::network::wireguard::PublicKey([low; 32])),
-                features: vec![api::network::isolation::FEATURE.to_owned()],
+                features: vec![api::network::isolation::FEATURE.to_owned(), api::network::policies::FEATURE.to_owned()],
                 ..ServerFacts::default()
             },
             joined: self.now,

@@ -161,6 +161,7 @@ fn request<'r>(view: &ClusterView<'_>, spec: &'r ContainerSpec, rules: &'r Place
         ports: &spec.template.publish,
         address: spec.address,
         standalone: true,
+        has_policy: crate::network::policies::may_select(view.state, &spec.name, &spec.template),
         stops_first: false,
         topology: Default::default(),
     };

@@ -32,10 +32,7 @@ pub(super) fn render(rules: &ProjectRules) -> Content {
 
     let ranges: Vec<_> =
         rules.networks.iter().filter_map(|(range, prefix)| prefix.map(|own| own.subnet(*range).to_string())).collect();
-    let address = |address: Ipv4Addr| {
-        let (range, prefix) = rules.networks.range(..=Ipv4Net::from(address)).next_back()?;
-        prefix.filter(|_| range.contains(&address)).map(|own| own.address(address).to_string())
-    };
+    let address = |address: Ipv4Addr| rules.ipv6(address).map(|own| own.to_string());
     if !ranges.is_empty() {
         Family { ip: "ip6", address_type: "ipv6_addr", ranges, address: &address }.add_to(&mut table, rules);
     }

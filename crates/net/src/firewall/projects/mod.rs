@@ -1,14 +1,15 @@
-//! The firewall between projects, in tables of its own. A cluster without projects has none of it. This module does no I/O.
+//! The firewall for projects and policies, in tables of its own. A cluster with neither has none of it. This module does no I/O.
 
 mod bridge;
 mod forward;
+mod policies;
 
-use api::network::{dataplane::Dataplane, ipv6::Prefix, isolation::ProjectFilter};
+use api::network::{dataplane::Dataplane, ipv6::Prefix, isolation::ProjectFilter, policies::PolicyFilter, segment::Bridge};
 use ipnet::Ipv4Net;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
-    net::Ipv4Addr,
+    net::{Ipv4Addr, Ipv6Addr},
     sync::Arc,
 };
 
@@ -18,7 +19,11 @@ pub const TABLE: &str = "roost-projects";
 /// All inputs from which the tables are rendered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProjectRules {
+    has_projects: bool,
     filter: Arc<ProjectFilter>,
+    policies: PolicyFilter,
+    /// The bridges of this server's networks.
+    bridges: Vec<Bridge>,
     gateway: Ipv4Addr,
     subnet: Ipv4Net,
     /// The ranges of this server's networks, except physical LANs, each with its IPv6 subnet.
@@ -28,17 +33,29 @@ pub struct ProjectRules {
 }
 
 impl ProjectRules {
-    /// Returns `None` in a cluster without projects.
+    /// Returns `None` if the cluster has no projects and no policy selects a pod of this server.
     pub fn new(dataplane: &Dataplane) -> Option<Self> {
-        let filter = dataplane.projects.clone()?;
-        let further = dataplane.segments.iter().filter(|one| one.lan().is_none()).map(|one| (one.range.trunc(), one.ipv6));
+        if dataplane.projects.is_none() && dataplane.policies.is_empty() {
+            return None;
+        }
+        let segments = dataplane.segments.iter().filter(|one| one.lan().is_none());
+        let further = segments.clone().map(|one| (one.range.trunc(), one.ipv6));
         Some(Self {
-            filter,
+            has_projects: dataplane.projects.is_some(),
+            filter: dataplane.projects.clone().unwrap_or_default(),
+            policies: dataplane.policies.clone(),
+            bridges: std::iter::once(dataplane.bridge.clone()).chain(segments.map(|one| one.bridge())).collect(),
             gateway: dataplane.bridge.address,
             subnet: dataplane.bridge.subnet,
             networks: further.chain([(dataplane.range.trunc(), dataplane.ipv6)]).collect(),
             servers: dataplane.overlay.iter().flat_map(|overlay| &overlay.remotes).map(|remote| remote.address).collect(),
         })
+    }
+
+    /// Returns the IPv6 counterpart of an address, if its network has IPv6.
+    fn ipv6(&self, address: Ipv4Addr) -> Option<Ipv6Addr> {
+        let (range, prefix) = self.networks.range(..=Ipv4Net::from(address)).next_back()?;
+        prefix.filter(|_| range.contains(&address)).map(|own| own.address(address))
     }
 }
 
@@ -81,10 +98,17 @@ pub fn changes(old: Option<&ProjectRules>, new: Option<&ProjectRules>) -> String
     if old == new {
         return String::new();
     }
-    let table = |family: &str, render: fn(&ProjectRules) -> Content| {
+    let table = |family: &str, projects: fn(&ProjectRules) -> Content, add_policies: fn(&mut Content, &ProjectRules)| {
+        let render = |rules: &ProjectRules| {
+            let mut content = if rules.has_projects { projects(rules) } else { Content::default() };
+            if !rules.policies.is_empty() {
+                add_policies(&mut content, rules);
+            }
+            content
+        };
         old.map(render).unwrap_or_default().changes(family, &new.map(render).unwrap_or_default())
     };
-    table("inet", forward::render) + &table("bridge", bridge::render)
+    table("inet", forward::render, policies::add_forward) + &table("bridge", bridge::render, policies::add_bridge)
 }
 
 /// Renders the commands that delete the table of a family, whether or not it exists.
@@ -113,7 +137,30 @@ mod tests {
             }
         }
         let networks = [("10.88.0.0/16".parse().unwrap(), Some(Prefix("fd00::/64".parse().unwrap())))].into();
-        ProjectRules { filter: Arc::new(filter), gateway: [10, 88, 1, 1].into(), subnet, networks, servers: Vec::new() }
+        let (filter, policies, gateway) = (Arc::new(filter), PolicyFilter::default(), Ipv4Addr::new(10, 88, 1, 1));
+        let bridges = vec![Bridge { name: "roost0".to_owned(), address: gateway, subnet }];
+        ProjectRules { has_projects: true, filter, policies, bridges, gateway, subnet, networks, servers: Vec::new() }
+    }
+
+    /// Returns the rules of a server without projects, whose one pod accepts connections from these peers.
+    fn with_policy(peers: &[[u8; 4]]) -> ProjectRules {
+        use api::network::policies::{Permit, ResolvedPolicy, SelectedPod};
+        let name = api::Name::parse("policy", "p").unwrap();
+        let permit = Permit { instances: peers.iter().copied().map(Ipv4Addr::from).collect(), ..Permit::default() };
+        let policy = Arc::new(ResolvedPolicy { ingress: Some([("0".to_owned(), permit)].into()), egress: None });
+        let pod = SelectedPod { addresses: [Ipv4Addr::new(10, 88, 1, 2)].into(), policies: [name.clone()].into() };
+        let policies = PolicyFilter { pods: [(InstanceId(1), pod)].into(), policies: [(name, policy)].into() };
+        ProjectRules { has_projects: false, policies, ..rules(&[]) }
+    }
+
+    #[test]
+    fn a_policy_limits_only_its_direction_and_a_further_peer_changes_only_elements() {
+        let whole = changes(None, Some(&with_policy(&[])));
+        assert!(whole.contains("incoming-ip { 10.88.1.2 }") && !whole.contains("outgoing-ip { 10"), "{whole}");
+        assert!(whole.contains("gateways { 02:52:0a:58:01:02 : 02:52:0a:58:01:01 }") && !whole.contains("members"), "{whole}");
+        let added =
+            ["ip { 10.88.2.2 }", "ip6 { fd00::a58:202 }"].map(|end| format!("add element inet {TABLE} incoming-0-0-{end}\n"));
+        assert_eq!(changes(Some(&with_policy(&[])), Some(&with_policy(&[[10, 88, 2, 2]]))), added.concat());
     }
 
     #[test]

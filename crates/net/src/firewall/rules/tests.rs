@@ -36,6 +36,7 @@ fn remote(number: u16) -> Remote {
 fn dataplane(remotes: Vec<Remote>, routes: Vec<Route>) -> Dataplane {
     Dataplane {
         ipv6: None,
+        policies: Default::default(),
         replicated_store: false,
         fences: Default::default(),
         projects: None,

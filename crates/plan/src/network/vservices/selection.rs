@@ -95,7 +95,7 @@ pub(super) fn endpoints_of<'a>(view: &ClusterView<'a>, spec: &Vservice, owner: O
     all
 }
 
-fn instance_name(owner: Owner<'_>, template: &PodTemplate, placement: &Placement) -> String {
+pub(crate) fn instance_name(owner: Owner<'_>, template: &PodTemplate, placement: &Placement) -> String {
     match (&template.instance_name, owner) {
         (Some(naming), _) => naming.of(placement.slot, placement.id),
         (None, Owner::Job(job)) => format!("{}-{}", job.local(), placement.slot),

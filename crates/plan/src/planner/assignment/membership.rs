@@ -52,6 +52,7 @@ impl Membership {
             mesh: self.mesh.settings(own),
             speaker: default_bgp::speaker(state, own),
             projects: Default::default(),
+            policies: Default::default(),
             replicated_store: self.replicated_store,
         })
     }

@@ -8,6 +8,7 @@ use crate::{
             partial,
         },
         isolation::ProjectIndex,
+        policies::PolicyIndex,
         routes::JobRoutes,
     },
     planner::{changes::Changes, cluster_view::ClusterView},
@@ -31,6 +32,7 @@ pub struct ClusterTables {
     pub(super) names_on_demand: bool,
     pub(super) routes: JobRoutes,
     pub(super) projects: ProjectIndex,
+    pub(super) policies: PolicyIndex,
     pub(super) membership: Membership,
     /// The instances that must not restart for changed files yet.
     deferred: BTreeMap<WorkloadId, BTreeSet<InstanceId>>,
@@ -101,6 +103,7 @@ impl ClusterTables {
         if impact.everywhere || impact.topology || has_moved || has_new_rules || old.forwards != new.forwards {
             impact.everywhere |= self.projects.update_rules(&new, self.routes.shared());
         }
+        impact.projects.extend(self.policies.update(&old, &new));
         impact.pods.extend(self.update_deferred(&old, &changes));
         // The holders in a proxy list the ready instances of a job that may sleep.
         if changes.workloads.iter().any(|one| new.records.get(Kind::Autoscaler, one.name()).is_some()) {

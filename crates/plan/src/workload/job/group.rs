@@ -79,6 +79,7 @@ impl Groups {
             ports: &[],
             address: None,
             standalone: false,
+            has_policy: crate::network::policies::may_select(cluster.state, &spec.name, &spec.template),
             stops_first: false,
             topology: Default::default(),
         };

@@ -123,6 +123,7 @@ pub(crate) fn scheduling_request<'r>(inputs: PlacementInputs<'_, 'r>, spec: &'r 
         ports: &[],
         address: None,
         standalone: false,
+        has_policy: crate::network::policies::may_select(view.state, &spec.name, template),
         stops_first: false,
         topology: Topology::new(fleet, spec, template),
     }

@@ -1,0 +1,88 @@
+//! What a server needs to know to enforce policies. The manager has resolved all labels and names to addresses and numbers.
+
+use crate::{InstanceId, Name, spec::Protocol};
+use ipnet::IpNet;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{Ipv4Addr, SocketAddrV4},
+    sync::Arc,
+};
+
+/// The entry in `ServerFacts::features` of a server that enforces policies.
+pub const FEATURE: &str = "policies";
+
+/// The rules of one direction, each under its position in the policy.
+pub type Permits = BTreeMap<String, Permit>;
+
+/// The pods of one server that policies select, and those policies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PolicyFilter {
+    /// The selected pods.
+    pub pods: BTreeMap<InstanceId, SelectedPod>,
+    /// Their policies, by stored name.
+    pub policies: BTreeMap<Name, Arc<ResolvedPolicy>>,
+}
+
+impl PolicyFilter {
+    pub fn is_empty(&self) -> bool {
+        self.pods.is_empty()
+    }
+}
+
+/// A pod that at least one policy selects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SelectedPod {
+    /// The pod's addresses in all networks.
+    pub addresses: BTreeSet<Ipv4Addr>,
+    /// The policies that select the pod.
+    pub policies: BTreeSet<Name>,
+}
+
+/// A policy without labels and names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ResolvedPolicy {
+    /// The allowed incoming connections, if the policy limits them.
+    pub ingress: Option<Permits>,
+    /// The allowed outgoing connections, if the policy limits them.
+    pub egress: Option<Permits>,
+}
+
+/// Allows the connections whose other end is in `instances` or `ranges`, and whose destination is in `ports`, `tcp` or `udp`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "PolicyPermit")]
+pub struct Permit {
+    /// The addresses of instances. Each also stands for its IPv6 counterpart.
+    pub instances: BTreeSet<Ipv4Addr>,
+    /// Address ranges.
+    pub ranges: Vec<PolicyRange>,
+    /// The numbered ports. Without a list, all ports and protocols are allowed.
+    pub ports: Option<Vec<PermittedPorts>>,
+    /// The destinations of named TCP ports.
+    pub tcp: BTreeSet<SocketAddrV4>,
+    /// The destinations of named UDP ports.
+    pub udp: BTreeSet<SocketAddrV4>,
+}
+
+/// An address range with exceptions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PolicyRange {
+    /// An IPv4 or IPv6 range.
+    pub range: IpNet,
+    /// The parts of the range that are left out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub except: Vec<IpNet>,
+}
+
+/// A range of destination ports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PermittedPorts {
+    /// TCP or UDP.
+    pub protocol: Protocol,
+    /// The first port.
+    pub first: u16,
+    /// The last port.
+    pub last: u16,
+}

@@ -1,0 +1,64 @@
+//! Tests what servers get for policies. Every pass also compares the deltas with assignments from scratch.
+
+use crate::{
+    network::policies::warnings,
+    planner::assignment::assignment,
+    tests::{
+        proxy_instances::put,
+        simulation::{World, name, world},
+    },
+};
+use api::{
+    network::policies::Permit,
+    project::{InboundRule, Project, ProjectId, ProjectSettings},
+    resource::{Kind, policy::PROJECT_LABEL, vservice::INSTANCE_LABEL},
+    spec::{NamedPort, Protocol},
+};
+use serde_json::json;
+use std::sync::Arc;
+
+fn first_permit(world: &World) -> Permit {
+    let filter = assignment(&world.state, &name("s1")).unwrap().network.policies;
+    let policy = filter.policies.values().next().unwrap();
+    policy.egress.as_ref().unwrap()["0"].clone()
+}
+
+#[test]
+fn peers_and_named_ports_follow_the_instances() {
+    let world = &mut world("server s1 8G 4\nserver s2 8G 4\ncontainer a server=s1\njob web 2");
+    let template = Arc::make_mut(&mut Arc::make_mut(world.state.jobs.get_mut("web").unwrap()).template);
+    template.ports.push(NamedPort { name: "http".to_owned(), port: 81, protocol: Protocol::Tcp });
+    let rule = json!({"peers": [{}], "ports": [{"port": "http"}]});
+    put(world, "policy", "p", json!({"selector": [{"key": INSTANCE_LABEL, "values": ["a"]}], "egress": [rule]})).unwrap();
+    world.run("settle");
+    let permit = first_permit(world);
+    assert_eq!((permit.instances.len(), permit.tcp.len(), permit.ports), (3, 2, Some(Vec::new())));
+    world.run("container b server=s2\nsettle");
+    assert_eq!(first_permit(world).instances.len(), 4);
+    assert!(assignment(&world.state, &name("s2")).unwrap().network.policies.is_empty());
+}
+
+#[test]
+fn another_project_is_a_peer_only_if_it_is_not_isolated() {
+    let world = &mut world("server s1 8G 4\ncontainer a\ncontainer 0p000001--b");
+    let peer = json!({"projects": [{"key": PROJECT_LABEL, "values": ["shop"]}]});
+    put(world, "policy", "p", json!({"egress": [{"peers": [peer]}]})).unwrap();
+    for inbound in [vec![], vec![InboundRule { from: ProjectId::DEFAULT, port: None, protocol: Protocol::Tcp }]] {
+        let (id, open) = (ProjectId::from_random([0, 0, 1]), inbound.len());
+        let settings = ProjectSettings { inbound, ..Default::default() };
+        world.state.projects.insert(Arc::new(Project { name: name("shop"), id, created: world.now, settings, deleting: false }));
+        world.run("settle");
+        assert_eq!(first_permit(world).instances.len(), open);
+        let record = world.state.records.get(Kind::Policy, &name("p")).unwrap();
+        assert_eq!(warnings(&world.state, &record.name, &record.spec).len(), 1 - open);
+    }
+}
+
+#[test]
+fn a_selected_instance_waits_for_a_server_that_enforces_policies() {
+    let world = &mut world("server s1 4G 4");
+    Arc::make_mut(world.state.servers.get_mut("s1").unwrap()).facts.features.clear();
+    put(world, "policy", "p", json!({"ingress": []})).unwrap();
+    world.run("container a\nsettle");
+    assert!(world.why("a").contains("enforce policies"));
+}
