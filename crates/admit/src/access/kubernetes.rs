@@ -1,0 +1,145 @@
+//! The verb that each request to the Kubernetes API requires, and the projects in which the caller must have it.
+
+use super::{actor::Actor, roles::no_project, table::Verb};
+use api::{
+    ClusterState, Error, Result, Timestamp,
+    cluster::access::Role,
+    project::{ProjectId, ProjectScope},
+    resource::manifest::Manifest,
+};
+use kubeobject::{Kind, path::Target, resource::Origin};
+
+/// The scope of a request for a namespace that does not exist, or in which the caller has no role. It has no objects.
+pub const NO_NAMESPACE: ProjectScope = ProjectScope::One(ProjectId::NONE);
+/// The namespace that manifests use without creating it. An administrator's first object in it creates its project.
+pub const SYSTEM_NAMESPACE: &str = "kube-system";
+
+/// Returns the verb that reading a kind requires.
+pub const fn read_verb(kind: Kind) -> Verb {
+    match kind {
+        Kind::Secret | Kind::ConfigMap => Verb::Secrets,
+        Kind::Namespace | Kind::Node | Kind::NodeMetrics | Kind::StorageClass | Kind::IngressClass => Verb::List,
+        _ if kind.preferred().is_namespaced => Verb::List,
+        _ => Verb::Inspect,
+    }
+}
+
+/// Returns the verb that a request requires. Discovery has no target. A request without a row is for administrators only.
+pub fn verb(method: &str, target: Option<&Target>) -> Verb {
+    let method = if method == "HEAD" { "GET" } else { method };
+    let Some(target) = target else { return if method == "GET" { Verb::Identify } else { Verb::Administer } };
+    match (method, target.resource.kind, target.subresource.as_deref()) {
+        ("POST", _, None) if target.resource.origin == Origin::Review => Verb::Identify,
+        ("GET", kind, None | Some("status" | "scale")) => read_verb(kind),
+        _ if target.namespace.is_none() => Verb::Administer,
+        ("GET", Kind::Pod, Some("log")) => Verb::Logs,
+        ("GET" | "POST", Kind::Pod, Some("exec" | "attach" | "portforward")) => Verb::Exec,
+        ("POST", Kind::Pod, Some("eviction")) => Verb::Operate,
+        ("DELETE", Kind::Pod, None) if target.name.is_some() => Verb::Operate,
+        ("PUT" | "PATCH", kind, Some("scale")) if kind.is_scalable() => Verb::Operate,
+        ("POST" | "PUT" | "PATCH" | "DELETE", _, None) => Verb::Deploy,
+        _ => Verb::Administer,
+    }
+}
+
+/// Returns the credential in each project in which it has a role: the default one, and then the others by name.
+pub fn in_each_project(state: &ClusterState, credential: &Actor, now: Timestamp) -> impl Iterator<Item = Actor> {
+    let others = state.projects.all().map(|project| project.id).filter(|id| !id.is_default());
+    std::iter::once(ProjectId::DEFAULT).chain(others).filter_map(move |id| credential.in_project(state, id, now).ok())
+}
+
+/// A request to the Kubernetes API, or the question of an access review.
+#[derive(Clone, Copy)]
+pub struct Request<'a> {
+    pub method: &'a str,
+    pub target: Option<&'a Target>,
+}
+
+impl Request<'_> {
+    /// Checks that a credential has the request's verb, and returns it in the request's scope.
+    pub fn authorise(self, state: &ClusterState, credential: &Actor, now: Timestamp) -> Result<Actor> {
+        let verb = verb(self.method, self.target);
+        if let Some(target) = self.target
+            && let Some(namespace) = &target.namespace
+        {
+            let project = state.projects.id_of(namespace).ok_or_else(|| no_project(namespace))?;
+            let actor = credential.in_project(state, project, now)?;
+            // Nothing replaces a Pod that has a manifest of its own, so its deletion is not a restart.
+            actor.may(if verb == Verb::Operate && is_stored_pod(state, project, target) { Verb::Deploy } else { verb })?;
+            return Ok(actor);
+        }
+        let actor = credential.in_scope(state, ProjectScope::All, now)?;
+        // A list of all namespaces has those that the caller may read.
+        if let Err(error) = actor.may(verb)
+            && !in_each_project(state, credential, now).any(|there| there.may(verb).is_ok())
+        {
+            return Err(error);
+        }
+        if verb == Verb::Inspect && !actor.sees_all_names(state) {
+            return Err(Error::not_allowed("only administrators and auditors may read this, because it covers all projects"));
+        }
+        Ok(actor)
+    }
+
+    /// Like [`Self::authorise`], but also passes the requests that clients expect an answer to without the right or the project.
+    pub fn admit(self, state: &ClusterState, credential: &Actor, now: Timestamp) -> Result<Actor> {
+        let mut actor = credential.in_scope(state, ProjectScope::All, now)?;
+        let (error, target) = match (self.authorise(state, credential, now), self.target) {
+            (Err(error), Some(target)) if target.subresource.is_none() => (error, target),
+            (result, _) => return result,
+        };
+        let may_create = matches!(self.method, "POST" | "PATCH");
+        let passes = if error.kind == api::Kind::NotFound {
+            actor.scope = NO_NAMESPACE;
+            let is_list = self.method == "GET" && target.name.is_none();
+            is_list || may_create && actor.is_admin() && target.namespace.as_deref() == Some(SYSTEM_NAMESPACE)
+        } else {
+            // Helm and many manifests declare their namespace. The service accepts that from a deployer if it changes nothing.
+            may_create
+                && target.resource.kind == Kind::Namespace
+                && in_each_project(state, credential, now).any(|there| there.may(Verb::Deploy).is_ok())
+        };
+        if passes { Ok(actor) } else { Err(error) }
+    }
+
+    /// Returns the rights whose loss must end the response to an admitted actor.
+    pub fn rights_in_use(self, state: &ClusterState, mut actor: Actor, now: Timestamp) -> Actor {
+        if actor.scope == NO_NAMESPACE {
+            actor.scope = ProjectScope::All;
+        } else if actor.scope == ProjectScope::All && !actor.is_admin() && verb(self.method, self.target) != Verb::Identify {
+            let held = in_each_project(state, &actor, now).filter(|there| matches!(there.role, Role::Project(_))).collect();
+            actor.in_projects = held;
+        }
+        actor
+    }
+}
+
+fn is_stored_pod(state: &ClusterState, project: ProjectId, target: &Target) -> bool {
+    let name = Manifest::record_name(Kind::Pod.as_str(), target.name.as_deref().unwrap_or_default());
+    let name = name.and_then(|name| project.qualify_name(&name));
+    target.resource.kind == Kind::Pod && name.is_ok_and(|name| state.records.get(api::resource::Kind::Manifest, &name).is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_without_a_row_is_for_administrators() {
+        for (method, path, expected) in [
+            ("GET", "/apis/apps/v1", Verb::Identify),
+            ("POST", "/apis/apps/v1", Verb::Administer),
+            ("HEAD", "/api/v1/watch/secrets", Verb::Secrets),
+            ("GET", "/api/v1/namespaces/a/secrets/b/status", Verb::Secrets),
+            ("GET", "/api/v1/namespaces/a/pods/b/exec/", Verb::Exec),
+            ("GET", "/api/v1/namespaces/a/pods/b/proxy", Verb::Administer),
+            ("PUT", "/api/v1/namespaces/a/pods/b/scale", Verb::Administer),
+            ("PUT", "/api/v1/namespaces/a/pods/b/status", Verb::Administer),
+            ("DELETE", "/api/v1/namespaces/a/pods", Verb::Deploy),
+            ("DELETE", "/api/v1/pods", Verb::Administer),
+            ("OPTIONS", "/api/v1/namespaces/a/pods", Verb::Administer),
+        ] {
+            assert_eq!(verb(method, Target::parse(path).as_ref()), expected, "{method} {path}");
+        }
+    }
+}
