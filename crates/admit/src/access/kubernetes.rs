@@ -3,7 +3,6 @@
 use super::{actor::Actor, roles::no_project, table::Verb};
 use api::{
     ClusterState, Error, Result, Timestamp,
-    cluster::access::Role,
     project::{ProjectId, ProjectScope},
     resource::manifest::Manifest,
 };
@@ -100,17 +99,6 @@ impl Request<'_> {
                 && in_each_project(state, credential, now).any(|there| there.may(Verb::Deploy).is_ok())
         };
         if passes { Ok(actor) } else { Err(error) }
-    }
-
-    /// Returns the rights whose loss must end the response to an admitted actor.
-    pub fn rights_in_use(self, state: &ClusterState, mut actor: Actor, now: Timestamp) -> Actor {
-        if actor.scope == NO_NAMESPACE {
-            actor.scope = ProjectScope::All;
-        } else if actor.scope == ProjectScope::All && !actor.is_admin() && verb(self.method, self.target) != Verb::Identify {
-            let held = in_each_project(state, &actor, now).filter(|there| matches!(there.role, Role::Project(_))).collect();
-            actor.in_projects = held;
-        }
-        actor
     }
 }
 

@@ -42,7 +42,8 @@ impl Adapter {
     }
 }
 
-/// Authorises a request and gives it its actor. Returns the rights whose loss closes the connection.
+/// Authorises a request and gives it its actor. Returns the rights whose loss closes the connection. A watch of all
+/// namespaces checks the roles in their projects itself.
 pub fn admit_actor(state: &ClusterState, credential: &Actor, request: &mut Request, now: Timestamp) -> Result<Actor> {
     // Ignoring these headers would give the request more rights than its sender intends.
     if request.headers().keys().any(|name| name.as_str().starts_with("impersonate-")) {
@@ -50,9 +51,12 @@ pub fn admit_actor(state: &ClusterState, credential: &Actor, request: &mut Reque
     }
     let (method, target) = (request.method().clone(), Target::parse(request.uri().path()));
     let asked = rules::Request { method: method.as_str(), target: target.as_ref() };
-    let actor = asked.admit(state, credential, now)?;
+    let mut actor = asked.admit(state, credential, now)?;
     request.extensions_mut().insert(actor.clone());
-    Ok(asked.rights_in_use(state, actor, now))
+    if actor.scope == NO_NAMESPACE {
+        actor.scope = ProjectScope::All;
+    }
+    Ok(actor)
 }
 
 /// The middleware inside authorisation that passes the paths of Kubernetes to its API.

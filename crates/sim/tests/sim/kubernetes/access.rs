@@ -173,7 +173,7 @@ fn a_caller_sees_only_its_namespaces_and_only_while_it_has_a_role() {
         }
         assert!(get(&deployer, "/api/v1/pods").to_string().contains("hunter2"));
         assert_eq!(send(&operator, "DELETE", &pod, &Value::Null).0, 403);
-        let mut watch = block_on(deployer.get_lines::<Value>("/api/v1/pods?watch=true")).unwrap();
+        let mut watch = block_on(deployer.get_lines::<Value>("/api/v1/secrets?watch=true")).unwrap();
         ok(lab, "user grant deployer viewer --project shop");
         block_on(async { tokio::time::timeout(TIMEOUT, async { while let Some(Ok(_)) = watch.next().await {} }).await }).unwrap();
     });
