@@ -24,6 +24,8 @@ pub fn job(kind: Kind, name: &str) -> Result<Name> {
         Kind::DaemonSet => "--ds",
         Kind::Job => "--job",
         Kind::CronJob => "--cron",
+        // Roost reserves these names for hosts.
+        _ if matches!(name, "gateway" | "internal" | "localhost") => "--deploy",
         _ => "",
     };
     let limit = if kind == Kind::CronJob { Schedule::NAME_MAX } else { JobSpec::NAME_MAX };

@@ -82,13 +82,14 @@ impl FromStr for UlimitArg {
 }
 
 /// The sysctls that are namespaced, by name or prefix, each with its namespace. All others affect the whole server.
-const NAMESPACED_SYSCTLS: [(&str, Namespace); 9] = [
+const NAMESPACED_SYSCTLS: [(&str, Namespace); 10] = [
     ("net.", Namespace::Network),
     ("fs.mqueue.", Namespace::Ipc),
     ("kernel.msgmax", Namespace::Ipc),
     ("kernel.msgmnb", Namespace::Ipc),
     ("kernel.msgmni", Namespace::Ipc),
     ("kernel.sem", Namespace::Ipc),
+    ("kernel.shm_rmid_forced", Namespace::Ipc),
     ("kernel.shmall", Namespace::Ipc),
     ("kernel.shmmax", Namespace::Ipc),
     ("kernel.shmmni", Namespace::Ipc),

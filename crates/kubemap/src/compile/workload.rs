@@ -1,0 +1,117 @@
+//! Compiles a workload to a job: its count, its upgrade rules, and whether it runs to completion or on a schedule.
+
+use api::spec::{
+    CatchUp, InstanceFact, JobDefinition, JobSpec, Overlap, Portion, Schedule, TaskRules, UpdateRules, Variable, validate,
+};
+use api::{Span, Timestamp};
+use kubeobject::{Failure, Kind};
+use plan::workload::cron::Times;
+use serde_json::Value;
+
+use super::output::{Compiled, CompiledJob, Input};
+use super::pod;
+use super::read::{flag, given, number, seconds, text};
+use crate::names;
+
+/// The default of a Deployment's `progressDeadlineSeconds`, which also applies to the kinds without that field.
+const PROGRESS_DEADLINE: Span = Span::seconds(600);
+
+/// The default of `backoffLimit`. The job template of a CronJob is stored without defaults.
+const BACKOFF_LIMIT: u32 = 6;
+
+pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), Failure> {
+    let spec = &input.document["spec"];
+    let name = names::job(input.kind, input.name).map_err(|error| input.refuse("metadata.name", error.to_string()))?;
+    let mut definition = pod::compile(input, compiled)?;
+    definition.template.healthy_deadline = seconds(&spec["progressDeadlineSeconds"]).unwrap_or(PROGRESS_DEADLINE);
+    definition.update = update_rules(input.kind, spec);
+    definition.count = Some(number(&spec["replicas"]).unwrap_or(1));
+    match input.kind {
+        Kind::DaemonSet => (definition.count, definition.placement.global) = (None, true),
+        Kind::Pod => {
+            let deadline = seconds(&spec["activeDeadlineSeconds"]);
+            let ends = definition.template.wait_for_all || deadline.is_some();
+            definition.task = ends.then(|| TaskRules { deadline, ..TaskRules::default() });
+            definition.update.recreate = !ends;
+        }
+        Kind::Job => set_task(spec, &mut definition),
+        Kind::CronJob => {
+            set_task(&spec["jobTemplate"]["spec"], &mut definition);
+            let mut schedule = schedule(spec);
+            let times = Times::parse(&schedule).map_err(|error| input.refuse("spec.schedule", error.to_string()))?;
+            // A date such as 31 February marks a CronJob that is only started by hand. Roost admits no such schedule.
+            if times.next(Timestamp(0)).is_none() {
+                (schedule.cron, definition.stopped) = ("0 0 1 1 *".to_owned(), true);
+            }
+            definition.schedule = Some(schedule);
+            definition.stopped |= flag(&spec["suspend"]);
+        }
+        _ => {}
+    }
+    // Admission repeats this check, but only once the images are present, when the client no longer waits for an answer.
+    let mut job = JobSpec::new(name.clone(), definition.template.clone(), Timestamp(0));
+    job.set_settings(definition.settings());
+    job.count = definition.count.unwrap_or(1);
+    if let Some(problem) = validate::job(&job).into_iter().next() {
+        return Err(input.refuse("spec", problem));
+    }
+    compiled.job = Some(CompiledJob { name, definition, is_paused: flag(&spec["paused"]) });
+    Ok(())
+}
+
+fn update_rules(kind: Kind, spec: &Value) -> UpdateRules {
+    let strategy = &spec[if kind == Kind::Deployment { "strategy" } else { "updateStrategy" }];
+    let rolling = &strategy["rollingUpdate"];
+    let is_stateful = kind == Kind::StatefulSet;
+    UpdateRules {
+        monitor: Some(Span(0)),
+        min_ready: seconds(&spec["minReadySeconds"]).unwrap_or_default(),
+        surge: portion(&rolling["maxSurge"]),
+        unavailable: portion(&rolling["maxUnavailable"]),
+        partition: number(&rolling["partition"]).unwrap_or(0),
+        recreate: strategy["type"] == "Recreate",
+        on_replacement: strategy["type"] == "OnDelete" || matches!(kind, Kind::ReplicaSet | Kind::ReplicationController),
+        exclusive: is_stateful,
+        ordered: is_stateful && spec["podManagementPolicy"] != "Parallel",
+        ..UpdateRules::default()
+    }
+}
+
+fn portion(value: &Value) -> Option<Portion> {
+    number(value).map(Portion::Count).or_else(|| text(value).strip_suffix('%')?.parse().ok().map(Portion::Percent))
+}
+
+fn set_task(spec: &Value, definition: &mut JobDefinition) {
+    let parallelism = number(&spec["parallelism"]).unwrap_or(1);
+    let per_index = number(&spec["backoffLimitPerIndex"]);
+    definition.count = Some(number(&spec["completions"]).unwrap_or(parallelism));
+    definition.stopped = flag(&spec["suspend"]) || parallelism == 0;
+    definition.task = Some(TaskRules {
+        retries: per_index.unwrap_or(0),
+        total_retries: per_index.is_none().then(|| number(&spec["backoffLimit"]).unwrap_or(BACKOFF_LIMIT)),
+        deadline: seconds(&spec["activeDeadlineSeconds"]).map(|deadline| deadline.max(Span(1))),
+        parallelism: Some(parallelism.max(1)),
+    });
+    if spec["completionMode"] == "Indexed" {
+        let index = Variable::Fact { name: "JOB_COMPLETION_INDEX".to_owned(), fact: InstanceFact::Ordinal };
+        for container in &mut definition.template.containers {
+            container.variables.insert(0, index.clone());
+        }
+    }
+}
+
+fn schedule(spec: &Value) -> Schedule {
+    Schedule {
+        cron: text(&spec["schedule"]).trim().replace('?', "*").replace("@midnight", "@daily"),
+        tz: given(&spec["timeZone"]),
+        overlap: match text(&spec["concurrencyPolicy"]) {
+            "Forbid" => Overlap::Skip,
+            "Replace" => Overlap::Replace,
+            _ => Overlap::Allow,
+        },
+        catch_up: CatchUp::Latest,
+        start_deadline: seconds(&spec["startingDeadlineSeconds"]),
+        keep_completed: number(&spec["successfulJobsHistoryLimit"]),
+        keep_failed: number(&spec["failedJobsHistoryLimit"]),
+    }
+}
