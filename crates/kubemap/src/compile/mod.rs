@@ -16,7 +16,7 @@ mod workload;
 use kubeobject::{Failure, Kind};
 
 pub use self::output::{Compiled, CompiledJob, Input};
-pub(crate) use self::read::selector;
+pub use self::read::selector;
 
 /// The number of warnings for one object. Each becomes a header of the response.
 const WARNINGS_MAX: usize = 32;

@@ -62,7 +62,7 @@ pub(super) fn absolute(path: &str) -> String {
 }
 
 /// Converts `matchLabels` and `matchExpressions`. An absent selector gives one that matches everything.
-pub(crate) fn selector(value: &Value) -> LabelSelector {
+pub fn selector(value: &Value) -> LabelSelector {
     let mut selector = LabelSelector::of_labels(text_map(&value["matchLabels"]));
     selector.0.extend(items(&value["matchExpressions"]).map(requirement));
     selector
