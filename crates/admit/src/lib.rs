@@ -14,6 +14,7 @@ pub mod image;
 pub mod job;
 pub mod limits;
 pub mod managers;
+pub mod manifests;
 mod mounts;
 pub mod network_attach;
 pub mod project;

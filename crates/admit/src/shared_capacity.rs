@@ -12,6 +12,8 @@ const NETWORKS_MAX: u64 = 64;
 const ADDRESSES_MAX: u64 = 4 << 16;
 /// The most bytes of a project's configs and secrets as JSON: an eighth of what the cluster may have.
 const BYTES_MAX: u64 = 4 << 20;
+/// The most bytes of a project's manifests as JSON. They repeat its ConfigMaps and Secrets, and keep earlier pod templates.
+const MANIFEST_BYTES_MAX: u64 = 32 << 20;
 
 fn addresses(record: &Record) -> u64 {
     let Spec::Network(network) = &record.spec else { return 0 };
@@ -37,5 +39,6 @@ pub fn check(before: &ClusterState, after: &ClusterState, project: ProjectId, ki
     };
     bound(&[Kind::Network], |_| 1, NETWORKS_MAX, "networks")?;
     bound(&[Kind::Network], addresses, ADDRESSES_MAX, "addresses in its networks")?;
+    bound(&[Kind::Manifest], bytes, MANIFEST_BYTES_MAX, "bytes of manifests")?;
     bound(&[Kind::Config, Kind::Secret], bytes, BYTES_MAX, "bytes of configs and secrets")
 }

@@ -19,6 +19,7 @@ mod image_updates;
 mod jobs;
 mod keyring;
 mod managers;
+mod manifests;
 mod placements;
 mod rebalance;
 mod service_backends;
@@ -48,6 +49,7 @@ pub fn start(all: &Services) {
     snapshots::start(scope, cluster, &all.commits);
     image_updates::start(scope, cluster, &all.image_updates());
     jobs::start(scope, cluster, &all.jobs);
+    manifests::start(scope, cluster, &all.manifests);
     autoscale::start(scope, cluster, &all.autoscalers);
     rebalance::start(scope, cluster);
     wireguard_keys::start(scope, cluster);

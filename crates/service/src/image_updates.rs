@@ -127,6 +127,7 @@ fn stage_follower_upgrade(txn: &mut Transaction, name: &Name) -> Result<()> {
 
 fn admit_follow(state: &ClusterState, job: &JobSpec, request: &FollowRequest) -> Result<Follow> {
     admit::job::check_not_run(job)?;
+    admit::manifests::check_not_owned(state, &api::object::ObjectRef::new(api::object::ObjectKind::Job, &job.name))?;
     if follow_tag::tagged_images(state, job).next().is_none() {
         return Err(Error::usage(format!(
             "job {} has no tag to follow: its image is a digest, or made of a container",

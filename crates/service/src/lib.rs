@@ -25,6 +25,7 @@ pub mod jobs;
 pub mod launch;
 pub mod managed_services;
 pub mod managers;
+pub mod manifests;
 pub mod metrics;
 pub mod objects;
 pub mod operations;

@@ -22,6 +22,7 @@ use crate::{
     launch::Launch,
     managed_services::ManagedServices,
     managers::Managers,
+    manifests::Manifests,
     metrics::{Meters, Metrics},
     objects::Objects,
     operations::OperationAccess,
@@ -99,6 +100,7 @@ pub struct Services {
     pub secret_keys: SecretKeys,
     pub databases: Databases,
     pub apps: Apps,
+    pub manifests: Manifests,
 }
 
 impl Services {
@@ -132,6 +134,7 @@ impl Services {
             heartbeats: Heartbeats::default(),
             report_bases: ReportBases::default(),
             runner: Runner::new(&operations),
+            manifests: Manifests { cluster: cluster.clone(), images: images.clone(), volumes: volumes.clone() },
             servers: Servers::new(&cluster, &authority, port),
             managers: Managers::new(&cluster, &agents, &authority, port),
             sso: Sso::new(&cluster, &tokens, &authority, port),
@@ -277,6 +280,7 @@ impl Services {
         Resources {
             cluster: self.cluster.clone(),
             managed: self.managed_services(),
+            manifests: self.manifests.clone(),
             databases: self.databases.clone(),
             storage: self.shared_storage.clone(),
             fleets: self.fleets.clone(),

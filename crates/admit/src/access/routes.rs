@@ -1,6 +1,7 @@
 //! The verb that each route requires, and whether it is about one project or the whole cluster.
 
-use super::table::Verb;
+use super::{kubernetes, table::Verb};
+use kubeobject::path::{Target, is_kubernetes};
 
 /// A method, a path and their verb. `*` matches any method or segment, `**` any remainder (even an empty one), and `a|b` either
 /// word. `{job}` matches the job of a deploy token.
@@ -53,10 +54,18 @@ const PROJECT_ROUTES: &[Row] = &[
     ("GET", "/v1/stacks:export", Verb::Secrets),
     ("GET", "/v1/autoscalers|dbs|endpoints|lbs|networks|rules|webhooks|webservers", Verb::List),
     ("GET", "/v1/autoscalers|dbs|endpoints|lbs|networks|rules|webhooks|webservers/*", Verb::List),
+    ("GET", "/v1/policies", Verb::List),
+    ("GET", "/v1/policies/*", Verb::List),
+    ("PUT|DELETE", "/v1/policies/*", Verb::Deploy),
+    ("GET", "/v1/vservices", Verb::List),
+    ("GET", "/v1/vservices/*", Verb::List),
+    ("PUT|DELETE", "/v1/vservices/*", Verb::Deploy),
     ("GET", "/v1/autoscalers:status|backups:status|webhooks:status", Verb::List),
     ("PUT|DELETE", "/v1/autoscalers|configs|dbs|endpoints|lbs|networks|rules|secrets|webservers/*", Verb::Deploy),
     ("GET", "/v1/discovery", Verb::Secrets),
     ("POST", "/v1/discovery", Verb::Deploy),
+    ("GET", "/v1/manifests/**", Verb::Secrets),
+    ("PUT|DELETE", "/v1/manifests/*", Verb::Deploy),
     ("GET", "/v1/secrets|configs/**", Verb::Secrets),
     ("POST", "/v1/secrets|configs/*/rollback", Verb::Deploy),
     ("POST", "/v1/dbs/*/passwords|dump", Verb::Secrets),
@@ -123,6 +132,9 @@ pub struct Route<'a> {
 
 /// Returns what a request requires. A route without a row is for administrators only.
 pub fn route<'a>(method: &str, path: &'a str) -> Route<'a> {
+    if is_kubernetes(path) {
+        return Route { verb: kubernetes::verb(method, Target::parse(path).as_ref()), job: None, per_project: false };
+    }
     listed_route(method, path).unwrap_or(Route { verb: Verb::Administer, job: None, per_project: false })
 }
 

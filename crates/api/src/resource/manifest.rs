@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Resource, Secret};
+use super::{Record, Resource, Secret, Spec};
 use crate::{Name, Result, Timestamp};
 
 /// A Kubernetes object.
@@ -51,6 +51,10 @@ pub struct ManifestWait {
     pub message: String,
     /// When this version of the document began to wait.
     pub since: Timestamp,
+    /// The caller that wrote the document, with whose rights the manager completes the work. Responses omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub actor: Option<Value>,
 }
 
 /// Why a manifest waits.
@@ -68,6 +72,11 @@ pub enum ManifestWaitCause {
 }
 
 impl Manifest {
+    /// Returns the manifest in a record, or `None` for another kind of resource.
+    pub const fn of(record: &Record) -> Option<&Self> {
+        if let Spec::Manifest(manifest) = &record.spec { Some(manifest) } else { None }
+    }
+
     /// Returns the local name of the record for a Kubernetes object, such as `deployment-web`. It always starts with the kind in
     /// lower case and a hyphen.
     pub fn record_name(kind: &str, name: &str) -> Result<Name> {
@@ -86,6 +95,11 @@ impl Manifest {
 }
 
 impl Resource for Manifest {
+    fn redacted(&self) -> Self {
+        let waiting = self.waiting.clone().map(|wait| ManifestWait { actor: None, ..wait });
+        Self { confidential: self.confidential.as_ref().map(Secret::redacted), waiting, ..self.clone() }
+    }
+
     fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
         self.confidential.iter_mut().map(|secret| ("data".to_owned(), secret)).collect()
     }

@@ -224,6 +224,16 @@ impl Transaction {
         self.operation = Some(id.to_owned());
     }
 
+    /// Checks that the actor could commit what `stage` stages, if the cluster had the `assumed` state. Changes nothing.
+    pub fn rehearse(&self, assumed: ClusterState, stage: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let mut base = self.cached();
+        base.state = assumed;
+        base.mark_changed();
+        let mut trial = Self::new(base, &self.actor, true, self.epoch);
+        stage(&mut trial)?;
+        trial.admit()
+    }
+
     /// Runs the checks that apply to the staged objects together.
     fn admit(&self) -> Result<()> {
         self.check_projects()?;

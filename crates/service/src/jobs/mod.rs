@@ -119,6 +119,7 @@ fn settings_notes(state: &ClusterState, before: Option<&JobSpec>, spec: &JobSpec
 pub fn stage_delete(txn: &mut Transaction, name: &Name) -> Result<()> {
     let state = txn.state();
     let spec = find(&state, name)?;
+    admit::manifests::check_not_owned(&state, &ObjectRef::new(api::object::ObjectKind::Job, name))?;
     txn.note(format!("delete job {name}"));
     txn.remove(spec)?;
     if let Some(rule) = state.records.get(Kind::Autoscaler, name) {

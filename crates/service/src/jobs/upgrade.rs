@@ -6,6 +6,7 @@ use admit::Actor;
 use api::{
     ClusterState, Error, Kind, Name, Result,
     image::ImageRecord,
+    object::{ObjectKind, ObjectRef},
     view::{ChangeSummary, UpgradeRequest},
 };
 use cluster::{Transaction, clock};
@@ -26,7 +27,8 @@ pub fn stage_upgrade(txn: &mut Transaction, name: &Name, request: &UpgradeReques
 }
 
 fn authorise(actor: &Actor, state: &ClusterState, name: &Name, request: &UpgradeRequest) -> Result<()> {
-    actor.may_upgrade(state, state.jobs.get(name).ok_or_else(|| no_job_for_actor(actor, state, name))?, request)
+    actor.may_upgrade(state, state.jobs.get(name).ok_or_else(|| no_job_for_actor(actor, state, name))?, request)?;
+    admit::manifests::check_not_owned(state, &ObjectRef::new(ObjectKind::Job, name))
 }
 
 impl Jobs {

@@ -1,9 +1,6 @@
 //! What the writes of Namespaces and Nodes share. Neither has a manifest: they show a project and a server.
 
-use super::{Manifests, failure};
-use admit::Actor;
 use api::{
-    Error,
     object::{MetadataPatch, ObjectKind, ObjectRef},
     project::ProjectId,
 };
@@ -18,21 +15,6 @@ use kubeobject::{
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
-
-impl Manifests {
-    /// Runs a transaction that `stage` can refuse with a [`Failure`].
-    pub(super) async fn change_cluster_object<T>(
-        &self,
-        actor: &Actor,
-        dry_run: bool,
-        mut stage: impl FnMut(&mut Transaction) -> Result<T>,
-    ) -> Result<T> {
-        let mut refusal: Option<Failure> = None;
-        let staged = |txn: &mut Transaction| stage(txn).map_err(|cause| Error::usage(refusal.insert(cause).to_string()));
-        let result = self.cluster.transact_with(actor, dry_run, staged).await;
-        result.map(|(value, _)| value).map_err(|error| refusal.unwrap_or_else(|| failure(error)))
-    }
-}
 
 /// Returns the server of a Node, or the project of a Namespace.
 pub(super) fn reference(kind: Kind, name: &str) -> ObjectRef {

@@ -17,7 +17,7 @@ use kubeobject::{
 
 impl Manifests {
     pub(super) async fn write_namespace(&self, actor: &Actor, write: Write, dry_run: bool) -> Result<Outcome> {
-        self.change_cluster_object(actor, dry_run, |txn| stage_namespace(txn, &write)).await
+        self.transact(actor, dry_run, |txn| stage_namespace(txn, &write)).await.map(|(outcome, _)| outcome)
     }
 
     /// Starts to delete a project with all its objects and their data.
@@ -25,7 +25,7 @@ impl Manifests {
         actor.may(Verb::Administer).map_err(failure)?;
         // Volumes without a record are known from the servers' reports.
         self.cluster.wait_for_reports().await;
-        self.change_cluster_object(actor, dry_run, |txn| stage_deletion(txn, &deletion)).await
+        self.transact(actor, dry_run, |txn| stage_deletion(txn, &deletion)).await.map(drop)
     }
 }
 

@@ -21,7 +21,7 @@ impl Manifests {
         if matches!(write.change, Change::Create(_)) {
             return Err(Failure::new(Reason::MethodNotAllowed, "a node cannot be created: join a server to the cluster"));
         }
-        self.change_cluster_object(actor, dry_run, |txn| stage_node(txn, &write)).await
+        self.transact(actor, dry_run, |txn| stage_node(txn, &write)).await.map(|(outcome, _)| outcome)
     }
 }
 

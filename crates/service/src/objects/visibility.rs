@@ -43,7 +43,7 @@ pub(crate) fn may_see_operation(actor: &Actor, operation: &StoredOperation) -> b
 /// Returns the verb that the list of this kind of object requires.
 pub(super) const fn list_verb(kind: ObjectKind) -> Verb {
     match kind {
-        ObjectKind::Other(Kind::Secret | Kind::Config | Kind::Backup) => Verb::Secrets,
+        ObjectKind::Other(Kind::Secret | Kind::Config | Kind::Backup | Kind::Manifest) => Verb::Secrets,
         ObjectKind::Project | ObjectKind::User => Verb::Audit,
         ObjectKind::Token => Verb::Tokens,
         _ => Verb::List,

@@ -88,7 +88,8 @@ fn first_blocker<'a>(state: &ClusterState, id: ProjectId, contents: &'a [String]
     contents.iter().find(|object| !pulled.contains(*object))
 }
 
-fn stage_start(txn: &mut Transaction, name: &Name, force: bool, discovery: &Discovery) -> Result<()> {
+/// Stages the start of the operation. A forced deletion needs `discovery` only for its summary.
+pub(super) fn stage_start(txn: &mut Transaction, name: &Name, force: bool, discovery: Option<&Discovery>) -> Result<()> {
     let cached = txn.cached();
     let project = find(&cached.state, txn.actor(), name)?;
     let (id, description) = (project.id, format!("delete project {name}"));
@@ -105,11 +106,12 @@ fn stage_start(txn: &mut Transaction, name: &Name, force: bool, discovery: &Disc
         return Ok(());
     }
     let mut contents = contents(&cached, id);
-    let entries = discovery.current(id);
+    if let Some(entries) = discovery.map(|discovery| discovery.current(id)) {
     contents.extend((!entries.pairs.is_empty()).then(|| "keys of service discovery".to_owned()));
     let has_registrations = entries.services.iter().any(|(_, row)| row.value.origin == Origin::Registered)
         || entries.checks.iter().any(|(_, row)| row.value.origin == Origin::Registered);
     contents.extend(has_registrations.then(|| "published services or checks".to_owned()));
+    }
     if let Some(first) = first_blocker(&cached.state, id, &contents).filter(|_| !force && !project.deleting) {
         return Err(Error::conflict(format!("project {name} is not empty: it has {first}"))
             .hint(format!("to delete all its objects and their data: roost project delete {name} --force")));
@@ -199,7 +201,7 @@ impl Projects {
     pub async fn delete(&self, actor: &Actor, name: &Name, force: bool, dry_run: bool) -> Result<ChangeSummary> {
         // Volumes without a record are known from the servers' reports.
         self.cluster.wait_for_reports().await;
-        self.cluster.transact(actor, dry_run, |txn| stage_start(txn, name, force, &self.discovery)).await
+        self.cluster.transact(actor, dry_run, |txn| stage_start(txn, name, force, Some(&self.discovery))).await
     }
 
     async fn delete_workloads(&self, ctx: &Context<Data>, id: ProjectId) -> Result<()> {

@@ -3,7 +3,7 @@
 use crate::view;
 use api::{
     ClusterState, Error, Name, Result,
-    object::{Selector, Uid},
+    object::{ObjectKind, ObjectRef, Selector, Uid},
     project::ProjectScope,
     prune::{PruneReport, PruneRequest, PrunedObject},
     report::Phase,
@@ -55,7 +55,8 @@ pub fn select(state: &ClusterState, scope: ProjectScope, request: &PruneRequest)
             |view: &VolumeView| view.record.as_ref().map_or(request.labels.is_empty(), |record| selector.matches(&record.labels));
         let views = admit::volume::views_in(state, scope).into_iter();
         let unused = views.filter(|view| view.used_by.is_empty() && !view.is_whole_share() && is_labelled(view));
-        all.extend(unused.map(volume));
+        let claim = |view: &VolumeView| admit::manifests::owner_of(state, &ObjectRef::new(ObjectKind::Volume, &view.name));
+        all.extend(unused.filter(|view| claim(view).is_none()).map(volume));
     }
     all
 }

@@ -14,6 +14,7 @@ use crate::{
     fleets::Fleets,
     images::Images,
     managed_services::ManagedServices,
+    manifests::Manifests,
     records,
     volumes::{SharedStorage, shared_storage},
 };
@@ -34,6 +35,7 @@ use std::sync::Arc;
 pub struct Resources {
     pub(crate) cluster: Cluster,
     pub(crate) managed: ManagedServices,
+    pub(crate) manifests: Manifests,
     pub(crate) databases: Databases,
     pub(crate) storage: SharedStorage,
     pub(crate) fleets: Fleets,
@@ -116,13 +118,22 @@ impl Resources {
 
     /// Deletes a resource that nothing uses. With `force`, a share or pool loses the records of its volumes too.
     pub async fn remove(&self, actor: &Actor, id: &ResourceId, force: bool, dry_run: bool) -> Result<ChangeSummary> {
-        self.cluster.transact(actor, dry_run, |txn| stage_remove(txn, id, force)).await
+        self.cluster.transact(actor, dry_run, |txn| self.stage_remove(txn, id, force)).await
+    }
+
+    /// Stages what [`Self::remove`] commits.
+    pub fn stage_remove(&self, txn: &mut Transaction, id: &ResourceId, force: bool) -> Result<()> {
+        if id.kind == Kind::Manifest { self.manifests.stage_remove(txn, &id.name) } else { stage_remove(txn, id, force) }
     }
 }
 
-/// Stages what [`Resources::remove`] commits.
+/// Like [`Resources::stage_remove`], for any resource but a manifest.
 pub fn stage_remove(txn: &mut Transaction, id: &ResourceId, force: bool) -> Result<()> {
     let (state, kind, name, word) = (txn.state(), id.kind, &id.name, id.kind.as_str());
+    if kind == Kind::Manifest {
+        return Err(Error::failed(format!("manifest {name} cannot be deleted without its objects")));
+    }
+    admit::manifests::check_not_owned(&state, &id.object())?;
     admit::resource_rights::check_removal(&state, txn.actor(), records::find(&state, kind, name)?.as_ref())?;
     if id.stored(&state).is_none() {
         return Err(Error::usage(format!("{word} {name} comes with the cluster, and stays as long as it")));

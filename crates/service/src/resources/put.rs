@@ -164,6 +164,7 @@ impl Resources {
             promotion: None,
             restart: Restart::default(),
         };
+        prepared.notes.extend(plan::network::policies::warnings(&state, &prepared.id.name, &prepared.spec));
         if let Some(image) = prepared.own_image.as_deref().filter(|_| !options.dry_run) {
             self.images.ensure_own_image(actor, image).await?;
         }
@@ -240,6 +241,12 @@ impl Resources {
             own_binary::stage_placeholder(txn, image)?;
         }
         let (id, state) = (&prepared.id, txn.state());
+        if let Spec::Manifest(manifest) = &prepared.spec {
+            // This checks the generation that the request expects.
+            prepared.next(&state)?;
+            return self.manifests.stage_document(txn, &id.name, manifest).map(drop);
+        }
+        admit::manifests::check_not_owned(&state, &id.object())?;
         let is_changed = match prepared.default_network() {
             Some(network) => stage_default_network(txn, network).map(|()| true)?,
             None => self.stage_record(txn, prepared)?,

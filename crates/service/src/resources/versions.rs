@@ -18,6 +18,7 @@ impl Resources {
         let changed = self.cluster.transact(actor, dry_run, |txn| {
             let state = txn.state();
             let now = find(&state, id.kind, name)?;
+            admit::manifests::check_not_owned(&state, &id.object())?;
             if version == Some(now.generation) {
                 txn.note(format!("{word} {name} is at version {} already", now.generation));
                 return Ok(());

@@ -50,7 +50,7 @@ impl RecordRestore {
                 "{} exists with another value: overwrite it with --replace, or restore beside it with --as",
                 self.summary()
             ))),
-            _ => Ok(true),
+            _ => admit::manifests::check_not_owned(state, &ObjectRef::new(self.spec.kind(), &self.name)).map(|()| true),
         }
     }
 

@@ -1,0 +1,212 @@
+//! Compiles a manifest, and stages the objects that it owns through Roost's own admission.
+
+use super::{
+    errors::failure,
+    stored::{ManifestId, set},
+};
+use crate::{
+    jobs::{self, DefineMode, scaling},
+    records,
+    volumes::stage_declared,
+};
+use admit::manifests::owner_of;
+use api::{
+    ClusterState, Error, Name, Result,
+    object::{ObjectKind, ObjectRef},
+    project::{NameAction, ObjectNames as _},
+    resource::{self, Secret, Spec, Vservice},
+    spec::{PodTemplate, Protocol},
+    volume::{Volume, request::NewVolume},
+};
+use cluster::{Cluster, Transaction, clock};
+use kubemap::{
+    compile::{self, Compiled, CompiledJob, Input},
+    names::HASH_LABEL,
+};
+use kubeobject::{Failure, Kind};
+use plan::workload::follow_tag::effective_template;
+use serde_json::{Value, json};
+
+/// The objects of one manifest, with stored names.
+pub(super) struct Objects {
+    pub id: ManifestId,
+    pub compiled: Compiled,
+    /// The spec of a workload's pods, or null.
+    pub pod: Value,
+}
+
+impl Objects {
+    pub fn compile(state: &ClusterState, id: &ManifestId, document: &Value) -> Result<Self, Failure> {
+        let namespace = document["metadata"]["namespace"].as_str().unwrap_or_default();
+        let mut compiled = compile::compile(&Input { kind: id.kind, name: &id.name, namespace, document })?;
+        qualify(&mut compiled, NameAction::Qualify(id.project())).map_err(failure)?;
+        if let Some(job) = &mut compiled.job {
+            compiled.warnings.extend(keep_instances(state, id.kind, job));
+        }
+        let template = id.kind.pod_template().and_then(|pointer| document.pointer(pointer));
+        Ok(Self { id: id.clone(), compiled, pod: template.map(|template| template["spec"].clone()).unwrap_or_default() })
+    }
+
+    /// Allocates a Service's address and node ports, and writes them into its document.
+    pub fn allocate(&mut self, state: &ClusterState, document: &mut Value) -> Result<()> {
+        for (name, spec) in &mut self.compiled.resources {
+            if let (Kind::Service, Spec::Vservice(service)) = (self.id.kind, spec) {
+                *service = plan::network::vservices::allocate(state, name, service.clone())?;
+                write_allocation(service, document);
+            }
+        }
+        Ok(())
+    }
+
+    pub fn references(&self) -> Vec<ObjectRef> {
+        let Compiled { job, resources, volume, .. } = &self.compiled;
+        let job = job.iter().map(|job| ObjectRef::new(ObjectKind::Job, &job.name));
+        let volume = volume.iter().map(|volume| ObjectRef::new(ObjectKind::Volume, &volume.name));
+        resources.iter().map(|(name, spec)| ObjectRef::new(spec.kind(), name)).chain(job).chain(volume).collect()
+    }
+
+    /// Refuses to take over an object that something else has created.
+    pub fn check_owners(&self, state: &ClusterState) -> Result<()> {
+        for object in self.references() {
+            let Some(metadata) = state.metadata_of(&object) else { continue };
+            let origin = match metadata.owner {
+                Some(owner) if owner.path() == self.id.object().path() => continue,
+                None if object.kind == ObjectKind::Job && is_orphan(state, &object.name) => continue,
+                Some(owner) => format!("belongs to {owner}"),
+                None => "was created with Roost's own commands".to_owned(),
+            };
+            return Err(Error::conflict(format!("{object} exists already, and {origin}")).hint("delete it, or use another name"));
+        }
+        Ok(())
+    }
+
+    /// Stages the objects that differ from the stored ones. The manifest must have been staged. `prepared` is the first record of a
+    /// volume whose data a server has just created.
+    pub fn stage(&self, txn: &mut Transaction, cluster: &Cluster, prepared: Option<&Volume>) -> Result<()> {
+        self.stage_volume(txn, prepared)?;
+        self.compiled.resources.iter().try_for_each(|(name, spec)| stage_resource(txn, cluster, name, spec))?;
+        self.stage_job(txn)?;
+        self.references().iter().try_for_each(|object| txn.set_owner(object, &self.id.object()))
+    }
+
+    pub fn stage_job(&self, txn: &mut Transaction) -> Result<()> {
+        let Some(job) = &self.compiled.job else { return Ok(()) };
+        jobs::stage_definition(txn, &job.name, &job.definition, DefineMode::Declare { paused: job.is_paused }).map(drop)
+    }
+
+    pub fn stage_volume(&self, txn: &mut Transaction, prepared: Option<&Volume>) -> Result<()> {
+        let Some(asked) = &self.compiled.volume else { return Ok(()) };
+        let state = txn.state();
+        let is_new = prepared.is_none() && !state.volumes.contains_key(&asked.name);
+        let first = is_new.then(|| new_volume(&state, asked)).transpose()?;
+        stage_declared(txn, asked, prepared.or(first.as_ref())).map(drop)
+    }
+}
+
+fn qualify(compiled: &mut Compiled, action: NameAction) -> Result<()> {
+    if let Some(job) = &mut compiled.job {
+        job.name.visit_names(action)?;
+        job.definition.visit_names(action)?;
+    }
+    for (name, spec) in &mut compiled.resources {
+        name.visit_names(action)?;
+        spec.visit_names(action)?;
+    }
+    compiled.volume.visit_names(action)
+}
+
+/// Whether two templates were compiled from the same pod template.
+pub(super) fn has_same_source(one: &PodTemplate, other: &PodTemplate) -> bool {
+    one.labels.get(HASH_LABEL) == other.labels.get(HASH_LABEL)
+}
+
+/// Keeps a write that leaves the pod template as it is from replacing instances, even if a tag has moved. Returns a warning if
+/// that leaves a change without effect.
+fn keep_instances(state: &ClusterState, kind: Kind, job: &mut CompiledJob) -> Option<String> {
+    let (running, template) = (effective_template(state, state.jobs.get(&job.name)?), &mut job.definition.template);
+    if !has_same_source(running, template) {
+        return None;
+    }
+    if kind == Kind::Pod {
+        let is_relabelled = template.labels != running.labels;
+        template.clone_from(running);
+        return is_relabelled.then(|| "Services and policies select this pod by the labels that it started with".to_owned());
+    }
+    for container in &mut template.containers {
+        let known = running.containers.iter().find(|known| known.image.name == container.image.name);
+        container.image.digest = known.and_then(|known| known.image.digest.clone());
+    }
+    None
+}
+
+fn write_allocation(service: &Vservice, document: &mut Value) {
+    if let Some(address) = service.address {
+        set(document, &["spec", "clusterIP"], json!(address));
+        set(document, &["spec", "clusterIPs"], json!([address]));
+    }
+    for port in document.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten() {
+        let protocol = if port["protocol"] == "UDP" { Protocol::Udp } else { Protocol::Tcp };
+        let allocated = service.ports.iter().find(|own| port["port"] == own.port && own.protocol == protocol);
+        set(port, &["nodePort"], json!(allocated.and_then(|own| own.node_port)));
+    }
+}
+
+/// Whether a job was compiled from a manifest and has no owner, so that a new manifest may adopt it.
+pub(super) fn is_orphan(state: &ClusterState, job: &str) -> bool {
+    let metadata = state.metadata_of(&ObjectRef::new(ObjectKind::Job, job));
+    metadata.is_some_and(|metadata| metadata.owner.is_none() && metadata.labels.contains_key(HASH_LABEL))
+        && state.jobs.get(job).is_some_and(|spec| spec.run.is_none())
+}
+
+/// Returns the first record of a claim's volume, which workloads may name already.
+pub(super) fn new_volume(state: &ClusterState, asked: &NewVolume) -> Result<Volume> {
+    let unused = ClusterState { jobs: Default::default(), containers: Default::default(), ..state.clone() };
+    admit::volume::new(&unused, asked, clock::now())
+}
+
+fn stage_resource(txn: &mut Transaction, cluster: &Cluster, name: &Name, spec: &Spec) -> Result<()> {
+    let state = txn.state();
+    let before = state.records.get(spec.kind(), name).map(|record| &record.spec);
+    if let (Some(Spec::Secret(Secret { sealed: Some(sealed), .. })), Spec::Secret(Secret { value: Some(value), .. })) =
+        (before, spec)
+        && cluster.keys().open(sealed).is_ok_and(|stored| stored == value.as_bytes())
+    {
+        return Ok(());
+    }
+    admit::resource_rights::check(&state, txn.actor(), name, spec)?;
+    let next = records::upserted(cluster, &state, name, spec.clone())?;
+    if before == Some(&next.spec) {
+        return Ok(());
+    }
+    txn.put(&next.without_history())?;
+    if spec.kind() == resource::Kind::Autoscaler { scaling::stage_limits(txn, name) } else { Ok(()) }
+}
+
+/// Stages the deletion of the resources that a manifest owns, except those in `kept`.
+pub(super) fn stage_pruning(txn: &mut Transaction, id: &ManifestId, kept: &[ObjectRef]) -> Result<()> {
+    let kind = match id.kind {
+        Kind::ConfigMap => resource::Kind::Config,
+        Kind::Secret => resource::Kind::Secret,
+        Kind::Service => resource::Kind::Vservice,
+        Kind::NetworkPolicy => resource::Kind::Policy,
+        Kind::HorizontalPodAutoscaler => resource::Kind::Autoscaler,
+        _ => return Ok(()),
+    };
+    let state = txn.state();
+    for record in state.records.in_scope(kind, api::project::ProjectScope::One(id.project())) {
+        let object = ObjectRef::new(kind, &record.name);
+        if kept.contains(&object) || owner_of(&state, &object).as_ref() != Some(&id.record) {
+            continue;
+        }
+        admit::resource_rights::check_removal(&state, txn.actor(), record)?;
+        // Pods read bundles, which need not exist. Only a workload that mounts the whole resource counts as a user.
+        if let Some(user) = plan::resource_users(&state, kind, &record.name).first() {
+            return Err(Error::conflict(format!("{object} is used by {user}")));
+        }
+        if kind == resource::Kind::Autoscaler {
+            scaling::stage_release(txn, &record.name)?;
+        }
+        txn.remove(record)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,177 @@
+//! Decides whether the objects of a manifest must wait, and checks them as far as possible if they must.
+
+use super::{
+    objects::{Objects, has_same_source, new_volume},
+    stored::ManifestId,
+};
+use admit::manifests::{is_released, owner_of};
+use api::{
+    ClusterState, Name, Reason, Result,
+    image::{ImageConfig, ImageRecord, normalise},
+    object::{ObjectKind, ObjectRef},
+    project::local_name,
+    resource::{
+        Spec,
+        manifest::{ManifestWait, ManifestWaitCause},
+    },
+    spec::{ImageRef, JobSpec},
+};
+use cluster::Transaction;
+use serde_json::json;
+use std::{collections::BTreeSet, sync::Arc};
+
+/// What keeps the objects of a manifest from being stored.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    /// Another object must appear or disappear, as the sentence says.
+    Dependency(String),
+    /// This image is missing, and may not be pulled.
+    MissingImage(String),
+    /// These images must be pulled.
+    Pull(BTreeSet<String>),
+    /// A server must create or enlarge the volume.
+    Volume,
+}
+
+impl Obstacle {
+    pub fn message(&self) -> String {
+        match self {
+            Self::Dependency(message) => message.clone(),
+            Self::MissingImage(image) => format!("image {} is not present, and its pull policy is Never", local_name(image)),
+            Self::Pull(images) => format!("pulling {}", Vec::from_iter(images.iter().map(|image| local_name(image))).join(", ")),
+            Self::Volume => "a server is preparing the volume".to_owned(),
+        }
+    }
+
+    /// Returns a wait that begins with this transaction.
+    pub fn wait(&self, txn: &Transaction) -> ManifestWait {
+        let cause = match self {
+            Self::Dependency(_) | Self::Volume => ManifestWaitCause::Dependency,
+            Self::MissingImage(_) => ManifestWaitCause::PullFailed,
+            Self::Pull(_) => ManifestWaitCause::Pulling,
+        };
+        ManifestWait { cause, message: self.message(), since: txn.now(), actor: Some(json!(txn.actor())) }
+    }
+}
+
+fn is_missing(state: &ClusterState, image: &ImageRef) -> bool {
+    image.digest.is_none() && admit::image::find(state, &image.name).is_err_and(|error| error.reason == Some(Reason::NoImage))
+}
+
+/// Whether a deleted workload of this name still has instances.
+fn is_stopping(state: &ClusterState, name: &Name) -> bool {
+    (state.job_plans.contains_key(name) && !state.jobs.contains_key(name))
+        || (state.container_plans.contains_key(name) && !state.containers.contains_key(name))
+}
+
+impl Objects {
+    /// Returns the first obstacle. `is_prepared` says that tags have just been pulled again, and that the volume's data exists.
+    pub fn obstacle(&self, state: &ClusterState, is_prepared: bool) -> Option<Obstacle> {
+        let dependency = self.dependency(state).map(Obstacle::Dependency);
+        dependency.or_else(|| self.images(state, is_prepared)).or_else(|| {
+            let asked = self.compiled.volume.as_ref().filter(|_| !is_prepared)?;
+            let needs_server = match state.volumes.get(&asked.name) {
+                Some(volume) => asked.settings.size.or(asked.storage.size).is_some_and(|size| volume.storage.size != Some(size)),
+                // Data without a record is from an attempt that was interrupted before its commit.
+                None => new_volume(state, asked).map_or(true, |new| new.holder.is_some() || new.storage.source.is_some()),
+            };
+            needs_server.then_some(Obstacle::Volume)
+        })
+    }
+
+    fn dependency(&self, state: &ClusterState) -> Option<String> {
+        let compiled = &self.compiled;
+        for (kind, name) in &compiled.needs {
+            match ManifestId::new(self.id.project(), *kind, name).ok().and_then(|id| id.manifest(state)) {
+                None => return Some(format!("{} {name:?} not found", kind.as_str())),
+                Some(needed) if needed.waiting.is_some() => return Some(format!("{} {name:?} is not ready", kind.as_str())),
+                Some(_) => {}
+            }
+        }
+        let mut rules = compiled.resources.iter().filter(|(_, spec)| matches!(spec, Spec::Autoscaler(_)));
+        let message = if rules.any(|(job, _)| !state.jobs.contains_key(job)) {
+            "the workload to scale does not exist"
+        } else if compiled.job.as_ref().is_some_and(|job| is_stopping(state, &job.name)) {
+            "the pods of an earlier workload of this name are still stopping"
+        } else if compiled.volume.as_ref().is_some_and(|volume| is_released(state, &volume.name)) {
+            "the volume of an earlier claim of this name is deleted once no pod uses it"
+        } else {
+            return None;
+        };
+        Some(message.to_owned())
+    }
+
+    fn images(&self, state: &ClusterState, is_prepared: bool) -> Option<Obstacle> {
+        let job = self.compiled.job.as_ref()?;
+        let template = &job.definition.template;
+        let is_new = !is_prepared && state.jobs.get(&job.name).is_none_or(|old| !has_same_source(&old.template, template));
+        let mut pulls = BTreeSet::new();
+        for image in template.containers.iter().map(|container| &container.image).filter(|image| image.digest.is_none()) {
+            let (name, is_absent) = (normalise(&image.name).ok()?, is_missing(state, image));
+            if is_absent && self.has_policy(&name, "Never") {
+                return Some(Obstacle::MissingImage(name));
+            }
+            // An image that was imported, built or shared is never replaced from a registry.
+            let can_move =
+                !name.contains('@') && state.images.get(&name).is_some_and(|own| !own.shared && own.upstream().is_some());
+            if is_absent || (is_new && can_move && self.has_policy(&name, "Always")) {
+                pulls.insert(name);
+            }
+        }
+        (!pulls.is_empty()).then_some(Obstacle::Pull(pulls))
+    }
+
+    /// Whether a container with this image has this pull policy.
+    fn has_policy(&self, image: &str, policy: &str) -> bool {
+        let containers = ["initContainers", "containers"].into_iter().filter_map(|key| self.pod[key].as_array()).flatten();
+        let mut names = containers.filter(|one| one["imagePullPolicy"] == policy).filter_map(|one| one["image"].as_str());
+        names.any(|name| normalise(name.trim()).is_ok_and(|name| name == local_name(image)))
+    }
+
+    /// Checks the objects, the caller's rights and the quotas as if the obstacle were gone. Stages nothing.
+    pub fn rehearse(&self, txn: &Transaction, obstacle: &Obstacle) -> Result<()> {
+        let mut state = txn.state();
+        self.compiled.resources.iter().try_for_each(|(_, spec)| api::spec::validate::check(spec.validate()))?;
+        if *obstacle == Obstacle::Volume {
+            return txn.rehearse(state, |trial| self.stage_volume(trial, None));
+        }
+        let Some(job) = &self.compiled.job else { return Ok(()) };
+        if is_stopping(&state, &job.name) {
+            state.job_plans.remove(&job.name);
+            state.container_plans.remove(&job.name);
+        }
+        for volume in job.definition.template.volumes() {
+            if is_released(&state, volume) {
+                state.volumes.remove(volume);
+            }
+        }
+        for container in &job.definition.template.containers {
+            if is_missing(&state, &container.image) {
+                let name = normalise(&container.image.name)?;
+                state.images.insert(name.clone(), Arc::new(placeholder(name)));
+            }
+        }
+        txn.rehearse(state, |trial| self.stage_job(trial))
+    }
+
+    /// Scales or suspends the existing job of a manifest that waits. A job whose claim is missing gains no instances, because they
+    /// would create the volume.
+    pub fn stage_count(&self, txn: &mut Transaction) -> Result<()> {
+        let state = txn.state();
+        let Some(job) = &self.compiled.job else { return Ok(()) };
+        let is_own = owner_of(&state, &ObjectRef::new(ObjectKind::Job, &job.name)).as_ref() == Some(&self.id.record);
+        let Some(spec) = state.jobs.get(&job.name).filter(|_| is_own) else { return Ok(()) };
+        let is_scaled = self.id.kind.is_scalable() && plan::autoscale::rule_of(&state, &job.name).is_none();
+        let count = job.definition.count.filter(|count| is_scaled && (*count < spec.count || self.dependency(&state).is_none()));
+        let stopped = spec.stopped || job.definition.stopped;
+        let fresh = JobSpec { count: count.unwrap_or(spec.count), stopped, ..JobSpec::clone(spec) };
+        if fresh == **spec { Ok(()) } else { txn.put(&fresh) }
+    }
+}
+
+/// Returns a record that stands for a missing image during admission.
+fn placeholder(name: String) -> ImageRecord {
+    let config = ImageConfig { command: vec!["unknown".to_owned()], ..ImageConfig::default() };
+    let (digest, (size, created)) = (format!("sha256:{}", "0".repeat(64)), Default::default());
+    ImageRecord { name, digest, size, config, created, index: None, unusable: None, pulled: None, shared: false }
+}

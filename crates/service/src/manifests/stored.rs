@@ -1,0 +1,167 @@
+//! Finds the record of a Kubernetes object, and converts between the stored document and the one that clients see.
+
+use super::{Manifests, access::LAST_APPLIED, errors::failure};
+use admit::{Actor, Verb, secret_values::decrypt_secret};
+use api::{
+    ClusterState, Error, Name, Result,
+    cluster::store_key,
+    object::ObjectRef,
+    project::{self, ProjectId},
+    resource::{self, Manifest, Record, Secret},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use cluster::{Transaction, clock, keyring};
+use kubemap::{
+    names::{self, VERSION_SHIFT},
+    status::{self, Snapshot},
+};
+use kubeobject::{Failure, Kind, Reason};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// Identifies a Kubernetes object, which need not exist.
+#[derive(Clone, Debug)]
+pub(super) struct ManifestId {
+    pub kind: Kind,
+    pub name: String,
+    /// The stored name of its record.
+    pub record: Name,
+}
+
+impl ManifestId {
+    pub fn new(project: ProjectId, kind: Kind, name: &str) -> Result<Self> {
+        Ok(Self { kind, name: name.to_owned(), record: project.qualify_name(&Manifest::record_name(kind.as_str(), name)?)? })
+    }
+
+    /// Identifies the object in the record with this stored name.
+    pub fn of_record(state: &ClusterState, record: &Name) -> Option<Self> {
+        let manifest = Manifest::of(state.records.get(resource::Kind::Manifest, record)?)?;
+        Some(Self { kind: Kind::parse(manifest.kind())?, name: manifest.name().to_owned(), record: record.clone() })
+    }
+
+    pub fn project(&self) -> ProjectId {
+        self.record.project()
+    }
+
+    pub fn object(&self) -> ObjectRef {
+        ObjectRef::new(resource::Kind::Manifest, &self.record)
+    }
+
+    pub fn key(&self) -> String {
+        store_key::for_resource(resource::Kind::Manifest, &self.record)
+    }
+
+    /// Returns the stored name of a workload's job.
+    pub fn job(&self) -> Result<Name> {
+        self.project().qualify_name(&names::job(self.kind, &self.name)?)
+    }
+
+    pub fn stored<'a>(&self, state: &'a ClusterState) -> Option<&'a Record> {
+        state.records.get(resource::Kind::Manifest, &self.record).map(AsRef::as_ref)
+    }
+
+    pub fn manifest<'a>(&self, state: &'a ClusterState) -> Option<&'a Manifest> {
+        Manifest::of(self.stored(state)?)
+    }
+
+    pub fn snapshot<'a>(&self, state: &'a ClusterState) -> Snapshot<'a> {
+        let namespace = state.projects.name_of(self.project()).unwrap_or(project::DEFAULT);
+        Snapshot { state, project: self.project(), namespace, now: clock::now() }
+    }
+
+    /// Returns the object as clients see it, whether it is stored or derived.
+    pub fn rendered(&self, state: &ClusterState) -> Option<Value> {
+        status::list(self.snapshot(state), self.kind).into_iter().find(|item| item.name == self.name).map(|item| (item.render)())
+    }
+
+    /// Checks that the record has not changed since a `resourceVersion`.
+    pub fn check_version(&self, txn: &Transaction, version: Option<&str>) -> Result<(), Failure> {
+        let Some(version) = version.filter(|version| !matches!(*version, "" | "0")) else { return Ok(()) };
+        let version: u64 = version.parse().map_err(|_| Failure::bad_request("the resourceVersion is not a number"))?;
+        if txn.cached().revisions.get(&self.key()).is_none_or(|changed| (version >> VERSION_SHIFT) >= *changed) {
+            return Ok(());
+        }
+        let why = "was not changed: the object has been modified; please apply your changes to the latest version and try again";
+        Err(Failure::about(Reason::Conflict, self.kind, &self.name, why))
+    }
+
+    /// Stages the record, unless it has this content. Returns whether it was staged.
+    pub fn stage(&self, txn: &mut Transaction, manifest: Manifest) -> Result<bool> {
+        let state = txn.state();
+        if self.manifest(&state) == Some(&manifest) {
+            return Ok(false);
+        }
+        txn.put(&crate::records::next_version(self.stored(&state), &self.record, manifest.into(), None)?).map(|()| true)
+    }
+}
+
+/// Sets a field, and creates the objects above it. Does nothing if the value is null.
+pub(super) fn set(document: &mut Value, path: &[&str], value: Value) {
+    match (path, document) {
+        _ if value.is_null() => {}
+        ([], place) => *place = value,
+        ([key, rest @ ..], Value::Object(fields)) => set(fields.entry(*key).or_insert_with(|| json!({})), rest, value),
+        _ => {}
+    }
+}
+
+/// Removes a field of the object at a JSON pointer.
+pub(super) fn take(document: &mut Value, pointer: &str, key: &str) -> Option<Value> {
+    document.pointer_mut(pointer)?.as_object_mut()?.remove(key)
+}
+
+impl Manifests {
+    /// Adds the data to a Secret. Leaves other objects as they are, and a Secret that has been deleted meanwhile.
+    pub fn reveal(&self, actor: &Actor, project: ProjectId, document: &mut Value) -> Result<(), Failure> {
+        if Kind::of(document) != Some(Kind::Secret) {
+            return Ok(());
+        }
+        actor.may(Verb::Secrets).map_err(failure)?;
+        let name = document["metadata"]["name"].as_str().unwrap_or_default();
+        let (id, state) = (ManifestId::new(project, Kind::Secret, name).map_err(failure)?, self.cluster.state());
+        let manifest = id.manifest(&state).filter(|_| actor.scope.contains(id.record.as_str()));
+        manifest.map_or(Ok(()), |manifest| self.add_confidential(manifest, document)).map_err(failure)
+    }
+
+    /// Decrypts the confidential part of a Secret, whose field `data` is the Secret's. It is null for other kinds.
+    pub(super) fn confidential(&self, manifest: &Manifest) -> Result<Value> {
+        let Some(secret) = &manifest.confidential else { return Ok(Value::Null) };
+        serde_json::from_str(&decrypt_secret(secret, self.cluster.keys())?)
+            .map_err(|_| Error::failed(format!("the data of Secret {} cannot be read", manifest.name())))
+    }
+
+    fn add_confidential(&self, manifest: &Manifest, document: &mut Value) -> Result<()> {
+        let part = self.confidential(manifest)?;
+        set(document, &["data"], part["data"].clone());
+        set(document, &["metadata", "annotations", LAST_APPLIED], part["applied"].clone());
+        Ok(())
+    }
+
+    /// Returns the stored object as a write starts from it.
+    pub(super) fn current(&self, state: &ClusterState, id: &ManifestId) -> Result<Option<Value>> {
+        let Some((record, manifest)) = id.stored(state).zip(id.manifest(state)) else { return Ok(None) };
+        let mut document = status::current(id.snapshot(state), record);
+        if manifest.waiting.is_some() {
+            // The job may not have the requested count yet.
+            set(&mut document, &["spec", "replicas"], manifest.document["spec"]["replicas"].clone());
+        }
+        self.add_confidential(manifest, &mut document)?;
+        Ok(Some(document))
+    }
+
+    /// Returns the stored form of a document, with the revisions and the wait of `before`.
+    pub(super) fn stored_form(&self, mut document: Value, before: Option<&Manifest>) -> Result<Manifest> {
+        for key in ["uid", "creationTimestamp", "resourceVersion"] {
+            take(&mut document, "/metadata", key);
+        }
+        let mut confidential = None;
+        if Kind::of(&document) == Some(Kind::Secret) {
+            let (data, applied) = (take(&mut document, "", "data"), take(&mut document, "/metadata/annotations", LAST_APPLIED));
+            let part = json!({"data": data, "applied": applied});
+            let sealed = keyring::current_key(&self.cluster)?.seal(STANDARD.encode(part.to_string()).as_bytes());
+            confidential = Some(Secret { value: None, sealed: Some(sealed.into()) });
+        }
+        let (revisions, waiting) = before.map(|before| (before.revisions.clone(), before.waiting.clone())).unwrap_or_default();
+        Ok(Manifest { document: Arc::new(document), confidential, revisions, waiting })
+    }
+}

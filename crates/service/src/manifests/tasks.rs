@@ -1,0 +1,223 @@
+//! The background work on manifests: completing those that wait, expiring Jobs, and deleting the volumes of deleted claims.
+
+use super::{
+    Manifests,
+    delete::own_job,
+    errors::{api_error, failure},
+    objects::Objects,
+    obstacle::Obstacle,
+    stored::ManifestId,
+};
+use crate::volumes::Selector;
+use admit::{
+    Actor,
+    manifests::{is_needed, is_released, is_unmounting},
+};
+use api::{
+    ClusterState, Error, Name, Result, Span, Timestamp,
+    cluster::event::EventReason,
+    project::ProjectId,
+    resource::{
+        self, Manifest, Record, Records,
+        manifest::{ManifestWait, ManifestWaitCause},
+    },
+    volume::Volume,
+};
+use cluster::Transaction;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+static SYSTEM: Actor = Actor::system("manifests");
+/// The shortest time in seconds for which a finished Job stays, so that its watchers see the result.
+const TTL_MIN: u64 = 2;
+
+/// One piece of background work. A time identifies the wait, so that a new version of a manifest is a new task.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Task {
+    /// Pulls the images of a manifest, and stores its objects.
+    Pull(Name, Timestamp),
+    /// Stores the objects of a manifest, or what they wait for now.
+    Resume(Name, Timestamp),
+    /// Deletes a Job whose `ttlSecondsAfterFinished` has passed.
+    Expire(Name),
+    /// Deletes the volume of a deleted claim.
+    DeleteVolume(String),
+}
+
+/// The manifests and volumes that may need a task. They are collected again only when a resource has changed.
+#[derive(Default)]
+pub struct Agenda {
+    seen: Option<Records>,
+    /// The manifests that wait, with their objects if they compile.
+    waiting: BTreeMap<Name, (Arc<Record>, Option<Objects>)>,
+    expiring: Vec<Name>,
+    released: Vec<String>,
+}
+
+impl Agenda {
+    /// Returns the tasks that can run now, and the time at which the next Job expires.
+    pub fn due(&mut self, state: &ClusterState, now: Timestamp) -> (BTreeSet<Task>, Option<Timestamp>) {
+        if self.seen.as_ref().is_none_or(|seen| !seen.is_same(&state.records)) {
+            self.refresh(state);
+        }
+        let mut tasks = BTreeSet::new();
+        for (name, (record, objects)) in &self.waiting {
+            let Some(wait) = Manifest::of(record).and_then(|manifest| manifest.waiting.as_ref()) else { continue };
+            tasks.extend(match objects.as_ref().and_then(|objects| objects.obstacle(state, false)) {
+                Some(Obstacle::Pull(_)) => Some(Task::Pull(name.clone(), wait.since)),
+                Some(other) if other != Obstacle::Volume && other.message() == wait.message => None,
+                _ => Some(Task::Resume(name.clone(), wait.since)),
+            });
+        }
+        let times: Vec<_> = self.expiring.iter().filter_map(|name| Some((name, expiry(state, name)?))).collect();
+        tasks.extend(times.iter().filter(|(_, at)| *at <= now).map(|(name, _)| Task::Expire(Name::clone(name))));
+        tasks.extend(self.released.iter().filter(|name| is_deletable(state, name)).cloned().map(Task::DeleteVolume));
+        (tasks, times.iter().map(|(_, at)| *at).filter(|at| *at > now).min())
+    }
+
+    fn refresh(&mut self, state: &ClusterState) {
+        let mut known = std::mem::take(&mut self.waiting);
+        self.expiring.clear();
+        for record in state.records.of_kind(resource::Kind::Manifest) {
+            let Some(manifest) = Manifest::of(record) else { continue };
+            if manifest.waiting.is_some() {
+                let same = known.remove(&record.name).filter(|(old, _)| Arc::ptr_eq(old, record));
+                let compile = || Objects::compile(state, &ManifestId::of_record(state, &record.name)?, &manifest.document).ok();
+                self.waiting.insert(record.name.clone(), same.unwrap_or_else(|| (Arc::clone(record), compile())));
+            }
+            self.expiring.extend(ttl(manifest).map(|_| record.name.clone()));
+        }
+        self.released = state.volumes.keys().filter(|name| is_released(state, name)).cloned().collect();
+        self.seen = Some(state.records.clone());
+    }
+}
+
+fn ttl(manifest: &Manifest) -> Option<Span> {
+    manifest.document["spec"]["ttlSecondsAfterFinished"].as_u64().map(|seconds| Span(seconds.max(TTL_MIN).saturating_mul(1000)))
+}
+
+/// Returns when the manifest of a finished Job is to be deleted.
+fn expiry(state: &ClusterState, name: &Name) -> Option<Timestamp> {
+    let id = ManifestId::of_record(state, name)?;
+    let ended = plan::task_status(state, state.jobs.get(&own_job(state, &id)?)?)?.ended?;
+    Some(ended.after(ttl(id.manifest(state)?)?))
+}
+
+/// Whether a volume has lost its claim and its pods. A project's deletion removes its volumes itself.
+fn is_deletable(state: &ClusterState, name: &str) -> bool {
+    is_released(state, name)
+        && state.projects.get(ProjectId::of(name)).is_none_or(|project| !project.deleting)
+        && !is_needed(state, name)
+        && !is_unmounting(state, name)
+}
+
+/// One wait of a manifest.
+struct Pending {
+    id: ManifestId,
+    wait: ManifestWait,
+}
+
+impl Pending {
+    fn find(state: &ClusterState, name: &Name, since: Timestamp) -> Option<Self> {
+        let id = ManifestId::of_record(state, name)?;
+        Some(Self { wait: id.manifest(state)?.waiting.clone().filter(|wait| wait.since == since)?, id })
+    }
+
+    /// Returns the manifest, unless it has been completed, written again or deleted.
+    fn manifest<'a>(&self, state: &'a ClusterState) -> Option<&'a Manifest> {
+        let is_same = |wait: &ManifestWait| wait.since == self.wait.since && wait.actor == self.wait.actor;
+        self.id.manifest(state).filter(|manifest| manifest.waiting.as_ref().is_some_and(is_same))
+    }
+
+    /// Stages another cause for the wait, and returns whether that is a change.
+    fn stage_cause(&self, txn: &mut Transaction, cause: ManifestWaitCause, message: String) -> Result<bool> {
+        let (state, waiting) = (txn.state(), Some(ManifestWait { cause, message, ..self.wait.clone() }));
+        self.manifest(&state).map_or(Ok(false), |manifest| self.id.stage(txn, Manifest { waiting, ..manifest.clone() }))
+    }
+}
+
+impl Manifests {
+    /// Runs a task, unless it is no longer needed.
+    pub async fn run(&self, task: &Task) -> Result<()> {
+        match task {
+            Task::Pull(name, since) | Task::Resume(name, since) => {
+                let Some(pending) = Pending::find(&self.cluster.state(), name, *since) else { return Ok(()) };
+                self.resume(&pending).await
+            }
+            Task::Expire(name) => {
+                let deleted = self.cluster.transact(&SYSTEM, false, |txn| match expiry(&txn.state(), name) {
+                    Some(at) if at <= txn.now() => self.stage_remove(txn, name),
+                    _ => Ok(()),
+                });
+                deleted.await.map(drop)
+            }
+            Task::DeleteVolume(name) => {
+                let volume = Selector { name: name.clone(), server: None };
+                let check = |state: &ClusterState| match is_deletable(state, name) {
+                    true => Ok(()),
+                    false => Err(Error::conflict(format!("volume {name} is in use again"))),
+                };
+                Box::pin(self.volumes.delete_volume_if(&SYSTEM, &volume, false, check)).await.map(drop)
+            }
+        }
+    }
+
+    /// Tries to end a wait, and stores the reason if that fails.
+    async fn resume(&self, pending: &Pending) -> Result<()> {
+        let Err(error) = Box::pin(self.complete(pending)).await else { return Ok(()) };
+        let is_pull = error.reason == Some(api::Reason::NoImage);
+        let cause = if is_pull { ManifestWaitCause::PullFailed } else { ManifestWaitCause::Refused };
+        let message = failure(error.clone()).message;
+        let stored = self.cluster.transact(&SYSTEM, false, |txn| {
+            if pending.stage_cause(txn, cause, message.clone())? {
+                txn.event(pending.id.object(), EventReason::Failed, message.clone());
+            }
+            Ok(())
+        });
+        stored.await.and(Err(error))
+    }
+
+    async fn complete(&self, pending: &Pending) -> Result<()> {
+        let actor: Actor = serde_json::from_value(pending.wait.actor.clone().unwrap_or_default())
+            .map_err(|_| Error::failed("the manifest does not record its writer").hint("change it, or create it again"))?;
+        let state = self.cluster.state();
+        let Some(manifest) = pending.manifest(&state) else { return Ok(()) };
+        let objects = Objects::compile(&state, &pending.id, &manifest.document).map_err(api_error)?;
+        objects.check_owners(&state)?;
+        let mut volume = None;
+        match (objects.obstacle(&state, false), &objects.compiled.volume) {
+            (Some(Obstacle::Pull(images)), _) => {
+                for image in images {
+                    self.pull(&actor, &objects, &image).await.map_err(|error| error.with_reason(api::Reason::NoImage))?;
+                }
+            }
+            (Some(Obstacle::Volume), Some(asked)) => volume = self.volumes.prepare_declared(asked, false).await?,
+            (Some(other), _) => {
+                let stage = |txn: &mut Transaction| stage_obstacle(txn, pending, &other);
+                return self.cluster.transact(&SYSTEM, false, stage).await.map(drop);
+            }
+            (None, _) => {}
+        }
+        let _blocker = self.images.block_pruning().await;
+        self.cluster.transact(&actor, false, |txn| self.stage_completion(txn, pending, volume.as_ref())).await.map(drop)
+    }
+
+    fn stage_completion(&self, txn: &mut Transaction, pending: &Pending, volume: Option<&Volume>) -> Result<()> {
+        let state = txn.state();
+        let Some(manifest) = pending.manifest(&state) else { return Ok(()) };
+        let objects = Objects::compile(&state, &pending.id, &manifest.document).map_err(api_error)?;
+        objects.check_owners(&state)?;
+        if let Some(obstacle) = objects.obstacle(&state, true) {
+            return stage_obstacle(txn, pending, &obstacle);
+        }
+        pending.id.stage(txn, Manifest { waiting: None, ..manifest.clone() })?;
+        objects.stage(txn, &self.cluster, volume)
+    }
+}
+
+fn stage_obstacle(txn: &mut Transaction, pending: &Pending, obstacle: &Obstacle) -> Result<()> {
+    let ManifestWait { cause, message, .. } = obstacle.wait(txn);
+    pending.stage_cause(txn, cause, message).map(drop)
+}

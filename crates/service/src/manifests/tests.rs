@@ -1,0 +1,155 @@
+//! Tests of storing manifests, on the sample cluster.
+
+use super::{Agenda, Deletion, Outcome, Scaling, Task, failure, stored::ManifestId, write::own_write};
+use crate::{
+    Services,
+    resources::{PutOptions, PutRequest, ResourceId},
+};
+use admit::Actor;
+use api::{
+    Error,
+    image::ImageRecord,
+    project::ProjectId,
+    resource::{self, Manifest, manifest::ManifestWaitCause},
+};
+use kubeobject::{Failure, Kind, Reason, patch::PatchType, write::Change};
+use serde_json::{Value, json};
+
+static ROOT: Actor = Actor::ROOT;
+
+fn id(kind: Kind) -> ManifestId {
+    ManifestId::new(ProjectId::DEFAULT, kind, "shop").unwrap()
+}
+
+fn deployment(image: &str, argument: &str) -> Value {
+    let container = json!({"name": "main", "image": image, "args": [argument], "imagePullPolicy": "Never"});
+    let template = json!({"metadata": {"labels": {"app": "shop"}}, "spec": {"containers": [container]}});
+    json!({"spec": {"selector": {"matchLabels": {"app": "shop"}}, "template": template}})
+}
+
+async fn apply(all: &Services, kind: Kind, body: Value) -> Result<Outcome, Failure> {
+    all.manifests.write(&ROOT, own_write(kind.preferred(), &id(kind), Change::Patch(PatchType::Apply, body)), false).await
+}
+
+async fn delete(all: &Services, kind: Kind, options: Value) -> Result<(), Failure> {
+    all.manifests.delete(&ROOT, Deletion { kind, name: "shop".to_owned(), options }, false).await
+}
+
+fn stored(all: &Services, kind: Kind) -> Manifest {
+    id(kind).manifest(&all.cluster.state()).unwrap().clone()
+}
+
+fn due(all: &Services) -> Vec<Task> {
+    Vec::from_iter(Agenda::default().due(&all.cluster.state(), cluster::clock::now()).0)
+}
+
+async fn settle(all: &Services) {
+    for task in due(all) {
+        all.manifests.run(&task).await.unwrap();
+    }
+}
+
+async fn import(all: &Services, name: &str, digest: &str) {
+    let sample = ImageRecord::clone(&all.cluster.state().images["web:latest"]);
+    let image = ImageRecord { name: name.to_owned(), digest: digest.to_owned(), ..sample };
+    all.cluster.transact(&ROOT, false, |txn| txn.put(&image)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_returning_template_is_renumbered_and_an_unchanged_one_writes_nothing() {
+    let all = Services::sample().await;
+    for argument in ["a", "b", "a"] {
+        apply(&all, Kind::Deployment, deployment("web", argument)).await.unwrap();
+    }
+    assert_eq!(Vec::from_iter(stored(&all, Kind::Deployment).revisions.iter().map(|one| one.number)), [2, 3]);
+    import(&all, "web:latest", "sha256:11").await;
+    let revision = all.cluster.state().revision;
+    apply(&all, Kind::Deployment, deployment("web", "a")).await.unwrap();
+    assert_eq!(all.cluster.state().revision, revision);
+    let mut paused = deployment("web", "c");
+    paused["spec"]["paused"] = json!(true);
+    let document = apply(&all, Kind::Deployment, paused).await.unwrap().document;
+    assert_eq!(document["metadata"]["annotations"]["deployment.kubernetes.io/revision"], "3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_workload_waits_for_its_image_and_can_be_scaled_meanwhile() {
+    let all = Services::sample().await;
+    apply(&all, Kind::Deployment, deployment("late:1", "a")).await.unwrap();
+    assert_eq!(stored(&all, Kind::Deployment).waiting.unwrap().cause, ManifestWaitCause::PullFailed);
+    assert!(due(&all).is_empty());
+    let scaling = Scaling { kind: Kind::Deployment, name: "shop".to_owned(), replicas: 4, version: None };
+    all.manifests.scale(&ROOT, scaling, false).await.unwrap();
+    import(&all, "late:1", "sha256:11").await;
+    settle(&all).await;
+    assert_eq!(all.cluster.state().jobs["shop"].count, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_its_manifest_deletes_a_job_and_its_autoscaler_then_waits() {
+    let (all, scaler) = (Services::sample().await, Kind::HorizontalPodAutoscaler);
+    let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "shop"});
+    apply(&all, scaler, json!({"spec": {"scaleTargetRef": target, "maxReplicas": 3}})).await.unwrap();
+    apply(&all, Kind::Deployment, deployment("web", "a")).await.unwrap();
+    settle(&all).await;
+    assert_eq!(stored(&all, scaler).waiting, None);
+    delete(&all, Kind::Deployment, json!({"propagationPolicy": "Orphan"})).await.unwrap();
+    assert!(all.cluster.state().jobs.contains_key("shop"));
+    apply(&all, Kind::Deployment, deployment("web", "a")).await.unwrap();
+    assert_eq!(all.jobs.delete(&ROOT, &"shop".parse().unwrap(), false).await.unwrap_err().kind, api::Kind::Conflict);
+    delete(&all, Kind::Deployment, Value::Null).await.unwrap();
+    assert!(!all.cluster.state().jobs.contains_key("shop") && stored(&all, scaler).waiting.is_some());
+    assert_eq!(delete(&all, Kind::Deployment, Value::Null).await.unwrap_err().reason, Reason::NotFound);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_keeps_its_allocation_and_refuses_an_old_version() {
+    let all = Services::sample().await;
+    let service = |app: &str| json!({"spec": {"type": "NodePort", "selector": {"app": app}, "ports": [{"port": 80}]}});
+    let first = apply(&all, Kind::Service, service("a")).await.unwrap().document;
+    let second = apply(&all, Kind::Service, service("b")).await.unwrap().document;
+    for pointer in ["/spec/clusterIP", "/spec/ports/0/nodePort"] {
+        assert_eq!(first.pointer(pointer).unwrap(), second.pointer(pointer).unwrap());
+    }
+    let options = |seen: &Value| json!({"preconditions": {"resourceVersion": seen["metadata"]["resourceVersion"]}});
+    assert_eq!(delete(&all, Kind::Service, options(&first)).await.unwrap_err().reason, Reason::Conflict);
+    delete(&all, Kind::Service, options(&second)).await.unwrap();
+    assert_eq!(all.cluster.state().records.all().count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_claim_waits_until_the_volume_of_the_deleted_one_is_gone() {
+    let (all, kind) = (Services::sample().await, Kind::PersistentVolumeClaim);
+    let claim = json!({"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
+    apply(&all, kind, claim.clone()).await.unwrap();
+    assert_eq!(all.volumes.delete_volume(&ROOT, "shop", None, true).await.unwrap_err().kind, api::Kind::Conflict);
+    delete(&all, kind, Value::Null).await.unwrap();
+    apply(&all, kind, claim).await.unwrap();
+    assert!(stored(&all, kind).waiting.is_some());
+    assert_eq!(due(&all), [Task::DeleteVolume("shop".to_owned())]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_route_of_resources_seals_a_secret_and_ignores_a_given_wait() {
+    let all = Services::sample().await;
+    cluster::keyring::ensure_initialised(&all.cluster).await.unwrap();
+    let document = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "shop"}, "stringData": {"key": "hidden"}});
+    let spec = json!({"document": document, "waiting": {"cause": "pulling", "message": "", "since": 1}});
+    let target = ResourceId { kind: resource::Kind::Manifest, name: id(Kind::Secret).record };
+    for is_repeated in [false, true] {
+        let request = PutRequest { id: target.clone(), spec: spec.clone(), options: PutOptions::default() };
+        assert_eq!(all.resources().put(&ROOT, request).await.unwrap().unchanged, is_repeated);
+    }
+    let text = json!(stored(&all, Kind::Secret)).to_string();
+    assert!(["hidden", "aGlkZGVu", "pulling"].iter().all(|word| !text.contains(word)), "{text}");
+    let mut shown = Value::clone(&stored(&all, Kind::Secret).document);
+    all.manifests.reveal(&ROOT, ProjectId::DEFAULT, &mut shown).unwrap();
+    assert_eq!(shown["data"]["key"], "aGlkZGVu");
+    all.resources().remove(&ROOT, &target, false, false).await.unwrap();
+    assert_eq!(all.cluster.state().records.all().count(), 0);
+}
+
+#[test]
+fn failures_have_local_names() {
+    assert_eq!(failure(Error::conflict("job 0p3fa91c--web exists").hint("wait")).message, "job web exists; wait");
+}

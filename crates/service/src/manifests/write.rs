@@ -1,0 +1,183 @@
+//! Creates and changes manifests, for the Kubernetes API and for Roost's routes of resources.
+
+use super::{
+    Manifests, Outcome, affects_ingresses,
+    errors::{api_error, derived, failure},
+    objects::{Objects, is_orphan, stage_pruning},
+    revisions,
+    stored::{ManifestId, set, take},
+};
+use admit::{Actor, Verb};
+use api::{ClusterState, Error, Name, Result, Timestamp, cluster::event::EventReason, project::ProjectId, resource::Manifest};
+use cluster::Transaction;
+use kubemap::names::VERSION_SHIFT;
+use kubeobject::{
+    Failure, Kind, Reason, Resource,
+    patch::PatchType,
+    resource::Origin,
+    write::{Change, Validation, Write, Written},
+};
+use serde_json::Value;
+
+/// The characters of a generated suffix. Without vowels, it cannot be a word.
+const SUFFIX_LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
+const SUFFIX_LEN: usize = 5;
+/// The longest `generateName` that leaves room for the suffix in a DNS label.
+const NAME_PREFIX_MAX: usize = 63 - SUFFIX_LEN;
+
+/// Formats a time as Kubernetes does, in whole seconds.
+pub(super) fn rfc3339(time: Timestamp) -> String {
+    format!("{time:.19}Z")
+}
+
+/// Returns the name of the object to write, which may be a generated one.
+fn name_of(write: &Write) -> String {
+    let (Change::Create(body) | Change::Replace(body) | Change::Patch(_, body)) = &write.change;
+    let field = |key: &str| body["metadata"][key].as_str().filter(|text| !text.is_empty());
+    match (write.name.as_deref().or_else(|| field("name")), field("generateName")) {
+        (None, Some(prefix)) => {
+            let letter = |byte: u8| char::from(SUFFIX_LETTERS[usize::from(byte) % SUFFIX_LETTERS.len()]);
+            prefix.chars().take(NAME_PREFIX_MAX).chain(base::env::random_bytes::<SUFFIX_LEN>().map(letter)).collect()
+        }
+        (name, _) => name.unwrap_or_default().to_owned(),
+    }
+}
+
+/// Returns the built-in object that a write without a stored one starts from. Refuses to write any other derived object.
+fn built_in(state: &ClusterState, id: &ManifestId, change: &Change) -> Result<Option<Value>, Failure> {
+    let is_creation = matches!(change, Change::Create(_));
+    if matches!(id.kind, Kind::ServiceAccount | Kind::StorageClass | Kind::IngressClass) {
+        return Ok(id.rendered(state).filter(|_| !is_creation).map(|mut document| {
+            take(&mut document, "", "status");
+            document
+        }));
+    }
+    let may_be_derived = match id.kind.pod_template() {
+        Some(_) => !id.job().is_ok_and(|job| is_orphan(state, job.as_str())),
+        None => matches!(id.kind, Kind::PersistentVolumeClaim | Kind::PersistentVolume),
+    };
+    match may_be_derived && id.rendered(state).is_some() {
+        true if is_creation => Err(Failure::about(Reason::AlreadyExists, id.kind, &id.name, "already exists")),
+        true => Err(derived(id.kind, &id.name)),
+        false => Ok(None),
+    }
+}
+
+/// Checks that the caller may write or delete the manifests of a kind.
+pub(super) fn authorise(actor: &Actor, kind: Kind) -> Result<()> {
+    actor.may(if kind.preferred().is_namespaced { Verb::Deploy } else { Verb::Administer })
+}
+
+impl Manifests {
+    /// Creates, replaces or patches an object in the actor's project. Returns once the cached state has the change.
+    pub async fn write(&self, actor: &Actor, write: Write, dry_run: bool) -> Result<Outcome, Failure> {
+        let kind = write.resource.kind;
+        match kind {
+            Kind::Namespace => return Box::pin(self.write_namespace(actor, write, dry_run)).await,
+            Kind::Node => return Box::pin(self.write_node(actor, write, dry_run)).await,
+            // The locations of volumes come from the servers' reports.
+            Kind::StatefulSet | Kind::PersistentVolumeClaim => self.cluster.wait_for_reports().await,
+            _ => {}
+        }
+        authorise(actor, kind).map_err(failure)?;
+        let _blocker = if kind.pod_template().is_some() { Some(self.images.block_pruning().await) } else { None };
+        let written = self.transact(actor, dry_run, |txn| self.stage_write(txn, actor.scope.project(), &write));
+        let (mut outcome, revision) = written.await?;
+        set_version(&mut outcome.document, revision);
+        Ok(outcome)
+    }
+
+    /// Stages a write that the caller has been authorised for.
+    pub(super) fn stage_write(&self, txn: &mut Transaction, project: ProjectId, write: &Write) -> Result<Outcome, Failure> {
+        let (state, id) = (txn.state(), ManifestId::new(project, write.resource.kind, &name_of(write)).map_err(failure)?);
+        if write.resource.origin != Origin::Stored {
+            return Err(derived(id.kind, &id.name));
+        }
+        let (before, version) = (id.manifest(&state), txn.cached().revisions.get(&id.key()).copied());
+        let current = match self.current(&state, &id).map_err(failure)? {
+            None => built_in(&state, &id, &write.change)?,
+            stored => stored,
+        };
+        let namespace = Some(id.snapshot(&state).namespace.to_owned());
+        let named = Write { name: Some(id.name.clone()), namespace, ..write.clone() };
+        let Written { mut document, mut warnings } = named.apply(current.as_ref(), &rfc3339(txn.now()))?;
+        id.check_version(txn, take(&mut document, "/metadata", "resourceVersion").as_ref().and_then(Value::as_str))?;
+        let mut objects = Objects::compile(&state, &id, &document)?;
+        objects.check_owners(&state).and_then(|()| objects.allocate(&state, &mut document)).map_err(failure)?;
+        let revisions = revisions::advance(&state, &id, &mut document, txn.now());
+        let manifest = match before.filter(|_| current.as_ref() == Some(&document)) {
+            Some(unchanged) => unchanged.clone(),
+            None => Manifest { revisions, waiting: None, ..self.stored_form(document, None).map_err(failure)? },
+        };
+        self.stage_with_objects(txn, manifest, &objects).map_err(failure)?;
+        warnings.extend(objects.compiled.warnings);
+        if affects_ingresses(id.kind) {
+            warnings.extend(self.stage_ingresses(txn, project).map_err(failure)?);
+        }
+        let mut document = self.current(&txn.state(), &id).map_err(failure)?.unwrap_or_default();
+        set_version(&mut document, version.unwrap_or(0));
+        Ok(Outcome { document, warnings, created: current.is_none() })
+    }
+
+    /// Stages a manifest with its objects, or with what they wait for. A wait that the manifest has already is kept.
+    fn stage_with_objects(&self, txn: &mut Transaction, mut manifest: Manifest, objects: &Objects) -> Result<()> {
+        let (state, id) = (txn.state(), &objects.id);
+        let (obstacle, is_new) = (objects.obstacle(&state, false), id.stored(&state).is_none());
+        manifest.waiting = obstacle.as_ref().map(|obstacle| manifest.waiting.take().unwrap_or_else(|| obstacle.wait(txn)));
+        if id.stage(txn, manifest)? {
+            let (verb, reason) = if is_new { ("create", EventReason::Created) } else { ("change", EventReason::Changed) };
+            txn.note(format!("{verb} {}", id.object()));
+            txn.event(id.object(), reason, format!("{verb}d"));
+        } else {
+            txn.note(format!("{} needs no change", id.object()));
+        }
+        if !is_new {
+            stage_pruning(txn, id, &objects.references())?;
+        }
+        let Some(obstacle) = obstacle else { return objects.stage(txn, &self.cluster, None) };
+        txn.note(format!("{} waits: {}", id.object(), obstacle.message()));
+        objects.rehearse(txn, &obstacle)?;
+        objects.stage_count(txn)
+    }
+
+    /// Stages a document in any served version as the record with this stored name, and adds the warnings to the summary. It is a
+    /// forced server-side apply, so fields that only other clients have set stay. `revisions` and `waiting` are ignored.
+    pub fn stage_document(&self, txn: &mut Transaction, name: &Name, given: &Manifest) -> Result<Outcome> {
+        let resource = given.document["apiVersion"].as_str().and_then(|version| Resource::find(version, given.kind()));
+        let resource = resource.ok_or_else(|| Error::usage("the document needs an apiVersion and a kind that Roost serves"))?;
+        let id = ManifestId::new(name.project(), resource.kind, given.name())?;
+        authorise(txn.actor(), id.kind)?;
+        let complaints = [
+            (given.name().is_empty(), "the document needs metadata.name".to_owned()),
+            (id.record != *name, format!("the manifest of this document must have the name {}", id.record.local())),
+            (id.kind == Kind::Namespace, "a Namespace is a project, and cannot be stored as a resource".to_owned()),
+            (!resource.is_namespaced && !id.project().is_default(), "a kind without a namespace belongs in default".to_owned()),
+        ];
+        if let Some((_, complaint)) = complaints.into_iter().find(|(is_wrong, _)| *is_wrong) {
+            return Err(Error::usage(complaint));
+        }
+        let (state, mut document) = (txn.state(), Value::clone(&given.document));
+        take(&mut document, "/metadata", "managedFields");
+        // A Secret that is sent back as the API has shown it keeps its data.
+        if let Some(before) = id.manifest(&state).filter(|_| given.confidential.is_some() && document["data"].is_null()) {
+            set(&mut document, &["data"], self.confidential(before)?["data"].clone());
+        }
+        let write = own_write(resource, &id, Change::Patch(PatchType::Apply, document));
+        let outcome = self.stage_write(txn, id.project(), &write).map_err(api_error)?;
+        txn.notes(outcome.warnings.iter().map(|warning| format!("warning: {warning}")));
+        Ok(outcome)
+    }
+}
+
+/// Returns a write whose field manager is Roost.
+pub(super) fn own_write(resource: &'static Resource, id: &ManifestId, change: Change) -> Write {
+    let (name, manager) = (Some(id.name.clone()), "roost".to_owned());
+    Write { resource, namespace: None, name, change, manager, force: true, validation: Validation::Strict }
+}
+
+/// Sets the `resourceVersion` for a revision of the store, unless that is 0.
+fn set_version(document: &mut Value, revision: u64) {
+    if revision > 0 {
+        set(document, &["metadata", "resourceVersion"], (revision << VERSION_SHIFT).to_string().into());
+    }
+}
