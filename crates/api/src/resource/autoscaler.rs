@@ -4,7 +4,7 @@ use super::{RecordView, Resource};
 use crate::{
     primitives::{
         name::InstanceId,
-        quantity::{Bytes, Span, Timestamp},
+        quantity::{Bytes, Cpu, Span, Timestamp},
     },
     spec::JobSpec,
 };
@@ -65,6 +65,21 @@ pub struct Autoscaler {
     /// If set, the job runs no instances once it has been idle this long, and the next request starts it again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zero_after: Option<Span>,
+    /// If set, `cpu` and `memory` are percentages of these amounts instead of the instance's limits, and may exceed 100.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub basis: Option<LoadBasis>,
+}
+
+/// The use of one instance that counts as 100%.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LoadBasis {
+    /// The CPU use. Default: the instance's reservation, or one core if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu: Option<Cpu>,
+    /// The memory use. Default: the instance's reservation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory: Option<Bytes>,
 }
 
 const fn default_min() -> u32 {
@@ -92,6 +107,7 @@ impl Autoscaler {
             warmup: DEFAULT_WARMUP,
             down_after: DEFAULT_DOWN_AFTER,
             zero_after: None,
+            basis: None,
         }
     }
 
@@ -143,6 +159,7 @@ impl Resource for Autoscaler {
         for (metric, target) in self.targets() {
             let most = match metric {
                 Metric::Cpu => MAX_CPU,
+                Metric::Memory if self.basis.is_some() => MAX_CPU,
                 Metric::Memory => MAX_PERCENT_OF_LIMIT,
                 Metric::Connections | Metric::Requests => MAX_PER_INSTANCE,
             };

@@ -138,6 +138,7 @@ impl Settings {
             warmup: self.warmup.unwrap_or(rule.warmup),
             down_after: self.down_after.unwrap_or(rule.down_after),
             zero_after: self.zero_after.map_or(rule.zero_after, |flag| flag.0),
+            basis: rule.basis,
         }
     }
 

@@ -38,7 +38,11 @@ pub struct Instance {
     pub placed: Timestamp,
     /// The number of starts after the first. Each start begins a new warm-up.
     pub restarts: u32,
+    /// The CPU limit, unless the rule has a basis.
     pub cpu_limit: Option<Cpu>,
+    /// The CPU use that the rule's basis counts as 100%. Unlike a limit, it can be exceeded.
+    pub cpu_basis: Option<Cpu>,
+    /// The memory use that counts as 100%.
     pub memory_limit: Option<Bytes>,
 }
 
@@ -59,7 +63,7 @@ pub fn observe(state: &ClusterState, spec: &JobSpec, rule: &Autoscaler) -> Obser
             *chosen = placement;
         }
     }
-    job.serving = newest.values().map(|placement| instance(state, spec, placement)).collect();
+    job.serving = newest.values().map(|placement| instance(state, spec, rule, placement)).collect();
     let lacking = plan.waiting.iter().filter(|waiting| waiting.slot <= spec.count && !newest.contains_key(&waiting.slot));
     let unplaced: Vec<_> = lacking.filter(|waiting| waiting.after.is_none() && !waiting.paused).collect();
     job.unplaced = u32::try_from(unplaced.len()).unwrap_or(u32::MAX);
@@ -69,14 +73,18 @@ pub fn observe(state: &ClusterState, spec: &JobSpec, rule: &Autoscaler) -> Obser
     job
 }
 
-fn instance(state: &ClusterState, spec: &JobSpec, placement: &Placement) -> Instance {
+fn instance(state: &ClusterState, spec: &JobSpec, rule: &Autoscaler, placement: &Placement) -> Instance {
     let template = template_of(spec, placement.revision).unwrap_or(&spec.template);
     Instance {
         id: placement.id,
         server: placement.server.clone(),
         placed: placement.placed,
         restarts: state.report_of(placement).map_or(0, |report| report.restarts),
-        cpu_limit: cpu_limit(template),
-        memory_limit: memory_limit(template),
+        cpu_limit: cpu_limit(template).filter(|_| rule.basis.is_none()),
+        cpu_basis: rule.basis.map(|basis| basis.cpu.unwrap_or_else(|| template.cpu())).filter(|cpu| cpu.0 > 0),
+        memory_limit: match rule.basis {
+            Some(basis) => basis.memory.or_else(|| Some(template.memory())).filter(|memory| memory.0 > 0),
+            None => memory_limit(template),
+        },
     }
 }

@@ -152,7 +152,7 @@ impl Meter {
             is_warm: now.since(ready_since) >= rule.warmup,
             is_counted: continued.is_some(),
             has_reading: reading.is_some(),
-            cpu: previous.zip(reading).and_then(|(previous, reading)| cpu_share(instance.cpu_limit, previous, reading)),
+            cpu: previous.zip(reading).and_then(|(previous, reading)| cpu_share(instance, previous, reading)),
             memory: memory.and_then(|(reading, limit)| reading.memory.0.saturating_mul(FULL).checked_div(limit.0)),
             connections: reading.and_then(|reading| reading.connections).map(|count| u64::from(count) * ONE),
         }
@@ -186,11 +186,12 @@ impl Sample {
 }
 
 /// Returns the share of its CPU that an instance has used between two readings.
-fn cpu_share(limit: Option<Cpu>, previous: LoadReading, reading: LoadReading) -> Option<u64> {
+fn cpu_share(instance: &Instance, previous: LoadReading, reading: LoadReading) -> Option<u64> {
+    let whole = instance.cpu_limit.or(instance.cpu_basis).unwrap_or(ONE_CORE);
     let (micros, millis) = (reading.cpu_micros.checked_sub(previous.cpu_micros)?, reading.uptime.checked_sub(previous.uptime)?);
-    let share = micros.saturating_mul(FULL).checked_div(millis.saturating_mul(limit.unwrap_or(ONE_CORE).0.into()))?;
+    let share = micros.saturating_mul(FULL).checked_div(millis.saturating_mul(whole.0.into()))?;
     // The kernel grants a quota for each 100 ms, so an interval can contain one grant more than its length suggests.
-    Some(if limit.is_some() { share.min(FULL) } else { share })
+    Some(if instance.cpu_limit.is_some() { share.min(FULL) } else { share })
 }
 
 fn warm_mean(used: &[Usage], amount: impl Fn(&Usage) -> Option<u64>) -> Option<u64> {

@@ -37,11 +37,11 @@ pub fn admit(state: &ClusterState, name: &Name, mut rule: Autoscaler) -> Result<
         rule.cpu = Some(DEFAULT_CPU);
     }
     let template = &crate::effective_definition(state, job).template;
-    if rule.memory.is_some() && memory_limit(template).is_none() {
+    if rule.basis.is_none() && rule.memory.is_some() && memory_limit(template).is_none() {
         return Err(Error::usage(format!("a memory target is a share of the memory limit, and job {name} has none"))
             .hint(format!("set one first, for example: roost job upgrade {name} --memory 256M")));
     }
-    if rule.cpu.is_some_and(|target| target > MAX_PERCENT_OF_LIMIT) && cpu_limit(template).is_some() {
+    if rule.basis.is_none() && rule.cpu.is_some_and(|target| target > MAX_PERCENT_OF_LIMIT) && cpu_limit(template).is_some() {
         let most = MAX_PERCENT_OF_LIMIT;
         return Err(Error::usage(format!("job {name} cannot exceed its CPU limit, so the cpu target must be at most {most}%")));
     }

@@ -105,5 +105,5 @@ impl Controller for Roost {
 /// Returns an instance with one CPU.
 pub fn instance(id: u64, placed: Timestamp) -> Instance {
     let Ok(server) = Name::parse("server", "s1") else { unreachable!("s1 is a name") };
-    Instance { id: InstanceId(id), server, placed, restarts: 0, cpu_limit: Some(Cpu(1_000)), memory_limit: None }
+    Instance { id: InstanceId(id), server, placed, restarts: 0, cpu_limit: Some(Cpu(1_000)), cpu_basis: None, memory_limit: None }
 }

@@ -1,0 +1,84 @@
+//! Compiles a Service to a virtual service.
+
+use api::object::LabelSelector;
+use api::resource::Vservice;
+use api::resource::vservice::{Exposure, TargetPort, VservicePort};
+use api::spec::{Protocol, Spread};
+use kubeobject::Failure;
+use serde_json::Value;
+
+use super::output::{Compiled, Input};
+use crate::names;
+
+pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), Failure> {
+    let spec = &input.document["spec"];
+    // A shortened name would not be the one that clients resolve.
+    let name = names::object(input.name).ok().filter(|name| name.as_str() == input.name);
+    let limit = api::resource::manifest::PROJECT_NAME_MAX;
+    let name = name.ok_or_else(|| input.refuse("metadata.name", format!("a Service's name has at most {limit} characters")))?;
+    let vservice = match spec["externalName"].as_str().filter(|_| spec["type"] == "ExternalName") {
+        Some(host) => Vservice { alias: Some(host.to_owned()), ..Vservice::default() },
+        None => with_instances(input, spec)?,
+    };
+    compiled.resources.push((name, vservice.into()));
+    Ok(())
+}
+
+fn with_instances(input: &Input<'_>, spec: &Value) -> Result<Vservice, Failure> {
+    let labels = spec["selector"].as_object().into_iter().flatten();
+    let selector = LabelSelector::of_labels(labels.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))));
+    let address = match spec["clusterIP"].as_str() {
+        None | Some("" | "None") => None,
+        Some(text) => Some(text.parse().map_err(|_| input.refuse("spec.clusterIP", "a Service has only an IPv4 address"))?),
+    };
+    let ports = spec["ports"].as_array().into_iter().flatten().enumerate();
+    Ok(Vservice {
+        selector: Some(selector).filter(|selector| !selector.0.is_empty()),
+        address,
+        headless: spec["clusterIP"] == "None",
+        alias: None,
+        ports: ports.map(|(index, one)| port(input, index, one)).collect::<Result<_, _>>()?,
+        expose: match spec["type"].as_str() {
+            Some("NodePort") => Exposure::NodePorts,
+            Some("LoadBalancer") => Exposure::Servers,
+            _ => Exposure::Cluster,
+        },
+        spread: if spec["sessionAffinity"] == "ClientIP" { Spread::Source } else { Spread::Turns },
+        unready: spec["publishNotReadyAddresses"] == true,
+    })
+}
+
+fn port(input: &Input<'_>, index: usize, port: &Value) -> Result<VservicePort, Failure> {
+    let number = |field: &str| port[field].as_u64().and_then(|number| u16::try_from(number).ok()).filter(|number| *number > 0);
+    let protocol = match port["protocol"].as_str() {
+        None | Some("TCP") => Protocol::Tcp,
+        Some("UDP") => Protocol::Udp,
+        Some(_) => return Err(input.refuse(format!("spec.ports[{index}].protocol"), "Roost forwards only TCP and UDP")),
+    };
+    Ok(VservicePort {
+        name: port["name"].as_str().unwrap_or_default().to_owned(),
+        port: number("port").unwrap_or_default(),
+        target: port["targetPort"].as_str().and_then(TargetPort::parse).or(number("targetPort").map(TargetPort::Number)),
+        protocol,
+        node_port: number("nodePort"),
+        published: false,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn empty_selector_selects_nothing_and_zero_ports_are_unset() {
+        let input = Input { kind: kubeobject::Kind::Service, name: "web", namespace: "default", document: &Value::Null };
+        let spec = json!({"selector": {}, "ports": [{"port": 80, "targetPort": "http"}, {"port": 81, "targetPort": 0}]});
+        let vservice = with_instances(&input, &spec).unwrap();
+        assert_eq!(vservice.selector, None);
+        assert_eq!(vservice.ports[0].target, Some(TargetPort::Name("http".to_owned())));
+        assert_eq!(vservice.ports[1].target, None);
+        assert!(with_instances(&input, &json!({"ports": [{"port": 80, "protocol": "SCTP"}]})).is_err());
+    }
+}

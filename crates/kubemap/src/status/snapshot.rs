@@ -1,0 +1,127 @@
+//! One project's view of the cluster state, and its stored manifests.
+
+use api::object::{ObjectKind, ObjectMeta, ObjectRef, Uid};
+use api::project::{PREFIX_LEN, ProjectId, ProjectScope};
+use api::resource::{self, Manifest, Record, Spec, Vservice};
+use api::{ClusterState, Name, Timestamp};
+use kubeobject::Kind;
+use serde_json::Value;
+
+use super::document::{Identity, fingerprint};
+use crate::names;
+
+/// The cluster state as one namespace sees it at one time.
+#[derive(Clone, Copy)]
+pub struct Snapshot<'a> {
+    pub state: &'a ClusterState,
+    pub project: ProjectId,
+    pub namespace: &'a str,
+    pub now: Timestamp,
+}
+
+/// A stored manifest.
+#[derive(Clone, Copy)]
+pub(super) struct Stored<'a> {
+    pub kind: Kind,
+    pub record: &'a Record,
+    pub manifest: &'a Manifest,
+}
+
+impl<'a> Stored<'a> {
+    pub fn of(record: &'a Record) -> Option<Self> {
+        let Spec::Manifest(manifest) = &record.spec else { return None };
+        Some(Self { kind: Kind::parse(manifest.kind())?, record, manifest })
+    }
+
+    pub fn spec(self) -> &'a Value {
+        &self.manifest.document["spec"]
+    }
+
+    pub fn metadata(self) -> &'a Value {
+        &self.manifest.document["metadata"]
+    }
+
+    pub fn generation(self) -> u64 {
+        self.metadata()["generation"].as_u64().unwrap_or(1)
+    }
+
+    /// Returns a value that changes with the document, and that does not cost more for a large one.
+    pub fn version(self) -> u64 {
+        let revision = self.manifest.revisions.last().map(|revision| revision.number);
+        fingerprint(&(self.record.generation, self.record.changed, revision, self.manifest.waiting.is_some()))
+    }
+
+    pub fn identity(self, snapshot: Snapshot<'_>) -> Identity {
+        if self.kind == Kind::Namespace {
+            return snapshot.namespace_identity(self.manifest.name());
+        }
+        let created = self.record.created;
+        let uid = snapshot.uid(&ObjectRef::new(resource::Kind::Manifest, &self.record.name), created);
+        Identity { kind: self.kind, name: self.manifest.name().to_owned(), uid, created }
+    }
+}
+
+impl<'a> Snapshot<'a> {
+    fn project_of(self, kind: Kind) -> ProjectId {
+        if kind.preferred().is_namespaced { self.project } else { ProjectId::DEFAULT }
+    }
+
+    pub(super) fn manifests(self, kind: Kind) -> impl Iterator<Item = Stored<'a>> {
+        let prefix = format!("{}-", kind.as_str().to_ascii_lowercase());
+        let records = self.state.records.in_scope(resource::Kind::Manifest, ProjectScope::One(self.project_of(kind)));
+        records.filter(move |record| record.name.local().starts_with(&prefix)).filter_map(|record| Stored::of(record))
+    }
+
+    pub(super) fn manifest(self, kind: Kind, name: &str) -> Option<Stored<'a>> {
+        let name = self.project_of(kind).qualify_name(&Manifest::record_name(kind.as_str(), name).ok()?).ok()?;
+        Stored::of(self.state.records.get(resource::Kind::Manifest, &name)?)
+    }
+
+    /// Returns the virtual service of a Service, with its stored name.
+    pub(super) fn vservice(self, service: Stored<'_>) -> Option<(&'a Name, &'a Vservice)> {
+        let name = self.project.qualify_name(&names::object(service.manifest.name()).ok()?).ok()?;
+        let record = self.state.records.get(resource::Kind::Vservice, &name)?;
+        Some((&record.name, Vservice::of(record)?))
+    }
+
+    pub(super) fn metadata(self, object: &ObjectRef) -> Option<&'a ObjectMeta> {
+        self.state.metadata.get(&object.path()).map(AsRef::as_ref)
+    }
+
+    /// Returns an object's UID, which is derived if it has no stored metadata.
+    pub(super) fn uid(self, object: &ObjectRef, created: Timestamp) -> Uid {
+        self.metadata(object).map_or_else(|| Uid::random([0; 16]).derive(&object.path(), created.0), |metadata| metadata.uid)
+    }
+
+    /// Returns a namespace's identity, which stays the same when its manifest or the default project is stored later.
+    pub(super) fn namespace_identity(self, name: &str) -> Identity {
+        let projects = &self.state.projects;
+        let project = projects.id_of(name).filter(|id| !id.is_default()).and_then(|id| projects.get(id));
+        let founded = self.state.cluster.as_ref().map(|cluster| cluster.created).unwrap_or_default();
+        let (uid, created) = match project {
+            Some(project) => (self.uid(&ObjectRef::new(ObjectKind::Project, name), project.created), project.created),
+            None => (self.uid(&ObjectRef::cluster(), founded).derive(name, 0), founded),
+        };
+        Identity { kind: Kind::Namespace, name: name.to_owned(), uid, created }
+    }
+
+    /// Returns the first line of a message, with local names and without the names of other projects' objects. Further lines
+    /// quote logs, which not every reader of a status may see.
+    pub(super) fn message(self, message: &str) -> String {
+        let (mut rest, mut shown) = (message.lines().next().unwrap_or_default(), String::new());
+        while let Some(letter) = rest.chars().next() {
+            rest = match ProjectId::from_prefix(rest.as_bytes()) {
+                Some(project) if project == self.project => &rest[PREFIX_LEN..],
+                Some(_) => {
+                    shown.push_str(Name::MASKED);
+                    rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "-_./".contains(c))
+                }
+                None => {
+                    shown.push(letter);
+                    &rest[letter.len_utf8()..]
+                }
+            };
+        }
+        shown
+    }
+}

@@ -1,0 +1,85 @@
+//! Claims and their PersistentVolumes. A claim is bound at once, because Roost creates the data where it is first mounted.
+
+use std::collections::BTreeSet;
+
+use api::Timestamp;
+use api::project::{self, ProjectId};
+use kubeobject::Kind;
+use serde_json::{Value, json};
+
+use super::document::{CLASS, Identity, Item, entries, set, text};
+use super::pods;
+use super::snapshot::Snapshot;
+use super::workload::Workload;
+
+/// Returns the status of a bound claim with this spec.
+pub(super) fn bound(spec: &Value) -> Value {
+    json!({"phase": "Bound", "accessModes": spec["accessModes"], "capacity": spec["resources"]["requests"]})
+}
+
+/// Fills in the volume and the class of a claim that has its UID.
+pub(super) fn bind(claim: &mut Value) {
+    let volume = volume_name(claim);
+    for (field, value) in [("volumeName", volume.as_str()), ("storageClassName", CLASS)] {
+        if claim["spec"][field].is_null() {
+            set(claim, &["spec", field], value);
+        }
+    }
+}
+
+fn volume_name(claim: &Value) -> String {
+    format!("pvc-{}", text(&claim["metadata"]["uid"]))
+}
+
+pub(super) fn claim_name(workload: &Workload<'_>, template: &Value, slot: u32) -> String {
+    format!("{}-{}-{}", text(&template["metadata"]["name"]), workload.identity.name, slot.saturating_sub(1))
+}
+
+/// Returns the claims of the StatefulSets' slots that have a pod or data.
+pub(super) fn template_claims(snapshot: Snapshot<'_>) -> Vec<Value> {
+    let mut claims = Vec::new();
+    for workload in snapshot.manifests(Kind::StatefulSet).filter_map(|stored| Workload::of_manifest(snapshot, stored)) {
+        let homes = workload.plan().into_iter().flat_map(|planned| &planned.homes).map(|home| home.slot);
+        let slots: BTreeSet<u32> = pods::of(&workload).iter().map(|pod| pod.slot).chain(homes).collect();
+        for template in entries(&workload.spec()["volumeClaimTemplates"]) {
+            claims.extend(slots.iter().map(|slot| template_claim(&workload, template, *slot)));
+        }
+    }
+    claims
+}
+
+fn template_claim(workload: &Workload<'_>, template: &Value, slot: u32) -> Value {
+    let identity = workload.identity.child(Kind::PersistentVolumeClaim, claim_name(workload, template, slot));
+    let mut claim = identity.object(workload.snapshot.namespace, template.clone());
+    for (key, value) in workload.spec()["selector"]["matchLabels"].as_object().into_iter().flatten() {
+        set(&mut claim, &["metadata", "labels", key.as_str()], value.clone());
+    }
+    set(&mut claim, &["status"], bound(&template["spec"]));
+    bind(&mut claim);
+    claim
+}
+
+/// Returns a volume for each claim of the cluster. All projects share this list, so a volume does not name its claim.
+pub(super) fn volumes(snapshot: Snapshot<'_>) -> Vec<Item<'_>> {
+    let others = snapshot.state.projects.all().filter(|one| !one.id.is_default()).map(|one| (one.id, one.name.as_str()));
+    let mut claims = Vec::new();
+    for (project, namespace) in others.chain([(ProjectId::DEFAULT, project::DEFAULT)]) {
+        let own = Snapshot { project, namespace, ..snapshot };
+        let stored = own.manifests(Kind::PersistentVolumeClaim).filter(|one| one.manifest.waiting.is_none());
+        claims.extend(stored.map(|one| one.identity(own).object(namespace, json!({"spec": one.spec()}))));
+        claims.extend(template_claims(own));
+    }
+    let cluster = snapshot.namespace_identity(project::DEFAULT);
+    claims.iter().map(|claim| Item::of(volume(&cluster, claim))).collect()
+}
+
+fn volume(cluster: &Identity, claim: &Value) -> Value {
+    let created = Timestamp::parse(text(&claim["metadata"]["creationTimestamp"])).unwrap_or(cluster.created);
+    let identity = Identity { created, ..cluster.child(Kind::PersistentVolume, volume_name(claim)) };
+    let spec = json!({
+        "accessModes": claim["spec"]["accessModes"], "capacity": claim["spec"]["resources"]["requests"],
+        "storageClassName": CLASS, "volumeMode": "Filesystem", "persistentVolumeReclaimPolicy": "Delete",
+        "csi": {"driver": CLASS, "volumeHandle": identity.name},
+    });
+    identity.object("", json!({"spec": spec, "status": {"phase": "Bound"}}))
+}

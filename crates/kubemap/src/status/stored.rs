@@ -1,0 +1,41 @@
+//! The documents of stored manifests, with the values that the cluster has assigned.
+
+use api::resource::Record;
+use kubeobject::Kind;
+use serde_json::Value;
+
+use super::document::{Item, fingerprint, set, without_nulls};
+use super::snapshot::{Snapshot, Stored};
+use super::storage;
+use super::workload::Workload;
+
+/// Returns a manifest's document as a write sees it: with its UID, its creation time and its job's number of replicas, and
+/// without a status. It is null for a record of another kind.
+pub fn current(snapshot: Snapshot<'_>, record: &Record) -> Value {
+    let Some(stored) = Stored::of(record) else { return Value::Null };
+    let mut document = stored.identity(snapshot).object(snapshot.namespace, Value::clone(&stored.manifest.document));
+    if let Some(count) = replicas(snapshot, stored) {
+        set(&mut document, &["spec", "replicas"], count);
+    }
+    document
+}
+
+pub(super) fn item<'a>(snapshot: Snapshot<'a>, stored: Stored<'a>, status: Value) -> Item<'a> {
+    let identity = stored.identity(snapshot);
+    let fingerprint = fingerprint(&(&identity, stored.version(), replicas(snapshot, stored), &status));
+    let render = move || {
+        let mut document = current(snapshot, stored.record);
+        if stored.kind == Kind::PersistentVolumeClaim && stored.manifest.waiting.is_none() {
+            storage::bind(&mut document);
+        }
+        if !status.is_null() {
+            set(&mut document, &["status"], without_nulls(status.clone()));
+        }
+        document
+    };
+    Item { name: identity.name, fingerprint, render: Box::new(render) }
+}
+
+fn replicas(snapshot: Snapshot<'_>, stored: Stored<'_>) -> Option<usize> {
+    Workload::of_manifest(snapshot, stored).filter(|one| one.kind.is_scalable()).map(|one| one.desired())
+}
