@@ -122,6 +122,29 @@ fn an_exclusive_instance_leaves_a_draining_server_but_waits_for_a_lost_one() {
 }
 
 #[test]
+fn an_exclusive_slot_waits_for_a_server_that_was_lost_while_its_instance_stopped() {
+    for release in ["back s1", "delserver s1", "scale web 0\nsettle\nscale web 1"] {
+        let mut world = with_rules("1", json!({"exclusive": true}));
+        let id = instance(world.run("settle\nunknown s1"), 1).id;
+        world.change("web", |job| job.replaced = vec![id]);
+        assert_eq!(instance(world.run("look\nlose s1\nsettle"), 1).id, id);
+        assert_eq!(world.plan("web").waiting.len(), 1);
+        assert_ne!(instance(world.run(release).run("settle"), 1).id, id);
+    }
+}
+
+#[test]
+fn an_instance_that_was_upgraded_long_ago_may_be_unready_for_a_while() {
+    let mut world = with_rules("3", json!({"ordered": true, "partition": 2}));
+    world.run("settle\nupgrade web image=nginx:2");
+    world.change("web", |job| Arc::make_mut(&mut job.template).restart_in_place = true);
+    world.run("settle\ntick 3600s").change("web", |job| job.update.partition = 0);
+    assert_eq!(world.run("look\nbusy web/3\nlook\nlook").rollout("web"), Some(RolloutState::Running));
+    assert_eq!(world.run("pause web\nsettle\ntick 3600s\nlook").rollout("web"), Some(RolloutState::Running));
+    assert_eq!(revisions(world.run("well web/3\nlook\nresume web\nsettle"), "web"), [2; 3]);
+}
+
+#[test]
 fn an_unhealthy_instance_can_stay_in_place() {
     let mut world = three_servers("job web 1");
     world.change("web", |job| Arc::make_mut(&mut job.template).restart_in_place = true);

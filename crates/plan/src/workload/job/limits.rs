@@ -9,6 +9,7 @@ use crate::{
     workload::template::{is_completed, template_of},
 };
 use api::{
+    Name,
     cluster::event::EventReason,
     plan::{Placement, RolloutState, WaitReason, Waiting, Wanted},
 };
@@ -162,7 +163,11 @@ impl Draft<'_> {
         let (rules, stopping) = (&self.spec.update, self.terminating_slots());
         let next = self.unavailable_slots(view).first().copied().filter(|_| rules.ordered).unwrap_or(u32::MAX);
         let revisions: BTreeSet<u32> = self.plan.placements.iter().map(|one| one.revision).collect();
-        for need in std::mem::take(&mut self.needs) {
+        let mut unconfirmed = self.unconfirmed_stops(view);
+        for mut need in std::mem::take(&mut self.needs) {
+            if let Some(server) = unconfirmed.remove(&need.slot) {
+                need.cause = Cause::Lost(server);
+            }
             let has_others = rules.recreate && revisions.iter().any(|revision| *revision != self.revision_for(&need));
             match &need.cause {
                 Cause::Lost(server) if rules.is_exclusive() && !self.is_fenced(view) => {
@@ -176,6 +181,16 @@ impl Draft<'_> {
                 _ => self.needs.push(need),
             }
         }
+    }
+
+    /// Returns the wanted slots of an exclusive job whose instances were still draining when their servers were lost, with those
+    /// servers. The order to stop may never have arrived.
+    pub(super) fn unconfirmed_stops(&self, view: &ClusterView<'_>) -> HashMap<u32, Name> {
+        if !self.spec.update.is_exclusive() || self.spec.is_task() || self.is_fenced(view) {
+            return HashMap::new();
+        }
+        let draining = self.plan.placements.iter().filter(|one| one.wanted == Wanted::Drain && self.wanted.contains(one.slot));
+        draining.filter(|one| view.observe(one) == ObservedState::Lost).map(|one| (one.slot, one.server.clone())).collect()
     }
 
     /// Whether the instances have a replicated volume. A lost server kills such an instance before the volume fails over.

@@ -240,6 +240,7 @@ impl<'a> Draft<'a> {
     fn remove_gone(&mut self, view: &ClusterView<'_>) {
         let failures: HashMap<u32, Timestamp> =
             self.plan.failures.iter().map(|failures| (failures.slot, retry_at(failures))).collect();
+        let unconfirmed = self.unconfirmed_stops(view);
         let former = &mut self.failed_servers;
         let mut wake = None;
         self.plan.placements.retain(|placement| {
@@ -257,7 +258,7 @@ impl<'a> Draft<'a> {
             // A failed instance keeps its placement until the slot is retried. The placement keeps the capacity reserved, and
             // records the server on which the instance failed.
             let held = absent && placement.wanted == Wanted::Stop && retry.is_some_and(|at| view.now < *at);
-            held || !view.is_gone(placement, placement.wanted)
+            held || unconfirmed.contains_key(&placement.slot) || !view.is_gone(placement, placement.wanted)
         });
         if let Some(at) = wake {
             self.wake_at(at);

@@ -78,6 +78,8 @@ impl Draft<'_> {
             placement.wanted == Wanted::Run && counts && heard
         };
         let youngest = self.plan.placements.iter().filter(new).map(|placement| placement.placed).max();
+        // An instance that restarts in place may be unready long after its start, so only a lack of progress fails the upgrade.
+        let progress = youngest.max(Some(rollout.last_batch)).filter(|_| self.spec.template.restart_in_place);
         let mut wake: Option<Timestamp> = None;
         let mut failure = None;
         for placement in self.plan.placements.iter().filter(new) {
@@ -85,7 +87,10 @@ impl Draft<'_> {
             if matches!(observed, ObservedState::Serving | ObservedState::Completed) {
                 continue;
             }
-            let due = placement.placed.after(healthy_deadline(&self.spec.template));
+            if progress.is_some() && self.spec.paused && observed != ObservedState::Ended {
+                return;
+            }
+            let due = progress.unwrap_or(placement.placed).after(healthy_deadline(&self.spec.template));
             let relapsed = !self.spec.template.restart_in_place
                 && rollout.healthy_since.is_some_and(|since| placement.placed < since)
                 && has_regressed(view, placement);
