@@ -26,7 +26,7 @@ pub mod resource_rights;
 pub mod secret_values;
 pub mod server;
 pub mod shared_capacity;
-mod site_limits;
+pub mod site_limits;
 pub mod sites;
 pub mod snapshot;
 pub mod target;

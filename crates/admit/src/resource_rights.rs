@@ -23,7 +23,7 @@ use ipnet::Ipv4Net;
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
 /// The most sites of one project on a shared web server.
-const SHARED_SITES_MAX: usize = 100;
+pub const SHARED_SITES_MAX: usize = 100;
 /// The largest subnet that a deployer may choose.
 const SUBNET_PREFIX_MIN: u8 = 16;
 
@@ -216,10 +216,10 @@ impl Change<'_> {
         }
     }
 
-    /// Returns the stored name of the job or container that a backend names.
+    /// Returns the stored name of the job, container or virtual service that a backend names.
     fn workload<'a>(&self, place: &'a BackendTarget) -> Option<&'a str> {
         match place {
-            BackendTarget::Job(name, _) => Some(name.as_str()),
+            BackendTarget::Job(name, _) | BackendTarget::Vservice(name, _) => Some(name.as_str()),
             BackendTarget::Host(host, _) => {
                 let (name, rest) = host.split_once('.').unwrap_or((host.as_str(), "app"));
                 (rest == "app" || self.state.cluster.as_ref().is_some_and(|cluster| cluster.domain.as_str() == rest))

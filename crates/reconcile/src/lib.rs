@@ -16,6 +16,7 @@ mod draining;
 mod fleets;
 mod image_replication;
 mod image_updates;
+mod ingresses;
 mod jobs;
 mod keyring;
 mod managers;
@@ -49,6 +50,7 @@ pub fn start(all: &Services) {
     snapshots::start(scope, cluster, &all.commits);
     image_updates::start(scope, cluster, &all.image_updates());
     jobs::start(scope, cluster, &all.jobs);
+    ingresses::start(scope, cluster, &all.manifests);
     manifests::start(scope, cluster, &all.manifests);
     autoscale::start(scope, cluster, &all.autoscalers);
     rebalance::start(scope, cluster);

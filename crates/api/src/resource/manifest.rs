@@ -24,6 +24,9 @@ pub struct Manifest {
     /// Why Roost's objects do not follow the document yet. The manager maintains it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting: Option<ManifestWait>,
+    /// For an Ingress, whether an administrator wrote this version, so that any host name is allowed. The manager maintains it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_administrator: bool,
 }
 
 /// One pod template of a Kubernetes workload.

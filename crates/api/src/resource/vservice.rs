@@ -145,6 +145,12 @@ impl Vservice {
         Self::in_scope(records, ProjectScope::All)
     }
 
+    /// Returns the position of the TCP port with this number or name.
+    pub fn tcp_port(&self, port: &str) -> Option<usize> {
+        let number = port.parse::<u16>().ok();
+        self.ports.iter().position(|own| own.protocol == Protocol::Tcp && number.map_or(own.name == port, |number| own.port == number))
+    }
+
     /// Whether the service is neither headless nor an alias.
     pub const fn needs_address(&self) -> bool {
         !self.headless && self.alias.is_none()

@@ -19,6 +19,10 @@ use std::{collections::BTreeMap, str::FromStr};
 
 /// The prefix that marks a site's destination as a redirect instead of a backend.
 pub const REDIRECT: &str = "redirect:";
+/// The host name of the site that gets the HTTP requests for all names without a site.
+pub const ANY_HOST: &str = "*";
+/// The prefix of a path that does not apply to the paths below it.
+pub const EXACT: char = '=';
 /// The maximum number of sites per web server.
 const SITES_MAX: usize = 5_000;
 
@@ -58,11 +62,15 @@ pub struct Site {
     /// URL or a path. A backend may start with `https://`, `grpc://` or `grpcs://`, and may end with a path that replaces the
     /// site's. If empty, only `paths` are served.
     pub backend: String,
-    /// Destinations for path prefixes such as `/api`. Each applies to the path and everything below it.
+    /// Destinations for path prefixes such as `/api`. Each applies to the path and everything below it. A key such as
+    /// `=/api` applies only to that path.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub paths: BTreeMap<String, String>,
     /// The certificate for HTTPS. HTTP requests are redirected to HTTPS.
     pub tls: Option<Tls>,
+    /// Serves HTTP requests even with a certificate, instead of redirecting them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allow_http: bool,
     /// The ACME CA that issues the certificate for HTTPS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acme: Option<Acme>,
@@ -87,6 +95,9 @@ pub struct Site {
     /// The stack that sets this site's backend and certificate, if that is not the web server's own. The manager sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<SiteOwner>,
+    /// Whether Kubernetes Ingresses set this site's destinations and certificate. The manager sets it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ingress: bool,
     /// The project that has added this site to a shared web server. It is absent for a web server's own sites. The manager sets it.
     #[serde(skip_serializing_if = "ProjectId::is_default")]
     pub project: ProjectId,
@@ -137,11 +148,7 @@ impl Resource for Webserver {
         if self.sites.len() > SITES_MAX {
             out.push(format!("a web server has at most {SITES_MAX} sites, not {}", self.sites.len()));
         }
-        for (host, site) in &self.sites {
-            out.extend(site.frontend(host).validate());
-            out.extend(site.validate().map(|why| format!("{host}: {why}")));
-            out.extend(site.validate_http(host));
-        }
+        out.extend(self.sites.iter().flat_map(|(host, site)| site.errors(host)));
         out
     }
 
@@ -164,6 +171,16 @@ impl Resource for Webserver {
 }
 
 impl Site {
+    /// Returns all validation errors of the site with this host name.
+    pub fn errors(&self, host: &str) -> Vec<String> {
+        // With a certificate, this site would get the HTTPS requests for the sites that have none.
+        let is_fallback = host == ANY_HOST && self.ingress && self.tls.is_none() && self.acme.is_none();
+        let mut out = if is_fallback { Vec::new() } else { self.frontend(host).validate() };
+        out.extend(self.validate().map(|why| format!("{host}: {why}")));
+        out.extend(self.validate_http(host));
+        out
+    }
+
     /// Returns the host name with the site's certificate settings.
     pub fn frontend<'a>(&'a self, host: &'a str) -> Frontend<'a> {
         Frontend { host: Some(host), tls: self.tls.as_ref(), acme: self.acme.as_ref() }
@@ -201,7 +218,7 @@ impl Site {
                         "gRPC needs HTTP/2, which a web server speaks only over HTTPS: add --acme EMAIL, -c and -k, or -s",
                     )
                 }
-                Destination::Redirect(target) => (target_path(&target) == if path.is_empty() { "/" } else { path })
+                Destination::Redirect(target) => (target_path(&target) == if path.is_empty() { "/" } else { path.trim_start_matches(EXACT) })
                     .then_some("it would redirect to itself: choose another path"),
             };
             out.extend(why.map(|why| format!("{host}{path}: {why}")));
@@ -225,7 +242,8 @@ impl Site {
     }
 
     fn validate(&self) -> impl Iterator<Item = String> {
-        let paths = self.paths.keys().filter(|path| !is_path(path));
+        let is_exact = |path: &str| path == "/" || is_path(path.strip_suffix('/').unwrap_or(path));
+        let paths = self.paths.keys().filter(move |path| !is_path(path) && !path.strip_prefix(EXACT).is_some_and(is_exact));
         let paths = paths.map(|path| format!("{path:?} is not a path: use letters, digits and -._~, as in /api/v1"));
         let both = self.require_sign_in && self.users.is_some();
         let both = both.then(|| "--auth and --require-sign-in cannot be combined, because a request has one password".to_owned());

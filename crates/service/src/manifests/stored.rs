@@ -162,6 +162,6 @@ impl Manifests {
             confidential = Some(Secret { value: None, sealed: Some(sealed.into()) });
         }
         let (revisions, waiting) = before.map(|before| (before.revisions.clone(), before.waiting.clone())).unwrap_or_default();
-        Ok(Manifest { document: Arc::new(document), confidential, revisions, waiting })
+        Ok(Manifest { document: Arc::new(document), confidential, revisions, waiting, by_administrator: false })
     }
 }

@@ -105,10 +105,11 @@ impl Manifests {
         let mut objects = Objects::compile(&state, &id, &document)?;
         objects.check_owners(&state).and_then(|()| objects.allocate(&state, &mut document)).map_err(failure)?;
         let revisions = revisions::advance(&state, &id, &mut document, txn.now());
-        let manifest = match before.filter(|_| current.as_ref() == Some(&document)) {
+        let mut manifest = match before.filter(|_| current.as_ref() == Some(&document)) {
             Some(unchanged) => unchanged.clone(),
             None => Manifest { revisions, waiting: None, ..self.stored_form(document, None).map_err(failure)? },
         };
+        manifest.by_administrator |= id.kind == Kind::Ingress && txn.actor().is_admin();
         self.stage_with_objects(txn, manifest, &objects).map_err(failure)?;
         warnings.extend(objects.compiled.warnings);
         if affects_ingresses(id.kind) {

@@ -155,10 +155,11 @@ pub(super) fn resource(mut spec: Spec, detail: Detail<'_>) -> Spec {
     match &mut spec {
         Spec::Network(network) => network.number = 0,
         Spec::Vip(vip) => vip.router = 0,
+        Spec::Vservice(service) => service.ports.iter_mut().for_each(|port| port.published = false),
         Spec::Lb(lb) => lb.vip.iter_mut().for_each(|vip| vip.router = 0),
         Spec::Webserver(webserver) => {
             webserver.vip.iter_mut().for_each(|vip| vip.router = 0);
-            webserver.sites.retain(|_, site| site.owner.is_none() && site.project.is_default());
+            webserver.sites.retain(|_, site| site.owner.is_none() && !site.ingress && site.project.is_default());
         }
         Spec::Db(db) => {
             db.image = db.upgrades.active().map_or(&db.image, |upgrade| &upgrade.image).clone();

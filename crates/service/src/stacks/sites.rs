@@ -166,14 +166,15 @@ pub(super) fn check_unshared(state: &ClusterState, webserver: &Name) -> Result<(
     }
 }
 
-/// Adds the sites of other stacks to the spec of a web server that a stack lists. Returns whether there are any.
+/// Adds the sites of other stacks and of Ingresses to the spec of a web server that a stack lists. Returns whether there are any.
 pub(super) fn keep_shared(spec: &mut Spec, stored: Option<&Spec>) -> Result<bool> {
     let (Spec::Webserver(listed), Some(Spec::Webserver(stored))) = (spec, stored) else { return Ok(false) };
     let mut has_any = false;
     for (host, site) in stored.redacted().sites.into_iter().filter(|(_, site)| site.project.is_default()) {
-        let Some(stack) = site.owner.as_ref().map(|owner| owner.stack.clone()) else { continue };
+        let stack = site.owner.as_ref().map(|owner| format!("stack {}", owner.stack));
+        let Some(owner) = stack.or_else(|| site.ingress.then(|| "an Ingress".to_owned())) else { continue };
         if listed.sites.insert(host.clone(), site).is_some() {
-            return Err(Error::conflict(format!("the site {host} belongs to stack {stack}")));
+            return Err(Error::conflict(format!("the site {host} belongs to {owner}")));
         }
         has_any = true;
     }

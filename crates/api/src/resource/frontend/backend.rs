@@ -1,6 +1,6 @@
 //! Backends: where a load balancer or a site sends its requests.
 
-use crate::{Error, Name, Result};
+use crate::{Error, Name, Result, spec::NamedPort};
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddrV4, str::FromStr};
 
@@ -87,6 +87,8 @@ pub enum BackendTarget {
     /// Every healthy instance of a job. The default port is that of the job's first service, then its first published port,
     /// then 80.
     Job(Name, Option<u16>),
+    /// The instances behind a TCP port of a virtual service, written `vservice:name:port`. The port is a number or a name.
+    Vservice(Name, String),
 }
 
 impl Backend {
@@ -131,6 +133,7 @@ fn parse_unweighted(text: &str) -> Option<Backend> {
         ["service", name, number] => (None, BackendTarget::Service(name.parse().ok()?, Some(parse_port(number)?))),
         ["job", name] => (None, BackendTarget::Job(name.parse().ok()?, None)),
         ["job", name, number] => (None, BackendTarget::Job(name.parse().ok()?, Some(parse_port(number)?))),
+        ["vservice", name, port] if NamedPort::is_name(port) => (None, BackendTarget::Vservice(name.parse().ok()?, port.to_owned())),
         [host, number] => (None, parse_target(host, parse_port(number)?)?),
         [label, host, number] => (Some(label.parse().ok()?), parse_target(host, parse_port(number)?)?),
         _ => return None,
@@ -191,6 +194,7 @@ impl fmt::Display for BackendTarget {
             Self::Address(address) => write!(f, "{address}"),
             Self::Host(host, port) => write!(f, "{host}:{port}"),
             Self::Service(name, port) => write!(f, "service:{name}{}", at(port)),
+            Self::Vservice(name, port) => write!(f, "vservice:{name}:{port}"),
             Self::Job(name, port) => write!(f, "job:{name}{}", at(port)),
         }
     }

@@ -80,6 +80,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn exact_paths_plain_http_and_any_host_are_served() {
+        let paths = serde_json::json!({"/a": "vservice:web:http", "=/a": "192.0.2.1:80/b"});
+        let spec = serde_json::json!({"server": "s1", "image": {"name": "nginx"}, "sites": {
+            "*": {"backend": "vservice:web:80"},
+            "a.example": {"paths": paths, "allow_http": true, "tls": {"certificate": "c"}},
+        }});
+        let (state, spec) = (ClusterState::default(), serde_json::from_value(spec).unwrap());
+        let text = nginx(&Resolver::new(&state), &spec).sites();
+        for (part, count) in [("location = /a ", 1), ("location /a/ ", 1), ("/b$is_args$args;", 1), ("name ~^;", 1), ("return 308", 0)] {
+            assert_eq!(text.matches(part).count(), count, "{part}: {text}");
+        }
+    }
+
+    #[test]
     fn each_site_is_led_to_where_it_is_served() {
         let spec = serde_json::json!({"server": "s1", "image": {"name": "nginx"}, "sites": {
             "blog.example": {"backend": "wordpress.app:80", "tls": {"certificate": "c", "key": {"sealed": "x"}}},

@@ -34,7 +34,7 @@ enum Reference {
 /// Returns the workload or service that a backend refers to, or `None` for an IP address or an external host name.
 fn reference(state: &ClusterState, place: &BackendTarget) -> Option<Reference> {
     match place {
-        BackendTarget::Address(_) => None,
+        BackendTarget::Address(_) | BackendTarget::Vservice(..) => None,
         BackendTarget::Job(name, _) => Some(Reference::Workload(name.to_string())),
         BackendTarget::Service(name, _) => Some(Reference::Service(name.to_string())),
         BackendTarget::Host(host, _) => match service_name(host) {

@@ -10,6 +10,7 @@ use crate::{
         address::instance_at,
         dns_names::{address, is_routable, routable_by_slot},
         services::{Offering, offerings},
+        vservices::endpoints,
     },
     planner::{changes::Changes, cluster_view::ClusterView},
     workload::Workload,
@@ -18,7 +19,7 @@ use api::{
     ClusterState, Name, Timestamp,
     plan::{Owner, Placement},
     report::CheckState,
-    resource::{Backend, Kind, Record, Spec, frontend::backend::BackendTarget, webserver::Destination},
+    resource::{Backend, Kind, Record, Spec, Vservice, frontend::backend::BackendTarget, webserver::Destination},
 };
 use std::{
     cell::OnceCell,
@@ -112,6 +113,7 @@ impl<'a> Resolver<'a> {
             BackendTarget::Address(at) => return vec![member(at.to_string(), self.is_vacant(*at.ip()))],
             BackendTarget::Service(name, port) => self.resolve_service(name, *port),
             BackendTarget::Job(name, port) => self.resolve_workload(name.as_str(), *port).unwrap_or_default(),
+            BackendTarget::Vservice(name, port) => self.resolve_vservice(name, port).unwrap_or_default(),
             BackendTarget::Host(host, port) => match self.resolve_host(host, *port) {
                 Ok(found) => found,
                 Err(name) => return vec![member(format!("{name}:{port}"), false)],
@@ -138,6 +140,13 @@ impl<'a> Resolver<'a> {
         let listed = self.state.registered.get(name).into_iter().flatten().copied();
         let all = offered.chain(listed.filter(|at| registered::is_usable(self.view(), name.project(), *at.ip())));
         all.map(|at| SocketAddrV4::new(*at.ip(), port.unwrap_or(at.port()))).filter(|at| at.port() != 0).collect()
+    }
+
+    fn resolve_vservice(&self, name: &Name, port: &str) -> Option<Vec<SocketAddrV4>> {
+        let spec = Vservice::of(self.state.records.get(Kind::Vservice, name)?)?;
+        let position = spec.tcp_port(port)?;
+        let usable = endpoints(self.state, name, spec).into_iter().filter(|one| one.ready || spec.unready);
+        Some(usable.filter_map(|one| Some(SocketAddrV4::new(one.address, (*one.ports.get(position)?)?))).collect())
     }
 
     fn resolve_workload(&self, name: &str, port: Option<u16>) -> Option<Vec<SocketAddrV4>> {
@@ -173,6 +182,7 @@ pub(crate) fn may_differ(backend: &Backend, old: &ClusterState, new: &ClusterSta
     }
     match &backend.place {
         BackendTarget::Job(name, _) => changes.affects_name(name),
+        BackendTarget::Vservice(name, _) => changes.workloads.iter().any(|one| one.name().project() == name.project()),
         BackendTarget::Host(host, _) => {
             workload_name(new, host).and_then(|name| name.parse().ok()).is_some_and(|name| changes.affects_name(&name))
         }
@@ -225,7 +235,7 @@ pub fn proxy_for_container<'a>(state: &'a ClusterState, container: &Name) -> Opt
     let names = |backend: &Backend| match &backend.place {
         BackendTarget::Job(name, _) => name == container,
         BackendTarget::Host(host, _) => workload_name(state, host) == Some(container.as_str()),
-        BackendTarget::Address(_) | BackendTarget::Service(..) => false,
+        BackendTarget::Address(_) | BackendTarget::Service(..) | BackendTarget::Vservice(..) => false,
     };
     proxy_records(state).find(|record| record_backends(record).iter().any(names)).filter(|_| !state.jobs.contains_key(container))
 }
@@ -240,6 +250,6 @@ pub(crate) fn backend_service(backend: &Backend) -> Option<Name> {
     match &backend.place {
         BackendTarget::Service(name, _) => Some(name.clone()),
         BackendTarget::Host(host, _) => service_name(host),
-        BackendTarget::Address(_) | BackendTarget::Job(..) => None,
+        BackendTarget::Address(_) | BackendTarget::Job(..) | BackendTarget::Vservice(..) => None,
     }
 }

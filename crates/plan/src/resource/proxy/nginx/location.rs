@@ -7,7 +7,7 @@ use super::{
     trusted_proxies::TrustedProxies,
     upstream::Upstream,
 };
-use api::resource::{frontend::proxy::HttpOptions, webserver::target_path};
+use api::resource::{frontend::proxy::HttpOptions, webserver::{EXACT, target_path}};
 
 /// The directive that logs each request.
 pub const ACCESS_LOG: &str = "access_log /dev/stdout combined buffer=64k flush=1s;\n";
@@ -24,7 +24,7 @@ impl<'a> Rewrite<'a> {
     pub fn for_route(path: &'a str, route: &'a Route) -> Option<Self> {
         let Route::Pool(pool) = route else { return None };
         let base = pool.path.as_deref()?.trim_end_matches('/');
-        (path != base).then_some(Self { prefix: path, base })
+        (path != base && !path.starts_with(EXACT)).then_some(Self { prefix: path, base })
     }
 
     fn variable(self) -> String {
@@ -86,7 +86,11 @@ pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies, 
                 let counters = upstream.counters();
                 let log = if log && !counters.is_empty() { ACCESS_LOG } else { "" };
                 let user = if host.requires_sign_in() { sign_in::user_header(upstream.module()) } else { String::new() };
-                own.unwrap_or_default() + &user + log + &counters + &pass(&upstream, rewrite, trust)
+                let forward = match &pool.path {
+                    Some(target) if path.starts_with(EXACT) => upstream.pass(&format!("{target}$is_args$args")),
+                    _ => pass(&upstream, rewrite, trust),
+                };
+                own.unwrap_or_default() + &user + log + &counters + &forward
             }
         };
         let body = settings(&options) + &answer;
@@ -111,13 +115,19 @@ fn pass(upstream: &Upstream<'_>, rewrite: Option<Rewrite<'_>>, trust: &TrustedPr
 /// Returns the `location` patterns for a path. `/api` matches itself and the paths below it, but not `/apiary`. A redirect whose
 /// target is below its own path matches only that exact path.
 fn matchers(host: &Host<'_>, path: &str, route: &Route) -> Vec<String> {
+    if let Some(exact) = path.strip_prefix(EXACT) {
+        return vec![format!("= {exact}")];
+    }
     let below = format!("{path}/");
-    match route {
+    let mut all = match route {
         _ if path.is_empty() => vec![below],
         Route::Redirect(target) if target_path(target) == below => vec![format!("= {path}")],
         Route::Redirect(target) if loops(host, path, target) => vec![format!("= {path}"), format!("= {below}")],
         _ => vec![format!("= {path}"), below],
-    }
+    };
+    // An exact route wins, and Nginx refuses a repeated location.
+    all.retain(|matcher| !matcher.starts_with(EXACT) || host.site.is_none_or(|site| !site.paths.contains_key(&matcher.replace(' ', ""))));
+    all
 }
 
 fn redirect(host: &Host<'_>, path: &str, target: &str) -> String {

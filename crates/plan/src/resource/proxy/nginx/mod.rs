@@ -14,6 +14,7 @@ use crate::resource::config_dir::{ConfigDir, Https, ca_file};
 use api::resource::{
     Backend, Site,
     frontend::{backend::Scheme, proxy::HttpOptions},
+    webserver::ANY_HOST,
 };
 use headers::Module;
 use ipnet::IpNet;
@@ -173,7 +174,8 @@ impl Nginx<'_> {
         let (real_ip, challenge) = (own.as_ref().map(TrustedProxies::real_ip), host.https.thumbprint.map(challenge));
         let head = format!(
             "server_name {};\n{}{CLOSE_BEFORE_RELOAD}{}",
-            host.name,
+            // Nginx tries regular expressions after all other names.
+            if host.name == ANY_HOST { "~^" } else { host.name },
             real_ip.unwrap_or_default(),
             challenge.unwrap_or_default()
         );
@@ -184,6 +186,9 @@ impl Nginx<'_> {
         let (plain, limits) = (format!("listen {}{};\n", self.port, if self.plain_http2 { " http2" } else { "" }), host.limits());
         let body = limits + &location::all(host, trust, inherited, self.log);
         if host.https.tls.is_some() {
+            if host.site.is_some_and(|site| site.allow_http) {
+                return server(&(plain + &https(host)), &body);
+            }
             let redirect = trust.https_redirect(&self.https_port);
             if trust.is_empty() {
                 return server(&plain, &(host.response_headers() + &redirect)) + &server(&https(host), &body);

@@ -1,0 +1,301 @@
+//! Ingresses. Several can share a host name, so all those of a namespace are compiled together, to sites of a web server.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+use api::project::{ProjectId, ProjectScope};
+use api::resource::frontend::backend::{BackendTarget, Scheme};
+use api::resource::webserver::{ANY_HOST, EXACT};
+use api::resource::{Backend, Kind, Manifest, Site, Spec, Vservice};
+use api::{Bytes, ClusterState};
+use kubeobject::Failure;
+use serde_json::Value;
+
+use super::output::{Compiled, Input};
+use crate::names;
+
+const NGINX: &str = "nginx.ingress.kubernetes.io/";
+const HONOURED: [&str; 5] = ["rewrite-target", "ssl-redirect", "proxy-body-size", "backend-protocol", "use-regex"];
+/// The annotations that restrict access. Ignoring one would make a private site public.
+const RESTRICTING: [&str; 6] =
+    ["auth-type", "auth-url", "auth-tls-secret", "whitelist-source-range", "allowlist-source-range", "denylist-source-range"];
+/// The endings with which a pattern means a prefix, each with the group that captures the rest of the path.
+const ENDINGS: [(&str, Option<&str>); 7] = [
+    ("(/|$)(.*)", Some("$2")),
+    ("/?(.*)", Some("$1")),
+    ("(/.*)", Some("$1")),
+    ("(.*)", Some("$1")),
+    ("(.+)", Some("$1")),
+    (".*", None),
+    ("/*", None),
+];
+
+/// The sites that the Ingresses of a namespace ask for.
+#[derive(Debug, Default)]
+pub struct Sites {
+    pub by_host: BTreeMap<String, WantedSite>,
+    pub warnings: Vec<String>,
+}
+
+/// One host name of one or more Ingresses.
+#[derive(Debug, Default)]
+pub struct WantedSite {
+    /// The site with stored names, and without its certificate.
+    pub site: Site,
+    /// The Secret with the certificate. It is empty if an Ingress asks for TLS without naming one.
+    pub secret: Option<String>,
+    /// Whether an administrator has written one of the Ingresses.
+    pub is_approved: bool,
+}
+
+/// A path of an Ingress, or its default backend for one host name.
+struct Route<'a> {
+    field: String,
+    host: &'a str,
+    /// The entry of `paths`, which is null for the default backend.
+    entry: &'a Value,
+    backend: &'a Value,
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn annotation<'a>(document: &'a Value, name: &str) -> Option<&'a str> {
+    document["metadata"]["annotations"][format!("{NGINX}{name}")].as_str()
+}
+
+fn routes(document: &Value) -> Vec<Route<'_>> {
+    let (mut all, mut hosts) = (Vec::new(), BTreeSet::new());
+    for (number, rule) in items(&document["spec"]["rules"]).enumerate() {
+        let host = rule["host"].as_str().filter(|host| !host.is_empty()).unwrap_or(ANY_HOST);
+        hosts.insert(host);
+        for (at, entry) in items(&rule["http"]["paths"]).enumerate() {
+            all.push(Route { field: format!("spec.rules[{number}].http.paths[{at}]"), host, entry, backend: &entry["backend"] });
+        }
+    }
+    if let Some(backend) = document["spec"].get("defaultBackend") {
+        hosts.extend(hosts.is_empty().then_some(ANY_HOST));
+        all.extend(hosts.into_iter().map(|host| Route {
+            field: "spec.defaultBackend".into(),
+            host,
+            entry: &Value::Null,
+            backend,
+        }));
+    }
+    all
+}
+
+impl Route<'_> {
+    /// Returns the site's path, which is empty for the whole site, and the group that captures what follows it.
+    fn path(&self) -> (String, Option<&'static str>) {
+        let path = text(&self.entry["path"]);
+        if self.entry["pathType"] == "Exact" {
+            return (format!("{EXACT}{path}"), None);
+        }
+        let pattern = ENDINGS.into_iter().find_map(|(ending, group)| Some((path.strip_suffix(ending)?, group)));
+        let (prefix, group) = pattern.unwrap_or((path, None));
+        (prefix.trim_end_matches('/').to_owned(), group)
+    }
+
+    /// Returns the path that replaces the route's own. Without a group, `$1` is empty.
+    fn rewrite<'d>(&self, document: &'d Value) -> Option<&'d str> {
+        let target = annotation(document, "rewrite-target").filter(|_| !self.entry.is_null())?;
+        let base = target.strip_suffix(self.path().1.unwrap_or("$1")).unwrap_or(target);
+        (!target.is_empty() && self.entry["path"] != target).then_some(if base.is_empty() { "/" } else { base })
+    }
+
+    /// Returns the backend if a web server accepts the route. Its checks allow no character that is special to Nginx.
+    fn checked(&self, document: &Value, project: ProjectId) -> Result<Backend, String> {
+        let service = self.backend.get("service").ok_or("only a Service can be a backend")?;
+        let name = names::object(text(&service["name"])).and_then(|name| project.qualify_name(&name));
+        let port = service["port"]["name"].as_str().map_or_else(|| service["port"]["number"].to_string(), str::to_owned);
+        let scheme = annotation(document, "backend-protocol").unwrap_or("http").parse::<Scheme>();
+        let backend = Backend {
+            label: None,
+            place: BackendTarget::Vservice(name.map_err(|error| error.message)?, port),
+            weight: 1,
+            scheme: scheme.ok().filter(|scheme| !scheme.is_grpc()).ok_or("backend-protocol must be HTTP or HTTPS")?,
+            path: self.rewrite(document).map(str::to_owned),
+        };
+        if !backend.to_string().parse::<Backend>().is_ok_and(|parsed| parsed == backend) {
+            return Err("rewrite-target must be a plain path, which may end with the last group, as /$2 for /api(/|$)(.*)".into());
+        }
+        let mut site = Site { ingress: true, ..Site::default() };
+        *destination(&mut site, self.path().0) = backend.to_string();
+        site.errors(self.host).into_iter().next().map_or(Ok(backend), Err)
+    }
+}
+
+fn destination(site: &mut Site, path: String) -> &mut String {
+    if path.is_empty() { &mut site.backend } else { site.paths.entry(path).or_default() }
+}
+
+/// Parses a size as Nginx does.
+fn body_size(size: &str) -> Option<Bytes> {
+    let size = size.to_ascii_lowercase();
+    let unit = [('k', 10), ('m', 20), ('g', 30)].into_iter().find_map(|(unit, shift)| Some((size.strip_suffix(unit)?, shift)));
+    let (number, shift) = unit.unwrap_or((size.as_str(), 0));
+    u64::try_from(number.parse::<i64>().ok()?.checked_mul(1_i64 << shift)?).ok().map(Bytes)
+}
+
+/// Returns the Secret for a host name. An entry that names the host wins over a wildcard, and over one without hosts.
+fn secret<'a>(document: &'a Value, host: &str) -> Option<&'a str> {
+    let entries = || items(&document["spec"]["tls"]).filter(|_| host != ANY_HOST);
+    let naming = |name: &str| entries().find(|entry| items(&entry["hosts"]).any(|own| text(own) == name));
+    let named = naming(host).or_else(|| naming(&format!("*.{}", host.split_once('.')?.1)));
+    named.or_else(|| entries().find(|entry| entry["hosts"][0].is_null())).map(|entry| text(&entry["secretName"]))
+}
+
+/// Checks an Ingress, which has no objects of its own.
+pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), Failure> {
+    let document = input.document;
+    for (key, value) in document["metadata"]["annotations"].as_object().into_iter().flatten() {
+        let field = format!("metadata.annotations[{key}]");
+        match key.strip_prefix(NGINX) {
+            Some(name) if RESTRICTING.contains(&name) => {
+                return Err(input.refuse(field, "Roost does not apply this restriction, so the site would be open to everyone"));
+            }
+            Some("proxy-body-size") if body_size(text(value)).is_none() => {
+                return Err(input.refuse(field, "use a size such as 8m"));
+            }
+            Some(name) if HONOURED.contains(&name) => {}
+            _ if key.contains("ingress.kubernetes.io/")
+                || key.starts_with("cert-manager.io/")
+                || key.starts_with("nginx.org/") =>
+            {
+                compiled.warnings.push(format!("{field} has no effect"));
+            }
+            _ => {}
+        }
+    }
+    for route in routes(document) {
+        let backend = route.checked(document, ProjectId::DEFAULT).map_err(|why| input.refuse(&route.field, why))?;
+        if backend.path.is_some() && route.path().1.is_none() && route.entry["pathType"] != "Exact" {
+            compiled.warnings.push(format!("{}: rewrite-target replaces the prefix and keeps the rest of the path", route.field));
+        }
+        if route.host == ANY_HOST && !document["spec"]["tls"][0].is_null() {
+            compiled.warnings.push(format!("{} has no host name, so it is served without TLS", route.field));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the sites for a project's Ingresses. Where two differ about a path or a setting, the older one wins.
+pub fn sites(state: &ClusterState, project: ProjectId) -> Sites {
+    let all = state.records.in_scope(Kind::Manifest, ProjectScope::One(project));
+    let mut records: Vec<_> = all.filter(|record| record.name.local().starts_with("ingress-")).collect();
+    records.sort_by_key(|record| record.created);
+    let manifests =
+        records.into_iter().filter_map(|record| if let Spec::Manifest(own) = &record.spec { Some(own) } else { None });
+    merge(state, project, &manifests.collect::<Vec<_>>())
+}
+
+fn merge(state: &ClusterState, project: ProjectId, manifests: &[&Manifest]) -> Sites {
+    let mut all: Vec<_> =
+        manifests.iter().flat_map(|own| routes(&own.document).into_iter().map(move |route| (*own, route))).collect();
+    all.sort_by_key(|(_, route)| route.entry.is_null());
+    let mut sites = Sites::default();
+    for (manifest, route) in all {
+        let document: &Value = &manifest.document;
+        let Ok(backend) = route.checked(document, project) else { continue };
+        let wanted = sites.by_host.entry(route.host.to_owned()).or_default();
+        wanted.is_approved |= manifest.by_administrator;
+        wanted.site.max_body = wanted.site.max_body.or_else(|| body_size(annotation(document, "proxy-body-size")?));
+        if let Some(name) = secret(document, route.host).filter(|_| wanted.secret.is_none()) {
+            wanted.secret = Some(name.to_owned());
+            wanted.site.allow_http = annotation(document, "ssl-redirect") == Some("false");
+        }
+        let place = destination(&mut wanted.site, route.path().0);
+        let warning = if place.is_empty() {
+            *place = backend.to_string();
+            unusable(state, &backend.place).map(|why| format!("{why}, so its requests get status 503"))
+        } else {
+            (!route.entry.is_null()).then(|| format!("an earlier rule has {}{}", route.host, text(&route.entry["path"])))
+        };
+        sites.warnings.extend(warning.map(|why| format!("Ingress {}: {why}", manifest.name())));
+    }
+    sites.warnings.dedup();
+    sites
+}
+
+/// Returns why a backend cannot have instances.
+fn unusable(state: &ClusterState, place: &BackendTarget) -> Option<String> {
+    let BackendTarget::Vservice(name, port) = place else { return None };
+    let why = match state.records.get(Kind::Vservice, name).and_then(|record| Vservice::of(record)) {
+        None => format!("does not exist yet (create it with kubectl expose deployment NAME --name {})", name.local()),
+        Some(service) if service.alias.is_some() => "has the type ExternalName".to_owned(),
+        Some(service) if service.tcp_port(port).is_none() => format!("has no TCP port {port}"),
+        Some(_) => return None,
+    };
+    Some(format!("Service {} {why}", name.local()))
+}
+
+/// Returns the addresses of the web servers that serve a project's Ingresses.
+pub fn addresses(state: &ClusterState, project: ProjectId) -> Vec<Ipv4Addr> {
+    let mut all = BTreeSet::new();
+    for record in state.records.of_kind(Kind::Webserver) {
+        let Spec::Webserver(own) = &record.spec else { continue };
+        let project_of = |site: &Site| if site.project.is_default() { record.name.project() } else { site.project };
+        if own.sites.values().any(|site| site.ingress && project_of(site) == project) {
+            let servers = own.all_servers().iter().filter(|_| own.vip.is_none()).filter_map(|name| state.servers.get(name));
+            all.extend(servers.filter_map(|server| if let IpAddr::V4(address) = server.address { Some(address) } else { None }));
+            all.extend(own.vip.as_ref().map(|vip| vip.address));
+        }
+    }
+    all.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn ingress(path_type: &str, path: &str, target: &str) -> Value {
+        let entry =
+            json!({"pathType": path_type, "path": path, "backend": {"service": {"name": "web", "port": {"name": "http"}}}});
+        json!({
+            "metadata": {"name": "a", "annotations": {"nginx.ingress.kubernetes.io/rewrite-target": target}},
+            "spec": {"rules": [{"host": "a.example.org", "http": {"paths": [entry]}}]},
+        })
+    }
+
+    #[test]
+    fn the_ingresses_of_a_host_become_one_site() {
+        let fallback = json!({"service": {"name": "rest", "port": {"number": 80}}});
+        let tls = json!([{"hosts": ["*.example.org"], "secretName": "key"}]);
+        let documents = [
+            json!({"spec": {"defaultBackend": fallback}}),
+            json!({"spec": {"defaultBackend": fallback, "rules": [{"host": "a.example.org"}], "tls": tls}}),
+            ingress("ImplementationSpecific", "/api(/|$)(.*)", "/v1/$2"),
+            ingress("Prefix", "/api/", ""),
+            ingress("Exact", "/api", ""),
+            ingress("Prefix", "/", "/"),
+        ];
+        let manifests = documents.map(|document| serde_json::from_value::<Manifest>(json!({"document": document})).unwrap());
+        let sites = merge(&ClusterState::default(), ProjectId::DEFAULT, &manifests.each_ref());
+        let own = &sites.by_host["a.example.org"];
+        let expected = [("", "vservice:web:http"), ("/api", "vservice:web:http/v1/"), ("=/api", "vservice:web:http")];
+        assert_eq!(own.site.routes().collect::<Vec<_>>(), expected);
+        assert_eq!((own.secret.as_deref(), own.is_approved), (Some("key"), false));
+        assert_eq!(sites.by_host["*"].site.backend, "vservice:rest:80");
+        assert!(sites.warnings.concat().contains("an earlier rule has a.example.org/api/"));
+    }
+
+    #[test]
+    fn text_that_is_special_to_nginx_is_refused() {
+        for (path, target) in
+            [("/a;b", ""), ("/a {", ""), ("/a\n", ""), ("/[a-z]", ""), ("/a", "/$host"), ("/a", "x"), ("/a", "/b=2")]
+        {
+            for document in ["Exact", "Prefix"].map(|path_type| ingress(path_type, path, target)) {
+                let input = Input { kind: kubeobject::Kind::Ingress, name: "a", namespace: "default", document: &document };
+                assert!(compile(&input, &mut Compiled::default()).is_err(), "{path} {target}");
+            }
+        }
+        assert_eq!(["8M", "1;", "-1", "99999999999g"].map(body_size), [Some(Bytes(8 << 20)), None, None, None]);
+    }
+}

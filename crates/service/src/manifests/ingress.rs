@@ -1,0 +1,235 @@
+//! Keeps the sites of a namespace's Ingresses on the web servers.
+//!
+//! Any change in the namespace, and the manager itself, can add a site. The right to a host name therefore depends on who wrote
+//! the Ingress, and never on the actor of the transaction.
+
+use super::Manifests;
+use crate::records;
+use admit::{
+    resource_rights::SHARED_SITES_MAX,
+    sites::{is_given, is_shared, tenant},
+};
+use api::{
+    ClusterState, Error, Name, Result,
+    cluster::event::EventReason,
+    object::ObjectRef,
+    primitives::bundle,
+    project::{ProjectId, ProjectScope},
+    resource::{Kind, Secret, Site, Spec, Tls, Webserver, webserver::ANY_HOST},
+    spec::{Protocol, PublishedPort},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use cluster::{Cluster, Transaction, clock};
+use kubemap::compile::ingress::{self, Sites, WantedSite};
+use std::collections::BTreeSet;
+use wire::certificates::site::{self as certificate, CertificateFile};
+
+const HTTP_PORT: u16 = 80;
+const HTTPS: PublishedPort = PublishedPort { host: 443, container: 443, count: 1, protocol: Protocol::Tcp, address: None };
+
+impl Manifests {
+    /// Stages the sites of a project's Ingresses, and returns a warning for each that is not served as it is written.
+    pub(super) fn stage_ingresses(&self, txn: &mut Transaction, project: ProjectId) -> Result<Vec<String>> {
+        let state = txn.state();
+        let Sites { by_host, warnings } = ingress::sites(&state, project);
+        let mut update = Update { cluster: &self.cluster, state: &state, project, warnings };
+        let mut placed = Vec::new();
+        for (host, wanted) in &by_host {
+            match choose(&state, project, host, wanted.is_approved) {
+                Ok(webserver) => placed.push(Placed { webserver, host, wanted }),
+                Err(why) => update.warnings.push(format!("the Ingress host {host} is not served yet: {why}")),
+            }
+        }
+        for (name, stored) in webservers(&state, project) {
+            let own: Vec<_> = placed.iter().filter(|one| one.webserver == name).collect();
+            if !own.is_empty() || stored.sites.values().any(|site| is_own(site, name, project)) {
+                update.stage(txn, name, stored, &own)?;
+            }
+        }
+        Ok(update.warnings)
+    }
+
+    /// Brings all Ingresses' sites up to date, after a change of web servers or of projects' host names.
+    pub async fn serve_ingresses(&self) -> Result<()> {
+        let (state, actor) = (self.cluster.state(), admit::Actor::system("ingresses"));
+        let projects: BTreeSet<_> = (state.records.of_kind(Kind::Manifest))
+            .filter(|record| record.name.local().starts_with("ingress-"))
+            .map(|record| record.name.project())
+            .collect();
+        let mut result = Ok(());
+        for project in projects {
+            let done = self.cluster.transact(&actor, false, |txn| self.stage_ingresses(txn, project).map(drop)).await;
+            result = result.and(done.map(drop));
+        }
+        result
+    }
+}
+
+/// Returns the web servers of the default project, and then the project's own.
+fn webservers(state: &ClusterState, project: ProjectId) -> Vec<(&Name, &Webserver)> {
+    let scopes = BTreeSet::from([ProjectId::DEFAULT, project]).into_iter().map(ProjectScope::One);
+    let all = scopes.flat_map(|scope| state.records.in_scope(Kind::Webserver, scope));
+    all.filter_map(|record| if let Spec::Webserver(own) = &record.spec { Some((&record.name, own)) } else { None }).collect()
+}
+
+fn is_own(site: &Site, webserver: &Name, project: ProjectId) -> bool {
+    site.ingress && site.project == tenant(webserver, project)
+}
+
+/// Whether a project may add a host name. The default project has those that were not given to another.
+fn may_add(state: &ClusterState, project: ProjectId, webserver: &Name, host: &str) -> bool {
+    let is_free = || match host {
+        ANY_HOST => !is_shared(state, webserver),
+        _ => !state.projects.all().any(|other| is_given(state, other.id, webserver, host)),
+    };
+    !webserver.project().is_default() || is_given(state, project, webserver, host) || project.is_default() && is_free()
+}
+
+/// Returns the web server that has the site, or else a permitted one, preferably at port 80.
+fn choose<'a>(
+    state: &'a ClusterState,
+    project: ProjectId,
+    host: &str,
+    is_approved: bool,
+) -> std::result::Result<&'a Name, &'static str> {
+    let all = webservers(state, project);
+    if all.is_empty() {
+        return Err("the cluster has no web server; create one: roost webserver add <server>");
+    }
+    let serving = all.iter().find(|(name, own)| own.sites.get(host).is_some_and(|site| is_own(site, name, project)));
+    if let Some(&(name, _)) = serving {
+        return Ok(name);
+    }
+    let permitted = all.into_iter().filter(|(name, _)| is_approved || may_add(state, project, name, host));
+    let best = permitted
+        .min_by_key(|(name, own)| (!may_add(state, project, name, host), own.publish.iter().all(|port| port.host != HTTP_PORT)));
+    match best {
+        Some((_, own)) if own.sites.contains_key(host) => Err("another site has this host name"),
+        Some((name, _)) => Ok(name),
+        None => Err("an administrator must give this host name to the project, or write the Ingress"),
+    }
+}
+
+fn plain_tls(chain: String, key: &str) -> Tls {
+    Tls { certificate: chain.into(), key: Secret { value: Some(STANDARD.encode(key)), sealed: None } }
+}
+
+/// A site with its web server.
+struct Placed<'a> {
+    webserver: &'a Name,
+    host: &'a str,
+    wanted: &'a WantedSite,
+}
+
+/// A change of one project's sites.
+struct Update<'a> {
+    cluster: &'a Cluster,
+    state: &'a ClusterState,
+    project: ProjectId,
+    warnings: Vec<String>,
+}
+
+impl Update<'_> {
+    /// Stages a web server on which these replace the project's sites from Ingresses.
+    fn stage(&mut self, txn: &mut Transaction, name: &Name, stored: &Webserver, sites: &[&Placed<'_>]) -> Result<()> {
+        let (mut next, tenant) = (stored.clone(), tenant(name, self.project));
+        next.sites.retain(|host, site| !is_own(site, name, self.project) || sites.iter().any(|one| one.host == host.as_str()));
+        for one in sites {
+            let known = stored.sites.get(one.host);
+            let is_limited = known.is_none() && !tenant.is_default();
+            if is_limited && next.sites.values().filter(|site| site.project == tenant).count() >= SHARED_SITES_MAX {
+                self.warnings
+                    .push(format!("{} is not served: a project has at most {SHARED_SITES_MAX} sites on {name}", one.host));
+                continue;
+            }
+            next.sites
+                .insert(one.host.to_owned(), Site { project: tenant, ..self.site(one, known.cloned().unwrap_or_default())? });
+        }
+        if next == *stored {
+            return Ok(());
+        }
+        admit::site_limits::check_size(&next, Some(stored), tenant)?;
+        let (state, cluster) = (txn.state(), self.cluster);
+        let admitted = |spec: Webserver| records::upserted(cluster, &state, name, spec.into());
+        let secure = || sites.iter().filter(|one| one.wanted.secret.is_some());
+        // A web server without any published port is meant to be reached inside the cluster.
+        let lacks_https = !next.publish.is_empty() && next.publish.iter().all(|port| port.container != HTTPS.container);
+        let mut record = None;
+        if lacks_https && name.project().is_default() && secure().any(|one| one.wanted.is_approved) {
+            let mut published = next.clone();
+            published.publish.push(HTTPS);
+            record = admitted(published).ok();
+        }
+        if lacks_https && record.is_none() && secure().next().is_some() {
+            self.warnings.push(format!("webserver {} publishes no port for HTTPS", name.local()));
+        }
+        txn.event(ObjectRef::new(Kind::Webserver, name), EventReason::Changed, "Ingresses have changed its sites");
+        txn.put(&record.map_or_else(|| admitted(next), Ok)?)
+    }
+
+    /// Returns the site to store. It keeps the settings that an Ingress cannot express.
+    fn site(&mut self, placed: &Placed<'_>, mut known: Site) -> Result<Site> {
+        let Site { backend, paths, max_body, allow_http, .. } = placed.wanted.site.clone();
+        let tls = placed.wanted.secret.as_deref().map(|secret| self.tls(placed.host, secret, known.tls.take())).transpose()?;
+        known.path_http.retain(|path, _| paths.contains_key(path));
+        Ok(Site { backend, paths, max_body, allow_http, tls, ingress: true, ..known })
+    }
+
+    /// Returns the certificate in a Secret. Without a usable one, the site keeps its own or gets a self-signed one.
+    fn tls(&mut self, host: &str, secret: &str, known: Option<Tls>) -> Result<Tls> {
+        match self.read_secret(secret) {
+            Ok(tls) => return Ok(known.filter(|known| known.certificate == tls.certificate).unwrap_or(tls)),
+            Err(_) if secret.is_empty() => {}
+            Err(error) => {
+                self.warnings
+                    .push(format!("{host} has a self-signed or earlier certificate: Secret {secret}: {}", error.message));
+            }
+        }
+        known.map_or_else(|| certificate::self_signed(host).map(|(chain, key)| plain_tls(chain, &key)), Ok)
+    }
+
+    fn read_secret(&self, secret: &str) -> Result<Tls> {
+        let name = self.project.qualify_name(&kubemap::names::object(secret)?)?;
+        let Some(Spec::Secret(stored)) = self.state.records.get(Kind::Secret, &name).map(|record| &record.spec) else {
+            return Err(Error::not_found(format!("create it with kubectl create secret tls {secret} --cert FILE --key FILE")));
+        };
+        let entries =
+            bundle::decode_secret(&self.cluster.keys().open(stored.sealed.as_deref().unwrap_or_default())?).unwrap_or_default();
+        let file =
+            |key: &str| CertificateFile::read(entries.get(key).ok_or_else(|| Error::usage(format!("it has no {key}")))?, key);
+        let (certificates, key) = (file("tls.crt")?.certificates()?, file("tls.key")?.key()?);
+        certificate::check_certificates(&certificates)?;
+        let chain = certificate::chain_for(&certificates, &key)?;
+        if certificate::expiry(&chain).is_some_and(|end| end < clock::now()) {
+            return Err(Error::usage("its certificate has expired"));
+        }
+        Ok(plain_tls(chain, &key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_host_name_needs_a_web_server_a_right_and_no_other_site() {
+        let (mut state, shop) = (ClusterState::default(), ProjectId::from_random([1; 3]));
+        assert!(choose(&state, shop, "a.example", true).unwrap_err().contains("webserver add"));
+        let sites = json!({"taken.example": {"ingress": true}, "own.example": {"ingress": true, "project": shop}});
+        let spec: Webserver =
+            serde_json::from_value(json!({"server": "s1", "image": {"name": "nginx"}, "sites": sites})).unwrap();
+        state.records.insert(records::next_version(None, &"web".parse().unwrap(), spec.into(), None).unwrap().into());
+        for (project, host, is_approved, is_served) in [
+            (shop, "a.example", false, false),
+            (shop, "a.example", true, true),
+            (shop, "own.example", false, true),
+            (shop, "taken.example", true, false),
+            (ProjectId::DEFAULT, "a.example", false, true),
+            (ProjectId::DEFAULT, "own.example", true, false),
+            (ProjectId::DEFAULT, "*", false, false),
+        ] {
+            assert_eq!(choose(&state, project, host, is_approved).is_ok(), is_served, "{host}");
+        }
+    }
+}
