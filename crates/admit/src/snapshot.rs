@@ -65,6 +65,10 @@ pub fn restore(state: &ClusterState, spec: &ContainerSpec, image: &ImageRecord, 
     let placement = state.container_plans.get(&spec.name).and_then(|plan| plan.placement.as_ref());
     if let Some(server) = placement.map(|placement| &placement.server).or(spec.server.as_ref()) {
         container::check_server_alive(state, server)?;
+        if state.servers.get(server).is_some_and(|server| server.cordoned) {
+            return Err(Error::not_placed(format!("server {server} is cordoned, and would not take {} back", spec.name))
+                .hint(format!("first: roost server uncordon {server}")));
+        }
         if state.servers.get(server).is_some_and(|server| server.draining) {
             return Err(Error::not_placed(format!("server {server} is drained, and would not take {} back", spec.name))
                 .hint(format!("first: roost server undrain {server}")));

@@ -46,13 +46,14 @@ fn cluster() -> ClusterState {
             subnet: format!("10.0.{number}.0/24").parse().unwrap(),
             manager: number == 1,
             draining: false,
+           cordoned: false,
             labels: Default::default(),
             key_fingerprint: String::new(),
             worker: false,
             facts: ServerFacts {
                 cpu: api::Cpu(2000),
                 memory: Bytes(1 << 30),
-                features: vec![api::network::isolation::FEATURE.to_owned()],
+                features: vec![api::network::isolation::FEATURE.to_owned(), api::spec::EXTENDED_PODS.to_owned()],
                 ..ServerFacts::default()
             },
             joined: NOW,

@@ -13,6 +13,7 @@
 //! | `POST /v1/join` | `view::JoinRequest` → `view::JoinResponse`; a token instead of a certificate |
 //! | `GET/POST /v1/tokens`, `DELETE /v1/tokens/{id}` | `view::Token` |
 //! | `GET /v1/servers`, `GET/PATCH/DELETE /v1/servers/{name}`, `POST …/drain`, `POST …/undrain` | `view::ServerView` |
+//! | `POST /v1/servers/{name}/{cordon,uncordon}` | |
 //! | `GET/POST /v1/containers`, `GET/DELETE /v1/containers/{target}` | `view::ContainerView` |
 //! | `GET /v1/containers/{target}/detail` | → `view::ContainerDetail` |
 //! | `POST /v1/containers/{target}/{start,stop,restart,kill,freeze,unfreeze,rename,publish}` | |
@@ -65,6 +66,7 @@
 //! | method and path | |
 //! |---|---|
 //! | `POST /v1/instances/{id}/exec`, `…/attach` | upgrade to [`crate::stream`] |
+//! | `POST /v1/instances/{id}/connect?port=` | upgrade to the bytes of a TCP connection to the instance's loopback address |
 //! | `GET /v1/instances/{id}/logs`, `POST …/signal/{n}` | |
 //! | `GET /v1/logs/{jobs}` | → NDJSON of `stream::job_logs::JobLogEntry`, for the instances that are or were on this server |
 //! | `GET /v1/former?name=`, `GET /v1/former/{id}/logs` | the most recently removed instance with this name, and its logs |

@@ -57,7 +57,7 @@ fn server(number: u16) -> Value {
         "key_fingerprint": "00",
         "facts": {
             "cpu": 2000, "memory": 1 << 30, "arch": "x86_64", "kernel": "6.12", "os": "Debian", "cgroups": "v2", "version": "0.1.0",
-            "features": ["overlay", "projects"],
+            "features": ["overlay", "projects", "policies", "extended pods"],
         },
         "joined": 1000,
     })

@@ -89,6 +89,7 @@ fn server(index: usize) -> ServerSpec {
         subnet,
         manager: index == 0,
         draining: index % 97 == 96,
+        cordoned: false,
         labels,
         key_fingerprint: String::new(),
         worker: false,
@@ -186,6 +187,8 @@ fn with_all_ready(mut state: ClusterState) -> ClusterState {
         started_with: BTreeMap::new(),
         undelivered: false,
         last_crash: None,
+        previous_start: None,
+        containers: Default::default(),
     };
     let mut instances: BTreeMap<Name, BTreeMap<_, _>> =
         state.servers.keys().map(|name| (name.clone(), BTreeMap::new())).collect();

@@ -107,7 +107,7 @@ const CLUSTER_ROUTES: &[Row] = &[
     ("GET", "/v1/rebalance/settings", Verb::Inspect),
     ("POST", "/v1/fleets|pools/*/release|promote", Verb::Administer),
     ("PATCH|DELETE", "/v1/servers/*", Verb::Administer),
-    ("POST", "/v1/servers/*/drain|undrain|promote|demote", Verb::Administer),
+    ("POST", "/v1/servers/*/drain|undrain|cordon|uncordon|promote|demote", Verb::Administer),
     ("POST", "/v1/cluster/repair|rotate-ca|upgrade", Verb::Administer),
     ("POST", "/v1/cluster/strays/remove", Verb::Administer),
     ("PUT", "/v1/cluster/binaries/*", Verb::Administer),

@@ -38,6 +38,9 @@ pub struct ServerSpec {
     /// Whether the server is being drained: it gets no new instances, and its instances are moved away.
     #[serde(default)]
     pub draining: bool,
+    /// Whether the server is cordoned: its instances stay, and only global jobs get new ones there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cordoned: bool,
     /// Labels for placement constraints.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
@@ -53,6 +56,17 @@ pub struct ServerSpec {
 }
 
 impl ServerSpec {
+    /// Whether the server is neither cordoned nor draining.
+    pub const fn is_schedulable(&self) -> bool {
+        !self.cordoned && !self.draining
+    }
+
+    /// Returns the server with or without a cordon. The end of a cordon also ends a drain.
+    #[must_use]
+    pub fn with_cordon(&self, cordoned: bool) -> Self {
+        Self { cordoned, draining: cordoned && self.draining, ..self.clone() }
+    }
+
     /// Returns the address of the server's own underlay interface, which differs from `address` behind NAT.
     pub fn local_address(&self) -> IpAddr {
         self.mesh.nat.and_then(|nat| nat.inside).unwrap_or(self.address)

@@ -1,10 +1,12 @@
 //! Specs: the state that users requested. Only the API writes them.
 
+mod affinity;
 mod container;
 mod definition;
 mod follow;
 mod health_check;
 mod instance_name;
+mod named_port;
 mod namespaces;
 mod offers;
 mod ports;
@@ -17,12 +19,16 @@ mod start_order;
 pub mod system;
 mod task;
 mod template;
+mod update;
 pub mod validate;
 mod vip;
 
 pub use container::bundles::{BundleItem, BundleMount, BundleRef, BundleSource, Variable};
+pub use affinity::{InstanceAffinity, ServerPreference, TopologySpread};
 pub use container::disk_io::{DeviceIoLimits, DiskIoLimits};
+pub use container::extended::EXTENDED_PODS;
 pub use container::launch::{Foreground, ImageRef, Restart};
+pub use container::lifecycle::{ContainerHook, ContainerHooks, ScratchDirectory};
 pub use container::logging::Logging;
 pub use container::privileges::{ALL_CAPABILITIES, CAPABILITIES, Device, DeviceRule, Privileges, capability_mask, is_cdi_name};
 pub use container::projected_files::{OnChange, ProjectedFile, Source, validate as validate_files};
@@ -33,6 +39,7 @@ pub use definition::{ContainerDefinition, JobDefinition};
 pub use follow::Follow;
 pub use health_check::{CheckTiming, HealthCheck, HttpOptions, Probe, Probes};
 pub use instance_name::{InstanceFact, InstanceName, NameSuffix, instance_uid};
+pub use named_port::NamedPort;
 pub use namespaces::{Attachment, DnsOptions, HostEntry, HostNamespaces, NetworkMode};
 pub use offers::{Offer, OfferChange, Offers};
 pub use ports::{FIRST_EPHEMERAL_PORT, PortRange, normalize_ports, validate_ports};
@@ -47,6 +54,7 @@ pub use template::{
     ContainerTemplate, CopiedVolume, Mount, PodTemplate, default_drain, default_grace,
     default_healthy,
 };
+pub use update::{Portion, UpdateLimits, UpdateRules};
 pub use vip::{Spread, Vip, VipPort};
 
 use crate::{
@@ -205,6 +213,9 @@ pub struct JobSpec {
     /// The slots (replica numbers) whose earlier volumes were abandoned. They may start with empty volumes on another server.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub emptied: Vec<EmptiedSlot>,
+    /// The instances that a user has asked to replace.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub replaced: Vec<crate::InstanceId>,
     /// A virtual address that balances connections across all instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vip: Option<Vip>,
@@ -252,6 +263,7 @@ impl JobSpec {
             update: UpdateRules::default(),
             follow: None,
             emptied: Vec::new(),
+            replaced: Vec::new(),
             vip: None,
             offers: Offers::default(),
             task: None,
@@ -331,6 +343,25 @@ pub struct PlacementRules {
     /// Runs one instance on every server that the other rules allow, whatever the job's count is.
     #[serde(default, skip_serializing_if = "is_default")]
     pub global: bool,
+    /// A server must match one of these selectors. If there are none, all servers are allowed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub selectors: Vec<crate::object::LabelSelector>,
+    /// The servers that are preferred, before the strategy applies.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub prefer: Vec<ServerPreference>,
+    /// The instances to run with, or apart from.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub affinity: Vec<InstanceAffinity>,
+    /// The server labels over whose values the instances are spread.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub spread: Vec<TopologySpread>,
+}
+
+impl PlacementRules {
+    /// Whether a rule selects other instances by their labels.
+    pub fn selects_instances(&self) -> bool {
+        !self.affinity.is_empty() || !self.spread.is_empty()
+    }
 }
 
 /// How to choose among servers that fit.
@@ -345,40 +376,6 @@ pub enum Strategy {
     Spread,
     /// Prefers the fullest server that still fits, so that as few as possible are used.
     Binpack,
-}
-
-/// The settings for a job's rolling upgrades.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct UpdateRules {
-    /// The delay between replacing one batch of instances and the next.
-    #[serde(default)]
-    pub interval: Span,
-    /// The number of instances to replace at a time. Default: a quarter of the job, and at least one.
-    #[serde(default)]
-    pub parallel: Option<u32>,
-    /// How long new instances must stay healthy. The first batch must stay healthy this long before the next starts, and all
-    /// instances must before the upgrade is complete. If absent, [`UpdateRules::monitor_time`] provides the default.
-    #[serde(default)]
-    pub monitor: Option<Span>,
-}
-
-impl UpdateRules {
-    /// The default time for which new instances must stay healthy in an upgrade, unless their checks need longer. Most failures
-    /// that follow a successful start occur within it.
-    pub const DEFAULT_MONITOR_TIME: Span = Span::seconds(10);
-
-    /// Returns how many of a job's `count` instances are replaced at a time.
-    pub fn batch_size(&self, count: u32) -> u32 {
-        self.parallel.unwrap_or(count / 4).max(1)
-    }
-
-    /// Returns how long new instances of a template are monitored. The default is [`Self::DEFAULT_MONITOR_TIME`], or the time
-    /// that the slowest check needs to detect a failure if that is longer.
-    pub fn monitor_time(&self, template: &PodTemplate) -> Span {
-        let slowest =
-            template.containers.iter().flat_map(ContainerTemplate::checks).map(HealthCheck::failure_detection_time).max();
-        self.monitor.unwrap_or_else(|| Self::DEFAULT_MONITOR_TIME.max(slowest.unwrap_or_default()))
-    }
 }
 
 /// The cluster-wide settings. The store holds exactly one.

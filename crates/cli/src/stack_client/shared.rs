@@ -42,7 +42,7 @@ pub async fn provide(client: &Client, stack: &Name, request: &mut StackRequest, 
 /// Creates a web server without an owner, on the first server whose ports 80 and 443 are free.
 async fn provide_webserver(client: &Client, dry_run: bool) -> Result<Option<StackObject>> {
     let mut servers: Vec<ServerView> = client.get(path::SERVERS).await?;
-    servers.retain(|server| server.liveness == Liveness::Alive && !server.spec.draining);
+    servers.retain(|server| server.liveness == Liveness::Alive && server.spec.is_schedulable());
     let name = managed_service::choose_name(client, None, Kind::Webserver, WEBSERVER_APP).await?;
     let mut image = managed_service::image_or_default(None, WEBSERVER_APP);
     let publish = [80, 443].map(managed_service::same_port);

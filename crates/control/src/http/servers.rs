@@ -33,6 +33,8 @@ pub fn routes() -> Router<ApiState> {
         .route(&one, get(show).patch(set).delete(remove))
         .route(&format!("{one}/drain"), post(drain::<true>))
         .route(&format!("{one}/undrain"), post(drain::<false>))
+        .route(&format!("{one}/cordon"), post(cordon::<true>))
+        .route(&format!("{one}/uncordon"), post(cordon::<false>))
         .route(path::ROTATE, post(rotate_keys))
 }
 
@@ -48,6 +50,15 @@ async fn list(State(cluster): State<Cluster>, Extension(actor): Extension<Actor>
 
 async fn show(servers: Acting<Servers>, State(cluster): State<Cluster>, Path(name): Path<Name>) -> JsonResult<ServerView> {
     Ok(Json(servers.actor.redact_server(&cluster.state(), servers.subject.show(&name)?)))
+}
+
+async fn cordon<const CORDONED: bool>(
+    State(servers): State<Servers>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<Name>,
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(servers.set_cordoned(&actor, &name, CORDONED, query.dry_run).await?))
 }
 
 async fn drain<const DRAINING: bool>(

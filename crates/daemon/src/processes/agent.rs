@@ -148,7 +148,10 @@ fn facts(network: &net::KernelNetwork) -> ServerFacts {
     let key = network.keys().public(WIREGUARD_INTERFACE);
     let wireguard = key.inspect_err(|error| tracing::warn!(%error, "no encrypted networks here")).ok();
     let mut facts = ServerFacts { wireguard, ..machine::facts() };
-    facts.features.extend(network.can_isolate_projects().then(|| api::network::isolation::FEATURE.to_owned()));
+    facts.features.push(api::spec::EXTENDED_PODS.to_owned());
+    if network.can_isolate_projects() {
+        facts.features.extend([api::network::isolation::FEATURE, api::network::policies::FEATURE].map(str::to_owned));
+    }
     facts
 }
 

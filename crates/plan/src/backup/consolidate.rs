@@ -32,7 +32,7 @@ pub fn consolidate(state: &mut ClusterState, manager: &ServerSpec, parts: &Serve
     let asked = before.containers.values().filter_map(|spec| spec.address);
     let taken = before.placements().map(|(_, at)| at.address).chain(asked).chain([manager.gateway()]).collect();
     let mut gathering = Consolidation { manager, parts, taken, ports: BTreeSet::new(), notes: rename_notes(parts) };
-    state.servers = [(manager.name.clone(), Arc::new(ServerSpec { draining: false, ..manager.clone() }))].into_iter().collect();
+    state.servers = [(manager.name.clone(), Arc::new(manager.with_cordon(false)))].into_iter().collect();
     // Managed services store no data in their containers, so their placements are dropped and planned again.
     state.container_plans =
         before.container_plans.clone().into_iter().filter(|(name, _)| before.containers.contains_key(name)).collect();

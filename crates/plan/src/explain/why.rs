@@ -162,7 +162,7 @@ fn explain_dependency(view: &ClusterView<'_>, display: &str, after: &StartDepend
 
 /// Explains a slot that is waiting because the job's per-server limit is too low for the number of available servers.
 fn explain_server_limit(view: &ClusterView<'_>, spec: &JobSpec, display: &str, reasons: &[String]) -> Option<Explanation> {
-    let up = view.servers.iter().filter(|server| server.liveness == Liveness::Alive && !server.spec.draining).count();
+    let up = view.servers.iter().filter(|server| server.liveness == Liveness::Alive && server.spec.is_schedulable()).count();
     let (name, count) = (&spec.name, spec.count);
     let most = spec.placement.per_server.filter(|most| u64::from(*most) * (up as u64) < u64::from(count))?;
     let servers = if up == 1 { "1 server is up".to_owned() } else { format!("{up} servers are up") };
@@ -386,6 +386,7 @@ fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
     let host = &fleet.hosts[index];
     let lone = crate::network::routes::placed_containers(view.state).filter(|(_, one)| one.server == *name).count();
     let state = match (seen.liveness, seen.spec.draining) {
+        (Liveness::Alive, false) if seen.spec.cordoned => "is cordoned: its instances stay, and only global jobs get new ones".to_owned(),
         (Liveness::Alive, false) => "is up".to_owned(),
         (Liveness::Alive, true) => format!("is draining: {} still there", format_instance_count(host.instances)),
         (Liveness::Lost, _) => "is lost: it does not respond, and its instances are replaced elsewhere".to_owned(),
@@ -404,6 +405,7 @@ fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
         lines.push(format!("{lone} of them are standalone containers, which a drain does not move"));
     }
     lines.extend(seen.report.into_iter().flat_map(|report| report.problems.iter().cloned()));
-    let fix = seen.spec.draining.then(|| format!("roost server undrain {name}"));
+    let uncordon = seen.spec.cordoned.then(|| format!("roost server uncordon {name}"));
+    let fix = uncordon.or_else(|| seen.spec.draining.then(|| format!("roost server undrain {name}")));
     Explanation { answer: format!("{name} {state}"), facts: lines, fix }
 }

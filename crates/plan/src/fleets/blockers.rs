@@ -18,6 +18,7 @@ pub(super) fn blocker(state: &ClusterState, server: &Name) -> Option<String> {
     let manager = is_manager.then(|| "it is a manager".to_owned());
     manager
         .or_else(|| state.membership.members.get(server).map(|role| format!("it is a {role}")))
+        .or_else(|| state.servers.get(server).filter(|spec| spec.cordoned && !spec.draining).map(|_| "it is cordoned".to_owned()))
         .or_else(|| lone_container(state, server))
         .or_else(|| data_on(state, server))
         .or_else(|| only_image(state, server))

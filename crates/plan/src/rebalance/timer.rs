@@ -13,7 +13,7 @@ const MAX_DOUBLINGS: u32 = 6;
 /// What the manager has seen of its servers. It is not stored, so a new manager waits for the whole time again.
 #[derive(Clone, Debug, Default)]
 pub struct Timer {
-    /// The time since which each server has been alive and not draining, without interruption.
+    /// The time since which each server has been alive and schedulable, without interruption.
     in_service: BTreeMap<Name, Timestamp>,
     /// The time since which each draining server has been draining.
     draining: BTreeMap<Name, Timestamp>,
@@ -28,7 +28,7 @@ impl Timer {
             let names = state.servers.values().filter(|server| holds(server)).map(|server| &server.name);
             names.map(|name| (name.clone(), known.get(name).copied().unwrap_or(now))).collect::<BTreeMap<_, _>>()
         };
-        self.in_service = since(&self.in_service, &|server| !server.draining && state.liveness(&server.name) == Liveness::Alive);
+        self.in_service = since(&self.in_service, &|server| server.is_schedulable() && state.liveness(&server.name) == Liveness::Alive);
         self.draining = since(&self.draining, &|server| server.draining);
     }
 

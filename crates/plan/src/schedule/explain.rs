@@ -53,8 +53,9 @@ pub(crate) fn explain(view: SchedulingContext<'_, '_>, slot: &Slot) -> Placement
 /// Returns the advice that is likely to get the instance placed soonest.
 fn suggest_fix(view: SchedulingContext<'_, '_>, counts: &[Rejection<'_>]) -> String {
     let host = |server: usize| &view.fleet.hosts[server];
+    let is_down = |why: Unschedulable| !matches!(why, Unschedulable::Draining | Unschedulable::Cordoned);
     let advice = |count: &Rejection<'_>| match count.reason {
-        Reason::Data(home) if host(home).unschedulable.is_some_and(|closed| closed != Unschedulable::Draining) => {
+        Reason::Data(home) if host(home).unschedulable.is_some_and(is_down) => {
             Some((0, format!("start {} again, which has its data", host(home).spec.name)))
         }
         Reason::Volume(affinity) => Some((0, format!("see: roost volume show {}", affinity.volume))),
@@ -63,6 +64,10 @@ fn suggest_fix(view: SchedulingContext<'_, '_>, counts: &[Rejection<'_>]) -> Str
         Reason::Unschedulable(Unschedulable::Draining) => {
             Some((3, format!("let a server take instances again: roost server undrain <server>, or {ADD_SERVER}")))
         }
+        Reason::Unschedulable(Unschedulable::Cordoned) => {
+            Some((3, format!("let a server take instances again: roost server uncordon <server>, or {ADD_SERVER}")))
+        }
+        Reason::OldAgent => Some((3, format!("upgrade Roost on {}", host(*count.servers.first()?).spec.name))),
         Reason::Port(..) => Some((4, format!("publish another port, or {ADD_SERVER}"))),
         Reason::Label(key, value) => {
             Some((5, format!("give a server the label: roost server set <server> {key}={value}, or {ADD_SERVER}")))
@@ -102,6 +107,8 @@ fn exclusion(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> Exclusio
         Reason::Unschedulable(Unschedulable::Away) => Exclusion::AgentAway,
         Reason::Unschedulable(Unschedulable::Unknown) => Exclusion::NoReport,
         Reason::Unschedulable(Unschedulable::Draining) => Exclusion::Draining,
+        Reason::Unschedulable(Unschedulable::Cordoned) => Exclusion::Cordoned,
+        Reason::OldAgent => Exclusion::OldAgent,
         Reason::NoIsolation => Exclusion::NoIsolation,
         Reason::NotSelected => Exclusion::NotSelected,
         Reason::Topology(why) => why.clone(),

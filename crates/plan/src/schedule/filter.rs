@@ -7,7 +7,7 @@ use api::{
     image::Platform,
     network::{isolation, policies},
     plan::Exclusion,
-    spec::{PortRange, PublishedPort},
+    spec::{EXTENDED_PODS, PortRange, PublishedPort},
 };
 
 /// The reason why a server cannot run an instance. The variants are listed roughly in the order in which they are checked.
@@ -18,6 +18,8 @@ pub(crate) enum Reason<'r> {
     NotListed,
     /// The instance is outside the default project, and the server cannot isolate it.
     NoIsolation,
+    /// The server's agent would ignore some of the template's settings.
+    OldAgent,
     /// The server's platform cannot run one of the images.
     Platform(&'r Requirement, &'r Platform),
     /// The instance's volumes are on another server, which has this index.
@@ -52,7 +54,7 @@ pub(crate) enum Reason<'r> {
 pub(crate) fn fit<'v>(view: SchedulingContext<'v, '_>, server: usize, slot: &Slot) -> Result<(), Reason<'v>> {
     view.fleet.count_visit();
     let host = &view.fleet.hosts[server];
-    if let Some(closed) = host.unschedulable {
+    if let Some(closed) = host.unschedulable.filter(|why| *why != Unschedulable::Cordoned || !view.request.rules.global) {
         return Err(Reason::Unschedulable(closed));
     }
     check_rules(view, server, slot)?;
@@ -69,6 +71,9 @@ fn check_rules<'v>(view: SchedulingContext<'v, '_>, server: usize, slot: &Slot) 
     let (fleet, request) = (view.fleet, view.request);
     if request.allowed.as_ref().is_some_and(|listed| !listed.contains(&server)) {
         return Err(Reason::NotListed);
+    }
+    if request.is_extended && !fleet.hosts[server].spec.facts.features.iter().any(|own| own == EXTENDED_PODS) {
+        return Err(Reason::OldAgent);
     }
     let platform = fleet.hosts[server].platform.as_ref();
     if let Some((unmet, own)) = request.platforms.iter().find(|needed| !needed.is_met_by(platform)).zip(platform) {

@@ -50,6 +50,8 @@ pub(crate) struct Request<'r> {
     pub stops_first: bool,
     /// Whether a policy may select the instance, so that its server must enforce policies.
     pub has_policy: bool,
+    /// Whether the template has settings that older agents ignore.
+    pub is_extended: bool,
     /// The state of the job's preferences, affinity and spread.
     pub topology: Topology,
 }

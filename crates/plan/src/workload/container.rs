@@ -162,6 +162,7 @@ fn request<'r>(view: &ClusterView<'_>, spec: &'r ContainerSpec, rules: &'r Place
         address: spec.address,
         standalone: true,
         has_policy: crate::network::policies::may_select(view.state, &spec.name, &spec.template),
+        is_extended: spec.template.is_extended(),
         stops_first: false,
         topology: Default::default(),
     };

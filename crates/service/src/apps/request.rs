@@ -84,8 +84,8 @@ fn check_data_servers_exist(state: &ClusterState, record: &AppRecord) -> Result<
 
 /// Whether more than one server can accept new containers.
 pub fn has_several_servers(state: &ClusterState) -> bool {
-    let takes = |name: &Name, draining: bool| state.liveness(name) == Liveness::Alive && !draining;
-    state.servers.values().filter(|server| takes(&server.name, server.draining)).count() > 1
+    let takes = |name: &Name, is_schedulable: bool| state.liveness(name) == Liveness::Alive && is_schedulable;
+    state.servers.values().filter(|server| takes(&server.name, server.is_schedulable())).count() > 1
 }
 
 /// Returns a note for each container that had to be placed on the same server as its database.

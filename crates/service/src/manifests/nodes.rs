@@ -1,4 +1,4 @@
-//! Changes the servers that Nodes show. A cordoned Node is a draining server, so its instances move away at once.
+//! Changes the servers that Nodes show. Setting `unschedulable` cordons the server, and clearing it also ends a drain.
 
 use super::{
     Manifests, Outcome,
@@ -7,7 +7,6 @@ use super::{
 };
 use crate::objects::edit::stage_patch;
 use admit::{Actor, Verb};
-use api::cluster::server::ServerSpec;
 use cluster::Transaction;
 use kubeobject::{
     Failure, Kind, Reason, Result,
@@ -36,9 +35,9 @@ fn stage_node(txn: &mut Transaction, write: &Write) -> Result<Outcome> {
         };
         return Err(refused(name, format!("spec.{field}"), why));
     }
-    let (state, draining) = (txn.state(), document["spec"]["unschedulable"].as_bool().unwrap_or_default());
-    if let Some(server) = state.servers.get(name).filter(|server| server.draining != draining) {
-        txn.put(&ServerSpec { draining, ..ServerSpec::clone(server) }).map_err(failure)?;
+    let (state, cordoned) = (txn.state(), document["spec"]["unschedulable"].as_bool().unwrap_or_default());
+    if let Some(server) = state.servers.get(name).filter(|server| server.is_schedulable() == cordoned) {
+        txn.put(&server.with_cordon(cordoned)).map_err(failure)?;
     }
     let changes = metadata_changes(&current, &document);
     stage_patch(txn, &reference(Kind::Node, name), &changes).map_err(failure)?;

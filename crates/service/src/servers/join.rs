@@ -49,6 +49,7 @@ impl Servers {
                 manager: false,
                 worker,
                 draining: false,
+               cordoned: false,
                 labels: request.labels.clone(),
                 key_fingerprint: key_fingerprint.clone(),
                 facts: request.facts.clone(),

@@ -129,6 +129,15 @@ impl Servers {
         changed.await
     }
 
+    /// Cordons a server, or ends both its cordon and its drain.
+    pub async fn set_cordoned(&self, actor: &Actor, name: &Name, cordoned: bool, dry_run: bool) -> Result<ChangeSummary> {
+        let changed = self.cluster.transact(actor, dry_run, |txn| {
+            let spec = find(&txn.state(), name)?;
+            stage_change(txn, &spec, &spec.with_cordon(cordoned), if cordoned { "cordon" } else { "uncordon" })
+        });
+        changed.await
+    }
+
     /// Changes a server's labels, subnet or rights.
     pub async fn set(
         &self,

@@ -3,7 +3,9 @@
 mod bundle_uses;
 pub mod bundles;
 pub mod disk_io;
+pub mod extended;
 pub mod launch;
+pub mod lifecycle;
 pub mod logging;
 pub mod privileges;
 pub mod projected_files;

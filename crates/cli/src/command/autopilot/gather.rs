@@ -120,7 +120,7 @@ async fn cluster_facts(client: &Client, name: &Name) -> Result<ClusterFacts> {
     };
     let all: Vec<StackObject> = client.get(stack::EXPORT_PATH).await?;
     let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
-    let usable = servers.into_iter().filter(|server| server.liveness == Liveness::Alive && !server.spec.draining);
+    let usable = servers.into_iter().filter(|server| server.liveness == Liveness::Alive && server.spec.is_schedulable());
     // The oldest server is the least likely to be removed again.
     let server = usable.min_by_key(|server| server.spec.joined).ok_or_else(|| Error::not_placed("no server is available"))?;
     let may_back_up = client.get::<Whoami>(path::WHOAMI).await?.role == Role::Admin;

@@ -59,6 +59,14 @@ pub enum ServerCommand {
     ///
     /// Example: roost server undrain s2
     Undrain(DrainArgs),
+    /// Place no new instances on a server, except those of global jobs; running ones stay
+    ///
+    /// Example: roost server cordon s2
+    Cordon(CordonArgs),
+    /// Allow instances to be placed on a cordoned or drained server again
+    ///
+    /// Example: roost server uncordon s2
+    Uncordon(CordonArgs),
     Promote(PromoteArgs),
     Demote(DemoteArgs),
     Set(SetArgs),
@@ -86,6 +94,15 @@ pub struct DrainArgs {
     pub name: Name,
     #[command(flatten)]
     pub change: ChangeArgs,
+}
+
+/// The arguments of `roost server cordon` and `roost server uncordon`.
+#[derive(Args)]
+pub struct CordonArgs {
+    /// Name of the server
+    pub name: Name,
+    #[command(flatten)]
+    pub change: DryRunArgs,
 }
 
 /// Set a server's labels or rights; an empty value removes a label
@@ -120,6 +137,7 @@ pub struct SetSubnetArgs {
 fn state(server: &ServerView) -> String {
     match server.liveness {
         Liveness::Alive if server.spec.draining => "draining",
+        Liveness::Alive if server.spec.cordoned => "cordoned",
         Liveness::Alive => "up",
         Liveness::AgentAway => "agent away",
         Liveness::Lost => "lost",
@@ -173,6 +191,8 @@ pub async fn run(client: &Client, command: ServerCommand) -> Result<u8> {
         }
         ServerCommand::Drain(args) => drain(client, args).await,
         ServerCommand::Undrain(args) => undrain(client, args).await,
+        ServerCommand::Cordon(args) => cordon(client, "cordon", args).await,
+        ServerCommand::Uncordon(args) => cordon(client, "uncordon", args).await,
         ServerCommand::Promote(args) => {
             let wanted = if args.witness { MemberRole::Witness } else { MemberRole::Manager };
             role::change(client, &args.servers, Some(wanted), &args.change).await
@@ -257,6 +277,10 @@ async fn wait_for_undrain(client: &Client, name: &Name) -> Result<Error> {
 
 async fn undrain(client: &Client, args: DrainArgs) -> Result<u8> {
     apply_change(client, Route::post(&format!("{}/undrain", server_path(&args.name))), &(), args.change.dry_run).await
+}
+
+async fn cordon(client: &Client, verb: &str, args: CordonArgs) -> Result<u8> {
+    apply_change(client, Route::post(&format!("{}/{verb}", server_path(&args.name))), &(), args.change.dry_run).await
 }
 
 async fn set(client: &Client, args: SetArgs) -> Result<u8> {

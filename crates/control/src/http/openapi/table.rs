@@ -88,6 +88,8 @@ pub const OPERATIONS: &[Operation] = &[
         .request_body::<ServerSettingsRequest>()
         .json_response::<ChangeSummary>(),
     delete("/v1/servers/{name}", "remove_server", "Remove a server").query::<RemoveQuery>().json_response::<ChangeSummary>(),
+    post("/v1/servers/{name}/cordon", "cordon_server", "Cordon a server").query::<DryRun>().json_response::<ChangeSummary>(),
+    post("/v1/servers/{name}/uncordon", "uncordon_server", "End a cordon").query::<DryRun>().json_response::<ChangeSummary>(),
     post("/v1/servers/{name}/drain", "drain_server", "Move a server's instances to other servers")
         .query::<DryRun>()
         .json_response::<ChangeSummary>(),

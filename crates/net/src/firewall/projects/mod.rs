@@ -164,6 +164,14 @@ mod tests {
     }
 
     #[test]
+    fn link_local_packets_of_a_selected_pod_are_dropped_before_any_permit() {
+        let whole = changes(None, Some(&with_policy(&[])));
+        let before = whole.split_once("jump incoming-policies").unwrap().0;
+        assert!(before.contains("ip6 saddr fe80::/10 drop") && before.contains("ip6 daddr fe80::/10 drop"), "{whole}");
+        assert!(whole.lines().any(|line| line.contains("incoming-ip6") && line.contains("fe80::5253:a58:102")), "{whole}");
+    }
+
+    #[test]
     fn tables_exist_only_where_they_are_needed() {
         assert_eq!(changes(None, None), "");
         assert!(!changes(None, Some(&rules(&[[10, 88, 2, 2]]))).contains("bridge"));

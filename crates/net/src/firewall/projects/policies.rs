@@ -37,6 +37,7 @@ impl Direction {
     }
 
     /// Renders the base chain. Neighbour discovery passes it only with `br_netfilter`. A pod can always reach itself.
+    /// Linux routes a packet with a link-local address back to its link, where it would evade the exceptions of a range like `::/0`.
     fn chains(&self) -> String {
         let Self { name, own, .. } = self;
         format!(
@@ -51,6 +52,8 @@ impl Direction {
     ip {own} != @{name}-ip accept
     ip6 {own} != @{name}-ip6 accept
     icmpv6 type {{ nd-neighbor-solicit, nd-neighbor-advert }} ip6 hoplimit 255 accept
+    ip6 saddr fe80::/10 drop
+    ip6 daddr fe80::/10 drop
     ip saddr . ip daddr @{name}-self accept
     jump {name}-policies
     drop

@@ -37,6 +37,8 @@ pub(crate) enum Unschedulable {
     Away,
     Unknown,
     Draining,
+    /// The server still accepts the instances of global jobs.
+    Cordoned,
 }
 
 /// An amount of memory (bytes) and CPU (millicores), such as an instance's reservation or a server's capacity.
@@ -95,7 +97,7 @@ impl Host<'_> {
         let candidates = lost.skipped.iter().flat_map(|ids| report.instances.range(InstanceId(ids.start)..InstanceId(ids.end)));
         let mut kept = candidates.filter(|(id, _)| lost.keeps(&report.server, **id));
         if kept.any(|(id, _)| strays.iter().all(|stray| stray.id != *id)) {
-            self.unschedulable = self.unschedulable.or(Some(Unschedulable::Unknown));
+            self.unschedulable = self.unschedulable.filter(|why| *why != Unschedulable::Cordoned).or(Some(Unschedulable::Unknown));
         }
         let linked = strays.into_iter().filter(|stray| stray.conflict.is_none());
         linked.flat_map(|stray| stray.addresses).for_each(|address| self.addresses.reserve(address));
@@ -173,7 +175,7 @@ impl<'a> Fleet<'a> {
         let hosts = view.servers.iter().zip(ranks).map(|(server, rank)| Host {
             spec: server.spec,
             platform: Platform::from_server(&server.spec.facts),
-            unschedulable: unschedulable_reason(server.liveness, server.spec.draining),
+            unschedulable: unschedulable_reason(server.liveness, server.spec),
             reserved: Resources::default(),
             instances: 0,
             addresses: AddressPool::new(server.spec),
@@ -297,12 +299,13 @@ impl<'a> Fleet<'a> {
     }
 }
 
-fn unschedulable_reason(liveness: Liveness, draining: bool) -> Option<Unschedulable> {
+fn unschedulable_reason(liveness: Liveness, spec: &ServerSpec) -> Option<Unschedulable> {
     match liveness {
         Liveness::Lost => Some(Unschedulable::Lost),
         Liveness::AgentAway => Some(Unschedulable::Away),
         Liveness::Unknown => Some(Unschedulable::Unknown),
-        Liveness::Alive => draining.then_some(Unschedulable::Draining),
+        Liveness::Alive if spec.draining => Some(Unschedulable::Draining),
+        Liveness::Alive => spec.cordoned.then_some(Unschedulable::Cordoned),
     }
 }
 

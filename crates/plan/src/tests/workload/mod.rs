@@ -2,6 +2,7 @@
 
 pub mod affinity;
 pub mod completion;
+pub mod cordon;
 pub mod data_locality;
 pub mod drill;
 pub mod global;

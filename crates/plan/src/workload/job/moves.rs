@@ -62,6 +62,7 @@ pub(crate) fn move_obstacle(view: &ClusterView<'_>, groups: &Groups, job: Job<'_
         None => Some(format!("{} has left the cluster", asked.to)),
         Some(server) if server.liveness == Liveness::Lost => Some(format!("{} is lost", asked.to)),
         Some(server) if server.spec.draining => Some(format!("{} is draining", asked.to)),
+        Some(server) if server.spec.cordoned => Some(format!("{} is cordoned", asked.to)),
         Some(_) => eviction_reason(view, groups, spec, old),
     }
 }

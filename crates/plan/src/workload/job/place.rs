@@ -124,6 +124,7 @@ pub(crate) fn scheduling_request<'r>(inputs: PlacementInputs<'_, 'r>, spec: &'r 
         address: None,
         standalone: false,
         has_policy: crate::network::policies::may_select(view.state, &spec.name, template),
+        is_extended: template.is_extended(),
         stops_first: false,
         topology: Topology::new(fleet, spec, template),
     }

@@ -29,6 +29,7 @@ const MISSING: &str = "
     image show nope; image export nope OUT; image save nope -o OUT; image history nope; image tag nope new
     image delete nope
     server show nope; server drain nope; server undrain nope; server set nope a=b; server set s1 nope=
+    server cordon nope; server uncordon nope
     server set-subnet nope 10.0.9.0/24; server delete nope; registry delete nope.test
     backup set nope --keep 1; backup show nope; backup points nope; backup run nope; backup prove nope
     backup restore nope; backup cancel nope; backup release nope; backup delete nope
