@@ -113,7 +113,7 @@ impl<'v, 'a> Chooser<'v, 'a> {
     /// Explains why a job stays uneven. Returns `None` if no server in service has at least two instances fewer than another.
     pub fn why_uneven(&self, job: Job<'a>) -> Option<String> {
         let one = self.candidate(job);
-        let most = one.counts.0.values().copied().max()?;
+        let most = one.counts.0.iter().filter(|(at, _)| !self.fleet.hosts[**at].spec.cordoned).map(|(_, count)| *count).max()?;
         let emptier: Vec<usize> = self.targets.iter().copied().filter(|at| one.counts.count_on(*at) + 2 <= most).collect();
         if emptier.is_empty() {
             return None;
@@ -170,6 +170,7 @@ impl<'v, 'a> Chooser<'v, 'a> {
     fn best_pair(&self, one: &Candidate<'a>, goal: Goal) -> Option<(usize, usize)> {
         let (resources, counts) = (one.request.resources, &one.counts);
         let mut sources: Vec<usize> = counts.0.keys().copied().filter(|at| !self.receiving.contains(at)).collect();
+        sources.retain(|at| !self.fleet.hosts[*at].spec.cordoned);
         sources.sort_by_key(|at| (Reverse((counts.count_on(*at), self.load(*at, resources, 0))), *at));
         // Of the servers with equally many of the job's instances, the most loaded one gains most from a move.
         sources.dedup_by_key(|at| counts.count_on(*at));
