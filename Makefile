@@ -25,11 +25,14 @@ TESTS ?= $(shell expr $$(nproc) + 1)
 # Tests that this machine cannot run. They are reported as skipped.
 SKIP = $(if $(shell command -v dockerd),,--skip docker_pushes_and_pulls) $(if $(wildcard /sys/fs/cgroup/freezer),,--skip frozen::)
 SKIP += $(if $(ROOST_PREVIOUS_BIN),,--skip previous_release::)
+# The directory with Kubernetes' programs from conda-forge. They are installed unless ROOST_KUBE_TOOLS names one.
+KUBE_PREFIX := $(TARGET_DIR)/conformance/kubernetes
+KUBE_TOOLS := $(abspath $(or $(ROOST_KUBE_TOOLS),$(KUBE_PREFIX)/bin))
 # Runs one step of `test` under a heading, and prints how long it took.
 STEP := .ci/step
 
 .DEFAULT_GOAL := help
-.PHONY: help packages vm build test test-long sim audit conformance fuzz demo bench deb install uninstall fmt clean
+.PHONY: help packages vm kube-tools build test test-long sim audit conformance fuzz demo bench deb install uninstall fmt clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -39,6 +42,9 @@ packages: ## Install the missing packages from packages.txt
 
 vm: packages ## Fetch the parts of the virtual machine that some tests run in
 	@.ci/vm $(TARGET_DIR)/vm
+
+kube-tools: ## Install kubectl, Helm, k9s and kube-apiserver for long tests and benchmarks, with micromamba
+	@[[ -n "$(ROOST_KUBE_TOOLS)" ]] || .ci/kubernetes/tools $(KUBE_PREFIX) || echo "the tests that need these programs will fail" >&2
 
 # The binary is statically linked, so it runs on any server of the same architecture, whatever is installed there. It is not
 # position-independent, because every command and every container starts it, and relocation would add over a millisecond each
@@ -68,9 +74,9 @@ test: packages vm ## Check everything: formatting, tidy, script linters, clippy,
 	fi
 
 # The tests run the static release binary, because only that one shows whether Roost depends on the libraries of its host.
-test-long: packages vm build ## Run the long tests that make test skips (ONLY=name selects tests; ALL=1 adds the long forms of the others)
+test-long: packages vm kube-tools build ## Run the long tests that make test skips (ONLY=name selects tests; ALL=1 adds the long forms of the others)
 	@cargo nextest --version >/dev/null 2>&1 || { echo "make test-long needs cargo-nextest: cargo install --locked cargo-nextest" >&2 && exit 1; }
-	@RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/.ci/lint ROOST_BIN=$(abspath $(RELEASE)) ROOST_LONG=1 \
+	@RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/.ci/lint ROOST_BIN=$(abspath $(RELEASE)) ROOST_LONG=1 ROOST_KUBE_TOOLS=$(KUBE_TOOLS) \
 		$(STEP) "long tests" cargo nextest run $(LOCKED) --workspace --test-threads $(TESTS) \
 		--run-ignored $(if $(ALL),all,only) -- $(SKIP) $(ONLY)
 
@@ -100,7 +106,7 @@ demo: packages ## Demonstrate Roost's main use on a sandbox of three servers, th
 	cargo build $(LOCKED) --workspace --bins
 	@ROOST=$(DEBUG) demo/run.sh
 
-bench: packages build ## Benchmark the planner, Compose files, user-space WireGuard, service discovery, networks and load balancers, and compare Roost with similar systems
+bench: packages kube-tools build ## Benchmark the planner, Compose files, user-space WireGuard, service discovery, networks and load balancers, and compare Roost with similar systems
 	@.ci/packages bench/packages.txt
 	cargo bench $(LOCKED) --package roost-plan
 	cargo bench $(LOCKED) --package roost-net --bench wireguard
@@ -111,6 +117,7 @@ bench: packages build ## Benchmark the planner, Compose files, user-space WireGu
 	@ROOST=$(RELEASE) bench/projects.sh
 	cargo build --release $(LOCKED) --package roost-hollow
 	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow bench/scale.sh
+	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow ROOST_KUBE_TOOLS=$(KUBE_TOOLS) bench/kubeapi.sh
 	@ROOST=$(RELEASE) bench/discovery.sh
 	@ROOST=$(RELEASE) bench/dns.sh
 	@ROOST=$(RELEASE) bench/network.sh

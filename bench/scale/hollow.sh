@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# hollow.sh <part> <argument…>: runs one part of scale.sh on a new cluster of hollow servers.
+# hollow.sh <part> <argument…>: runs one part of scale.sh or kubeapi.sh on a new cluster of hollow servers.
 set -euo pipefail
 # shellcheck source=bench/common.sh
 source "$(dirname "$0")/../common.sh"
 # shellcheck source=bench/scale/manager.sh
 source "$(dirname "$0")/manager.sh"
+# shellcheck source=bench/kubeapi/measure.sh
+source "$(dirname "$0")/../kubeapi/measure.sh"
 isolate "$@"
 
 PER_SERVER=${PER_SERVER:-200} PER_PROCESS=${PER_PROCESS:-1000} JOBS=${JOBS:-10} LOSE=${LOSE:-100} PAUSE=${PAUSE:-0} IDLE=${IDLE:-10}
@@ -241,6 +243,20 @@ large() {
     if ((PAUSE > 0)); then pause_manager; fi
     if ((${RESTART:-0})); then restart_manager "$1"; fi
     if ((LOSE > 0)); then lose_servers "$1"; fi
+}
+
+kubeapi() {
+    start_cluster "$(servers_for "$PODS")"
+    (umask 077 && "$ROOST" kubeconfig >"$work/kubeconfig" 2>"$work/kubeconfig.log")
+    SERVER=$(sed -n 's/^ *server: //p' "$work/kubeconfig") TOKEN=$(sed -n 's/^ *token: //p' "$work/kubeconfig")
+    sed -n 's/^ *certificate-authority-data: //p' "$work/kubeconfig" | base64 --decode >"$work/tls.crt"
+    measure_idle roost "$manager"
+    deploy bench "$PODS"
+    await "running instances" counts old "$PODS"
+    await "healthy instances" confirms roost_job_instances_healthy "$PODS"
+    measure_lists roost "$manager"
+    kube /api/v1/nodes >"$RESULTS/nodes.json"
+    kube /api/v1/pods >"$RESULTS/pods.json"
 }
 
 "$@"

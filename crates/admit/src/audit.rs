@@ -9,6 +9,7 @@ use api::{
     object::TOKEN_ID_LENGTH,
     path,
 };
+use kubeobject::{Kind, path::Target};
 
 /// The longest text that is kept of anything that the caller chooses, in bytes.
 const MAX_TEXT: usize = 200;
@@ -44,6 +45,8 @@ impl Coverage {
             _ if route == path::DISCOVERY && is_from_host(record) => Self::Refusals,
             Verb::Exec | Verb::Secrets => Self::Before(AuditChain::Access),
             Verb::Agent | Verb::List => Self::Refusals,
+            // Kubernetes clients post their questions about their own rights.
+            Verb::Identify if kubeobject::path::is_kubernetes(route) => Self::Refusals,
             _ if is_read => Self::Refusals,
             _ if route == path::DISCOVERY || route.starts_with(path::SERVICES) => Self::Before(AuditChain::Change),
             _ if record.actor == ANONYMOUS => Self::SignIn,
@@ -73,6 +76,18 @@ impl Coverage {
             _ => Some(AuditChain::Attempt),
         }
     }
+}
+
+/// Returns the project that a path of the Kubernetes API names.
+pub fn kubernetes_project(route: &str) -> Option<String> {
+    let target = Target::parse(route)?;
+    target.namespace.or(target.name.filter(|_| target.resource.kind == Kind::Namespace)).as_deref().map(shortened)
+}
+
+/// Returns the object that a path of the Kubernetes API names, such as `secret key`.
+pub fn kubernetes_object(route: &str) -> Option<String> {
+    let target = Target::parse(route)?;
+    Some(format!("{} {}", target.resource.kind.as_str().to_ascii_lowercase(), recorded_path(&target.name?)))
 }
 
 /// Shortens text that the caller has chosen.

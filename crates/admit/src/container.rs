@@ -32,6 +32,9 @@ pub fn prepare(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) ->
     plan::choose_ports(state, &mut template, &spec.name, plan::PortScope::On(spec.server.as_ref()));
     validate::check(validate::pod(&template))?;
     validate::check(spec.offers.validate().collect())?;
+    if template.containers.iter().any(|container| !container.slot_mounts.is_empty()) {
+        return Err(Error::usage("only a job's instance has a slot: use mounts instead of slot_mounts"));
+    }
     if spec.remove_on_exit && spec.template.containers.iter().any(|container| container.restart == Restart::Always) {
         return Err(Error::usage("a container that always restarts is never removed: leave out --rm or --restart always"));
     }

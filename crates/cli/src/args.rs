@@ -142,6 +142,7 @@ pub enum Command {
     #[command(subcommand)]
     User(Deferred<crate::command::user::UserCommand>),
     Whoami(crate::command::user::WhoamiArgs),
+    Kubeconfig(crate::command::kubeconfig::KubeconfigArgs),
     /// List, wait for and cancel long-running work, such as moves and backups
     #[command(subcommand)]
     Operation(Deferred<operation::OperationCommand>),

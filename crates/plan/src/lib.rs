@@ -3,7 +3,8 @@
 //!
 //! *Invariant:* nothing here reads a clock, draws a random number, opens a socket or keeps state between calls. The same cluster
 //! state, time and seed give the same proposal. Planning again at the same time, with that proposal applied, gives an empty
-//! proposal, except for jobs that come after another: they see its new plan only in the next pass.
+//! proposal, except for jobs that come after another or select its instances:
+//! they may see its new plan only in the next pass.
 //!
 //! [`propose`] is the only entry point that changes the plan. [`name_table`], [`routes`] and [`assignment`] derive the data for each
 //! server from a finished plan. [`why`] explains a plan to the user. [`check`] verifies a plan independently and shares no code
@@ -60,9 +61,11 @@ pub use resource::{
         instances::{renames, with_renames},
     },
 };
+pub use schedule::labels::server_labels;
 pub use schedule::platform::{check_platform, runs_image};
 pub use storage::image_copies::{IMAGE_COPIES, ImageCopy, holders_for, is_replicated, next_copy};
 pub use workload::PortScope;
+pub use workload::job::is_available;
 pub use workload::projected_files::{missing_resource, resource_users};
 pub use workload::rolling_restart::awaits_restart;
 pub use workload::slots::eligible_servers;

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::{borrow::Cow, fmt, sync::Arc};
 
 /// The placeholder for a value that the caller may not read.
-const HIDDEN: &str = "(hidden)";
+pub const HIDDEN: &str = "(hidden)";
 
 /// The identity of an actor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -228,6 +228,8 @@ impl Actor {
             return;
         }
         for container in &mut Arc::make_mut(template).containers {
+            container.hooks.sensitive_values().into_iter().for_each(|value| HIDDEN.clone_into(value));
+            container.mounted_texts().for_each(|text| HIDDEN.clone_into(text));
             let probes = &mut container.probes;
             let checks = [&mut container.health, &mut probes.startup, &mut probes.readiness, &mut probes.liveness];
             let checked = checks.into_iter().flatten().flat_map(|check| sensitive_values(&mut check.probe));

@@ -1,12 +1,13 @@
 //! Authorisation: all rules on which caller may perform which action. Does no I/O.
 
 mod actor;
+pub mod kubernetes;
 mod protected;
 mod roles;
 mod routes;
 mod table;
 
-pub use actor::{Actor, Caller};
+pub use actor::{Actor, Caller, HIDDEN};
 pub use protected::Protected;
 pub use roles::no_project;
 pub use routes::{Route, is_open_path, listed_route, names_workloads, route};

@@ -15,6 +15,7 @@ pub mod local_socket;
 mod logs_and_stats;
 pub mod member;
 pub mod metrics;
+mod port_forward;
 mod previous_logs;
 mod project_logs;
 mod reachability;
@@ -67,6 +68,7 @@ pub fn router(engine: &Engine) -> Router {
     Router::new()
         .route(&one("exec"), post(exec_session::exec))
         .route(&one("attach"), post(console::attach))
+        .route(&one("connect"), post(port_forward::connect))
         .route(&one("logs"), get(logs_and_stats::logs))
         .route(&one("signal/{signal}"), post(logs_and_stats::signal))
         .route(&one("archive"), get(file_copy::get).put(file_copy::put))

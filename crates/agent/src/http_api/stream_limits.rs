@@ -24,6 +24,8 @@ pub enum StreamKind {
     Commands,
     /// Console sessions of `attach` and of a foreground `run`.
     Consoles,
+    /// Connections that are forwarded to the ports of pods.
+    Connections,
     /// Log streams of `roost logs`.
     Logs,
     /// Archives of `cp` and image exports. Each uses a thread.
@@ -36,7 +38,7 @@ impl StreamKind {
     /// Returns the maximum number of concurrent streams of this kind.
     pub const fn limit(self) -> usize {
         match self {
-            Self::Commands | Self::Consoles | Self::Logs => 256,
+            Self::Commands | Self::Consoles | Self::Connections | Self::Logs => 256,
             Self::Archives => 32,
             Self::Uploads => 64,
         }
@@ -46,6 +48,7 @@ impl StreamKind {
         match self {
             Self::Commands => "commands run in containers",
             Self::Consoles => "consoles are open",
+            Self::Connections => "connections are forwarded",
             Self::Logs => "logs are read",
             Self::Archives => "copies are under way",
             Self::Uploads => "uploads are under way",

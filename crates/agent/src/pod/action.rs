@@ -150,6 +150,8 @@ impl Action {
             leases,
             main_container: told.template.containers.first().map(|first| first.name.clone()),
             run_of: told.pod.run_of.clone(),
+            pre_stop: super::lifecycle::pre_stop_hooks(told.template),
+            previous_start: pod.status.as_ref().and_then(|status| status.started).or(pod.record.previous_start),
             last_crash: pod.record.last_crash.clone().filter(|_| !asked),
         };
         // The projected files and the pod's record come from the same assignment, so the record names the file versions that are
@@ -161,6 +163,10 @@ impl Action {
     pub async fn perform(self, ctx: &Arc<AgentContext>, id: InstanceId) -> Result<ActionResult, DriverError> {
         let action = match self {
             Self::Deliver(delivery) => return projected_writer::deliver(ctx, id, delivery).await.map(ActionResult::Delivered),
+            Self::Stop(runtime, grace) => Self::Stop(runtime, super::lifecycle::before_stop(ctx, id, grace).await),
+            Self::StopForRestart(runtime, grace, record) => {
+                Self::StopForRestart(runtime, super::lifecycle::before_stop(ctx, id, grace).await, record)
+            }
             other => other,
         };
         let content = match action {
@@ -300,6 +306,7 @@ pub fn pod_run(
     for (container, template) in run.containers.iter_mut().zip(&told.template.containers) {
         container.mounts.splice(..0, volumes::implied_mounts(ctx, state, id, template));
     }
+    super::lifecycle::configure(&mut run, told)?;
     Ok((run, runtime))
 }
 

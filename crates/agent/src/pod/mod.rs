@@ -357,8 +357,9 @@ impl Pod {
         };
         let at = (!self.attempt.is_outdated).then(|| now + backoff.next_delay());
         self.retry = Some(Retry { step: kind, at, backoff });
+        let is_waiting = api::primitives::bundle::waiting_reason(&why).is_some();
         self.message = Some(why);
-        if *step == Step::Run {
+        if *step == Step::Run && !is_waiting {
             self.failures = self.failures.saturating_add(1);
         }
     }

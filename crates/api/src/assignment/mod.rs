@@ -5,6 +5,7 @@ pub mod delta;
 pub mod holders;
 mod peers;
 pub mod sections;
+pub mod vservices;
 
 pub use backend::Backend;
 pub use peers::Peers;
@@ -14,6 +15,7 @@ use crate::{
     cluster::managers::ManagerAddress,
     network::{
         ipv6::Prefix,
+        policies::PolicyFilter,
         isolation::{DnsClients, ProjectNetwork, ProjectNetworks},
         mesh::Mesh,
         segment::{BgpSpeaker, Segment},
@@ -191,6 +193,9 @@ pub struct NetworkAssignment {
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     #[schemars(with = "BTreeMap<String, ProjectNetwork>")]
     pub projects: ProjectNetworks,
+    /// The policies of the server's pods.
+    #[serde(default, skip_serializing_if = "PolicyFilter::is_empty")]
+    pub policies: PolicyFilter,
     /// Whether the cluster has several managers or witnesses. The store's port is then closed to containers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replicated_store: bool,
@@ -254,6 +259,10 @@ pub struct NameTable {
     /// while it has no address, and has the addresses of instances that are not ready while it has no others.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stacks: BTreeMap<Name, BTreeMap<String, Vec<Ipv4Addr>>>,
+    /// The records of all virtual services, even in a partial table. Absent if queries for `cluster.local` are forwarded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<BTreeMap<Name, vservices::VserviceNames>>")]
+    pub vservices: Option<vservices::VserviceTable>,
     /// The pods of stacks on one server, under each of their addresses. The agent sets them for its own DNS server. This field is
     /// never serialised.
     #[serde(skip)]

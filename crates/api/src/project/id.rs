@@ -17,6 +17,8 @@ pub struct ProjectId(u32);
 impl ProjectId {
     /// The id of the project `default`.
     pub const DEFAULT: Self = Self(0);
+    /// An id that no project and no stored name has, because it exceeds 24 bits.
+    pub const NONE: Self = Self(1 << 24);
 
     /// Turns random bytes into an id other than the default one.
     pub fn from_random(bytes: [u8; 3]) -> Self {

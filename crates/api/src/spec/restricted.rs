@@ -1,6 +1,6 @@
 //! The settings that a project's users may not use on a server that they share with others.
 
-use super::{ContainerTemplate, PodTemplate, capability_mask};
+use super::{ContainerTemplate, NetworkMode, PodTemplate, capability_mask};
 
 /// The capabilities that every container has by default, and `IPC_LOCK`, which its memory limit bounds.
 const CONTAINED: [&str; 15] = [
@@ -22,6 +22,27 @@ const CONTAINED: [&str; 15] = [
 ];
 
 impl PodTemplate {
+    /// Returns the command-line flags of the settings that give the pod control over its server or other containers on it. Only a
+    /// caller that may be root on a server may request these.
+    pub fn dangerous_flags(&self) -> Vec<&'static str> {
+        let inside = self.containers.iter().flat_map(|container| {
+            let host =
+                container.mounts.iter().any(|mount| mount.source.starts_with('/')).then_some("--volume of the server's files");
+            let system = container.system.privileged.then_some("--privileged");
+            let raw = container.system.has_host_access().then_some("--lxc with hooks, mounts or devices");
+            container.rights.dangerous_flags().into_iter().chain(host).chain(system).chain(raw)
+        });
+        let around = [
+            (self.network == NetworkMode::Host, "--network host"),
+            (self.shared.pid, "--pid host"),
+            (self.shared.ipc, "--ipc host"),
+        ];
+        let mut all: Vec<_> = inside.chain(around.into_iter().filter(|(given, _)| *given).map(|(_, flag)| flag)).collect();
+        all.sort_unstable();
+        all.dedup();
+        all
+    }
+
     /// Returns [`Self::dangerous_flags`], and the flags that let the pod observe or disturb other containers without giving it
     /// control of the server.
     pub fn restricted_flags(&self) -> Vec<&'static str> {

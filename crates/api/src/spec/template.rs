@@ -34,6 +34,9 @@ pub struct PodTemplate {
     /// How long a new instance may take to become healthy.
     #[serde(default = "default_healthy")]
     pub healthy_deadline: Span,
+    /// Keeps a job's instance that is unhealthy or keeps crashing, instead of replacing it. Its restart policy applies without limit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restart_in_place: bool,
     /// User-defined labels, for `--filter label=`.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
@@ -61,6 +64,18 @@ pub struct PodTemplate {
     /// The stack whose short names the pod resolves, and the pod's own names in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stack: Option<StackScope>,
+    /// The ports that virtual services and policies can refer to by name.
+    #[serde(default, rename = "named_ports", skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<super::NamedPort>,
+    /// The scratch directories, by name. Containers mount them with `scratch_mounts`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scratch: BTreeMap<String, super::ScratchDirectory>,
+    /// The group that gets write access to the writable volumes and scratch directories. Every container is a member.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volume_group: Option<u32>,
+    /// Keeps the pod running until all containers but sidecars have exited with 0, or any has failed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub wait_for_all: bool,
 }
 
 /// Returns the default stop grace period. It is ten seconds, as in Docker.
@@ -85,6 +100,7 @@ impl PodTemplate {
             stop_grace: default_grace(),
             drain_timeout: default_drain(),
             healthy_deadline: default_healthy(),
+            restart_in_place: false,
             labels: BTreeMap::new(),
             after: Vec::new(),
             network: NetworkMode::default(),
@@ -94,6 +110,10 @@ impl PodTemplate {
             instance_name: None,
             shared: HostNamespaces::default(),
             stack: None,
+            ports: Vec::new(),
+            scratch: BTreeMap::new(),
+            volume_group: None,
+            wait_for_all: false,
         }
     }
     /// Returns the pod's memory reservation: the sum over its regular containers, or the largest of any init container if that is
@@ -103,8 +123,9 @@ impl PodTemplate {
     }
     fn effective_reservation<N: Ord + Default + std::iter::Sum>(&self, amount: impl Fn(&Limits) -> N) -> N {
         let (first, others): (Vec<_>, Vec<_>) = self.containers.iter().partition(|container| container.init_container);
+        let sidecars = others.iter().filter(|container| container.sidecar).map(|container| amount(&container.limits));
         let alone = first.iter().map(|container| amount(&container.limits)).max().unwrap_or_default();
-        others.iter().map(|container| amount(&container.limits)).sum::<N>().max(alone)
+        others.iter().map(|container| amount(&container.limits)).sum::<N>().max(sidecars.chain([alone]).sum())
     }
     /// Names of the volumes that its containers mount.
     pub fn volumes(&self) -> impl Iterator<Item = &str> {
@@ -252,29 +273,27 @@ pub struct ContainerTemplate {
     /// not change.
     #[serde(default, skip_serializing_if = "SystemRules::is_default")]
     pub system: SystemRules,
-}
-
-impl PodTemplate {
-    /// Returns the command-line flags of the settings that give the pod control over its server or other containers on it. Only a
-    /// caller that may be root on a server may request these.
-    pub fn dangerous_flags(&self) -> Vec<&'static str> {
-        let inside = self.containers.iter().flat_map(|container| {
-            let host =
-                container.mounts.iter().any(|mount| mount.source.starts_with('/')).then_some("--volume of the server's files");
-            let system = container.system.privileged.then_some("--privileged");
-            let raw = container.system.has_host_access().then_some("--lxc with hooks, mounts or devices");
-            container.rights.dangerous_flags().into_iter().chain(host).chain(system).chain(raw)
-        });
-        let around = [
-            (self.network == NetworkMode::Host, "--network host"),
-            (self.shared.pid, "--pid host"),
-            (self.shared.ipc, "--ipc host"),
-        ];
-        let mut all: Vec<_> = inside.chain(around.into_iter().filter(|(given, _)| *given).map(|(_, flag)| flag)).collect();
-        all.sort_unstable();
-        all.dedup();
-        all
-    }
+    /// The actions after the start and before the stop.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hooks: super::ContainerHooks,
+    /// Mounts whose sources are names of the pod's scratch directories.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scratch_mounts: Vec<Mount>,
+    /// Mounts of volumes of which each slot of the job has its own. They start empty, and are kept when the job is deleted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub slot_mounts: Vec<Mount>,
+    /// Removes the anonymous volumes together with a job's instance, so that they do not tie it to a server.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub temporary_volumes: bool,
+    /// Replaces the user's primary group.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub group: Option<u32>,
+    /// Refuses to start the container if its user is root.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub non_root: bool,
+    /// Starts the container in order with the init containers, and stops it after the other containers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sidecar: bool,
 }
 
 impl ContainerTemplate {
@@ -318,6 +337,13 @@ impl ContainerTemplate {
             tuning: Tuning::default(),
             logging: Logging::default(),
             system: SystemRules::default(),
+            hooks: super::ContainerHooks::default(),
+            scratch_mounts: Vec::new(),
+            slot_mounts: Vec::new(),
+            temporary_volumes: false,
+            group: None,
+            non_root: false,
+            sidecar: false,
         }
     }
     /// Returns the effective health check and all probes.
@@ -328,8 +354,8 @@ impl ContainerTemplate {
     pub fn start_allowance(&self) -> Span {
         let startup = self.probes.startup.as_ref();
         let startup =
-            startup.map_or(Span(0), |probe| Span(probe.start_period.0.saturating_add(probe.failure_detection_time().0)));
-        let others = self.check().into_iter().chain(&self.probes.readiness).map(|check| check.start_period).max();
+            startup.map_or(Span(0), |probe| Span(probe.uncounted_time().0.saturating_add(probe.failure_detection_time().0)));
+        let others = self.check().into_iter().chain(&self.probes.readiness).map(HealthCheck::uncounted_time).max();
         Span(startup.0.saturating_add(others.unwrap_or_default().0))
     }
     /// Returns the effective health check, if any. An init container has none, because it runs to completion.

@@ -45,7 +45,7 @@ pub fn is_temporary(path: &str) -> bool {
 
 /// Whether the template mounts something at or above a path.
 pub fn is_covered(container: &ContainerTemplate, path: &str) -> bool {
-    let mounts = container.mounts.iter().map(|mount| &mount.target);
+    let mounts = container.mounts.iter().chain(&container.scratch_mounts).chain(&container.slot_mounts).map(|mount| &mount.target);
     let mounts = mounts.chain(container.bundle_mounts.iter().map(|mount| &mount.target));
     let copies = container.copied_volumes.iter().map(|copy| &copy.path);
     mounts.chain(copies).chain(container.tuning.tmpfs.keys()).chain(&container.folders).any(|target| is_within(path, target))
@@ -54,6 +54,9 @@ pub fn is_covered(container: &ContainerTemplate, path: &str) -> bool {
 /// Returns the paths of a container's anonymous volumes. `declared` lists the image's `VOLUME` paths. Each path appears once,
 /// before the paths below it.
 pub fn paths<'a>(container: &'a ContainerTemplate, declared: &'a [String]) -> Vec<&'a str> {
+    if container.temporary_volumes {
+        return Vec::new();
+    }
     let all = container.volumes.iter().chain(declared.iter().filter(|path| !is_temporary(path)));
     let data = all.filter(|path| clean(path) != "/" && !is_kernel_path(path) && !is_covered(container, path));
     data.map(|path| (clean(path), path.as_str())).collect::<BTreeMap<_, _>>().into_values().collect()
@@ -93,9 +96,16 @@ impl<'a> Slot<'a> {
         Mount { source: format!("{}.{}.{readable}.{hash:016x}", self.job, self.number), target, ..Mount::default() }
     }
 
-    /// Returns the mounts for all anonymous volumes of a container. `declared` lists the image's `VOLUME` paths.
+    /// Returns the name of this slot's volume for a source in [`ContainerTemplate::slot_mounts`]. The name is part of the stored
+    /// format.
+    pub fn volume(self, source: &str) -> String {
+        self.mount("", source).source
+    }
+
+    /// Returns the mounts of all volumes that a container has in this slot. `declared` lists the image's `VOLUME` paths.
     pub fn mounts(self, container: &ContainerTemplate, declared: &[String]) -> Vec<Mount> {
-        paths(container, declared).into_iter().map(|path| self.mount(container.name.as_str(), path)).collect()
+        let named = container.slot_mounts.iter().map(|mount| Mount { source: self.volume(&mount.source), no_copy: true, ..mount.clone() });
+        paths(container, declared).into_iter().map(|path| self.mount(container.name.as_str(), path)).chain(named).collect()
     }
 }
 
@@ -108,6 +118,15 @@ fn fnv1a(text: &str) -> u64 {
 mod tests {
     use super::*;
     use crate::{Name, spec::ImageRef};
+
+    #[test]
+    fn a_named_volume_of_a_slot_replaces_the_images_volume() {
+        let text = r#"{"name": "a", "image": {"name": "db"}, "slot_mounts": [{"source": "data.1", "target": "/srv"}]}"#;
+        let slot = Slot { job: "db", number: 2 };
+        let mounts = slot.mounts(&serde_json::from_str(text).unwrap(), &["/srv/db".to_owned()]);
+        assert_eq!(mounts.into_iter().map(|mount| mount.source).collect::<Vec<_>>(), [slot.volume("data.1")]);
+        assert_eq!(Slot::from_volume_name(&slot.volume("data.1")), Some(slot));
+    }
 
     #[test]
     fn only_paths_with_data_of_their_own_are_anonymous_volumes() {

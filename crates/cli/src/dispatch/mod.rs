@@ -41,6 +41,9 @@ async fn connect_and_run(command: Command, global: &Global) -> Result<u8> {
     if let Command::Audit(args) = command {
         return crate::command::audit::run(&client, args, global.project.as_ref()).await.map(|()| 0);
     }
+    if let Command::Kubeconfig(args) = command {
+        return crate::command::kubeconfig::run(&client, args, global).await.map(|()| 0);
+    }
     run_on_cluster(&client, command).await
 }
 

@@ -97,6 +97,9 @@ fn close_with_rights(api: &ApiState, state: &ClusterState, who: &Principal, requ
 fn admit_actor(state: &ClusterState, credential: &Actor, request: &mut Request) -> Result<Actor> {
     cluster::audit::identify(credential);
     let (uri, now) = (request.uri().clone(), Timestamp(base::env::now_millis()));
+    if kubeobject::path::is_kubernetes(uri.path()) {
+        return super::kubernetes::admit_actor(state, credential, request, now);
+    }
     let route = access::route(request.method().as_str(), uri.path());
     let actor = if route.per_project {
         let selected = request.headers().get(project::HEADER).map(|value| String::from_utf8_lossy(value.as_bytes()));

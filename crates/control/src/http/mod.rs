@@ -26,6 +26,7 @@ mod image_updates;
 mod images;
 mod jobs;
 mod keyring;
+pub mod kubernetes;
 mod launch;
 mod list;
 mod local_names;
@@ -166,10 +167,12 @@ fn router(api: ApiState) -> Router {
     routes()
         .fallback(unknown_route)
         .layer(middleware::from_fn(rejections_to_json))
+        .layer(middleware::from_fn_with_state(kubernetes::Adapter::new(&api), kubernetes::serve))
         .layer(middleware::from_fn(local_names::rewrite))
         .layer(middleware::from_fn_with_state(Arc::clone(&recorder), recording::proceed))
         .layer(middleware::from_fn_with_state(api.clone(), auth::authorise))
         .layer(middleware::from_fn_with_state(recorder, recording::record))
+        .layer(middleware::from_fn(kubernetes::refusals_to_status))
         .layer(middleware::from_fn_with_state(Arc::clone(&api.meters), measure))
         .with_state(api)
 }
@@ -177,7 +180,8 @@ fn router(api: ApiState) -> Router {
 /// Middleware that counts and times each request. The label is the API operation's id, not the path, so that no caller can add
 /// metric series.
 async fn measure(State(meters): State<Arc<Meters>>, request: Request, next: Next) -> Response {
-    let operation = openapi::operation_id(request.method().as_str(), request.uri().path()).unwrap_or("unknown");
+    let other = if kubeobject::path::is_kubernetes(request.uri().path()) { "kubernetes" } else { "unknown" };
+    let operation = openapi::operation_id(request.method().as_str(), request.uri().path()).unwrap_or(other);
     let begun = base::env::instant();
     let response = next.run(request).await;
     meters.record_request(operation, response.status().as_u16(), base::env::instant().saturating_duration_since(begun));

@@ -3,8 +3,8 @@
 use super::forwarded;
 use admit::{
     Actor,
-    access::{self, Verb},
-    audit::{Coverage, is_from_host, recorded_path, shortened},
+    access::{self, Verb, kubernetes::NO_NAMESPACE},
+    audit::{Coverage, is_from_host, kubernetes_object, kubernetes_project, recorded_path, shortened},
     rate_limit::{self, RateLimit},
 };
 use api::{
@@ -100,7 +100,8 @@ impl Exchange {
         let received = AuditRecord {
             actor,
             address: request.extensions().get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0.ip().to_canonical().to_string()),
-            project,
+            project: project.or_else(|| kubernetes_project(route)),
+            objects: kubernetes_object(route).into_iter().collect(),
             verb: if access::is_open_path(route) { "sign-in" } else { verb.word() }.to_owned(),
             method: shortened(request.method().as_str()),
             path: recorded_path(route),
@@ -174,6 +175,10 @@ pub async fn record(State(recorder): State<Arc<Recorder>>, mut request: Request,
 /// The middleware inside authorisation, which sees the requests that are about to proceed.
 pub async fn proceed(State(recorder): State<Arc<Recorder>>, mut request: Request, next: Next) -> Response {
     let Some(open) = audit::current_request() else { return next.run(request).await };
+    // The empty list of a namespace in which the caller has no role counts as a refusal.
+    if request.extensions().get::<Actor>().is_some_and(|actor| actor.scope == NO_NAMESPACE && !actor.is_admin()) {
+        return next.run(request).await;
+    }
     audit::mark_admitted();
     let coverage = Coverage::of_api(access::route(request.method().as_str(), request.uri().path()).verb, open.record());
     if coverage != Coverage::Never

@@ -1,7 +1,7 @@
 //! The routes that are proxied to the agent that runs a container: exec, attach, logs, files and signals.
 
 use super::{Acting, ApiState, local_names::Verbatim, scoped::NamedTarget};
-use admit::{Actor, Verb};
+use admit::Verb;
 use api::{
     Error, path,
     stream::{CALLER_HEADER, ExecRequest, LogQuery},
@@ -15,7 +15,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use service::instances::{Destination, Instances, SIGKILL};
+use service::instances::{Destination, Instances, SIGKILL, authorise_command};
 use wire::{
     identity::Principal,
     server::{ApiError, Body},
@@ -52,10 +52,6 @@ async fn forward_if_running(
     authorise_command(&actor, &command)?;
     parts.headers.remove(CONTENT_LENGTH);
     send(&instances, destination, Request::from_parts(parts, Json(command).into_response().into_body())).await
-}
-
-fn authorise_command(actor: &Actor, command: &ExecRequest) -> api::Result<()> {
-    if command.privileged { actor.may(Verb::Root).map_err(|error| error.hint("leave out --privileged")) } else { Ok(()) }
 }
 
 async fn forward(

@@ -1,6 +1,7 @@
 //! Sends each request to this manager's own API, to the leader, or to the read-only copy, as the manager's role requires.
 
-use crate::http::forwarded;
+use crate::http::{forwarded, kubernetes};
+use admit::Verb;
 use api::{
     Error, Name, Result, Span, Timestamp,
     cluster::managers::{Leadership, ManagerAddress, STALE_HEADER},
@@ -16,6 +17,7 @@ use axum::{
 use base::sync::IgnorePoison as _;
 use cluster::{CachedState, Cluster};
 use futures_util::StreamExt as _;
+use kubeobject::path::is_kubernetes;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -123,7 +125,11 @@ impl Dispatcher {
     }
 
     pub fn router(&self) -> Router {
-        let handle = |State(own): State<Self>, request: Request| async move { own.dispatch(request).await.map_err(ApiError) };
+        let handle = |State(own): State<Self>, request: Request| async move {
+            let is_adapted = is_kubernetes(request.uri().path());
+            let answer = own.dispatch(request).await;
+            if is_adapted { Ok(kubernetes::dispatched(answer)) } else { answer.map_err(ApiError) }
+        };
         Router::new().fallback(handle).with_state(self.clone())
     }
 
@@ -240,6 +246,7 @@ fn needs_no_leader(request: &Request) -> bool {
             ![AGENT_ROUTES, path::DISCOVERY, path::SERVICES, path::APPLIED].iter().any(|prefix| route.starts_with(prefix))
         }
         Method::POST if route.starts_with(path::CONTAINERS) => route.ends_with("/exec") || route.ends_with("/attach"),
+        Method::POST if is_kubernetes(route) => matches!(admit::access::route("POST", route).verb, Verb::Exec | Verb::Identify),
         _ => route == path::CLUSTER_REPAIR,
     }
 }

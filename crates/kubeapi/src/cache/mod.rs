@@ -34,7 +34,7 @@ impl Source {
     /// Returns the projects that a request names and may read, in order of namespace.
     pub fn all(call: &Call) -> Vec<Arc<Self>> {
         let kind = call.target.resource.kind;
-        let mut projects = if call.target.resource.is_namespaced {
+        let mut projects = if kind != Kind::Namespace {
             call.services.manifests.readable_projects(&call.actor, kind)
         } else {
             vec![(ProjectId::DEFAULT, String::new(), call.actor.clone())]

@@ -214,6 +214,11 @@ impl Node {
         self.has(Flag::RetainKeys)
     }
 
+    /// Whether a strategic merge patch replaces the whole value.
+    pub fn is_replaced(self) -> bool {
+        self.has(Flag::Replace)
+    }
+
     /// Returns the fields by which server-side apply identifies a list's items.
     pub fn list_map_keys(self) -> &'static [String] {
         self.field.map(|field| &*field.list_keys).unwrap_or_default()

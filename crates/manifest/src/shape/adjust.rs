@@ -29,6 +29,8 @@ pub fn named(name: &str, shape: Shape) -> Shape {
         "Ipv4Net" => Shape::only(&forms::IPV4_RANGE),
         "IpNet" => Shape::only(&forms::IP_RANGE),
         "Ipv6Net" => Shape::only(&forms::IPV6_RANGE),
+        "VserviceTarget" => Shape::only(&forms::TARGET_PORT),
+        "Portion" => Shape::only(&forms::PORTION),
         "BackupSubject" => Shape::only(&forms::SUBJECT),
         "ImageRef" => shape.or_short(&forms::IMAGE),
         "PublishedPort" => shape.or_short(&forms::PORT),
@@ -61,6 +63,7 @@ pub fn field(owner: &str, field: Field) -> Option<Field> {
         | ("DbTls", "authority" | "issued" | "renew")
         | ("Account", "unseen")
         | ("Acme", "attempt")
+        | ("VservicePort", "published")
         | ("Site", "owner" | "project")
         | ("Webhook", "target") => return None,
         ("ContainerTemplate", "volumes") => list_of(&forms::ANONYMOUS_VOLUME),
@@ -70,7 +73,7 @@ pub fn field(owner: &str, field: Field) -> Option<Field> {
         ("GivenFile", "mode") => Shape::only(&forms::MODE),
         ("VolumeStorage" | "BundleMount" | "BundleItem" | "BundleSource.text" | "BundleSource.fact", "mode") => Shape::Optional(Box::new(Shape::only(&forms::MODE))),
         ("Probe", "http") => field.shape.clone().or_short(&forms::HTTP_PROBE),
-        ("Probe", "command") => field.shape.clone().or_short(&forms::SHELL_COMMAND),
+        ("Probe" | "ContainerHook", "command") => field.shape.clone().or_short(&forms::SHELL_COMMAND),
         ("Account" | "FloatingIp", "password") | ("Db", "replication") | ("Backup", "passphrase") => secret(Encoding::Password),
         ("Webhook", "secret") => secret(Encoding::SigningKey),
         ("Webhook", "url") => loadable(Encoding::Trimmed),

@@ -43,6 +43,19 @@ pub const CPU: Form = Form {
 };
 pub const PERCENT: Form =
     Form { expected: "a percentage such as 50%", parse: parsed::<Percent>, print: |value| Some(format!("{}%", value.as_u64()?)) };
+pub const TARGET_PORT: Form = Form {
+    expected: "the number or name of a port, such as 8080 or http",
+    parse: |text| Some(json!(api::resource::vservice::TargetPort::parse(text)?)),
+    print: string,
+};
+pub const PORTION: Form = Form {
+    expected: "a number of instances, or a percentage such as 25%",
+    parse: |text| match text.strip_suffix('%') {
+        Some(percent) => Some(json!({"percent": percent.parse::<u32>().ok()?})),
+        None => Some(json!({"count": text.parse::<u32>().ok()?})),
+    },
+    print: |value| value.get("count").map(Value::to_string).or_else(|| Some(format!("{}%", value.get("percent")?))),
+};
 pub const MODE: Form = Form {
     expected: "permissions in octal, such as 0440",
     parse: |text| Some(json!(u32::from_str_radix(text.strip_prefix("0o").unwrap_or(text), 8).ok()?)),

@@ -57,6 +57,8 @@ pub fn sections() -> &'static [Section] {
             resource::<Backup>(Kind::Backup, generator),
             resource::<Webhook>(Kind::Webhook, generator),
             resource::<Autoscaler>(Kind::Autoscaler, generator),
+            resource::<api::resource::Vservice>(Kind::Vservice, generator),
+            resource::<api::resource::Policy>(Kind::Policy, generator),
             resource::<Fleet>(Kind::Fleet, generator),
         ]
     });

@@ -204,6 +204,7 @@ impl Survey<'_> {
         for member in &mut template.containers {
             let anonymous = crate::storage::locality::instance_volumes(self.state, instance, server, member);
             member.mounts.extend(anonymous);
+            member.slot_mounts.clear();
         }
         Arc::new(template)
     }

@@ -118,6 +118,7 @@ impl Request<'_> {
         restored.set_settings(spec.settings_in_force(revision));
         // The schedule begins anew, so that it does not make up for the time since the backup.
         (restored.timetable, restored.failed_settings, restored.paused) = (None, None, false);
+        restored.replaced.clear();
         if task_status(saved, spec).is_some_and(|status| status.failure.is_some()) {
             warnings.push(format!("task {name} had failed, so it is restored stopped"));
             restored.stopped = true;

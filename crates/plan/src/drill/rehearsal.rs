@@ -228,5 +228,7 @@ fn instance_report(phase: Phase, health: Health) -> InstanceReport {
         started_with: BTreeMap::new(),
         undelivered: false,
         last_crash: None,
+        previous_start: None,
+        containers: Default::default(),
     }
 }

@@ -48,6 +48,8 @@ impl Tally {
             tally.without_size.extend(volume.storage.size.is_none().then(|| name.clone()));
         }
         tally.ports.extend(project.entries(&state.forwards).map(|(_, forward)| forward.route.ports()));
+        let vservices = api::resource::Vservice::in_scope(&state.records, api::project::ProjectScope::One(project));
+        tally.ports.extend(vservices.flat_map(|(_, spec)| spec.host_ports()));
         tally.usage.ports = tally.ports.iter().map(|range| u64::from(range.count())).sum();
         tally
     }

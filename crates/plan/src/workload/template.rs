@@ -66,8 +66,9 @@ pub fn with_restored_settings(state: &ClusterState, spec: &JobSpec) -> Option<Jo
     let mut settings = spec.past(active).filter(|_| spec.failed_settings.is_none())?.settings.clone()?;
     let address = settings.vip.as_ref().and_then(|vip| vip.address);
     let has_address = |other: &JobSpec| other.name != spec.name && other.vip.as_ref().is_some_and(|vip| vip.address == address);
-    // Another job may have taken the address since the upgrade released it.
-    if address.is_some() && state.jobs.values().any(|other| has_address(other)) {
+    let is_of_vservice = api::resource::Vservice::all(&state.records).any(|(_, other)| other.address == address);
+    // Another job or a virtual service may have taken the address since the upgrade released it.
+    if address.is_some() && (is_of_vservice || state.jobs.values().any(|other| has_address(other))) {
         settings.vip.clone_from(&spec.vip);
     }
     let mut restored = JobSpec { failed_settings: Some(spec.settings()), ..spec.clone() };

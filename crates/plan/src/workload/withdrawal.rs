@@ -2,7 +2,7 @@
 //! discovery. The manager does the waiting, and records the result in [`ClusterState::withdrawn`].
 
 use crate::{
-    network::dns_names::address,
+    network::{dns_names::address, vservices::routes_to_job},
     resource::proxy::backends::{self, Resolver},
     workload::template::template_of,
 };
@@ -86,7 +86,7 @@ fn address_of(state: &ClusterState, spec: &JobSpec, placement: &Placement) -> Op
 /// Whether clients can reach a job by more than its DNS name: through a site, a load balancer, a published port, a virtual
 /// address or a discovery service.
 pub(crate) fn has_frontend(state: &ClusterState, spec: &JobSpec, plan: &JobPlan) -> bool {
-    if !spec.template.publish.is_empty() || spec.vip.is_some() || !spec.offers.services.is_empty() {
+    if !spec.template.publish.is_empty() || spec.vip.is_some() || routes_to_job(state, &spec.name) || !spec.offers.services.is_empty() {
         return true;
     }
     let own: BTreeSet<Ipv4Addr> = plan.placements.iter().filter_map(|one| address_of(state, spec, one)).collect();

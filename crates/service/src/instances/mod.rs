@@ -1,9 +1,12 @@
 //! Requests that only agents can answer. This module finds the agent for exec, attach, logs, files and signals, and collects
 //! resource usage and network checks from all agents.
 
+mod entry;
 mod job_logs;
 mod network_check;
 mod stats;
+
+pub use entry::{Entry, Instance, Log, authorise_command};
 
 use crate::agents::{Agents, with_server_name};
 use admit::{Actor, Verb, access::Protected, target::resolve};
@@ -11,7 +14,7 @@ use api::{
     ClusterState, Error, InstanceId, Name, Result, Span, Target,
     cluster::server::{INBOUND_LABEL, Liveness},
     path,
-    plan::Owner,
+    plan::{Owner, Placement},
     spec::{ContainerSpec, PodTemplate, Power, Restart},
     stream::LogQuery,
 };
@@ -25,6 +28,7 @@ pub const SIGKILL: i32 = 9;
 const PREVIOUS_LOG_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The place on an agent that serves a request about an instance.
+#[derive(Clone)]
 pub struct Destination {
     /// The server whose agent has the instance.
     pub server: Name,
@@ -56,12 +60,7 @@ impl Instances {
     pub fn locate(&self, target: &Target, action: &str) -> Result<Destination> {
         let state = self.cluster.state();
         let (owner, placement) = resolve(&state, target)?;
-        // The instance of a removed container may still run after another container has taken its name.
-        let is_current = match owner {
-            Owner::Container(name) => admit::transfer::current_placement(&state, name).is_some(),
-            Owner::Job(_) => true,
-        };
-        let template = crate::view::template(&state, owner, placement).filter(|_| is_current).cloned();
+        let template = running_template(&state, owner, placement);
         Ok(Destination {
             template,
             ..Destination::new(check_reachable(&state, target, &placement.server)?, placement.id, action)
@@ -163,6 +162,16 @@ impl Instances {
         });
         Ok(!changed.await?.unchanged)
     }
+}
+
+/// Returns the template that an instance runs, if it is known.
+fn running_template(state: &ClusterState, owner: Owner<'_>, placement: &Placement) -> Option<Arc<PodTemplate>> {
+        // The instance of a removed container may still run after another container has taken its name.
+        let is_current = match owner {
+            Owner::Container(name) => admit::transfer::current_placement(state, name).is_some(),
+            Owner::Job(_) => true,
+        };
+        crate::view::template(state, owner, placement).filter(|_| is_current).cloned()
 }
 
 /// Returns the server of the target's instance with this id.

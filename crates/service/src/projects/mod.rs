@@ -43,6 +43,21 @@ impl Projects {
     }
 }
 
+/// Creates a project unless it exists. The default project gets a record, without which it cannot have labels.
+pub(crate) fn stage_record(txn: &mut Transaction, name: &Name) -> Result<()> {
+    let state = txn.state();
+    match find(&state, txn.actor(), name) {
+        Ok(project) if state.projects.get(project.id).is_some() => Ok(()),
+        Ok(project) => txn.put(&project),
+        Err(_) => stage_put(txn, name, &ProjectRequest { create: true, ..ProjectRequest::default() }),
+    }
+}
+
+/// Starts the deletion of a project with all its objects.
+pub(crate) fn stage_forced_deletion(txn: &mut Transaction, name: &Name) -> Result<()> {
+    deletion::stage_start(txn, name, true, None)
+}
+
 fn reference(name: &Name) -> ObjectRef {
     ObjectRef::new(ObjectKind::Project, name)
 }

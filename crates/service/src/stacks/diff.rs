@@ -17,7 +17,7 @@ const HIDDEN: &str = "(hidden)";
 /// The fields that identify an item of a list, such as a container or a mount.
 const ITEM_KEYS: [&str; 4] = ["name", "path", "target", "network"];
 /// The fields that hold a number of milliseconds. A plan shows their unit, because a bare number in a stack file means seconds.
-const DURATION_FIELDS: [&str; 25] = [
+const DURATION_FIELDS: [&str; 27] = [
     "autostart_delay",
     "connect_timeout",
     "deadline",
@@ -31,11 +31,13 @@ const DURATION_FIELDS: [&str; 25] = [
     "idle_timeout",
     "interval",
     "lease",
+    "min_ready",
     "monitor",
     "prove_every",
     "rpo",
     "snapshot_every",
     "snapshot_expire",
+    "start_deadline",
     "start_interval",
     "start_period",
     "stop_grace",

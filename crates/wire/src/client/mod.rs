@@ -311,10 +311,18 @@ impl Client {
 
     /// Sends a JSON body with `POST`, and upgrades the connection to a bidirectional stream ([`api::stream`]).
     pub async fn upgrade<B: Serialize + Sync>(&self, path: &str, body: &B) -> Result<Upgraded> {
+        self.upgrade_for(None, path, body).await
+    }
+
+    /// Like [`Self::upgrade`], and tells an agent on whose behalf the manager opens the stream.
+    pub async fn upgrade_for<B: Serialize + Sync>(&self, caller: Option<&str>, path: &str, body: &B) -> Result<Upgraded> {
         let call = self.call(Method::POST, path);
         let mut request = self.request(&call, Body::from(encode(body)?))?;
         request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
         request.headers_mut().insert(header::UPGRADE, HeaderValue::from_static(PROTOCOL));
+        if let Some(caller) = caller.and_then(|caller| HeaderValue::from_str(caller).ok()) {
+            request.headers_mut().insert(api::stream::CALLER_HEADER, caller);
+        }
         let answer = self.stream(&call, request).await?;
         if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
             return Err(Error::failed(format!("{call} was answered with {} instead of a stream", answer.status())));

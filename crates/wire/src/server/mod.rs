@@ -17,7 +17,7 @@ pub use certificate::Certificate;
 pub use pod_socket::PodSocket;
 pub use tunnel::tunnel;
 pub use unix_socket::{UnixSocket, bind_unix, bind_unix_when_released};
-pub use upgrade::upgrade;
+pub use upgrade::{take_upgrade, upgrade};
 
 use crate::{
     connection::io::{Connection, HANDSHAKE_TIMEOUT, linger},

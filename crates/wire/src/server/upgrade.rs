@@ -15,8 +15,7 @@ pub fn upgrade(mut parts: impl BorrowMut<Parts>) -> (Response, BoxFuture<'static
     let parts = parts.borrow_mut();
     let asked =
         parts.headers.get(header::UPGRADE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(PROTOCOL.as_bytes()));
-    let place = parts.extensions.get::<ConnectionPermit>().cloned();
-    let Some(pending) = parts.extensions.remove::<OnUpgrade>().filter(|_| asked) else {
+    let Some(stream) = take_upgrade(parts).filter(|_| asked) else {
         let error =
             Error::usage(format!("{} is a stream: ask with `Connection: upgrade` and `Upgrade: {PROTOCOL}`", parts.uri.path()));
         let mut response = ApiError(error.clone()).into_response();
@@ -27,9 +26,16 @@ pub fn upgrade(mut parts: impl BorrowMut<Parts>) -> (Response, BoxFuture<'static
     let mut response = StatusCode::SWITCHING_PROTOCOLS.into_response();
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
     response.headers_mut().insert(header::UPGRADE, HeaderValue::from_static(PROTOCOL));
+    (response, stream)
+}
+
+/// Returns a future for the stream that follows a response with status 101, or `None` if the request cannot be upgraded.
+pub fn take_upgrade(parts: &mut Parts) -> Option<BoxFuture<'static, Result<Upgraded>>> {
+    let place = parts.extensions.get::<ConnectionPermit>().cloned();
+    let pending = parts.extensions.remove::<OnUpgrade>()?;
     let stream = async move {
         let io = pending.await.map_err(|e| Error::unreachable(format!("the caller was gone before the stream began: {e}")))?;
         Ok(Upgraded::new(io, place.map(|place| place as Arc<dyn Any + Send + Sync>)))
     };
-    (response, Box::pin(stream))
+    Some(Box::pin(stream))
 }

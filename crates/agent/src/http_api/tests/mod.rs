@@ -379,3 +379,15 @@ async fn every_request_for_the_report_gets_all_instances() {
         assert_eq!(api.client.get::<Report>(REPORT).await.unwrap().instances[&POD_ID].phase, Phase::Running);
     }
 }
+
+#[tokio::test]
+async fn a_connection_is_forwarded_to_a_loopback_port() {
+    let api = ApiFixture::new().await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let path = api.instance_path(&format!("connect?port={}", listener.local_addr().unwrap().port()));
+    let mut stream = api.client.upgrade(&path, &()).await.unwrap();
+    let (mut program, _) = listener.accept().await.unwrap();
+    tokio::io::AsyncWriteExt::write_u8(&mut program, 7).await.unwrap();
+    assert_eq!(stream.read_u8().await.unwrap(), 7);
+    assert!(api.client.upgrade(&api.instance_path("connect?port=0"), &()).await.is_err());
+}

@@ -112,6 +112,7 @@ fn container_run(
         stdin: template.stdin,
         awaited: template.foreground.is_some() && place.is_first_run,
         init_container: template.init_container,
+        lifecycle: Default::default(),
         after: template.after.clone(),
         rights: template.rights.clone(),
         tuning: template.tuning.clone(),

@@ -285,7 +285,7 @@ fn restart_step(told: Desired<'_>, observed: &Observed<'_>, restart: bool) -> St
     match observed.restart_delay {
         _ if asked => start_step(told, observed),
         _ if observed.record.failed.is_some() => Step::Idle,
-        _ if told.is_job() && observed.failures >= MAX_JOB_START_FAILURES => {
+        _ if told.is_job() && !told.template.restart_in_place && observed.failures >= MAX_JOB_START_FAILURES => {
             Step::Fail(format!("given up after {} starts in a row that did not last", observed.failures))
         }
         Some(left) if !observed.record.starting => Step::Wait(left),

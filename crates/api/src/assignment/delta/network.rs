@@ -1,28 +1,30 @@
 //! The patches of an assignment's networks and DNS records.
 
 use crate::{
-    Name,
+    InstanceId, Name,
     assignment::{NameTable, NetworkAssignment, Peers},
     network::{
         ipv6::Prefix,
         isolation::{ProjectNetwork, ProjectNetworks},
         mesh::{Mesh, Relay, Rotation},
+        policies::{Permit, Permits, PermittedPorts, PolicyFilter, ResolvedPolicy, SelectedPod},
         segment::{BgpSpeaker, CrossNetworkRule, EncryptedPeer, Segment, Uplink},
         wireguard::PublicKey,
     },
     patch::{Gap, MapPatch, Patchable, patch_fields, replace_whole},
     project::InboundRule,
-    resource::{NetworkType, network::Router},
+    resource::{NetworkType, network::Router, policy::PolicyRange},
 };
 use imbl::OrdMap;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, SocketAddrV4},
+    sync::Arc,
 };
 
-replace_whole!(bool, IpAddr, Name, Prefix, PublicKey, EncryptedPeer);
+replace_whole!(bool, IpAddr, Name, Prefix, PublicKey, EncryptedPeer, SelectedPod);
 
 patch_fields!(NetworkAssignment => NetworkPatch {
     replaced {
@@ -36,13 +38,31 @@ patch_fields!(NetworkAssignment => NetworkPatch {
         domain: String,
         replicated_store: bool,
     }
-    patched { peers: Peers, mesh: Mesh, speaker: Option<BgpSpeaker>, projects: ProjectNetworks }
+    patched { peers: Peers, mesh: Mesh, speaker: Option<BgpSpeaker>, projects: ProjectNetworks, policies: PolicyFilter }
     ignored {}
 });
 
 patch_fields!(ProjectNetwork => ProjectNetworkPatch {
     replaced { name: String, inbound: Vec<InboundRule>, proxies: BTreeSet<Ipv4Addr> }
     patched { addresses: OrdMap<Ipv4Addr, bool> }
+    ignored {}
+});
+
+patch_fields!(PolicyFilter => PolicyFilterPatch {
+    replaced {}
+    patched { pods: BTreeMap<InstanceId, SelectedPod>, policies: BTreeMap<Name, Arc<ResolvedPolicy>> }
+    ignored {}
+});
+
+patch_fields!(ResolvedPolicy => ResolvedPolicyPatch {
+    replaced {}
+    patched { ingress: Option<Permits>, egress: Option<Permits> }
+    ignored {}
+});
+
+patch_fields!(Permit => PermitPatch {
+    replaced { ranges: Vec<PolicyRange>, ports: Option<Vec<PermittedPorts>> }
+    patched { instances: BTreeSet<Ipv4Addr>, tcp: BTreeSet<SocketAddrV4>, udp: BTreeSet<SocketAddrV4> }
     ignored {}
 });
 
@@ -88,6 +108,7 @@ patch_fields!(NameTable => NameTablePatch {
         lans: Vec<Ipv4Net>,
         ipv6: BTreeMap<Ipv4Net, Prefix>,
         lease_servers: OrdMap<Ipv4Addr, Name>,
+        vservices: Option<crate::assignment::vservices::VserviceTable>,
         stacks: BTreeMap<Name, BTreeMap<String, Vec<Ipv4Addr>>>,
     }
     ignored { withheld, members, clients }

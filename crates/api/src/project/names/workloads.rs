@@ -44,13 +44,16 @@ names! {
     PodTemplate {
         instance_name by check_text,
         containers, after, attachments, naming, stack;
-        publish, stop_grace, drain_timeout, healthy_deadline, labels, network, allow, shared
+        publish, scratch, volume_group, wait_for_all,
+        ports, stop_grace, drain_timeout, healthy_deadline, restart_in_place, labels, network, allow, shared
     }
     ContainerTemplate {
         variables, bundle_mounts,
         image, mounts, copied_volumes, files, secret_env by visit_secret_env, entrypoint by check_text,
-        command by check_text, env by check_text, on_change by check_text, health by check_text, probes by check_text;
+        command by check_text, env by check_text, on_change by check_text, health by check_text,
+        hooks by check_text, probes by check_text;
         expand_command, name, kind, user, workdir, volumes, folders, limits, image_health,
+        scratch_mounts, slot_mounts, temporary_volumes, group, non_root, sidecar,
         image_pace, init_container, after, restart, restarts_max, user_namespace, read_only, terminal, stdin,
         foreground, identity, rights, tuning, logging, system
     }
@@ -62,13 +65,13 @@ names! {
     DnsOptions { aliases; hostname, hosts, servers, search, options }
     StackScope { name; names }
     Offers { services by visit_keys; checks }
-    PlacementRules { group, avoid; strategy, per_server, require, servers, global }
+    PlacementRules { group, avoid; strategy, per_server, require, servers, global, selectors, prefer, affinity, spread }
     ContainerSpec { name, template, avoid, offers; server, address, hosts, power, restarts, grace, remove_on_exit, created }
     ContainerDefinition { template, avoid, offers; server, address, hosts, stopped }
     ContainerRequest { spec; dry_run }
     JobSpec {
         name, template, history, placement, offers, run, failed_settings;
-        count, revision, update, follow, emptied, vip, task, schedule, timetable, stopped, paused, unmonitored, created
+        count, revision, update, follow, emptied, replaced, vip, task, schedule, timetable, stopped, paused, unmonitored, created
     }
     JobRevision { template, settings; revision, until, failed }
     JobSettings { placement; update, vip, task, schedule }

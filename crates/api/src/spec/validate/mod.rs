@@ -1,5 +1,7 @@
 //! Validation of specs. All errors are returned at once, and each message explains what would be valid.
 
+mod lifecycle;
+mod job_rules;
 mod start_order;
 
 use crate::{
@@ -46,9 +48,11 @@ pub fn pod(template: &PodTemplate) -> Vec<String> {
         out.extend(container.tuning.validate(host));
     }
     out.extend(crate::spec::validate_ports(&template.publish));
+    out.extend(template.ports.iter().find_map(crate::spec::NamedPort::problem));
     out.extend(template.naming.validate());
     out.extend(template.instance_name.iter().flat_map(super::InstanceName::validate));
     out.extend(start_order::validate(template));
+    out.extend(lifecycle::validate(template));
     out.extend(validate_namespaces(template));
     out.extend(template.stack.iter().flat_map(validate_stack_names));
     out
@@ -158,6 +162,7 @@ pub fn system_container(container: &ContainerTemplate) -> Vec<String> {
     let rights = &container.rights;
     let mut projected = container.files.iter().map(|file| &file.path).chain(container.bundle_mounts.iter().map(|one| &one.target));
     let all = [
+        (container.non_root || container.group.is_some(), "non_root or group: its init runs as root"),
         (container.tuning.init, "a small init: it has its own"),
         (!rights.described.is_empty(), "--gpus: give what their description lists with --lxc"),
         (!rights.devices.is_empty(), "--device: give lxc.cgroup.devices.allow and lxc.mount.entry with --lxc"),
@@ -195,7 +200,7 @@ pub fn system_pod(template: &PodTemplate) -> Vec<String> {
 
 fn validate_mounts(container: &ContainerTemplate) -> Vec<String> {
     let (name, mut out) = (&container.name, Vec::new());
-    for mount in &container.mounts {
+    for mount in container.mounts.iter().chain(&container.scratch_mounts).chain(&container.slot_mounts) {
         if !mount.source.starts_with('/') && !is_volume_name(&mount.source) {
             let source = &mount.source;
             out.push(format!("{source:?} of container {name} is not a volume's name: use 1 to 200 letters, digits and ._-"));
@@ -221,6 +226,8 @@ fn duplicate_mount_target(container: &ContainerTemplate) -> Option<String> {
     let targets = container
         .mounts
         .iter()
+        .chain(&container.scratch_mounts)
+        .chain(&container.slot_mounts)
         .map(|mount| &mount.target)
         .chain(container.tuning.tmpfs.keys())
         .chain(container.bundle_mounts.iter().map(|mount| &mount.target))
@@ -261,6 +268,7 @@ fn validate_check(check: &HealthCheck) -> Option<String> {
         Probe::Grpc { service, .. } if service.len() > SERVICE_MAX => {
             Some(format!("a service's name has at most {SERVICE_MAX} bytes"))
         }
+        _ if check.successes == Some(0) => Some("successes must be at least 1".to_owned()),
         _ if check.retries == 0 => Some("retries must be at least 1".to_owned()),
         _ if check.timeout.0 == 0 || check.interval.0 == 0 => Some("interval and timeout must be longer than 0".to_owned()),
         _ => None,
@@ -284,6 +292,7 @@ pub fn job(spec: &JobSpec) -> Vec<String> {
         out.push("an upgrade of 0 instances at a time never ends: use 1 or more".to_owned());
     }
     out.extend(validate_job_kind(spec));
+    out.extend(job_rules::validate(spec));
     out
 }
 
@@ -293,6 +302,10 @@ fn validate_job_kind(spec: &JobSpec) -> Vec<String> {
     let too_long =
         format!("the runs of a scheduled job are named after it, so its name has at most {} characters", Schedule::NAME_MAX);
     let all = [
+        (
+            is_scheduled && spec.template.containers.iter().any(|container| !container.slot_mounts.is_empty()),
+            "the runs of a scheduled job have no slots: use mounts instead of slot_mounts",
+        ),
         (task.parallelism == Some(0), "a task that runs 0 instances at a time never ends: use 1 or more"),
         (task.deadline.is_some_and(|deadline| deadline.0 == 0), "a task's deadline must be longer than 0"),
         (

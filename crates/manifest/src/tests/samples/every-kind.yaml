@@ -154,6 +154,14 @@ autoscalers:
     max: 9
     cpu: "50%"
 
+vservices:
+  mail:
+    alias: mail.example.org
+
+policies:
+  closed:
+    ingress: []
+
 fleets:
   burst:
     provider: hetzner

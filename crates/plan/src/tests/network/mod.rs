@@ -4,4 +4,6 @@ pub mod mesh;
 mod names_on_demand;
 pub mod path_check;
 mod stack_names;
+mod policies;
 pub mod user_networks;
+mod vservices;

@@ -102,4 +102,7 @@ fn the_hosts_file_has_the_long_and_short_host_name() {
     ::1	localhost ip6-localhost ip6-loopback
     10.1.2.3	web-1.example web-1
     ");
+    let hosts = vec![("db-0.all.internal".to_owned(), pod.address.into())];
+    let qualified = driver::runtime::PodRun { hostname: "db-0".to_owned(), hosts, ..pod.clone() };
+    assert_eq!(host_entries(&qualified), "10.1.2.3\tdb-0.all.internal db-0\n");
 }

@@ -300,6 +300,10 @@ webhooks:
   ops: {url: 'http://127.0.0.1:9/***', events: [server=none]}
 autoscalers:
   web: {min: 2, max: 4, cpu: 50%, down_after: 10m}
+vservices:
+  web: {selector: [{key: app, values: [web]}], expose: servers, ports: [{port: 7001, target: http}, {port: 7002, target: 80}]}
+policies:
+  web: {ingress: [], egress: [{}, {peers: [{projects: []}], ranges: [{range: 192.0.2.0/24}], ports: [{port: 80, last: 90}]}]}
 fleets:
   reserve: {provider: spare, max: 1, machines: [192.0.2.50]}
 ";
@@ -328,7 +332,7 @@ fn the_export_of_every_kind_gives_the_same_export_on_an_empty_cluster() {
     // Each simulation needs a thread of its own.
     let on_new_cluster = |text: String| std::thread::spawn(move || export_after_applying(text)).join().unwrap();
     let first = on_new_cluster(EVERY_KIND.to_owned());
-    let resources = Kind::ALL.iter().filter(|kind| !Kind::SHARED.contains(kind)).map(|kind| ObjectKind::from(*kind));
+    let resources = Kind::ALL.iter().filter(|kind| !Kind::SHARED.contains(kind) && **kind != Kind::Manifest).map(|kind| ObjectKind::from(*kind));
     for kind in resources.chain([ObjectKind::Job, ObjectKind::Container, ObjectKind::Volume]) {
         assert!(first.lines().any(|line| line == format!("{kind}s:")), "no {kind} in:\n{first}");
     }

@@ -1,0 +1,2 @@
+k9s:
+  skipLatestRevCheck: true

@@ -1,0 +1,2 @@
+namePrefix: custom-
+resources: [settings.yaml]
