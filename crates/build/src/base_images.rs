@@ -96,7 +96,7 @@ impl ImageResolver<'_> {
         }
         let (way, login) = (self.request.registries.for_image(name), self.request.logins.get(external::registry_of_image(name)));
         let request = PullRequest {
-            connection: way.connection(),
+            connection: way.connection(self.request.egress.clone()),
             mirrors: way.mirrors,
             insecure: way.insecure,
             login: login.cloned(),

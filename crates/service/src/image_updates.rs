@@ -2,7 +2,7 @@
 
 use crate::{
     agents::{Agents, with_server_name},
-    images::{Images, no_progress, with_registry_settings},
+    images::{Images, with_registry_settings},
     jobs::{no_job, stage_upgrade},
 };
 use admit::Actor;
@@ -63,7 +63,7 @@ impl ImageUpdates {
     /// Pulls an image again if its tag has changed in its registry.
     pub async fn refresh(&self, actor: &Actor, image: &ImageRecord) -> Result<()> {
         let Some(pull) = self.check(image, None).await?.and(self.repull_request(image)) else { return Ok(()) };
-        self.images.pull(actor, pull, &no_progress()).await.map(drop)
+        self.images.pull_again(actor, pull, is_confined(image)).await.map(drop)
     }
 
     /// Lists the images of a scope's jobs and containers, and asks their registries whether their tags have changed.
@@ -91,7 +91,7 @@ impl ImageUpdates {
     async fn check(&self, image: &ImageRecord, login: Option<Login>) -> Result<Option<String>> {
         let (cached, Some(pull)) = (self.cluster.cached(), self.repull_request(image)) else { return Ok(None) };
         let server = pull.server.clone().unwrap_or_else(|| self.cluster.server().clone());
-        let pull = with_registry_settings(&cached, PullRequest { login, ..pull });
+        let pull = with_registry_settings(&cached, PullRequest { login, ..pull }, is_confined(image));
         let asked = TagCheck { pull, known: image.target().to_owned() };
         let agent = self.agents.of(&cached.state, &server)?;
         agent.post(&format!("{}:check", path::IMAGES), &asked).await.map_err(|error| with_server_name(&server, error))
@@ -103,6 +103,11 @@ impl ImageUpdates {
         let server = pull_server(&self.cluster.state(), self.cluster.server(), image);
         Some(PullRequest { server, insecure: pulled.insecure, ..PullRequest::new(&pulled.reference) })
     }
+}
+
+/// Whether requests about an image's tag are kept from internal addresses.
+fn is_confined(image: &ImageRecord) -> bool {
+    !image.project().is_default() || image.upstream().is_some_and(|pulled| pulled.confined)
 }
 
 fn stage_follow(txn: &mut Transaction, name: &Name, request: &FollowRequest) -> Result<()> {

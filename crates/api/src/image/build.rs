@@ -3,7 +3,7 @@
 
 use crate::{
     error::{Error, Result},
-    image::registry::RegistrySettings,
+    image::registry::{RegistrySettings, egress::EgressLimits},
     project::ProjectId,
     spec::{ContainerKind, DnsOptions, HostEntry, HostSharing, Limits, NetworkMode, Privileges, Tuning},
     view::Login,
@@ -68,6 +68,9 @@ pub struct BuildRequest {
     /// Whether the build's commands are kept from all pods and the cluster's DNS. The manager fills it in.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confined: bool,
+    /// The addresses that pulls of base images must not reach. The manager fills them in.
+    #[serde(default, skip_serializing_if = "EgressLimits::is_unlimited")]
+    pub egress: EgressLimits,
 }
 
 /// The prefix of the secret id with which a step requests the server's apt settings and network.

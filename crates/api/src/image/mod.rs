@@ -52,6 +52,9 @@ pub struct Pulled {
     pub reference: String,
     /// Whether the pull allowed an unverified certificate or plain HTTP.
     pub insecure: bool,
+    /// Whether later checks of the tag are kept from internal addresses, if the cluster has several projects.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confined: bool,
 }
 
 impl ImageRecord {

@@ -1,4 +1,4 @@
-//! Limits what an `ADD` step reaches in a project other than the default one.
+//! Limits what an `ADD` step reaches in a confined build.
 //!
 //! The download connects from a confined build network, which the firewall keeps away from containers. Its HTTP client refuses
 //! loopback and link-local addresses.

@@ -53,7 +53,7 @@ pub fn download_all(session: &BuildSession<'_>, added: &AddEffect, work: &WorkDi
 
 fn download_one(session: &BuildSession<'_>, url: &Url, work: &WorkDir) -> Result<Download> {
     let outer = session.builder.options.network.as_deref();
-    if session.input.request.project.unwrap_or_default().is_default() {
+    if !session.input.request.confined {
         return in_network(outer, || save(session, url, work, ClientBuilder::new()));
     }
     let confinement = in_network(outer, || Confinement::new(&*session.builder.drivers.networks))?;

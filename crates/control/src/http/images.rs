@@ -122,8 +122,8 @@ async fn bootstrap(Acting { subject: images, actor }: Acting<Images>, Body(reque
     Ok(progress_response(images.stream_bootstrap(&actor, request).await?))
 }
 
-async fn tags(State(images): State<Images>, Body(request): Body<PullRequest>) -> StreamResult {
-    upstream_response(images.tags(request).await)
+async fn tags(Acting { subject: images, actor }: Acting<Images>, Body(request): Body<PullRequest>) -> StreamResult {
+    upstream_response(images.tags(&actor, request).await)
 }
 
 async fn push(Acting { subject: images, actor }: Acting<Images>, NamedBody(request): NamedBody<PushRequest>) -> StreamResult {

@@ -35,6 +35,11 @@ pub enum Cause {
     Other,
 }
 
+/// The resolver's error for a name that has only denied addresses.
+#[derive(Debug, thiserror::Error)]
+#[error("the address is denied")]
+pub struct DeniedAddress;
+
 /// A failed attempt at a registry request: its error, and whether to retry.
 #[derive(Debug)]
 pub struct Failure {
@@ -53,6 +58,12 @@ impl From<Error> for Failure {
 impl Failure {
     const fn new(error: Error, retry: Retry) -> Self {
         Self { error, retry, cause: Cause::Other }
+    }
+
+    /// Creates the failure for a peer whose address must not be contacted.
+    pub fn denied(peer: &str) -> Self {
+        let remedy = "an administrator can allow it: roost registry add HOST:PORT";
+        Error::Request(sanitise_message(format!("{peer} has an internal address, which is closed to projects; {remedy}"))).into()
     }
 
     /// Creates the failure for a connection that broke during a request.
@@ -81,6 +92,9 @@ impl Failure {
     /// signature.
     pub fn from_request_error(peer: &str, error: reqwest::Error) -> Self {
         let error = error.without_url();
+        if find::<DeniedAddress>(&error).is_some() {
+            return Self::denied(peer);
+        }
         if let Some(tls) = find::<rustls::Error>(&error) {
             return Self::from_tls_error(peer, tls);
         }

@@ -76,7 +76,7 @@ impl<'a> Session<'a> {
         let dirs: Vec<PathBuf> =
             options.certificate_dirs.iter().flat_map(|dir| hosts.iter().map(|host| dir.join(host))).collect();
         let tls = tls::client_config(&dirs, connection.ca.as_deref(), security != Security::Insecure)?;
-        let transport = Transport::new(&tls, connection.proxy.as_deref())?;
+        let transport = Transport::new(&tls, connection)?;
         let (name, retrier) = (format!("registry {registry}"), Retrier::new(options.first_pause, repeats_lookups, progress));
         let (base, reply) = retrier.run(Schedule::Lookup, |_| match ping(&transport, &name, host, security)? {
             (_, reply) if is_temporary(reply.status()) => Err(reply.into_failure(None)),

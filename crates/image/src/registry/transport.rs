@@ -1,11 +1,12 @@
-//! Sends HTTP requests for one registry, with its proxy, its timeouts and its redirects.
+//! Sends HTTP requests for one registry, with its proxy, its timeouts, its redirects and its denied addresses.
 
 use super::{
     Upload,
-    failure::{Attempt, Failure},
+    failure::{Attempt, DeniedAddress, Failure},
     response::Reply,
 };
 use crate::error::{Error, Result};
+use api::image::registry::{egress::EgressLimits, external::RegistryConnection};
 use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::{
     Client, ClientBuilder, Method, Proxy, RequestBuilder, StatusCode, Url,
@@ -14,7 +15,7 @@ use reqwest::{
     redirect::Policy,
 };
 use rustls::ClientConfig;
-use std::{net::IpAddr, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::{
     net::TcpStream,
     runtime::{Builder, Handle, Runtime},
@@ -84,6 +85,9 @@ pub struct Service<'a> {
 /// The HTTP clients and the thread that does their I/O. Callers block on it from their own threads.
 pub struct Transport {
     direct: Client,
+    /// Like `direct`, with a resolver that leaves out denied addresses.
+    limited: Client,
+    egress: Arc<EgressLimits>,
     proxied: Client,
     proxies: Matcher,
     /// Whether the proxy was set for this registry. A proxy from the environment is not used for loopback addresses.
@@ -94,8 +98,9 @@ pub struct Transport {
 }
 
 impl Transport {
-    /// Creates the HTTP clients. Without a `proxy`, the variables `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` apply.
-    pub fn new(tls: &ClientConfig, proxy: Option<&str>) -> Result<Self> {
+    /// Creates the HTTP clients. Without a proxy, the variables `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` apply.
+    pub fn new(tls: &ClientConfig, connection: &RegistryConnection) -> Result<Self> {
+        let (proxy, egress) = (connection.proxy.as_deref(), Arc::new(connection.egress.clone()));
         let unusable =
             |error: reqwest::Error| Error::request(format!("cannot set up a registry client: {}", error.without_url()));
         let (proxied, proxies) = match proxy {
@@ -103,10 +108,13 @@ impl Transport {
             None => (builder(tls), Matcher::from_env()),
         };
         let (direct, proxied) = (builder(tls).no_proxy().build().map_err(unusable)?, proxied.build().map_err(unusable)?);
+        let limited = builder(tls).no_proxy().dns_resolver(BoundedResolver(Arc::clone(&egress))).build().map_err(unusable)?;
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.map_err(|source| Error::Io { what: "cannot start a runtime".to_owned(), source })?;
         Ok(Self {
             direct,
+            limited,
+            egress,
             proxied,
             proxies,
             proxy_is_explicit: proxy.is_some(),
@@ -140,7 +148,13 @@ impl Transport {
         if let Some(proxy) = &proxy {
             peer = format!("{peer} (through proxy {proxy})");
         }
-        let client = if proxy.is_some() { &self.proxied } else { &self.direct };
+        let is_limited = self.is_limited(url);
+        // The client does not pass addresses to the resolver.
+        if is_limited && literal_address(url).is_some_and(|address| self.egress.denies(address)) {
+            return Err(Failure::denied(&peer));
+        }
+        let direct = if is_limited { &self.limited } else { &self.direct };
+        let client = if proxy.is_some() { &self.proxied } else { direct };
         let builder = prepare(client, request, url, service.credential.filter(|_| is_own));
         let outcome = match &request.body {
             Body::File(upload) => upload.send(builder, &peer).await?,
@@ -152,10 +166,18 @@ impl Transport {
             Ok(response) => return Ok(Reply::new(response, peer, self.handle.clone())),
             Err(error) => error,
         };
-        if error.is_timeout() && !error.is_dns() && proxy.is_none() && accepts_connections(url).await {
+        // The probe resolves the name again, which could give a denied address.
+        if error.is_timeout() && !error.is_dns() && proxy.is_none() && !is_limited && accepts_connections(url).await {
             return Err(Failure::no_response(format!("{peer} does not answer")));
         }
         Err(Failure::from_request_error(&peer, error))
+    }
+
+    /// Whether the denied ranges apply to a URL.
+    fn is_limited(&self, url: &Url) -> bool {
+        let is_same =
+            |host: &String| Url::parse(&format!("{}://{host}", url.scheme())).is_ok_and(|own| own.origin() == url.origin());
+        !self.egress.is_unlimited() && !self.egress.exempt.iter().any(is_same)
     }
 
     /// The host and port of the proxy for a URL, without its login.
@@ -182,7 +204,7 @@ fn builder(tls: &ClientConfig) -> ClientBuilder {
         .tls_backend_preconfigured(tls.clone())
         .user_agent(concat!("roost/", env!("CARGO_PKG_VERSION")))
         .redirect(Policy::none())
-        .dns_resolver(BoundedResolver)
+        .dns_resolver(BoundedResolver(Arc::default()))
         .connect_timeout(CONNECT_TIMEOUT)
         // Disable the default timeout, which would abort an upload whose receiver pauses for 30 s.
         .tcp_user_timeout(None::<Duration>)
@@ -211,19 +233,26 @@ async fn accepts_connections(url: &Url) -> bool {
 
 /// Whether a URL's host is `localhost` or a loopback address, where plain HTTP cannot be intercepted.
 pub fn is_loopback(url: &Url) -> bool {
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    url.host_str() == Some("localhost") || literal_address(url).is_some_and(|address| address.is_loopback())
 }
 
-/// The system's resolver, limited to [`LOOKUP_TIMEOUT`].
-struct BoundedResolver;
+fn literal_address(url: &Url) -> Option<IpAddr> {
+    url.host_str()?.trim_matches(['[', ']']).parse().ok()
+}
+
+/// The system's resolver, limited to [`LOOKUP_TIMEOUT`] and to the addresses that are not denied.
+struct BoundedResolver(Arc<EgressLimits>);
 
 impl Resolve for BoundedResolver {
     fn resolve(&self, name: Name) -> Resolving {
-        let host = name.as_str().to_owned();
+        let (host, egress) = (name.as_str().to_owned(), Arc::clone(&self.0));
         Box::pin(async move {
             let found = timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((host, 0))).await;
-            let addresses: Vec<_> = found.map_err(|_| "no name server answers")??.collect();
+            let found = found.map_err(|_| "no name server answers")??;
+            let (denied, addresses): (Vec<_>, Vec<_>) = found.partition(|address| egress.denies(address.ip()));
+            if addresses.is_empty() && !denied.is_empty() {
+                return Err(DeniedAddress.into());
+            }
             Ok(Box::new(addresses.into_iter()) as Addrs)
         })
     }
@@ -238,7 +267,7 @@ mod tests {
     }
 
     fn transport() -> Transport {
-        Transport::new(&crate::registry::tls::client_config(&[], None, false).unwrap(), None).unwrap()
+        Transport::new(&crate::registry::tls::client_config(&[], None, false).unwrap(), &RegistryConnection::default()).unwrap()
     }
 
     #[test]

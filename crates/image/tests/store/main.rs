@@ -5,6 +5,7 @@ mod archive_formats;
 mod bootstrap;
 mod commit;
 mod content;
+mod egress;
 mod fixtures;
 mod interrupted_pull;
 mod lifecycle;

@@ -130,7 +130,7 @@ fn a_manifest_with_another_digest_than_the_one_asked_for_is_refused() {
 #[test]
 fn the_proxy_of_a_registry_gets_all_requests_and_is_named_when_it_refuses() {
     let proxy = Mock::start(|head, _| (head.method == "CONNECT").then(|| response(403, &[], "")));
-    let connection = RegistryConnection { proxy: Some(format!("http://{}", proxy.address)), ca: None };
+    let connection = RegistryConnection { proxy: Some(format!("http://{}", proxy.address)), ..RegistryConnection::default() };
     // Nothing listens at this port, so only the proxy can have answered.
     let request = PullRequest { connection: connection.clone(), ..PullRequest::new("127.0.0.1:1/web:1") };
     let store = fast_retry_store();
@@ -150,7 +150,7 @@ fn a_mirror_gets_its_retries_when_the_registry_cannot_be_reached() {
         _ => (head.path().ends_with("/v2/") && head.repeat < 3).then(|| error(503, &[], "starting")),
     });
     let request = PullRequest {
-        connection: RegistryConnection { proxy: Some(format!("http://{}", proxy.address)), ca: None },
+        connection: RegistryConnection { proxy: Some(format!("http://{}", proxy.address)), ..RegistryConnection::default() },
         mirrors: vec!["http://mirror.invalid".to_owned()],
         ..PullRequest::new("registry.invalid/web:1")
     };

@@ -80,7 +80,8 @@ fn a_private_ca_is_trusted_only_for_the_registry_that_it_is_given_for() {
     let digest = store.store.pull(&mock.pull(), &no_progress).unwrap().digest;
     store.store.push(&mock.push(&digest), &no_progress).unwrap();
     assert!(refusal(&store, &other).contains("unknown CA"));
-    let connection = RegistryConnection { ca: Some(fs::read_to_string(pki.file("ca.crt")).unwrap()), proxy: None };
+    let connection =
+        RegistryConnection { ca: Some(fs::read_to_string(pki.file("ca.crt")).unwrap()), ..RegistryConnection::default() };
     store.store.pull(&PullRequest { connection, ..other.pull() }, &no_progress).unwrap();
 }
 

@@ -1,7 +1,7 @@
 //! Image builds. The client sends a tar archive whose first entry is the build request. The manager adds the list of the
 //! cluster's images to that request, and forwards the archive to an agent.
 
-use super::{Images, Progress, ProgressLines, PruneBlocker, names::by_local_name};
+use super::{Images, Progress, ProgressLines, PruneBlocker, egress, names::by_local_name};
 use crate::agents::with_server_name;
 use admit::{Actor, Verb};
 use api::{
@@ -71,7 +71,8 @@ impl Images {
         let project = ProjectId::of(&name);
         request.project = cached.state.projects.has_others().then_some(project);
         // Other servers take a build for the server that it runs on, which may connect to every project.
-        request.confined = request.project.is_some() && !(project.is_default() && actor.may(Verb::Root).is_ok());
+        request.confined = request.project.is_some() && egress::is_confined(actor, project);
+        request.egress = egress::limits(&cached, request.confined);
         request.images = runnable_images(&cached.state, project);
         let snapshots = actor.protected_snapshots(&cached.state, project);
         request.images.retain(|_, digest| !snapshots.contains_key(digest.as_str()));

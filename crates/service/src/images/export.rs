@@ -1,6 +1,6 @@
 //! Reads images from a server that has their content: pushes them to a registry, shows their history, and exports archives.
 
-use super::Images;
+use super::{Images, egress};
 use crate::agents::with_server_name;
 use admit::Actor;
 use api::{
@@ -30,7 +30,7 @@ impl Images {
     ) -> Result<impl Stream<Item = Result<ImageProgress>> + Send + use<>> {
         let cached = self.cluster.cached();
         let way = cached.registry.for_image(&request.to);
-        let (insecure, connection) = (request.insecure || way.insecure, way.connection());
+        let (insecure, connection) = (request.insecure || way.insecure, way.connection(egress::limits_for(&cached, actor)));
         let record = admit::image::find(&cached.state, &request.image)?;
         actor.may_read_image(&cached.state, &record.digest)?;
         let server = self.holder(&cached.state, record);

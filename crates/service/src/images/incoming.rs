@@ -1,6 +1,6 @@
 //! Brings images into the cluster: pulls them from a registry, imports archives, and bootstraps base images from packages.
 
-use super::{Images, Progress, ProgressLines, PruneBlocker, stage_image, stream_task, task::failed_line};
+use super::{Images, Progress, ProgressLines, PruneBlocker, egress, no_progress, stage_image, stream_task, task::failed_line};
 use crate::agents::with_server_name;
 use admit::{Actor, Verb};
 use api::{
@@ -30,15 +30,15 @@ pub(super) struct IncomingImage {
 }
 
 impl Images {
-    /// Pulls an image and stores its name.
-    pub async fn pull(&self, actor: &Actor, request: PullRequest, progress: &Progress) -> Result<ImageRecord> {
-        let incoming = self.start_pull(request.qualified(actor.scope)?).await?;
-        self.receive(actor, incoming, progress).await
+    /// Pulls a followed tag. `confined` is that of the earlier pull, whose limits on addresses still apply.
+    pub(crate) async fn pull_again(&self, actor: &Actor, request: PullRequest, confined: bool) -> Result<ImageRecord> {
+        let incoming = self.start_pull(actor, request, confined).await?;
+        self.receive(actor, incoming, &no_progress()).await
     }
 
-    /// Like [`Self::pull`], in a task of its own. Returns once the server has accepted the request.
+    /// Pulls an image and stores its name, in a task of its own. Returns once the server has accepted the request.
     pub async fn stream_pull(&self, actor: &Actor, request: PullRequest) -> Result<ProgressLines> {
-        Ok(self.stream_incoming(actor, self.start_pull(request.qualified(actor.scope)?).await?))
+        Ok(self.stream_incoming(actor, self.start_pull(actor, request, false).await?))
     }
 
     /// Pulls an image, and retries temporary failures for ten seconds. A plain pull fails at once when the registry refuses
@@ -47,7 +47,7 @@ impl Images {
         let began = base::env::instant();
         let mut backoff = Backoff::new(Duration::from_secs(1), OUTAGE_WAIT);
         loop {
-            let incoming = self.start_pull(request.clone().qualified(actor.scope)?).await?;
+            let incoming = self.start_pull(actor, request.clone(), false).await?;
             let error = match self.receive(actor, incoming, progress).await {
                 Err(error) if error.reason == Some(Reason::Temporary) && began.elapsed() < OUTAGE_WAIT => error,
                 outcome => return outcome,
@@ -59,12 +59,14 @@ impl Images {
         }
     }
 
-    async fn start_pull(&self, request: PullRequest) -> Result<IncomingImage> {
+    async fn start_pull(&self, actor: &Actor, request: PullRequest, was_confined: bool) -> Result<IncomingImage> {
+        let request = request.qualified(actor.scope)?;
         let name = normalise(&request.image)?;
-        let pulled = Some(Pulled { reference: name.clone(), insecure: request.insecure });
+        let confined = was_confined || egress::is_confined(actor, ProjectId::of(&name));
+        let pulled = Some(Pulled { reference: name.clone(), insecure: request.insecure, confined });
         let blocker = self.block_pruning().await;
         let cached = self.cluster.cached();
-        let (request, state) = (with_registry_settings(&cached, request), cached.state);
+        let (request, state) = (with_registry_settings(&cached, request, confined), cached.state);
         let server = self.server_for(&state, &name, request.server.as_ref())?;
         let visible = || state.visible_images(ProjectId::of(&name)).map(|image| image.digest.clone()).collect();
         let request = PullRequest { reusable: state.projects.has_others().then(visible), ..request };
@@ -73,10 +75,11 @@ impl Images {
     }
 
     /// Lists the tags of an image's repository in its registry.
-    pub async fn tags(&self, request: PullRequest) -> Result<Vec<String>> {
+    pub async fn tags(&self, actor: &Actor, request: PullRequest) -> Result<Vec<String>> {
+        let confined = egress::is_confined(actor, actor.scope.project());
         normalise(&request.image)?;
         let cached = self.cluster.cached();
-        let (request, state) = (with_registry_settings(&cached, request), cached.state);
+        let (request, state) = (with_registry_settings(&cached, request, confined), cached.state);
         let server = &self.agents.choose_server(&state, request.server.as_ref())?.name;
         let tags = self.agents.of(&state, server)?.post(&format!("{}:tags", path::IMAGES), &request).await;
         tags.map_err(|error| with_server_name(server, error))
@@ -227,12 +230,12 @@ impl Images {
 
 /// Adds the cluster's settings for the image's registry (connection, mirrors, TLS) to a pull request, and removes the
 /// project's prefix from the image's name.
-pub fn with_registry_settings(cached: &CachedState, request: PullRequest) -> PullRequest {
+pub fn with_registry_settings(cached: &CachedState, request: PullRequest, confined: bool) -> PullRequest {
     let way = cached.registry.for_image(&request.image);
     let image = local_name(&request.image).to_owned();
     PullRequest {
         image,
-        connection: way.connection(),
+        connection: way.connection(egress::limits(cached, confined)),
         mirrors: way.mirrors,
         insecure: way.insecure || request.insecure,
         ..request

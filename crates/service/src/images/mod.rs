@@ -4,6 +4,7 @@ mod build;
 pub mod commit;
 mod content;
 mod copy;
+pub mod egress;
 mod export;
 mod follow;
 mod incoming;

@@ -1,7 +1,7 @@
 //! The settings of the built-in registry and of external registries.
 
 use super::{Registry, repositories::repositories};
-use crate::agents::with_server_name;
+use crate::{agents::with_server_name, images::egress};
 use admit::Actor;
 use api::{
     Error, Result,
@@ -69,12 +69,12 @@ impl Registry {
     }
 
     /// Tests whether an external registry accepts a login.
-    pub async fn login(&self, mut request: LoginRequest) -> Result<()> {
+    pub async fn login(&self, actor: &Actor, mut request: LoginRequest) -> Result<()> {
         let (cached, server) = (self.cluster.cached(), self.cluster.server());
         let name = external::canonical_name(&request.registry)?.to_owned();
         let way = cached.registry.outside.get(&name).cloned().unwrap_or_default();
         request.insecure |= way.insecure;
-        request.connection = way.connection();
+        request.connection = way.connection(egress::limits_for(&cached, actor));
         request.registry = name;
         let agent = self.agents.of(&cached.state, server)?;
         agent.post(&format!("{}:login", path::IMAGES), &request).await.map_err(|error| with_server_name(server, error))

@@ -1,5 +1,6 @@
 //! External registries: their names and connection settings.
 
+use super::egress::EgressLimits;
 use crate::{
     error::{Error, Result},
     project::local_name,
@@ -43,19 +44,22 @@ pub struct RegistryConnection {
     /// The URL of an HTTP proxy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
+    /// The addresses that the request must not reach.
+    #[serde(skip_serializing_if = "EgressLimits::is_unlimited")]
+    pub egress: EgressLimits,
 }
 
 impl RegistryConnection {
-    /// Whether neither certificates nor a proxy are set.
+    /// Whether no certificates, proxy or limits are set.
     pub const fn is_default(&self) -> bool {
-        self.ca.is_none() && self.proxy.is_none()
+        self.ca.is_none() && self.proxy.is_none() && self.egress.is_unlimited()
     }
 }
 
 impl ExternalRegistry {
-    /// Returns the certificates and proxy that an agent needs to connect to this registry.
-    pub fn connection(&self) -> RegistryConnection {
-        RegistryConnection { ca: self.ca.clone(), proxy: self.proxy.clone() }
+    /// Returns the certificates and proxy that an agent needs to connect to this registry, together with the limits.
+    pub fn connection(&self, egress: EgressLimits) -> RegistryConnection {
+        RegistryConnection { ca: self.ca.clone(), proxy: self.proxy.clone(), egress }
     }
 
     /// Refuses settings that cannot work, and those that would store a secret where every user can read it.

@@ -1,5 +1,6 @@
 //! The cluster's built-in registry: its records, settings and error responses (OCI distribution specification 1.1).
 
+pub mod egress;
 pub mod external;
 pub mod route;
 

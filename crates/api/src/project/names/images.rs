@@ -57,6 +57,7 @@ impl ObjectNames for BuildRequest {
             images: _,
             project: _,
             confined: _,
+            egress: _,
         } = self;
         name.visit_names(action)
     }

@@ -71,8 +71,12 @@ async fn show(State(registry): State<Registry>) -> JsonResult<RegistryView> {
     Ok(Json(registry.show()?))
 }
 
-async fn login(State(registry): State<Registry>, Given(request): Given<LoginRequest>) -> Result<Response, ApiError> {
-    upstream_response(registry.login(request).await)
+async fn login(
+    State(registry): State<Registry>,
+    Extension(actor): Extension<Actor>,
+    Given(request): Given<LoginRequest>,
+) -> Result<Response, ApiError> {
+    upstream_response(registry.login(&actor, request).await)
 }
 
 async fn set(
