@@ -3,12 +3,14 @@
 use crate::access::calling_server;
 use api::{
     ClusterState, Error, Name, Result,
+    backup::PROOF_LABEL,
     cluster::server::ServerSpec,
     path, project,
     resource::{Kind, Spec},
-    spec::PodTemplate,
+    spec::{PodTemplate, Source},
 };
 use plan::storage::volume::mounting;
+use std::collections::BTreeSet;
 use wire::identity::{ManagerMark, Principal};
 
 /// The parts of a request that decide whether a worker may make it.
@@ -45,34 +47,44 @@ fn runs_endpoint(state: &ClusterState, server: &Name, project: &str) -> bool {
     })
 }
 
-/// Whether a server's instances, or those that are moving to it, use an image whose digest is selected.
-fn needs_image(state: &ClusterState, server: &Name, is_selected: impl Fn(&String) -> bool) -> bool {
-    let uses = |pod: &PodTemplate| pod.containers.iter().filter_map(|one| one.image.digest.as_ref()).any(&is_selected);
+/// Returns the digests of the images of a server's instances, and of those that are moving to it.
+pub fn needed_images(state: &ClusterState, server: &Name) -> BTreeSet<String> {
+    let mut digests = BTreeSet::new();
+    let mut add = |pod: &PodTemplate| digests.extend(pod.containers.iter().filter_map(|one| one.image.digest.clone()));
+    for_each_pod(state, server, &mut add);
+    for transfer in state.transfers.values().filter(|transfer| transfer.view.to == *server) {
+        add(&transfer.target.template);
+    }
+    for volume in state.volumes.values().filter(|volume| volume.moving.as_ref().is_some_and(|moving| moving.to == *server)) {
+        mounting(state, &volume.name).for_each(|(_, pod)| add(pod));
+    }
+    digests
+}
+
+/// Visits the templates of a server's instances, except those of test restores, which the server itself has supplied.
+fn for_each_pod(state: &ClusterState, server: &Name, mut visit: impl FnMut(&PodTemplate)) {
     let index = state.index();
-    let is_placed = index.on(server).any(
-        |placed| matches!(placed.spec.as_ref().and_then(|spec| spec.template_of(&placed.placement)), Some(pod) if uses(pod)),
-    );
-    let mut arriving = state.volumes.values().filter(|volume| volume.moving.as_ref().is_some_and(|moving| moving.to == *server));
-    is_placed
-        || state.transfers.values().any(|transfer| transfer.view.to == *server && uses(&transfer.target.template))
-        || arriving.any(|volume| mounting(state, &volume.name).any(|(_, pod)| uses(pod)))
+    for placed in index.on(server) {
+        if let Some(pod) = placed.spec.as_ref().and_then(|spec| spec.template_of(&placed.placement))
+            && !pod.labels.contains_key(PROOF_LABEL)
+        {
+            visit(pod);
+        }
+    }
 }
 
-/// Refuses a worker's question about an image that none of its instances uses.
-pub fn check_image(state: &ClusterState, server: &ServerSpec, digest: &str) -> Result<()> {
-    if !server.worker || needs_image(state, &server.name, |needed| needed == digest) {
-        return Ok(());
+/// If `server` is a worker, removes from a template that it has supplied the configs and secrets that its instances lack.
+pub fn limit_files(state: &ClusterState, server: &Name, template: &mut PodTemplate) {
+    if !state.servers.get(server).is_some_and(|spec| spec.worker) {
+        return;
     }
-    Err(Error::not_allowed(format!("server {} is a worker, and none of its instances uses that image", server.name)))
-}
-
-/// Refuses a worker a relayed connection to a server that has none of its images. Agents use the relay only for images.
-pub fn check_relay(state: &ClusterState, server: &ServerSpec, target: &Name) -> Result<()> {
-    let is_there = |digest: &String| state.reports.get(target).is_some_and(|report| report.images.contains(digest));
-    if !server.worker || needs_image(state, &server.name, is_there) {
-        return Ok(());
+    let mut given = Vec::new();
+    for_each_pod(state, server, |pod| {
+        given.extend(pod.containers.iter().flat_map(|one| &one.files).map(|file| file.from.clone()));
+    });
+    for member in &mut template.containers {
+        member.files.retain(|file| matches!(file.from, Source::Text(_)) || given.contains(&file.from));
     }
-    Err(Error::not_allowed(format!("server {} is a worker, and none of its instances uses an image on {target}", server.name)))
 }
 
 /// Refuses workers while one of the trusted CAs, given in PEM, would let them pose as a manager.

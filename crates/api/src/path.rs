@@ -178,6 +178,8 @@ pub const CERTIFICATES: &str = "/v1/certificates";
 pub const APPLIED: &str = "/v1/settled";
 /// Lists the servers that have an image, for an agent that needs to fetch it.
 pub const AGENT_HOLDERS: &str = "/v1/agent/holders";
+/// With a worker's name, lists the images that an agent may send to it.
+pub const AGENT_IMAGES: &str = "/v1/agent/images";
 /// Returns the keys with which an agent decrypts secrets.
 pub const AGENT_KEY: &str = "/v1/agent/key";
 /// Returns a [`crate::cluster::managers::Leadership`]. Every manager answers this itself.

@@ -1,6 +1,6 @@
 //! Decides which servers may call which routes of the agent's API.
 
-use super::{ASSIGNMENT_TIMEOUT, AppState};
+use super::{ASSIGNMENT_TIMEOUT, AppState, images::worker_blobs::FromWorker};
 use crate::{engine::state::State, manager::outage::STATUS_PATH};
 use api::{Error, path};
 use axum::{extract::Request, middleware::Next, response::Response};
@@ -11,7 +11,7 @@ use wire::{
 };
 
 /// The middleware in front of every route.
-pub(super) async fn authorise(ctx: AppState, who: Principal, request: Request, next: Next) -> Result<Response, ApiError> {
+pub(super) async fn authorise(ctx: AppState, who: Principal, mut request: Request, next: Next) -> Result<Response, ApiError> {
     let (name, fingerprint) = match &who {
         Principal::Root => return Ok(next.run(request).await),
         Principal::Server { name, fingerprint } => (name, fingerprint),
@@ -19,7 +19,7 @@ pub(super) async fn authorise(ctx: AppState, who: Principal, request: Request, n
     };
     let for_workers = is_for_workers(request.method(), request.uri().path());
     // Without an assignment, any server but a manager may be a worker. A recovery must still be able to compare the members.
-    let needs_no_assignment = for_workers
+    let needs_no_assignment = for_workers && request.method() != Method::GET
         || request.extensions().get::<ManagerMark>().is_some()
         || request.method() == Method::GET && request.uri().path() == path::MEMBER;
     let decide = |state: &State| match state.assignment.as_ref().map(|assignment| &assignment.network.mesh) {
@@ -33,6 +33,9 @@ pub(super) async fn authorise(ctx: AppState, who: Principal, request: Request, n
         let decision = decide(&state);
         if let Some(breaker) = request.extensions().get::<Breaker>().filter(|_| decision == Some(true) && !for_workers) {
             breaker.arm(state.rights_ended.entry(fingerprint.clone()).or_default());
+        }
+        if state.assignment.as_ref().is_some_and(|assignment| assignment.network.mesh.workers.contains(fingerprint)) {
+            request.extensions_mut().insert(FromWorker(name.clone()));
         }
         decision
     };

@@ -4,7 +4,6 @@ use super::{
     Acting, ApiState, JsonResult,
     list::{ListQuery, list_response},
     openapi::operation::{Operation, PathParameter, delete, get, put},
-    scoped::InScope,
     watch::{WatchQuery, watch},
 };
 use admit::Actor;
@@ -67,14 +66,22 @@ pub fn routes() -> Router<ApiState> {
             })
             .delete(move |resources, actor, name, query| remove(resources, actor, id(name), query));
         router
-            .route(&all, routing::get(move |cluster, scope, query| list(kind, cluster, scope, query)))
+            .route(&all, routing::get(move |cluster, actor, query| list(kind, cluster, actor, query)))
             .route(&format!("{all}/{{name}}"), one)
     })
 }
 
-async fn list(kind: Kind, State(cluster): State<Cluster>, InScope(scope): InScope, Query(query): Query<ListQuery>) -> Response {
+async fn list(
+    kind: Kind,
+    State(cluster): State<Cluster>,
+    Extension(actor): Extension<Actor>,
+    Query(query): Query<ListQuery>,
+) -> Response {
+    let scope = actor.scope;
     let all = move |cached: &CachedState| resources::all(&cached.state, kind, scope);
-    list_response(&cluster, query, all, move |cached, record| Some(resources::view_in(&cached.state, record, scope)))
+    list_response(&cluster, query, all, move |cached, record| {
+        Some(actor.redact_record(resources::view_in(&cached.state, record, scope)))
+    })
 }
 
 async fn show(
@@ -86,10 +93,14 @@ async fn show(
     let (id, scope) = (resources.identify(id.kind, id.name, actor.scope)?, actor.scope);
     let now = resources.show(&id, scope)?;
     if !query.watch {
-        return Ok(Json(now).into_response());
+        return Ok(Json(actor.redact_record(now)).into_response());
     }
     Ok(watch(&cluster, move |cached| {
-        cached.state.records.get(id.kind, &id.name).map(|record| resources::view_in(&cached.state, record, scope))
+        cached
+            .state
+            .records
+            .get(id.kind, &id.name)
+            .map(|record| actor.redact_record(resources::view_in(&cached.state, record, scope)))
     }))
 }
 

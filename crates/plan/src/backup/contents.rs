@@ -1,6 +1,7 @@
 //! Works out what a backup saves on each server, which hooks it runs, and how a proof (a test restore) checks the result.
 
 use super::job;
+use crate::storage::locality::{is_unconfirmed, is_worker};
 use crate::{
     storage::volume::{accessible_from, first_server, is_shared},
     workload::template::template_of,
@@ -62,7 +63,11 @@ pub fn servers(state: &ClusterState, subject: &Subject) -> Result<Vec<Name>> {
         Subject::Job(name) if state.jobs.contains_key(name) => job_servers(state, name),
         Subject::Job(_) | Subject::Config(_) | Subject::Secret(_) => Vec::new(),
         Subject::Db(name) => database(state, name).map(|db| db.server.clone()).into_iter().collect(),
-        Subject::Volume(name) => all.filter(|server| volumes(state, server).contains(name)).collect(),
+        Subject::Volume(name) => {
+            let holders = all.filter(|server| volumes(state, server).contains(name));
+            let (unconfirmed, known): (Vec<_>, Vec<_>) = holders.partition(|server| is_unconfirmed(state, server, name));
+            if known.is_empty() { unconfirmed } else { known }
+        }
     };
     if found.is_empty() { Err(Error::not_found(format!("there is no {subject} on any server"))) } else { Ok(found) }
 }
@@ -87,7 +92,8 @@ fn job_servers(state: &ClusterState, name: &Name) -> Vec<Name> {
         homes.values().any(|home| home == *server) || !job::volumes(state, name, server, &volumes(state, server)).is_empty()
     };
     let found: Vec<_> = state.servers.keys().filter(has_data).cloned().collect();
-    let any = state.servers.keys().min_by_key(|server| state.liveness(server) != Liveness::Alive);
+    // This server receives the job's secrets and the repository's passphrase.
+    let any = state.servers.keys().min_by_key(|server| (is_worker(state, server), state.liveness(server) != Liveness::Alive));
     if found.is_empty() { any.into_iter().cloned().collect() } else { found }
 }
 

@@ -34,7 +34,8 @@ pub fn isolated_template(original: &PodTemplate, backup: &Name, volumes: &BTreeS
     (copy.network, copy.stop_grace, copy.stack) = (NetworkMode::None, Span(0), None);
     copy.labels = [(PROOF_LABEL.to_owned(), backup.to_string())].into();
     for member in &mut copy.containers {
-        member.mounts.retain(|mount| volumes.contains(&mount.source));
+        // Any server with the passphrase can write these names, so none may lead out of the directory.
+        member.mounts.retain(|mount| volumes.contains(&mount.source) && !mount.source.contains('/') && mount.source != "..");
         member.mounts.iter_mut().for_each(|mount| mount.source = format!("{directory}/{}", contents::volume(&mount.source)));
         strip_checks_and_privileges(member);
     }

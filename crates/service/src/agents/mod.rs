@@ -2,10 +2,12 @@
 
 mod callbacks;
 mod host_ports;
+mod image_grants;
 mod propagation;
 pub mod sync_relay;
 
 pub use callbacks::Callbacks;
+pub use image_grants::{ImageGrant, ImageGrants};
 pub use propagation::SentRevision;
 
 use api::{ClusterState, Error, Name, Result, cluster::server::ServerSpec, path};
@@ -27,6 +29,7 @@ pub struct Agents {
     clients: Arc<Mutex<HashMap<Name, (Route, Client)>>>,
     /// The callback connections for servers that accept no inbound connection.
     pub calls: Arc<Callbacks>,
+    pub(crate) images: Arc<ImageGrants>,
     sent: Arc<SentRevisions>,
 }
 
@@ -41,7 +44,7 @@ impl Agents {
     /// Creates a handle whose clients authenticate with the manager's identity.
     pub fn new(cluster: &Cluster, identity: impl Into<LiveIdentity>) -> Self {
         let (cluster, identity) = (cluster.clone(), identity.into());
-        Self { cluster, identity, clients: Arc::default(), calls: Arc::default(), sent: Arc::default() }
+        Self { cluster, identity, clients: Arc::default(), calls: Arc::default(), images: Arc::default(), sent: Arc::default() }
     }
 
     /// Returns the client for the agent of the server with this name.

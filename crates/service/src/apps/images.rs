@@ -17,6 +17,7 @@ use std::{
     collections::BTreeMap,
     io::{self, Cursor},
     path::Path,
+    sync::Arc,
 };
 use tarball::pack::{Options, Packer};
 use tokio::sync::{Mutex, mpsc};
@@ -38,9 +39,8 @@ pub struct ImageProvider<'a> {
     pub cluster: &'a Cluster,
     pub images: &'a Images,
     pub actor: &'a Actor,
-    /// Held while an image is built on the base image, so that one build cannot replace the base that another is using. These
-    /// builds are serialised by apt's cache anyway.
-    pub base_in_use: &'a Mutex<()>,
+    /// Held while an image is built on the project's base image, so that one build cannot replace the base that another is using.
+    pub base_in_use: Arc<Mutex<()>>,
     /// The registry credentials, by image name.
     pub logins: &'a BTreeMap<String, Login>,
     /// The channel for progress updates to the client.

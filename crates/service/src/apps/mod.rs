@@ -35,10 +35,10 @@ use api::{
     image::ImageProgress,
     object::{ObjectRef, WithMetadata},
     path,
-    project::ProjectScope,
+    project::{ProjectId, ProjectScope},
     view::{ChangeSummary, Login},
 };
-use base::supervise::Scope;
+use base::{supervise::Scope, sync::IgnorePoison as _};
 use catalogue::Packages;
 use cluster::{Cluster, Transaction};
 use images::{ImageProvider, ProgressSender};
@@ -68,7 +68,16 @@ pub(crate) struct Local {
     /// The progress streams of the clients that wait for an installation, by the key in the operation's data.
     clients: Mutex<BTreeMap<String, ProgressSender>>,
     /// See [`ImageProvider::base_in_use`].
-    base_in_use: tokio::sync::Mutex<()>,
+    bases_in_use: Mutex<BTreeMap<ProjectId, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+impl Local {
+    /// Returns the lock of a project's base image, and forgets the unused locks.
+    fn base_lock(&self, project: ProjectId) -> Arc<tokio::sync::Mutex<()>> {
+        let mut all = self.bases_in_use.lock().ignore_poison();
+        all.retain(|_, lock| Arc::strong_count(lock) > 1);
+        Arc::clone(all.entry(project).or_default())
+    }
 }
 
 impl Apps {
@@ -147,7 +156,7 @@ impl Apps {
         logins: &'a BTreeMap<String, Login>,
         progress: &'a ProgressSender,
     ) -> ImageProvider<'a> {
-        let base_in_use = &self.local.base_in_use;
+        let base_in_use = self.local.base_lock(actor.scope.project());
         ImageProvider { cluster: &self.cluster, images: &self.images, actor, base_in_use, logins, progress }
     }
 

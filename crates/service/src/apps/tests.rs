@@ -191,3 +191,11 @@ fn an_error_does_not_quote_a_password() {
     let error = supervise::without_secrets(Error::failed("blog-db ended").detail("bad password hidden"), Some(&record));
     assert_eq!(error.details, ["bad password (hidden)"]);
 }
+
+#[test]
+fn a_build_on_the_base_image_delays_only_its_own_project() {
+    let local = Local::default();
+    let _turn = local.base_lock(ProjectId::DEFAULT).try_lock_owned().unwrap();
+    assert!(local.base_lock(ProjectId::of("0p3fa91c--web")).try_lock_owned().is_ok());
+    assert!(local.base_lock(ProjectId::DEFAULT).try_lock_owned().is_err());
+}

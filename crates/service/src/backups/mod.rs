@@ -17,6 +17,8 @@ mod session;
 mod tests;
 mod verify;
 mod work;
+#[cfg(test)]
+mod worker_tests;
 
 use crate::agents::Agents;
 use admit::Actor;

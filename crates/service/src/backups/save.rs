@@ -133,6 +133,7 @@ async fn capture(job: &BackupContext, server: &Name, part: &Part) -> Result<Sess
 
 async fn export_images(session: &mut Session, images: BTreeSet<String>) -> (BTreeSet<String>, Vec<Error>) {
     let (mut exported, mut missing) = (BTreeSet::new(), Vec::new());
+    let _grant = session.job.backups.agents.images.grant(&session.server, images.clone());
     for digest in images {
         session.set_activity("copying images");
         match session.order(Order::Export(digest.clone())).await {

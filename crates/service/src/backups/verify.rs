@@ -94,6 +94,7 @@ async fn prove_part(session: &mut Session, contents: Contents, has_cluster: bool
 async fn start_and_check(session: &mut Session, original: &Workload, mut template: PodTemplate) -> Result<()> {
     let (job, ClusterState { rendered, records, .. }) = (&session.job.clone(), session.job.cluster_state());
     session.set_activity(&format!("checking a copy of {}", original.name));
+    admit::worker::limit_files(&job.cluster_state(), &session.server, &mut template);
     // Skip files whose source no longer exists: a database user, config or secret may have been deleted since the backup.
     for member in &mut template.containers {
         member.files.retain(|file| !matches!(&file.from, Source::Rendered(key) if !rendered.contains_key(key)));

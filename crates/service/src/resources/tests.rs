@@ -70,3 +70,19 @@ async fn a_deployer_supplies_an_encrypted_value_only_where_it_is_stored() {
     let passes = |host: &str| admit::secret_values::check_supplied(&actor, &spec(host), Some(&stored)).is_ok();
     assert!(passes("a.example") && !passes("b.example"));
 }
+
+#[test]
+fn header_values_need_the_right_to_read_secrets() {
+    let http = json!({"request_headers": {"X-Key": "swordfish"}, "response_headers": {"X-B": "swordfish"}});
+    let mut site = api::resource::Site { http: serde_json::from_value(http).unwrap(), ..Default::default() };
+    site.path_http.insert("/a".to_owned(), site.http.clone());
+    let own = json!({"server": "s1", "image": {"name": "nginx"}, "sites": {"a.example": site}});
+    let spec = Spec::Webserver(serde_json::from_value(own).unwrap());
+    let record = crate::records::next_version(None, &"front".parse().unwrap(), spec, None).unwrap();
+    for (role, count) in [(ProjectRole::Viewer, 0), (ProjectRole::Deployer, 4)] {
+        let mut actor = Actor::ROOT;
+        actor.role = Role::Project(role);
+        let shown = serde_json::to_string(&actor.redact_record(super::view(&api::ClusterState::default(), &record))).unwrap();
+        assert!(shown.contains("X-Key") && shown.matches("swordfish").count() == count, "{shown}");
+    }
+}

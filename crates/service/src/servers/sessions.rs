@@ -67,8 +67,29 @@ impl Sessions {
     /// Returns the servers that currently have an image. An agent calls this just before it fetches the image.
     pub fn holders(&self, peer: &Principal, digest: &str) -> Result<Vec<Name>> {
         let (state, spec) = (self.cluster.state(), self.caller(peer)?);
-        admit::worker::check_image(&state, &spec, digest)?;
+        if spec.worker && !self.agents.images.allowed(&state, &spec.name).contains(digest) {
+            return Err(Error::not_allowed(format!("server {} is a worker, and does not need that image", spec.name)));
+        }
         Ok(plan::holders_for(&state, digest, &spec))
+    }
+
+    /// Returns the images that the caller may send to a worker. Another worker learns only of those that it has.
+    pub fn images_for(&self, peer: &Principal, worker: &Name) -> Result<Vec<String>> {
+        let (state, spec) = (self.cluster.state(), self.caller(peer)?);
+        if !state.servers.get(worker).is_some_and(|other| other.worker) {
+            return Err(Error::not_allowed(format!("server {worker} is not a worker")));
+        }
+        let allowed = self.agents.images.allowed(&state, worker).into_iter();
+        Ok(allowed.filter(|digest| !spec.worker || has_image(&state, &spec.name, digest)).collect())
+    }
+
+    /// Refuses a worker a relayed connection to a server that has none of its images. Agents use the relay only for images.
+    fn check_relay(&self, peer: &Principal, target: &Name) -> Result<()> {
+        let (state, spec) = (self.cluster.state(), self.caller(peer)?);
+        if !spec.worker || self.agents.images.allowed(&state, &spec.name).iter().any(|one| has_image(&state, target, one)) {
+            return Ok(());
+        }
+        Err(Error::not_allowed(format!("server {} is a worker, and needs no image on {target}", spec.name)))
     }
 
     /// Returns the keys that decrypt secrets. Agents store them, so that a server can start its containers without the manager.
@@ -178,10 +199,14 @@ impl Sessions {
 
     /// Opens a connection to another server on behalf of the calling one, which cannot reach it directly.
     pub async fn relay(&self, peer: &Principal, server: &Name) -> Result<wire::Upgraded> {
-        admit::worker::check_relay(&self.cluster.state(), &*self.caller(peer)?, server)?;
+        self.check_relay(peer, server)?;
         let target = super::find(&self.cluster.state(), server)?;
         self.agents.calls.dial(&target.name).await
     }
+}
+
+fn has_image(state: &ClusterState, server: &Name, digest: &str) -> bool {
+    state.reports.get(server).is_some_and(|report| report.images.iter().any(|image| image == digest))
 }
 
 fn actor(server: &ServerSpec) -> Actor {

@@ -1,6 +1,7 @@
 //! The API handlers for blobs, uploads and manifests, used by other servers and by the cluster's registry. Responses and errors
 //! follow the OCI distribution specification, so that the registry can forward them unchanged.
 
+use super::worker_blobs::ReadableBlob;
 use crate::{
     engine::context::AgentContext,
     http_api::{
@@ -45,7 +46,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, OciError> 
 pub async fn blob(
     State(ctx): AppState,
     method: Method,
-    Path(digest): Path<String>,
+    ReadableBlob(digest): ReadableBlob,
     headers: HeaderMap,
 ) -> RegistryResult<Response> {
     let missing = |error: DriverError| OciError::new(Code::BlobUnknown, error.message);

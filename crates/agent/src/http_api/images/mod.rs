@@ -3,6 +3,7 @@
 pub mod blobs;
 pub mod build;
 pub mod commit;
+pub mod worker_blobs;
 
 use super::{ApiQuery, AppState, Caller, file_copy};
 use crate::{engine::context::AgentContext, http_api::stream_limits::StreamKind};

@@ -37,12 +37,17 @@ pub fn routes() -> Router<ApiState> {
         .route(path::AGENT_REPORT, post(report))
         .route(path::AGENT_REPORT_UPDATES, post(report_update))
         .route(&format!("{}/{{digest}}", path::AGENT_HOLDERS), get(holders))
+        .route(&format!("{}/{{name}}", path::AGENT_IMAGES), get(images))
         .route(path::AGENT_KEY, get(secrets_key))
         .route(path::AGENT_RENEW, post(renew))
 }
 
 async fn holders(State(sessions): State<Sessions>, who: Principal, Path(digest): Path<String>) -> JsonResult<Vec<Name>> {
     Ok(Json(sessions.holders(&who, &digest)?))
+}
+
+async fn images(State(sessions): State<Sessions>, who: Principal, Path(worker): Path<Name>) -> JsonResult<Vec<String>> {
+    Ok(Json(sessions.images_for(&who, &worker)?))
 }
 
 async fn secrets_key(State(sessions): State<Sessions>, who: Principal) -> JsonResult<String> {

@@ -374,6 +374,7 @@ pub const OPERATIONS: &[Operation] = &[
     post("/v1/agent/relay/{name}", "agent_relay", "Connect to an agent that accepts no inbound connection").upgrades(),
     get("/v1/agent/holders/{digest}", "agent_holders", "List the servers that can send an image to the caller")
         .json_response::<Vec<Name>>(),
+    get("/v1/agent/images/{name}", "agent_images", "List the images that a worker may fetch").json_response::<Vec<String>>(),
     get("/v1/agent/key", "agent_key", "Get the keys that decrypt secrets").json_response::<String>(),
     post("/v1/agent/renew", "agent_renew", "Renew the calling server's certificate from a signing request")
         .request_body::<String>()
@@ -406,6 +407,7 @@ pub const PATH_PARAMETERS: &[PathParameter] = &[
         "The image, with its tag or without. `/` and `:` are written `%2F` and `%3A`.",
     ),
     PathParameter::new::<String>("/v1/cluster/binaries/{digest}", "The SHA-256 of the file, in hex."),
+    PathParameter::new::<Name>("/v1/agent/images/{name}", "The worker."),
     PathParameter::new::<String>("/v1/agent/holders/{digest}", "The image's manifest. Its `:` is written `%3A`."),
     PathParameter::new::<u64>("/v1/agent/calls/{call}", "The call's number."),
     PathParameter::new::<Name>("/v1/agent/relay/{name}", "The server."),

@@ -3,6 +3,7 @@
 use super::{
     location::{ambiguity_error, existing_volumes, servers_with_all_volumes, split_error},
     paths::{anonymous_paths, has_data, has_volume, host_paths, image_of, sources, unrecorded_volumes},
+    workers::{is_unconfirmed, is_worker, unconfirmed_error},
 };
 use crate::{
     storage::volume::affinities,
@@ -42,7 +43,8 @@ pub fn initial_homes(state: &ClusterState, spec: &JobSpec, base: Option<&Name>) 
         servers.retain(&is_allowed);
         match servers.as_slice() {
             _ if homes.contains_key(&slot) => {}
-            [server] => drop(homes.insert(slot, server.clone())),
+            [server] if may_follow(state, spec, server) => drop(homes.insert(slot, server.clone())),
+            [server] => return Err(unconfirmed_error(server, volume, "--on")),
             [_, _, ..] if slot <= count => return Err(ambiguity_error(&servers, volume, "--on")),
             _ => {}
         }
@@ -57,7 +59,10 @@ pub fn initial_homes(state: &ClusterState, spec: &JobSpec, base: Option<&Name>) 
     if let Some(affinity) = existing.first().filter(|_| !free.is_empty() && free.len() < unclaimed.len()) {
         return Err(ambiguity_error(&unclaimed, affinity.volume, "--on"));
     }
-    homes.extend(free.into_iter().zip(unclaimed));
+    for (slot, server) in free.into_iter().zip(unclaimed) {
+        existing.iter().try_for_each(|one| check_confirmed(state, spec, &server, one.volume))?;
+        homes.insert(slot, server);
+    }
     let is_left_behind = existing.iter().any(|affinity| homes.range(..=count).all(|(_, home)| !affinity.servers.contains(home)));
     if is_left_behind && spec.placement.servers.is_empty() {
         return Err(split_error(state, template, "--on"));
@@ -79,6 +84,24 @@ pub fn group_data_server(state: &ClusterState, group: &Name) -> Option<Name> {
         let holder = || spec.template.volumes().find_map(|name| state.volumes.get(name)?.holder.clone());
         homes.into_iter().next().map(|home| home.server).or_else(holder).filter(is_usable)
     })
+}
+
+/// Refuses to follow a worker's unconfirmed report of a volume, unless the job names that server or is there already.
+fn check_confirmed(state: &ClusterState, spec: &JobSpec, server: &Name, volume: &str) -> Result<()> {
+    let is_there = || crate::storage::volume::servers_of(state, Owner::Job(&spec.name)).contains(server);
+    if is_unconfirmed(state, server, volume) && !spec.placement.servers.contains(server) && !is_there() {
+        return Err(unconfirmed_error(server, volume, "--on"));
+    }
+    Ok(())
+}
+
+/// Whether [`check_confirmed`] passes for every volume of a job that a server reports.
+fn may_follow(state: &ClusterState, spec: &JobSpec, server: &Name) -> bool {
+    let Some(report) = state.reports.get(server).filter(|_| is_worker(state, server)) else { return true };
+    let anonymous = report.usage.volumes.range(format!("{}.", spec.name)..format!("{}/", spec.name)).map(String::as_str);
+    let mut anonymous = anonymous.filter(|volume| Slot::from_volume_name(volume).is_some());
+    let passes = |volume: &str| check_confirmed(state, spec, server, volume).is_ok();
+    anonymous.all(passes) && spec.template.volumes().all(passes)
 }
 
 fn allows_server(spec: &JobSpec, server: &Name) -> bool {
@@ -170,12 +193,16 @@ pub(crate) fn servers_of_slot(state: &ClusterState, spec: &JobSpec, plan: &JobPl
     }
     let is_running = || plan.placements.iter().any(|one| one.slot == slot);
     let mut servers = match slot_volumes(state, spec).remove(&slot).filter(|_| !is_running()) {
-        Some((_, servers)) => servers,
+        Some((_, servers)) => servers.into_iter().filter(|server| may_follow(state, spec, server)).collect(),
         None if spec.count == 1 => servers_with_all_volumes(state, template),
         None => Vec::new(),
     };
     let recorded = affinities(state, template);
     servers.retain(|server| allows_server(spec, server) && recorded.iter().all(|affinity| affinity.servers.contains(server)));
+    // The planner cannot ask the user, so it follows the only report of a named volume instead of starting with an empty one.
+    if servers.iter().any(|server| may_follow(state, spec, server)) {
+        servers.retain(|server| may_follow(state, spec, server));
+    }
     servers
 }
 

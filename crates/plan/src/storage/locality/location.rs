@@ -1,6 +1,9 @@
 //! Finds the servers that have named volumes, and therefore where a standalone container may be placed.
 
-use super::paths::{has_volume, instance_volumes, unrecorded_volumes};
+use super::{
+    paths::{has_volume, instance_volumes, unrecorded_volumes},
+    workers::{is_unconfirmed, unconfirmed_error},
+};
 use crate::storage::volume::{VolumeAffinity, affinities};
 use api::{
     ClusterState, Error, Name, Result,
@@ -66,7 +69,12 @@ pub fn check_container(state: &ClusterState, spec: &ContainerSpec) -> Result<()>
     let Some(first) = existing.first().filter(|_| spec.server.is_none() && spec.address.is_none()) else { return Ok(()) };
     match servers_with_all_volumes(state, &spec.template).as_slice() {
         [] => Err(split_error(state, &spec.template, "--server")),
-        [_] => Ok(()),
+        // A container that is being replaced stays where it was.
+        [server] if crate::storage::volume::servers_of(state, Owner::Container(&spec.name)).contains(server) => Ok(()),
+        [server] => match existing.iter().find(|one| is_unconfirmed(state, server, one.volume)) {
+            Some(one) => Err(unconfirmed_error(server, one.volume, "--server")),
+            None => Ok(()),
+        },
         several => Err(ambiguity_error(several, first.volume, "--server")),
     }
 }

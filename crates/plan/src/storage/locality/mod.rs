@@ -11,6 +11,7 @@ mod jobs;
 mod location;
 mod paths;
 pub mod warnings;
+mod workers;
 
 pub(crate) use jobs::{base_container, servers_of_slot};
 pub use jobs::{deleted_job_record, expired_records, group_data_server, initial_homes, slot_with_data_on};
@@ -18,3 +19,5 @@ pub use location::{check_container, holders, share_volumes};
 pub(crate) use location::{conflicting_affinities, servers_with_all_volumes};
 pub use paths::{carry_volumes, instance_volumes};
 pub(crate) use paths::{has_data, sources};
+pub use workers::is_unconfirmed;
+pub(crate) use workers::is_worker;

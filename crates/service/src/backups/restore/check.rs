@@ -29,6 +29,7 @@ pub fn options(subject: &Subject, asked: &BackupRestore) -> Result<()> {
 /// Whether a server has a volume of this name, or reaches it in a share or pool.
 pub fn has_volume(state: &ClusterState, name: &str, server: &Name) -> bool {
     plan::storage::volume::is_shared(state, name)
+        || plan::storage::locality::is_unconfirmed(state, server, name)
         || contents::servers(state, &Subject::Volume(name.to_owned())).is_ok_and(|holders| holders.contains(server))
 }
 

@@ -111,7 +111,7 @@ fn the_manager_and_the_agents_follow_a_change_of_rights() {
             }
         }
         assert_eq!(status(&agent, "delete", "/v1/blobs/none").await, StatusCode::FORBIDDEN);
-        assert_eq!(status(&agent, "get", "/v1/blobs/none").await, StatusCode::NOT_FOUND);
+        assert_eq!(status(&agent, "get", "/v1/blobs/none").await, StatusCode::FORBIDDEN);
         let posing =
             Client::tls_to_manager((second.machine.address, path::AGENT_PORT).into(), first.role.identity(), None).unwrap();
         assert!(posing.get::<Value>(path::REPORT).await.is_err());
@@ -156,5 +156,21 @@ fn a_worker_has_only_its_own_key_and_secrets_also_after_a_rotation() {
             worker.power_off();
             worker.power_on();
         }
+    });
+}
+
+#[test]
+fn a_worker_fetches_an_image_only_for_an_instance() {
+    sim::test(1, async |cluster| {
+        let worker = join_worker(cluster, 2).await;
+        let agent = client(&worker, cluster.server(1), path::AGENT_PORT);
+        let image = cluster.get(&format!("{}/{}", path::IMAGES, path::segment(IMAGE))).await.unwrap();
+        let blob = format!("{}/{}", path::BLOBS, path::segment(image["digest"].as_str().unwrap()));
+        assert_eq!(status(&agent, "get", &blob).await, StatusCode::FORBIDDEN);
+        let template = json!({ "containers": [{ "name": "main", "image": { "name": IMAGE } }] });
+        let spec = json!({ "name": "web", "server": "s2", "template": template, "power": "on", "created": 0 });
+        cluster.send(Method::POST, path::CONTAINERS, json!({ "spec": spec })).await.unwrap();
+        cluster.advance(Duration::from_secs(3)).await;
+        assert_eq!(status(&agent, "get", &blob).await, StatusCode::OK);
     });
 }
