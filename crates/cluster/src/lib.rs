@@ -18,6 +18,7 @@ pub mod pacing;
 mod plans;
 pub mod recover;
 pub mod replication;
+mod reserved_names;
 pub mod sample;
 pub mod token_record;
 mod transaction;

@@ -10,6 +10,7 @@
 use crate::{
     CachedState, Cluster, OpenError, Transaction,
     codec::{decode, decode_name},
+    reserved_names,
 };
 use admit::Actor;
 use api::{
@@ -28,10 +29,14 @@ const ACTOR: Actor = Actor::system("migration");
 /// The number of objects whose metadata is written in one commit, well below the store's limit.
 const BATCH: usize = store::MAX_WRITES / 4;
 
-/// Returns the format of a store, and rejects one that is newer than this version supports, before anything is written to it.
+/// Returns the format of a store, and rejects one that is too new or has reserved names, before anything is written to it.
 pub async fn stored_format(store: &dyn Store) -> Result<u32, OpenError> {
     let entry = store.get(store_key::FORMAT).await?;
     let format = entry.map(|entry| decode(store_key::FORMAT, &entry.value)).transpose()?.unwrap_or(1);
+    if format < reserved_names::SINCE_FORMAT {
+        let (_, entries) = store.read("").await?;
+        reserved_names::check(entries.iter().map(|entry| (entry.key.as_str(), &entry.value[..]))).map_err(OpenError::Migrate)?;
+    }
     if format > FORMAT_VERSION { Err(OpenError::Newer(format)) } else { Ok(format) }
 }
 
@@ -161,6 +166,14 @@ mod tests {
         store.commit(Commit::new().put(store_key::UPGRADE, serde_json::to_string(&upgrade).unwrap())).await.unwrap();
         sample::open(store.clone(), &Scope::new()).await;
         assert_eq!(stored_format(&*store).await.unwrap(), FORMAT_VERSION);
+    }
+
+    #[tokio::test]
+    async fn an_old_store_with_a_reserved_name_is_refused() {
+        let store = sample::store().await;
+        store.commit(Commit::new().put("container/0p3fa91c--web", "{}".to_owned())).await.unwrap();
+        let Err(OpenError::Migrate(error)) = stored_format(&*store).await else { panic!("the store is accepted") };
+        assert!(error.message.ends_with("rename or delete container 0p3fa91c--web"), "{error}");
     }
 
     #[tokio::test]

@@ -6,6 +6,7 @@ use crate::{
     codec::{encode, store_error},
     leader,
     plans::pieces,
+    reserved_names,
 };
 use admit::Actor;
 use api::{
@@ -61,6 +62,7 @@ impl RecoveredStore {
     /// Decodes a saved store. Fails unless every record can be read, and the CA and the encryption keys for secrets are present.
     pub fn read(state: &ManagerState) -> Result<Self> {
         let (cluster, keys) = decode(state)?;
+        reserved_names::check(state.store.iter().map(|(key, value)| (key.as_str(), value.as_bytes())))?;
         if !cluster.keyring.keys.iter().all(|id| keys.iter().any(|key| key.id() == *id)) {
             return Err(Error::failed("the saved state lacks a key of its secrets"));
         }

@@ -3,7 +3,7 @@
 use crate::Netns;
 use std::{
     io::{self, Read, Write},
-    net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -43,24 +43,36 @@ impl Client {
 
     /// Queries a DNS server for the A records of `name` (RFC 1035). Returns an empty list if the name does not exist.
     pub fn resolve(server: Ipv4Addr, name: &str) -> io::Result<Vec<Ipv4Addr>> {
+        Ok(Self::query::<4>(server, name, TYPE_A)?.into_iter().map(Ipv4Addr::from).collect())
+    }
+
+    /// Like [`Self::resolve`], for AAAA records.
+    pub fn resolve_ipv6(server: Ipv4Addr, name: &str) -> io::Result<Vec<Ipv6Addr>> {
+        Ok(Self::query::<16>(server, name, TYPE_AAAA)?.into_iter().map(Ipv6Addr::from).collect())
+    }
+
+    fn query<const N: usize>(server: Ipv4Addr, name: &str, kind: u8) -> io::Result<Vec<[u8; N]>> {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
         socket.set_read_timeout(Some(REQUEST_TIMEOUT))?;
-        socket.send_to(&encode_query(name), (server, 53))?;
+        socket.send_to(&encode_query(name, kind), (server, 53))?;
         let mut buffer = [0; 1232];
         let (count, _) = socket.recv_from(&mut buffer)?;
-        parse_addresses(&buffer[..count]).ok_or_else(|| io::Error::other("malformed DNS response"))
+        parse_addresses(&buffer[..count], kind).ok_or_else(|| io::Error::other("malformed DNS response"))
     }
 }
 
-/// Encodes a DNS query for the A records of `name`, with recursion desired.
-fn encode_query(name: &str) -> Vec<u8> {
+const TYPE_A: u8 = 1;
+const TYPE_AAAA: u8 = 28;
+
+/// Encodes a DNS query for one type of records of `name`, with recursion desired.
+fn encode_query(name: &str, kind: u8) -> Vec<u8> {
     let [a, b] = base::env::random_bytes::<2>();
     let mut out = vec![a, b, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.trim_end_matches('.').split('.') {
         out.push(u8::try_from(label.len()).unwrap_or_else(|_| panic!("{name} is not a valid DNS name")));
         out.extend_from_slice(label.as_bytes());
     }
-    out.extend_from_slice(&[0, 0, 1, 0, 1]);
+    out.extend_from_slice(&[0, 0, kind, 0, 1]);
     out
 }
 
@@ -78,16 +90,16 @@ fn read_u16(bytes: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_be_bytes(bytes.get(at..at + 2)?.try_into().ok()?))
 }
 
-/// Returns the IPv4 addresses in the answer section of a DNS response.
-fn parse_addresses(bytes: &[u8]) -> Option<Vec<Ipv4Addr>> {
+/// Returns the addresses of one record type in the answer section of a DNS response.
+fn parse_addresses<const N: usize>(bytes: &[u8], wanted: u8) -> Option<Vec<[u8; N]>> {
     let mut at = skip_name(bytes, 12)? + 4;
     let mut found = Vec::new();
     for _ in 0..read_u16(bytes, 6)? {
         at = skip_name(bytes, at)?;
         let (kind, length) = (read_u16(bytes, at)?, usize::from(read_u16(bytes, at + 8)?));
         let data = bytes.get(at + 10..at + 10 + length)?;
-        if let (1, Ok(octets)) = (kind, <[u8; 4]>::try_from(data)) {
-            found.push(Ipv4Addr::from(octets));
+        if kind == u16::from(wanted) {
+            found.extend(<[u8; N]>::try_from(data).ok());
         }
         at += 10 + length;
     }
@@ -190,15 +202,15 @@ mod tests {
 
     #[test]
     fn dns_messages_follow_rfc_1035() {
-        let asked = encode_query("web.internal");
+        let asked = encode_query("web.internal", TYPE_A);
         assert_eq!(&asked[12..], b"\x03web\x08internal\0\0\x01\0\x01");
         let mut answer = asked.clone();
         answer[7] = 2;
         for last in [7, 8] {
             answer.extend_from_slice(&[0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 5, 0, 4, 10, 0, 1, last]);
         }
-        assert_eq!(parse_addresses(&answer).unwrap(), [Ipv4Addr::new(10, 0, 1, 7), Ipv4Addr::new(10, 0, 1, 8)]);
-        assert!(parse_addresses(&asked).unwrap().is_empty());
-        assert!(parse_addresses(&answer[..answer.len() - 1]).is_none());
+        assert_eq!(parse_addresses::<4>(&answer, TYPE_A).unwrap(), [[10, 0, 1, 7], [10, 0, 1, 8]]);
+        assert!(parse_addresses::<4>(&asked, TYPE_A).unwrap().is_empty());
+        assert!(parse_addresses::<4>(&answer[..answer.len() - 1], TYPE_A).is_none());
     }
 }

@@ -6,7 +6,7 @@ use nix::{
     sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, bind, recv, send, socket},
 };
 use std::{
-    net::Ipv4Addr,
+    net::{Ipv4Addr, Ipv6Addr},
     os::fd::{AsRawFd as _, OwnedFd},
     time::Duration,
 };
@@ -107,6 +107,12 @@ pub fn ipv4(from: Ipv4Addr, to: Ipv4Addr, payload: &[u8]) -> Vec<u8> {
     packet[10..12].copy_from_slice(&sum.to_be_bytes());
     packet.extend(payload);
     packet
+}
+
+/// Like [`ipv4`], for IPv6.
+pub fn ipv6(from: Ipv6Addr, to: Ipv6Addr, payload: &[u8]) -> Vec<u8> {
+    let [high, low] = u16::try_from(payload.len()).unwrap_or(u16::MAX).to_be_bytes();
+    [&[0x60, 0, 0, 0, high, low, EXPERIMENTAL_PROTOCOL, 64][..], &from.octets(), &to.octets(), payload].concat()
 }
 
 /// Builds an IPv6 packet (RFC 8200) to the all-nodes multicast address with an ICMPv6 message of type `kind`. Type 134 is a

@@ -1,5 +1,6 @@
 //! Captures the frames of containers in three projects, and checks that none crosses without a rule.
 
+use api::network::ipv6::LINK_LOCAL;
 use lab::{
     Client, Lab, Netns, OUTSIDE, RootFs,
     command_line::ok,
@@ -7,7 +8,7 @@ use lab::{
     network::frames::{self, Link},
 };
 use std::{
-    net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
     time::Duration,
 };
 
@@ -21,7 +22,7 @@ struct Pod {
     project: u8,
     gateway: Ipv4Addr,
     address: Ipv4Addr,
-    ipv6: IpAddr,
+    ipv6: Ipv6Addr,
     netns: Netns,
     capture: Link,
     _listeners: [TcpListener; 2],
@@ -36,7 +37,7 @@ impl Pod {
             socket.connect(to).unwrap();
             socket.local_addr().unwrap().ip().to_canonical()
         };
-        let (IpAddr::V4(address), ipv6) = (source("[::ffff:192.0.2.1]:9"), source("[2001:db8::1]:9")) else {
+        let (IpAddr::V4(address), IpAddr::V6(ipv6)) = (source("[::ffff:192.0.2.1]:9"), source("[2001:db8::1]:9")) else {
             panic!("no address")
         };
         let _listeners = ["[::]:80", "[::]:81"].map(|at| netns.run(|| TcpListener::bind(at)).unwrap());
@@ -51,13 +52,36 @@ impl Pod {
         (at, 8000 + u16::from(self.project)).into()
     }
 
-    /// Returns the ways to the pod's port 80 from within the cluster.
+    /// Returns the ways to the pod's port 80 from within the cluster. Virtual addresses and published ports have no IPv6.
     fn ways(&self) -> [SocketAddr; 4] {
         [(self.address, 80).into(), (self.ipv6, 80).into(), (self.vip(), 80).into(), self.published(self.gateway)]
     }
 
     fn resolve(&self, name: &str) -> Vec<Ipv4Addr> {
         self.netns.run(|| Client::resolve(self.gateway, name)).unwrap()
+    }
+
+    /// Returns the IPv6 addresses of the instances in the project of `to`.
+    fn resolve_ipv6(&self, to: &Self) -> Vec<Ipv6Addr> {
+        let name = format!("tasks.web.{}.svc.internal", PROJECTS[usize::from(to.project)]);
+        self.netns.run(|| Client::resolve_ipv6(self.gateway, &name)).unwrap()
+    }
+
+    fn gateway_mac(&self) -> [u8; 6] {
+        let mut mac = self.capture.mac;
+        mac[2..].copy_from_slice(&self.gateway.octets());
+        mac
+    }
+
+    /// Sends a payload to a pod's IPv4, IPv6 and link-local addresses, with `mac` as the next hop.
+    fn send_through(&self, mac: [u8; 6], to: &Self, payload: &[u8]) {
+        for (kind, packet) in [
+            (0x0800, frames::ipv4(self.address, to.address, payload)),
+            (0x86dd, frames::ipv6(self.ipv6, to.ipv6, payload)),
+            (0x86dd, frames::ipv6(LINK_LOCAL.address(self.address), LINK_LOCAL.address(to.address), payload)),
+        ] {
+            self.capture.send(&frames::frame(mac, self.capture.mac, kind, &packet));
+        }
     }
 
     fn marker(&self) -> Vec<u8> {
@@ -97,21 +121,19 @@ fn assert_nothing_crosses(pods: &[Pod]) {
             assert!(!connects(&from.netns, way), "{} reaches {way}", from.address);
         }
         assert!(from.resolve(&format!("web.{}.svc.internal", PROJECTS[usize::from(to.project)])).is_empty());
-        for mac in [to.capture.mac, [0xff; 6], [1, 0, 0x5e, 0, 0, 1]] {
-            from.capture.send(&frames::frame(
-                mac,
-                from.capture.mac,
-                0x0800,
-                &frames::ipv4(from.address, to.address, &from.marker()),
-            ));
+        assert!(from.resolve_ipv6(to).is_empty());
+        for mac in [to.capture.mac, from.gateway_mac(), [0xff; 6], [1, 0, 0x5e, 0, 0, 1], [0x33, 0x33, 0, 0, 0, 1]] {
+            from.send_through(mac, to, &from.marker());
         }
     }
     for (from, to) in pairs(pods, true) {
-        from.netns.run(|| UdpSocket::bind("0.0.0.0:0")?.send_to(b"control", (to.address, 9))).unwrap();
-        let mut heard: Vec<Vec<u8>> = Vec::new();
-        eventually(TIMEOUT, "the capture has the packet of its own project", || {
+        // Empty the capture's buffer first, so that it has room for these packets.
+        let mut heard = to.capture.drain();
+        from.send_through(from.gateway_mac(), to, b"control");
+        eventually(TIMEOUT, "the capture has the IPv4 and IPv6 packets of its own project", || {
             heard.extend(to.capture.drain());
-            heard.iter().any(|frame| source(frame) == Some(from.address) && frame.ends_with(b"control"))
+            let own = || heard.iter().filter(|frame| source(frame) == Some(from.address) && frame.ends_with(b"control"));
+            own().any(|frame| frame[12] == 0x08) && own().any(|frame| frame[12] == 0x86)
         });
         for other in pods.iter().filter(|other| other.project != to.project) {
             let crossed = heard.iter().find(|frame| source(frame) == Some(other.address) || frame.ends_with(&other.marker()));
@@ -138,6 +160,7 @@ fn nothing_crosses_projects_without_a_rule() {
     for (from, to) in pairs(&pods, true) {
         to.ways().into_iter().take(3).chain([to.published(from.gateway)]).for_each(|way| reaches(&from.netns, way));
         assert_eq!(from.resolve("web.internal"), [to.vip()]);
+        assert!(from.resolve_ipv6(to).contains(&to.ipv6));
         reaches(&lab.netns("s1"), (to.address, 80).into());
         reaches(&lab.netns(OUTSIDE), to.published(lab.address("s1")));
     }
@@ -153,13 +176,16 @@ fn nothing_crosses_projects_without_a_rule() {
         pod.ways().into_iter().take(3).for_each(|way| reaches(&blog.netns, way));
         assert!(!connects(&blog.netns, (pod.address, 81).into()), "another port is open");
         assert!(!connects(&pod.netns, (blog.address, 80).into()), "the other direction is open");
+        assert!(!connects(&blog.netns, (pod.ipv6, 81).into()), "another port is open over IPv6");
+        assert!(!connects(&pod.netns, (blog.ipv6, 80).into()), "the other direction is open over IPv6");
     }
     assert_eq!(blog.resolve("web.shop.svc.internal"), [shop[0].vip()]);
+    assert!(blog.resolve_ipv6(&shop[0]).contains(&shop[0].ipv6));
 
     ok(&lab, "project set shop --remove-allow-from blog:80");
     eventually(TIMEOUT, "the rule is gone", || {
         let is_open = shop.iter().flat_map(Pod::ways).any(|way| connects(&blog.netns, way));
-        !is_open && blog.resolve("web.shop.svc.internal").is_empty()
+        !is_open && blog.resolve("web.shop.svc.internal").is_empty() && blog.resolve_ipv6(&shop[0]).is_empty()
     });
 }
 

@@ -1,5 +1,9 @@
 //! The audit log and the rate limits.
 
+use super::{
+    objects::{SPECS, fill, name_in},
+    situations::{alice, with_shop},
+};
 use crate::{
     commands::harness::{TIMEOUT, advance, block_on, eventually, fails, ok, run_with_stdin, with_tiny, words},
     managers::fixtures::{SECOND, read, roles, wait_for_takeover, write},
@@ -58,6 +62,65 @@ fn every_changing_route_writes_an_entry() {
         called.retain(|(method, route)| !all.iter().any(|record| record.method == *method && record.path == *route));
         assert!(called.is_empty(), "not recorded: {called:?}");
         assert!(!format!("{all:?}").contains("hunter2"));
+    });
+}
+
+#[test]
+fn the_creation_and_deletion_of_each_resource_is_recorded_once() {
+    with_shop("", |lab| {
+        let blog = fill(lab);
+        for (collection, _) in SPECS.iter().rev() {
+            let route = format!("/v1/{collection}/{}", name_in(collection));
+            block_on(blog.send::<_, Value>(Method::DELETE, &route, &())).unwrap();
+            let mut own = block_on(records(&lab.cluster.root, "project=blog"));
+            own.retain(|record| record.path == route && record.result == AuditResult::Committed);
+            assert_eq!(own.iter().map(|record| record.method.as_str()).collect::<Vec<_>>(), ["PUT", "DELETE"], "{route}");
+            let object = match *collection {
+                "stacks" => "operation ".to_owned(),
+                _ => format!("{} {}", collection.trim_end_matches('s'), name_in(collection)),
+            };
+            assert!(own.iter().all(|record| record.objects.iter().any(|one| one.starts_with(&object))), "{own:?}");
+        }
+        let log = format!("{:?}", block_on(records(&lab.cluster.root, "")));
+        assert!(["project blog", "user alice", "\"token "].iter().all(|object| log.contains(*object)), "{log}");
+        assert!(!log.contains("hunter2"), "{log}");
+        ok(lab, "audit verify");
+    });
+}
+
+#[test]
+fn a_users_change_is_recorded_with_its_address_project_verb_and_object() {
+    with_shop("", |lab| {
+        let mut seen = 0;
+        for (line, verb, object) in [
+            ("image tag tiny own", "deploy", "image own:latest"),
+            ("image delete own", "deploy", "image own:latest"),
+            ("volume add data --server s1", "deploy", "volume data"),
+            ("volume delete data", "deploy", "volume data"),
+            ("run -d --name box tiny /bin/sleep 600", "deploy", "container box"),
+            ("stop box", "operate", "container box"),
+            ("rm box", "deploy", "container box"),
+            ("job add tiny 1 --name web -- /bin/sleep 600", "deploy", "job web"),
+            ("job scale web 2", "operate", "job web"),
+            ("job upgrade web -e A=1 --monitor 1s", "upgrade", "job web"),
+            ("job delete web", "deploy", "job web"),
+        ] {
+            alice(lab, line).assert_code(0);
+            let mut own = block_on(records(&lab.cluster.root, "user=alice&project=shop"));
+            own.retain(|record| record.result == AuditResult::Committed);
+            let found = own[seen..].iter().find(|record| record.objects.iter().any(|one| one == object));
+            assert!(found.is_some_and(|record| record.verb == verb && record.address.is_some()), "{line}: {own:?}");
+            seen = own.len();
+        }
+    });
+}
+
+#[test]
+fn a_write_to_service_discovery_with_a_token_is_recorded() {
+    sim::test(1, async |cluster| {
+        let admin = cluster.client_with_token(json!({ "role": "admin" })).await.unwrap();
+        admin.post::<_, Value>(path::DISCOVERY, &json!([])).await.unwrap();
+        assert_eq!(results(&cluster.root, path::DISCOVERY).await, [AuditResult::Allowed]);
     });
 }
 

@@ -5,6 +5,7 @@ mod boundaries;
 mod deploying;
 mod discovery;
 mod lifecycle;
+mod objects;
 mod quotas;
 mod resources;
 mod rights;
