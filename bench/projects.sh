@@ -9,7 +9,8 @@ HERE=$(realpath "$(dirname "$0")")
 # shellcheck source=bench/common.sh
 source "$HERE/common.sh"
 ROOST=$(realpath "${ROOST:-$HERE/../target/x86_64-unknown-linux-gnu/release/roost}")
-PROJECTS=${PROJECTS:-1000} ROUNDS=${ROUNDS:-5} REQUESTS=${REQUESTS:-100}
+# A machine's speed varies from one round to the next, so many short rounds compare better than a few long ones.
+PROJECTS=${PROJECTS:-1000} ROUNDS=${ROUNDS:-25} REQUESTS=${REQUESTS:-40}
 ONE=one$$ MANY=many$$
 work=$(mktemp -d /var/tmp/roost-projects.XXXXXX)
 
@@ -21,6 +22,9 @@ socket() { echo "/var/lib/roost-sandbox/$1/s1/run/roost/api.sock"; }
 # call <sandbox> <argument…>
 call() { curl -sS --fail --fail-early --unix-socket "$(socket "$1")" -H 'content-type: application/json' "${@:2}"; }
 
+# has_timetables <sandbox> <number of jobs>
+has_timetables() { (($("$ROOST" --socket "$(socket "$1")" --all-projects job list -o json | grep -o '"timetable"' | wc -l) == $2)); }
+
 # fill <sandbox> <number of projects>
 fill() {
     local roost=("$ROOST" --socket "$(socket "$1")")
@@ -29,6 +33,8 @@ fill() {
     quiet "${roost[@]}" image share tiny
     quiet call "$1" -X PUT -d '{"settings": {"quota": {"instances": 10}}}' "http://localhost/v1/projects/p[1-$2]"
     seq "$2" | quiet xargs -P 4 -I{} "${roost[@]}" --project 'p{}' job add tiny 1 --name web --schedule @yearly --detach -- busybox true
+    # The manager writes each new job's timetable in a later commit. Those commits belong to the filling.
+    await timetables has_timetables "$1" "$2"
 }
 
 # compare <title> <path> <argument…>: sends each round's requests over one connection.
