@@ -3,10 +3,12 @@
 
 use admit::Actor;
 use api::{
-    ClusterState, Name,
+    ClusterState, Name, OrdMap,
     cluster::event::EventReason,
     image::ImageRecord,
     object::{ObjectKind, ObjectRef},
+    primitives::diff::changed_keys,
+    spec::JobSpec,
 };
 use base::{
     reconcile::{Outcome, run},
@@ -14,7 +16,7 @@ use base::{
 };
 use cluster::Cluster;
 use service::image_updates::ImageUpdates;
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{sync::Mutex, time::Instant};
 
 /// The longest time between two passes. Changes in the store and the jobs' intervals trigger one earlier.
@@ -25,21 +27,48 @@ const ACTOR: Actor = Actor::system("updates");
 pub fn start(scope: &Scope, cluster: &Cluster, updates: &ImageUpdates) {
     let (own, service, errors) = (cluster.clone(), updates.clone(), Mutex::default());
     scope.component("upgrades of followers", async move {
-        run(own.changed(), PERIOD, || async { upgrade(&own, &service, &mut *errors.lock().await).await }).await
+        let followers = Mutex::default();
+        run(own.changed(), PERIOD, || async { upgrade(&own, &service, &followers, &mut *errors.lock().await).await }).await
     });
     let (own, service, polls) = (cluster.clone(), updates.clone(), Mutex::default());
     scope.component("followed tags", async move {
-        run(own.changed(), PERIOD, || async { poll(&own, &service, &mut *polls.lock().await).await }).await
+        let followers = Mutex::default();
+        run(own.changed(), PERIOD, || async { poll(&own, &service, &followers, &mut *polls.lock().await).await }).await
     });
+}
+
+/// The jobs that follow a tag. They are kept between passes, so that a pass does not visit the other jobs.
+#[derive(Default)]
+struct Followers {
+    seen: OrdMap<Name, Arc<JobSpec>>,
+    jobs: BTreeMap<Name, Arc<JobSpec>>,
+}
+
+impl Followers {
+    fn update(&mut self, state: &ClusterState) -> Vec<Arc<JobSpec>> {
+        for name in changed_keys(&self.seen, &state.jobs) {
+            match state.jobs.get(name).filter(|job| job.follow.is_some()) {
+                Some(job) => self.jobs.insert(name.clone(), Arc::clone(job)),
+                None => self.jobs.remove(name),
+            };
+        }
+        self.seen = state.jobs.clone();
+        self.jobs.values().cloned().collect()
+    }
 }
 
 /// Upgrades the jobs whose tag has changed. `errors` holds the last error of each job, so that a repeated error produces only one
 /// event.
-async fn upgrade(cluster: &Cluster, updates: &ImageUpdates, errors: &mut BTreeMap<Name, String>) -> Outcome {
+async fn upgrade(
+    cluster: &Cluster,
+    updates: &ImageUpdates,
+    followers: &Mutex<Followers>,
+    errors: &mut BTreeMap<Name, String>,
+) -> Outcome {
     let (state, before) = (cluster.state(), std::mem::take(errors));
-    let due: Vec<Name> = state
-        .jobs
-        .values()
+    let jobs = followers.lock().await.update(&state);
+    let due: Vec<Name> = jobs
+        .iter()
         .filter(|job| plan::workload::follow_tag::pending_upgrade(&state, job).is_some())
         .map(|job| job.name.clone())
         .collect();
@@ -62,9 +91,9 @@ struct Poll {
 
 /// Returns the pulled images whose tags jobs track for automatic upgrades, each with the shortest polling interval among those
 /// jobs.
-fn followed_images(state: &ClusterState) -> BTreeMap<String, (&ImageRecord, Duration)> {
+fn followed_images<'a>(state: &'a ClusterState, jobs: &'a [Arc<JobSpec>]) -> BTreeMap<String, (&'a ImageRecord, Duration)> {
     let mut all = BTreeMap::new();
-    for job in state.jobs.values() {
+    for job in jobs {
         let Some(follow) = &job.follow else { continue };
         // A project does not cause pulls of a shared image.
         let is_polled = |image: &&ImageRecord| image.upstream().is_some() && image.project() == job.name.project();
@@ -76,13 +105,19 @@ fn followed_images(state: &ClusterState) -> BTreeMap<String, (&ImageRecord, Dura
     all
 }
 
-async fn poll(cluster: &Cluster, updates: &ImageUpdates, polls: &mut BTreeMap<String, Poll>) -> Outcome {
+async fn poll(
+    cluster: &Cluster,
+    updates: &ImageUpdates,
+    followers: &Mutex<Followers>,
+    polls: &mut BTreeMap<String, Poll>,
+) -> Outcome {
     let state = cluster.state();
     // After the manager starts, wait until the agent on its server is alive, because that agent contacts the registries.
     if admit::container::check_server_alive(&state, cluster.server()).is_err() {
         return Outcome::Failed;
     }
-    let followed = followed_images(&state);
+    let jobs = followers.lock().await.update(&state);
+    let followed = followed_images(&state, &jobs);
     polls.retain(|name, _| followed.contains_key(name));
     let left =
         |name: &String, every: Duration| polls.get(name).map_or(Duration::ZERO, |poll| every.saturating_sub(poll.at.elapsed()));

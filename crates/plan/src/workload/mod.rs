@@ -1,6 +1,7 @@
 //! A common view of standalone containers and jobs. Both run instances of a pod template, so DNS names, ports and assignments are
 //! derived from them in the same way.
 
+pub mod agenda;
 pub(crate) mod container;
 pub mod cron;
 pub mod follow_tag;

@@ -9,22 +9,10 @@ use api::{
     spec::{JobSpec, Run},
     view::{RunState, RunView},
 };
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{cmp::Reverse, collections::BTreeSet};
 
 /// The number of completed runs that are kept for each job. As many failed ones are kept.
 const KEPT: usize = 10;
-
-/// Returns the runs of every job that has any.
-pub fn by_job(state: &ClusterState) -> BTreeMap<&Name, Vec<&JobSpec>> {
-    let mut all = BTreeMap::<_, Vec<&JobSpec>>::new();
-    for spec in state.jobs.values() {
-        spec.run.iter().for_each(|run| all.entry(&run.job).or_default().push(spec));
-    }
-    all
-}
 
 /// Returns the runs of one job.
 pub fn of_job<'a>(state: &'a ClusterState, job: &Name) -> Vec<&'a JobSpec> {
@@ -41,6 +29,11 @@ pub fn is_active(state: &ClusterState, run: &JobSpec) -> bool {
         state.job_plans.get(&run.name).is_some_and(|plan| plan.placements.iter().any(|one| one.wanted != Wanted::Run));
     let status = task_status(state, run);
     status.is_none_or(|status| status.ended.is_none() || (status.failure.is_some() && is_stopping))
+}
+
+/// Returns the scheduled runs that have not ended. Runs on request do not count for the overlap rule.
+pub fn active_scheduled<'a>(state: &ClusterState, all: &[&'a JobSpec]) -> Vec<&'a JobSpec> {
+    all.iter().copied().filter(|spec| spec.run.as_ref().is_some_and(|run| run.scheduled) && is_active(state, spec)).collect()
 }
 
 /// Returns the runs that are no longer kept.

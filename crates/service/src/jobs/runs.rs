@@ -13,7 +13,7 @@ use api::{
     view::{JobCreated, RunRequest, RunView},
 };
 use cluster::Transaction;
-use plan::workload::{runs, timetable};
+use plan::workload::{agenda::Agenda, runs, timetable};
 
 impl Jobs {
     /// Creates a run of a job, and returns the run's name.
@@ -40,34 +40,15 @@ impl Jobs {
 
     /// Starts the scheduled runs that are due, deletes old runs, and restores the settings of jobs that were rolled back. Returns
     /// the time until the next scheduled run. A job that fails does not keep the others from being looked after.
-    pub async fn maintain(&self, actor: &Actor) -> Result<Option<Span>> {
+    pub async fn maintain(&self, actor: &Actor, agenda: &mut Agenda) -> Result<Option<Span>> {
         let (state, now) = (self.cluster.state(), wall_time());
         let mut outcome = Ok(());
-        for name in jobs_to_maintain(&state, now) {
+        for name in agenda.due(&state, now) {
             outcome = outcome.and(self.cluster.transact(actor, false, |txn| stage_upkeep(txn, &name)).await.map(drop));
         }
-        let next = self.cluster.state().jobs.values().filter_map(|job| job.timetable.as_ref()?.next).min();
+        let next = agenda.next_time(&self.cluster.state());
         outcome.map(|()| next.map(|next| next.since(wall_time())))
     }
-}
-
-fn jobs_to_maintain(state: &ClusterState, now: Timestamp) -> Vec<Name> {
-    let all_runs = runs::by_job(state);
-    let has_work = |job: &JobSpec| {
-        let own = all_runs.get(&job.name).map_or(&[][..], Vec::as_slice);
-        plan::with_restored_settings(state, job).is_some()
-            || timetable::decide(job, active_scheduled(state, own).len(), now).is_some()
-            || !runs::expired(state, own).is_empty()
-    };
-    state.jobs.values().filter(|job| has_work(job)).map(|job| job.name.clone()).collect()
-}
-
-/// Returns the scheduled runs that have not ended. Runs on request do not count for the overlap rule.
-fn active_scheduled<'a>(state: &ClusterState, all: &[&'a JobSpec]) -> Vec<&'a JobSpec> {
-    all.iter()
-        .copied()
-        .filter(|spec| spec.run.as_ref().is_some_and(|run| run.scheduled) && runs::is_active(state, spec))
-        .collect()
 }
 
 fn stage_upkeep(txn: &mut Transaction, name: &Name) -> Result<()> {
@@ -78,7 +59,7 @@ fn stage_upkeep(txn: &mut Transaction, name: &Name) -> Result<()> {
     }
     let own = runs::of_job(&state, name);
     runs::expired(&state, &own).into_iter().try_for_each(|run| txn.remove(run))?;
-    let active = active_scheduled(&state, &own);
+    let active = runs::active_scheduled(&state, &own);
     let Some(mut decision) = timetable::decide(job, active.len(), wall_time()) else { return Ok(()) };
     if decision.replaces {
         active.into_iter().try_for_each(|run| txn.put(&JobSpec { stopped: true, ..run.clone() }))?;
