@@ -206,7 +206,13 @@ impl Client {
 
     /// Returns the age of the data in the last response that this client or a clone got from a manager without a quorum.
     pub fn stale_age(&self) -> Option<Duration> {
-        self.pool.notices().stale_age
+        let notices = self.pool.notices();
+        notices.stale_age.filter(|_| !notices.ignores_stale)
+    }
+
+    /// Makes [`Self::stale_age`] return `None` for this client and its clones. For a caller that expects an election.
+    pub fn ignore_stale_answers(&self) {
+        self.pool.notices().ignores_stale = true;
     }
 
     /// Whether a response since the last call had the status 421, with which a manager tells an agent that it does not lead.

@@ -52,6 +52,7 @@ pub(crate) struct Pool {
 pub(crate) struct Notices {
     /// The value of the last [`STALE_HEADER`].
     pub stale_age: Option<Duration>,
+    pub ignores_stale: bool,
     pub misdirected: bool,
     /// The delay that the last response with the status 429 asked for.
     pub retry_after: Option<Duration>,

@@ -28,6 +28,9 @@ async fn the_age_of_stale_data_is_remembered() {
         client.get::<serde_json::Value>(path).await.unwrap();
         assert_eq!(client.stale_age(), seconds.map(Duration::from_secs));
     }
+    client.clone().ignore_stale_answers();
+    client.get::<serde_json::Value>("/stale").await.unwrap();
+    assert_eq!(client.stale_age(), None);
 }
 
 #[tokio::test]

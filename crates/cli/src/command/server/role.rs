@@ -72,6 +72,8 @@ pub async fn change(client: &Client, servers: &[Name], role: Option<MemberRole>,
         }
         return Ok(all.exit_code());
     }
+    // The change may leave the cluster without a leader for a moment. A lasting loss of the quorum ends in an error.
+    client.ignore_stale_answers();
     let what = if role.is_some() { "the promotion" } else { "the demotion" };
     let client = client.clone().with_timeout(how.timeout.duration());
     let change = RoleChange { client, role, line: ProgressLine::new("managers"), step: RefCell::default() };
