@@ -18,6 +18,16 @@ use std::{borrow::Cow, fmt, sync::Arc};
 /// The placeholder for a value that the caller may not read.
 const HIDDEN: &str = "(hidden)";
 
+/// The beginnings of the problems that describe only the server itself.
+const SERVER_PROBLEMS: [&str; 4] = [
+    "the disk of this server is nearly full: ",
+    "cannot reserve space on the disk: ",
+    "the host's firewall drops by default ",
+    "has containers that the recovered store does not know",
+];
+/// The beginnings of problems whose remaining text can name the objects of any project.
+const PROBLEM_SUBJECTS: [&str; 3] = ["network: ", "key rotation: ", "cannot write the lease of a volume: "];
+
 /// The identity of an actor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -238,10 +248,10 @@ impl Actor {
         }
     }
 
-    /// Hides other projects' volumes, and the text of a server's problems, which can name the objects of any project.
+    /// Hides other projects' volumes, and the text of a server's problems where it can name the objects of any project.
     pub fn redact_server(&self, state: &ClusterState, mut view: ServerView) -> ServerView {
         if !self.sees_all_names(state) {
-            view.problems.fill(HIDDEN.to_owned());
+            view.problems = view.problems.into_iter().map(redact_problem).collect();
             view.usage.volumes.retain(|volume| self.scope.contains(volume));
         }
         view
@@ -265,6 +275,16 @@ impl Actor {
     }
 }
 
+/// Keeps only text that is known to name no project's objects. Looking for stored names would miss addresses, and the names in the
+/// default project.
+fn redact_problem(text: String) -> String {
+    if SERVER_PROBLEMS.into_iter().any(|start| text.starts_with(start)) {
+        return text;
+    }
+    let subject = PROBLEM_SUBJECTS.into_iter().find(|start| text.starts_with(*start)).unwrap_or_default();
+    format!("{subject}{HIDDEN}")
+}
+
 fn sensitive_values(probe: &mut Probe) -> Vec<&mut String> {
     match probe {
         Probe::Command(words) => words.iter_mut().collect(),
@@ -280,4 +300,17 @@ fn sensitive_values(probe: &mut Probe) -> Vec<&mut String> {
 pub(super) fn repository(image: &str) -> &str {
     let name = image.split_once('@').map_or(image, |(name, _)| name);
     name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::redact_problem;
+
+    #[test]
+    fn a_problem_keeps_only_text_about_the_server() {
+        let disk = "the disk of this server is nearly full: less than 1 GiB or 1000 files are left";
+        for (text, shown) in [(disk, disk), ("network: no link for web", "network: (hidden)"), ("volume db failed", "(hidden)")] {
+            assert_eq!(redact_problem(text.to_owned()), shown);
+        }
+    }
 }
