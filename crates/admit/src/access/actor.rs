@@ -9,6 +9,7 @@ use api::{
         server::Liveness,
     },
     project::{ProjectId, ProjectScope},
+    resource::{RecordView, Spec, frontend::proxy::HttpOptions},
     spec::{JobSpec, OnChange, PodTemplate, Probe},
     view::{ServerView, ServiceView, UpgradeRequest},
 };
@@ -257,6 +258,14 @@ impl Actor {
         view
     }
 
+    /// Hides the header values of sites and load balancers, which may be credentials, unless the caller may read secrets.
+    pub fn redact_record(&self, mut view: RecordView) -> RecordView {
+        if self.may(Verb::Secrets).is_err() {
+            hide_headers(&mut view.record.spec);
+        }
+        view
+    }
+
     /// Hides a probe's command or HTTP request data, unless the caller may read secrets.
     pub fn redact_probe(&self, probe: &mut Probe) {
         if self.may(Verb::Secrets).is_err() {
@@ -283,6 +292,22 @@ fn redact_problem(text: String) -> String {
     }
     let subject = PROBLEM_SUBJECTS.into_iter().find(|start| text.starts_with(*start)).unwrap_or_default();
     format!("{subject}{HIDDEN}")
+}
+
+fn hide_headers(spec: &mut Spec) {
+    let hide = |options: &mut HttpOptions| {
+        let values = options.request_headers.values_mut().chain(options.response_headers.values_mut());
+        values.flatten().for_each(|value| HIDDEN.clone_into(value));
+    };
+    match spec {
+        Spec::Lb(lb) => hide(&mut lb.http),
+        Spec::Webserver(own) => {
+            for site in own.sites.values_mut() {
+                site.path_http.values_mut().chain([&mut site.http]).for_each(hide);
+            }
+        }
+        _ => {}
+    }
 }
 
 fn sensitive_values(probe: &mut Probe) -> Vec<&mut String> {

@@ -2,7 +2,7 @@
 //! cluster's images to that request, and forwards the archive to an agent.
 
 use super::{Images, Progress, ProgressLines, PruneBlocker, egress, names::by_local_name};
-use crate::agents::with_server_name;
+use crate::agents::{ImageGrant, with_server_name};
 use admit::{Actor, Verb};
 use api::{
     ClusterState, Error, Kind, Name, Result,
@@ -15,13 +15,14 @@ use api::{
     project::{ObjectNames as _, ProjectId},
     spec::{ContainerTemplate, ImageRef, PodTemplate},
 };
-use std::{collections::BTreeMap, io::Cursor};
+use std::{collections::BTreeMap, io::Cursor, sync::Arc};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use wire::client::Lines;
 
 /// A build that is running on an agent.
 struct RunningBuild {
     _prune_blocker: PruneBlocker,
+    _grant: Arc<ImageGrant>,
     name: String,
     server: Name,
     lines: Lines<ImageProgress>,
@@ -76,11 +77,12 @@ impl Images {
         request.images = runnable_images(&cached.state, project);
         let snapshots = actor.protected_snapshots(&cached.state, project);
         request.images.retain(|_, digest| !snapshots.contains_key(digest.as_str()));
+        let grant = self.agents.images.grant(&server, request.images.values().cloned().collect());
         request.registries = cached.registry;
         let archive = Cursor::new(encode_request_member(&cluster::codec::encode(&request)?)?).chain(files);
         let target = format!("{}:build", path::IMAGES);
         let lines = agent.post_upload(&target, archive).await.map_err(|error| with_server_name(&server, error))?;
-        Ok(RunningBuild { _prune_blocker: blocker, name, server, lines })
+        Ok(RunningBuild { _prune_blocker: blocker, _grant: grant, name, server, lines })
     }
 
     /// Forwards the build's progress, then stores the resulting image under its name.
