@@ -100,6 +100,6 @@ pub(super) fn chains(gateway: Ipv4Addr) -> String {
     )
 }
 
-fn mac(address: Ipv4Addr) -> String {
+pub(super) fn mac(address: Ipv4Addr) -> String {
     address_mac(address).map(|byte| format!("{byte:02x}")).join(":")
 }

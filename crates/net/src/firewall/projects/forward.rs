@@ -29,6 +29,7 @@ pub(super) fn render(rules: &ProjectRules) -> Content {
     let address = |address: Ipv4Addr| Some(address.to_string());
     Family { ip: "ip", address_type: "ipv4_addr", ranges, address: &address }.add_to(&mut table, rules);
     table.frame += &ipv4_chains(rules.gateway);
+    table.frame += &link_local_chain(rules.gateway);
 
     let ranges: Vec<_> =
         rules.networks.iter().filter_map(|(range, prefix)| prefix.map(|own| own.subnet(*range).to_string())).collect();
@@ -121,6 +122,22 @@ add rule inet {TABLE} {ip}-from-{project} {ip} daddr @{ip}-of-{project} accept"
 "#
         )
     }
+}
+
+/// Renders the chain that drops routed packets with a link-local address. Linux routes them back to the link that they came from,
+/// and the other chains do not know which project such an address belongs to.
+fn link_local_chain(gateway: Ipv4Addr) -> String {
+    let gateway = super::bridge::mac(gateway);
+    format!(
+        "table inet {TABLE} {{
+  chain link-local {{
+    type filter hook forward priority filter + 4; policy accept;
+    ip6 saddr fe80::/10 ether daddr {gateway} drop
+    ip6 daddr fe80::/10 ether daddr {gateway} drop
+  }}
+}}
+"
+    )
 }
 
 /// Renders the chains that only IPv4 needs. `public` masquerades a connection to another project's published port at an address
