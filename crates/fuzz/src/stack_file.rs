@@ -26,7 +26,10 @@ pub fn check(bytes: &[u8]) {
     };
     let export = ::manifest::export(&stack.objects, Some(&stack.name)).unwrap_or_else(|error| panic!("no export: {error}"));
     assert!(is_written || !export.contains(SECRET[1]), "the export shows a secret:\n{export}");
-    if export.lines().all(|line| line.len() < LINE_MAX) && export.len() < compose::limits::FILE_BYTES_MAX {
+    if !stack.objects.is_empty()
+        && export.lines().all(|line| line.len() < LINE_MAX)
+        && export.len() < compose::limits::FILE_BYTES_MAX
+    {
         let again = load(&export).unwrap_or_else(|error| panic!("the export is refused: {error}\n{export}"));
         assert_eq!(comparable(again.objects), comparable(stack.objects), "the export means something else:\n{export}");
     }

@@ -1,4 +1,5 @@
-//! Reads and writes stack files, which are Roost's own YAML files, and generates their JSON Schema.
+//! Reads and writes stack files, which are Roost's own YAML files, and generates their JSON Schema. A stack's files may also hold
+//! Kubernetes manifests.
 //!
 //! *Invariant:* this crate does no I/O. Files and variables come through [`Host`]. Every input is bounded by [`compose::limits`],
 //! and no message contains the value of a secret.
@@ -25,7 +26,7 @@ mod tests;
 mod write;
 
 pub use host::{Entry, Host, MemoryHost};
-pub use read::{File, Format, Naming, Stack, detect_format, load, parse_pod};
+pub use read::{File, Format, Namespace, Naming, Stack, detect_format, load, parse_pod};
 pub use schema::schema;
 pub use shape::DEFAULT_IMAGE_PREFIX;
 pub use write::export;

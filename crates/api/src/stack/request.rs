@@ -71,7 +71,7 @@ pub struct StackObject {
     pub name: String,
     /// The object without its name. For a job this is a `JobDefinition`, for a container a `ContainerDefinition`, for a volume a
     /// `NewVolume`, and for a resource the body of its `PUT` route. A secret without a value refers to one that exists. A site has
-    /// `backend`, and for HTTPS `self_signed`, `tls` or `acme`.
+    /// `backend`, and for HTTPS `self_signed`, `tls` or `acme`. A manifest has only `document`.
     pub spec: serde_json::Value,
     /// The object's labels.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -44,7 +44,11 @@ async fn connect_and_run(command: Command, global: &Global) -> Result<u8> {
     if let Command::Kubeconfig(args) = command {
         return crate::command::kubeconfig::run(&client, args, global).await.map(|()| 0);
     }
-    run_on_cluster(&client, command).await
+    match command {
+        Command::Apply(args) => stack::apply(&client, args, global.project.as_ref()).await,
+        Command::Plan(args) => stack::plan(&client, args, global.project.as_ref()).await,
+        other => run_on_cluster(&client, other).await,
+    }
 }
 
 /// Runs a command that needs a cluster, and returns its exit code.
@@ -52,8 +56,6 @@ async fn run_on_cluster(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Get(args) => get::get(client, args).await,
         Command::Autopilot(args) => Box::pin(autopilot::run(client, *args)).await,
-        Command::Apply(args) => stack::apply(client, args).await,
-        Command::Plan(args) => stack::plan(client, args).await,
         Command::Run(args) => run::run(client, args).await,
         Command::Create(args) => run::create(client, args).await,
         Command::Exec(args) => exec_attach::exec(client, args).await,

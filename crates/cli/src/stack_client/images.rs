@@ -94,12 +94,23 @@ pub fn mark_defaults(objects: &mut [StackObject]) -> Result<()> {
     Ok(())
 }
 
+/// Returns the images of the containers in a part of a Kubernetes object's spec.
+fn manifest_images(part: &Value) -> Vec<String> {
+    match part {
+        Value::Array(items) => items.iter().filter_map(|item| item["image"].as_str()).map(str::to_owned).collect(),
+        Value::Object(fields) => fields.values().flat_map(manifest_images).collect(),
+        _ => Vec::new(),
+    }
+}
+
 /// Adds the saved login of each registry that the request may pull from.
 pub fn add_logins(request: &mut StackRequest) {
     if request.pull == PullPolicy::Never {
         return;
     }
-    let names = request.objects.iter_mut().flat_map(image_names);
+    let mut in_manifests: Vec<_> =
+        request.objects.iter().flat_map(|one| manifest_images(&one.spec["document"]["spec"])).collect();
+    let names = request.objects.iter_mut().flat_map(image_names).chain(&mut in_manifests);
     let examples: BTreeMap<String, String> = names.map(|name| (registry_of_image(name).to_owned(), name.clone())).collect();
     let logins =
         examples.into_iter().filter_map(|(registry, image)| Some((registry, registry_credentials::login_for_image(&image)?)));

@@ -176,6 +176,10 @@ async fn orphans(client: &Client, stack: &Name, request: &StackRequest) -> Resul
 fn may_lose_data(change: &ObjectChange) -> bool {
     match change.object.kind {
         ObjectKind::Volume | ObjectKind::Other(resource::Kind::Db) => change.action == Action::Remove,
+        ObjectKind::Other(resource::Kind::Manifest) => {
+            let kind = api::project::local_name(&change.object.name).split('-').next();
+            change.action == Action::Remove && matches!(kind, Some("persistentvolumeclaim" | "statefulset"))
+        }
         ObjectKind::Container => change.action == Action::Remove || change.restarts,
         _ => false,
     }

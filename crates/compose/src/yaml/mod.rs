@@ -3,7 +3,7 @@
 mod parse;
 pub mod scalar;
 
-pub use parse::{parse, parse_untyped};
+pub use parse::{parse, parse_kubernetes, parse_untyped};
 
 use crate::{Position, limits::Size};
 use api::{Error, Result};

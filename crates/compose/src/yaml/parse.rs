@@ -9,31 +9,47 @@ use api::{Error, Result};
 use granit_parser::{Event, Parser, ScalarStyle, StrInput};
 use std::{collections::BTreeMap, sync::Arc};
 
+/// The kind of file, which determines how its scalars, tags and repeated keys are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Dialect {
+    Compose,
+    Untyped,
+    Kubernetes,
+}
+
 /// Parses the documents of a file, and leaves out the empty ones.
 pub fn parse(text: &str, file: &Arc<str>, budget: &mut Budget) -> Result<Vec<Node>> {
-    parse_documents(text, file, budget, true)
+    parse_documents(text, file, budget, Dialect::Compose)
 }
 
 /// Parses like [`parse`], for a caller that knows each value's type. Every scalar other than null stays the text that was written,
 /// so that `1.10` and `0755` keep their spelling. Custom tags are refused.
 pub fn parse_untyped(text: &str, file: &Arc<str>, budget: &mut Budget) -> Result<Vec<Node>> {
-    parse_documents(text, file, budget, false)
+    parse_documents(text, file, budget, Dialect::Untyped)
 }
 
-fn parse_documents(text: &str, file: &Arc<str>, budget: &mut Budget, is_typed: bool) -> Result<Vec<Node>> {
+/// Parses like [`parse`], but as kubectl does: `yes` and `off` are booleans, and the last of repeated keys counts. A repeated key at
+/// the top level is still an error, because it means that a `---` is missing.
+pub fn parse_kubernetes(text: &str, file: &Arc<str>, budget: &mut Budget) -> Result<Vec<Node>> {
+    parse_documents(text, file, budget, Dialect::Kubernetes)
+}
+
+fn parse_documents(text: &str, file: &Arc<str>, budget: &mut Budget, dialect: Dialect) -> Result<Vec<Node>> {
+    // A stack may have one document for each object, and one for its name.
+    let most = if dialect == Dialect::Compose { DOCUMENTS_MAX } else { api::stack::MAX_OBJECTS + 1 };
     let mut options = granit_parser::Options::default();
     options.block_scalar_eof_without_line_feed = true;
     options.block_scalar_indent_at_least_one = true;
     let parser = Parser::new_from_str_with_options(text, options);
-    let mut builder = Builder { parser, text, file, budget, anchors: BTreeMap::new(), is_typed };
+    let mut builder = Builder { parser, text, file, budget, anchors: BTreeMap::new(), dialect };
     let mut documents = Vec::new();
     loop {
         let (event, at) = builder.next()?;
         match event {
             Event::StreamEnd { .. } => return Ok(documents),
             _ if !event.is_node() => {}
-            _ if documents.len() == DOCUMENTS_MAX => {
-                return Err(at.error(format!("the file has more than {DOCUMENTS_MAX} documents")));
+            _ if documents.len() == most => {
+                return Err(at.error(format!("the file has more than {most} documents")));
             }
             _ => documents.extend(Some(builder.node(&event, &at, 0)?).filter(|node| !node.is_null())),
         }
@@ -46,8 +62,7 @@ struct Builder<'a> {
     file: &'a Arc<str>,
     budget: &'a mut Budget,
     anchors: BTreeMap<usize, Node>,
-    /// Whether numbers and booleans get their types, and custom tags are accepted.
-    is_typed: bool,
+    dialect: Dialect,
 }
 
 impl<'a> Builder<'a> {
@@ -90,7 +105,7 @@ impl<'a> Builder<'a> {
         }
         self.budget.add_value(0, at)?;
         let core_tag = event.tag().and_then(|tag| tag.core_suffix());
-        if !self.is_typed && event.tag().is_some() && core_tag.is_none() {
+        if self.dialect == Dialect::Untyped && event.tag().is_some() && core_tag.is_none() {
             return Err(at.error("tags such as !reset have no meaning in this file; put a value that starts with ! in quotes"));
         }
         let value = match event {
@@ -114,7 +129,12 @@ impl<'a> Builder<'a> {
 
     fn scalar(&self, text: &str) -> Value {
         let value = scalar::resolve(text);
-        if self.is_typed || value == Value::Null { value } else { text.into() }
+        match (self.dialect, text) {
+            (Dialect::Kubernetes, "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON") => Value::Bool(true),
+            (Dialect::Kubernetes, "n" | "N" | "no" | "No" | "NO" | "off" | "Off" | "OFF") => Value::Bool(false),
+            (Dialect::Untyped, _) if value != Value::Null => text.into(),
+            _ => value,
+        }
     }
 
     fn list(&mut self, depth: usize) -> Result<Vec<Node>> {
@@ -136,7 +156,7 @@ impl<'a> Builder<'a> {
                 return apply_merge_key(map);
             }
             let key = self.key(&event, &at, depth + 1)?;
-            if let Some(first) = map.get(&key) {
+            if let Some(first) = map.get(&key).filter(|_| self.dialect != Dialect::Kubernetes || depth == 0 || key == "<<") {
                 return Err(at.error(format!("the key {} is already defined on line {}", at.quote(&key), first.at.line)));
             }
             let (event, value_at) = self.next()?;

@@ -1,8 +1,11 @@
-//! Reads stack files, and converts them to the objects of a stack.
+//! Reads stack files and Kubernetes manifests, and converts them to the objects of a stack.
 
 mod content;
+mod kubernetes;
 mod uploads;
 mod values;
+
+pub use kubernetes::Namespace;
 
 use crate::{
     host::{Host, MemoryHost, is_relative},
@@ -23,6 +26,7 @@ use compose::{
     yaml::{self, Node},
 };
 use content::Sources;
+use kubernetes::{Manifests, is_manifest};
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
 use uploads::Uploads;
@@ -54,8 +58,12 @@ pub struct Naming<'a> {
 /// The content of a stack's files.
 pub struct Stack {
     pub name: Name,
-    /// The objects, ordered by kind and name. There is at least one.
+    /// Whether the name is only that of the directory.
+    pub is_name_implied: bool,
+    /// The objects that name no namespace, ordered by kind and name. There is at least one object or namespace.
     pub objects: Vec<StackObject>,
+    /// The namespaces of Kubernetes manifests, in the order of the files.
+    pub namespaces: Vec<Namespace>,
     /// What the user should know about how the files were read.
     pub notes: Vec<String>,
 }
@@ -63,32 +71,44 @@ pub struct Stack {
 /// The kinds of YAML files that users apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// A stack file.
+    /// A stack file, Kubernetes manifests, or both.
     Roost,
     /// A Compose file.
     Compose,
 }
 
-/// Tells the format of a file by its top-level keys. Invalid YAML and Kubernetes manifests are errors.
+/// Tells the format of a file by its top-level keys. Invalid YAML is an error.
 pub fn detect_format(text: &str, file_name: &str) -> Result<Format> {
-    let documents = yaml::parse(text, &Arc::from(file_name), &mut Budget::default())?;
-    documents.iter().try_for_each(refuse_kubernetes)?;
+    let documents = kubernetes::parse(text, file_name, &mut Budget::default())?;
     let is_compose = |document: &Node| document.get("services").or(document.get("include")).is_some();
     Ok(if documents.iter().any(is_compose) { Format::Compose } else { Format::Roost })
 }
 
-fn refuse_kubernetes(document: &Node) -> Result<()> {
-    let Some(version) = document.get("apiVersion").filter(|_| document.get("kind").is_some()) else { return Ok(()) };
-    let error = version.at.error("this is a Kubernetes manifest, and Roost reads only its own stack files and Compose files");
-    Err(error.hint("to see the format of stack files: roost apply --help"))
+/// Reads the Kubernetes manifests of the files. Also returns the files that must be read as stack files.
+fn read_manifests(files: &[File]) -> Result<(Manifests, Vec<&File>)> {
+    let (mut manifests, mut budget, mut others) = (Manifests::default(), Budget::default(), Vec::new());
+    if files.iter().any(|file| file.text.contains("apiVersion") || file.text.contains("kind")) {
+        for file in files {
+            let is_readable = file.text.len() <= FILE_BYTES_MAX && !file.text.trim().is_empty();
+            let documents = if is_readable { kubernetes::parse(&file.text, &file.name, &mut budget)? } else { Vec::new() };
+            documents.iter().filter(|document| is_manifest(document)).try_for_each(|document| manifests.add(document))?;
+            others.extend((!is_readable || !documents.iter().all(is_manifest)).then_some(file));
+        }
+    }
+    // A file that has only comments is accepted only among manifests.
+    let others = if manifests.count == 0 { files.iter().collect() } else { others };
+    Ok((manifests, others))
 }
 
 /// Reads the files of one stack.
 pub fn load(files: &[File], naming: Naming, host: &dyn Host) -> Result<Stack> {
+    let (manifests, files) = read_manifests(files)?;
     let (mut budget, mut documents) = (Budget::default(), Vec::new());
     for file in files {
-        documents.extend(parse(&file.text, &file.name, &mut budget)?.into_iter().map(|document| (file, document)));
+        let own = parse(&file.text, &file.name, &mut budget)?.into_iter().filter(|document| !is_manifest(document));
+        documents.extend(own.map(|document| (file, document)));
     }
+    let is_name_implied = naming.given.is_none() && documents.iter().all(|(_, document)| document.get(NAME_KEY).is_none());
     let name = stack_name(documents.iter().map(|(_, document)| document), naming)?;
     let mut loader = Loader { stack: &name, objects: BTreeMap::new(), uploads: Uploads::new(&name) };
     for (file, document) in &documents {
@@ -97,11 +117,12 @@ pub fn load(files: &[File], naming: Naming, host: &dyn Host) -> Result<Stack> {
     let Loader { objects: declared, uploads: Uploads { mut objects, notes, .. }, .. } = loader;
     // The settings of a declared volume win over those of the directory that has its name.
     objects.extend(declared);
-    if objects.is_empty() {
+    objects.extend(manifests.objects.into_iter().map(|object| (object.reference(), object)));
+    if objects.is_empty() && manifests.namespaces.is_empty() {
         let error = Error::failed(format!("the files of stack {name} define no objects, so nothing was changed"));
         return Err(error.hint(format!("to remove the whole stack: roost stack delete {name}")));
     }
-    Ok(Stack { name, objects: objects.into_values().collect(), notes })
+    Ok(Stack { name, is_name_implied, objects: objects.into_values().collect(), namespaces: manifests.namespaces, notes })
 }
 
 /// Reads a file that holds one pod, with the keys that a job's pod has in a stack file. Its containers restart always, unless
@@ -109,6 +130,9 @@ pub fn load(files: &[File], naming: Naming, host: &dyn Host) -> Result<Stack> {
 pub fn parse_pod(text: &str, file_name: &str) -> Result<PodTemplate> {
     let mut budget = Budget::default();
     let documents = parse(text, file_name, &mut budget)?;
+    if let Some(node) = documents.iter().find(|document| document.get("apiVersion").is_some()) {
+        return Err(node.at.error("this is a Kubernetes manifest").hint("to run it: roost apply -f FILE"));
+    }
     let [node] = documents.as_slice() else {
         return Err(Position::new(&Arc::from(file_name), 1, 1).error("the file must have exactly one YAML document"));
     };
@@ -140,7 +164,7 @@ fn parse(text: &str, file_name: &str, budget: &mut Budget) -> Result<Vec<Node>> 
         return Err(start.error("the file is empty, so nothing was changed"));
     }
     for document in &documents {
-        refuse_kubernetes(values::mapping(document, "the file")?)?;
+        values::mapping(document, "the file")?;
     }
     Ok(documents)
 }

@@ -1,6 +1,7 @@
 //! Tests of the format as a whole, through the crate's public functions.
 
 mod export;
+mod kubernetes;
 mod read;
 mod refusals;
 mod schema;

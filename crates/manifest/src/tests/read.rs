@@ -141,5 +141,5 @@ fn the_format_is_told_by_the_top_level_keys() {
     assert_eq!(format("services: {web: {ports: !reset []}}"), Ok(Format::Compose));
     assert_eq!(format("include: [b.yaml]"), Ok(Format::Compose));
     assert_eq!(format("volumes: {data: }"), Ok(Format::Roost));
-    assert!(format("apiVersion: v1\nkind: Pod").unwrap_err().starts_with("a.yaml:1:1: this is a Kubernetes manifest"));
+    assert_eq!(format("apiVersion: v1\nkind: Pod"), Ok(Format::Roost));
 }

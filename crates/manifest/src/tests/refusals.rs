@@ -61,7 +61,7 @@ fn mistakes_in_the_structure_are_refused() {
         (&["networks: {a: }", "# A comment.\n"], "b.yaml:1:1: the file is empty"),
         (&["stack: a\njobs:\n"], "the files of stack a define no objects"),
         (&["secrets: {a: {env: UNSET}}"], "a.yaml:1:15: the environment variable \"UNSET\" is not set"),
-        (&["apiVersion: v1\nkind: Pod"], "a.yaml:1:1: this is a Kubernetes manifest"),
+        (&["apiVersion: v1\nkind: Pod"], "a.yaml:1:1: this Kubernetes manifest has no metadata.name"),
     ];
     for (texts, expected) in table {
         let said = refusal(texts);

@@ -7,7 +7,7 @@ use crate::{
     read::NAME_KEY,
     shape::{ANNOTATIONS, Field, LABELS, Record, Section, Shape, sections},
 };
-use api::{Error, Name, Result, stack::StackObject};
+use api::{Error, Name, Result, resource::Kind, stack::StackObject};
 use serde_json::{Value, json};
 use yaml::Output;
 
@@ -36,10 +36,18 @@ const FIRST_KEYS: [&str; 21] = [
     "servers",
 ];
 
-/// Returns a stack file with these objects. `stack` is the name that the file states.
+/// Returns a stack file with these objects. `stack` is the name that the file states. Kubernetes manifests follow as further
+/// documents.
 ///
 /// The values of secrets are never written. A secret in the file then refers to the value that the cluster has.
 pub fn export(objects: &[StackObject], stack: Option<&Name>) -> Result<String> {
+    let (manifests, own): (Vec<_>, Vec<_>) = objects.iter().partition(|object| object.kind == Kind::Manifest.into());
+    let first = (stack.is_some() || !own.is_empty() || manifests.is_empty()).then(|| stack_file(&own, stack)).transpose()?;
+    let others = manifests.iter().map(|object| yaml::render(&write(&object.spec["document"], &Shape::Any)));
+    Ok(first.into_iter().chain(others).collect::<Vec<_>>().join("---\n"))
+}
+
+fn stack_file(objects: &[&StackObject], stack: Option<&Name>) -> Result<String> {
     if let Some(object) = objects.iter().find(|object| sections().iter().all(|section| section.kind != object.kind)) {
         return Err(Error::failed(format!("{} cannot be written in a stack file", object.reference())));
     }

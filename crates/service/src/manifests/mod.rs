@@ -5,6 +5,7 @@
 
 mod access;
 mod cluster_objects;
+pub(crate) mod declared;
 mod delete;
 mod errors;
 mod ingress;

@@ -7,7 +7,7 @@ use kubeobject::Kind;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, sync::Arc};
 
-const REVISION: &str = "deployment.kubernetes.io/revision";
+pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
 const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 /// The most earlier revisions, whatever `revisionHistoryLimit` says, because all of them are in one record.
 const HISTORY_MAX: u64 = 50;

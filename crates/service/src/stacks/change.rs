@@ -2,6 +2,7 @@
 
 use super::{
     Stacks, container, diff,
+    documents::{self, MANIFEST},
     export::{self, Detail},
     health::{self, Awaited},
     history::stack_ref,
@@ -12,6 +13,7 @@ use super::{
 };
 use crate::{
     jobs::{self, DefineMode},
+    manifests::declared::{self, Staging},
     objects::edit,
     resources::Prepared,
     volumes,
@@ -126,6 +128,8 @@ impl Stacks {
                 let (has_new_revision, is_new) = (revision(before) != revision(after), action == Action::Create);
                 effects.warnings.extend(missing_dependencies(after, item));
                 effects.awaited.push(Awaited { has_new_revision, is_new, ..Awaited::new(item.object.clone()) });
+            } else if item.object.kind == MANIFEST {
+                effects.awaited.extend(Awaited::for_manifest(before, after, &item.object));
             } else if restarts_in_place(before, item, &changes) {
                 effects.awaited.push(Awaited { restarts_in_place: true, ..Awaited::new(item.object.clone()) });
             }
@@ -157,8 +161,10 @@ impl Stacks {
         // An autoscaler goes before the job and the proxies that it refers to.
         members.sort_by_key(|object| object.kind != Kind::Autoscaler.into());
         for object in members {
-            if removal::goes_at_once(object.kind) && !change.listed.contains(&object) {
-                let warnings = removal::stage(txn, &object)?;
+            if removal::goes_at_once(&object) && !change.listed.contains(&object) {
+                let job = declared::job_of(&txn.state(), &object).map(|job| ObjectRef::new(ObjectKind::Job, &job.name));
+                let warnings = removal::stage(txn, &self.resources, &object)?;
+                let object = job.unwrap_or(object);
                 // A job's only warning is that its volumes stay.
                 if object.kind != ObjectKind::Job || !change.request.remove_data {
                     effects.warnings.extend(warnings);
@@ -240,6 +246,11 @@ impl Stacks {
                 }
                 staged => staged,
             },
+            (ItemSpec::Manifest(manifest), Ready::Volume(record)) => {
+                let how = Staging { restores: change.purpose != Purpose::Apply, volume: record.as_deref() };
+                let warnings = self.resources.manifests.stage_declared(txn, manifest, how)?;
+                Ok(warnings.iter().map(|warning| format!("{}: {warning}", item.object)).collect())
+            }
             (_, Ready::Resource(prepared)) => {
                 self.resources.stage(txn, prepared)?;
                 // The first line names the change itself.
@@ -277,8 +288,12 @@ fn describe(before: &ClusterState, after: &ClusterState, object: &ObjectRef, exa
     };
     let mut fields = diff::fields(&old, &new);
     if !fields.is_empty() && restarts(before, after, object) {
-        let reasons: &[&str] =
-            if matches!(object.kind, ObjectKind::Other(_)) { &["text", "value"] } else { &["template", "server"] };
+        let reasons: &[&str] = match object.kind {
+            MANIFEST if fields.iter().any(|field| field.path.starts_with("spec.template")) => &["spec.template", "digests"],
+            MANIFEST => &["spec", "digests"],
+            ObjectKind::Other(_) => &["text", "value"],
+            _ => &["template", "server"],
+        };
         fields.iter_mut().for_each(|field| field.restarts = reasons.iter().any(|reason| field.path.starts_with(reason)));
     }
     let restarts = fields.iter().any(|field| field.restarts);
@@ -293,6 +308,9 @@ fn restarts(before: &ClusterState, after: &ClusterState, object: &ObjectRef) -> 
     match object.kind {
         ObjectKind::Job => job(before) != job(after) && after.jobs.get(name).is_some_and(|spec| will_run(after, spec)),
         ObjectKind::Container => container(before) != container(after),
+        MANIFEST => declared::job_of(after, object).is_some_and(|spec| {
+            !spec.paused && !spec.update.on_replacement && restarts(before, after, &ObjectRef::new(ObjectKind::Job, &spec.name))
+        }),
         ObjectKind::Other(kind) => {
             let templates =
                 after.jobs.values().map(|job| &job.template).chain(after.containers.values().map(|one| &one.template));
@@ -349,7 +367,7 @@ fn plan_removals(
     }
     let mut in_use = Vec::new();
     for &object in departed {
-        let action = if removal::goes_at_once(object.kind) {
+        let action = if removal::goes_at_once(object) {
             Action::Remove
         } else if removal::user_of(&settled, object).is_some() {
             in_use.push(object.clone());
@@ -374,12 +392,16 @@ fn content(state: &ClusterState, change: &Change<'_>, in_use: &[ObjectRef], exac
     for ReadyItem { item, .. } in &change.items {
         match &item.spec {
             ItemSpec::Job(_, job) if job.count.is_none() => drop(open_counts.insert(item.object.clone())),
+            ItemSpec::Manifest(manifest) if !manifest.has_replicas() => drop(open_counts.insert(item.object.clone())),
             ItemSpec::SecretReference(name) if !members.contains(&item.object) => {
                 all.push(StackObject::new(Kind::Secret, name.as_str(), serde_json::json!({})));
             }
             _ => {}
         }
     }
-    all.iter_mut().filter(|object| open_counts.contains(&object.reference())).for_each(diff::remove_count);
+    for object in all.iter_mut().filter(|object| open_counts.contains(&object.reference())) {
+        diff::remove_count(object);
+        documents::remove_replicas(object);
+    }
     Ok(all)
 }

@@ -1,5 +1,6 @@
 //! Compares two forms of an object, field by field, without showing secrets.
 
+use super::documents::{self, MANIFEST};
 use api::{
     Span,
     object::{ObjectKind, ObjectRef},
@@ -49,6 +50,13 @@ const DURATION_FIELDS: [&str; 27] = [
 
 /// Returns the fields that differ between two forms of the same object.
 pub(super) fn fields(before: &StackObject, after: &StackObject) -> Vec<FieldChange> {
+    if after.kind == MANIFEST {
+        return differences(&documents::comparable(before, after), &documents::comparable(after, before));
+    }
+    differences(before, after)
+}
+
+fn differences(before: &StackObject, after: &StackObject) -> Vec<FieldChange> {
     if before == after {
         return Vec::new();
     }
@@ -58,13 +66,16 @@ pub(super) fn fields(before: &StackObject, after: &StackObject) -> Vec<FieldChan
     // Another image has another digest, which says nothing more.
     let is_implied = |path: &str| path.strip_suffix("image.digest").is_some_and(|pod| differs(&format!("{pod}image.name")));
     let change = |path: &String| {
-        let shown = |values: &BTreeMap<String, Value>| values.get(path).map(|value| show(after.kind, path, value));
+        let is_hidden = documents::is_confidential(after, path);
+        let text = |value: &Value| if is_hidden { HIDDEN.to_owned() } else { show(after.kind, path, value) };
+        let shown = |values: &BTreeMap<String, Value>| values.get(path).map(text);
         FieldChange { path: path.clone(), before: shown(&old), after: shown(&new), restarts: false }
     };
     let mut all: Vec<_> = paths.into_iter().filter(|path| !is_implied(path)).map(change).collect();
     if all.is_empty() && before.spec != after.spec {
+        let path = if after.kind == MANIFEST { "spec" } else { "template" };
         let (before, after) = (Some("(one order of a list)".to_owned()), Some("(another order)".to_owned()));
-        all.push(FieldChange { path: "template".to_owned(), before, after, restarts: false });
+        all.push(FieldChange { path: path.to_owned(), before, after, restarts: false });
     }
     all
 }
@@ -113,7 +124,12 @@ fn flatten(object: &StackObject) -> BTreeMap<String, Value> {
     for (section, entries) in [("labels", &object.labels), ("annotations", &object.annotations)] {
         all.extend(entries.iter().map(|(key, value)| (format!("{section}.{key}"), Value::from(value.as_str()))));
     }
-    flatten_into(&mut all, "", &object.spec);
+    if object.kind == MANIFEST {
+        flatten_into(&mut all, "", &documents::keyed("", &object.spec["document"]));
+        flatten_into(&mut all, "digests", &object.spec["digests"]);
+    } else {
+        flatten_into(&mut all, "", &object.spec);
+    }
     all
 }
 

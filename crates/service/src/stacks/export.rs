@@ -4,6 +4,7 @@
 //! manager maintains by itself.
 
 use super::sites;
+use crate::manifests::declared;
 use api::{
     ClusterState, Error, Result,
     object::{ObjectKind, ObjectMeta, ObjectRef},
@@ -46,6 +47,9 @@ pub(super) fn object(state: &ClusterState, object: &ObjectRef, detail: Detail<'_
             to_value(&definition)
         }),
         ObjectKind::Volume => state.volumes.get(name).filter(|one| !one.storage.is_whole_share(name)).map(|one| volume(one)),
+        ObjectKind::Other(Kind::Manifest) => {
+            declared::listed(state, object, if let Detail::Exact(keys) = detail { Some(keys) } else { None }).map(Ok)
+        }
         ObjectKind::Other(kind) if !Kind::SHARED.contains(&kind) => {
             let record = object.parsed_name().and_then(|name| state.records.get(kind, &name));
             record.map(|record| Ok(to_value(&resource(record.spec.clone(), detail))?["spec"].take()))

@@ -1,7 +1,8 @@
 //! Decides whether the workloads of a stack are ready, and waits for those that a change has touched.
 
-use super::Stacks;
+use super::{Stacks, documents::MANIFEST};
 use crate::{
+    manifests::declared,
     updates::{Interest, Updates},
     view,
 };
@@ -10,7 +11,7 @@ use api::{
     object::{ObjectKind, ObjectRef},
     plan::{RolloutState, Wanted},
     report::Health,
-    resource::{Record, Spec},
+    resource::{Record, Spec, manifest::ManifestWaitCause},
     spec::{ContainerSpec, PodTemplate, Power},
     stack::StackMember,
     view::{InstanceState, JobChange, JobView},
@@ -27,6 +28,8 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_mi
 const PLANNING_GRACE: Duration = Duration::from_secs(1);
 /// How long a new job must stay ready. This catches a program that exits at once, and hardly delays an apply.
 const NEW_JOB_MONITOR: Span = Span::millis(200);
+/// How long the new job of a manifest may fail. Manifests have no start order, so a program may exit until another one is ready.
+const MANIFEST_START_GRACE: Duration = Duration::from_secs(2 * 60);
 /// The number of pending objects that the progress names.
 const NAMED_MAX: usize = 3;
 
@@ -45,11 +48,26 @@ pub(super) struct Awaited {
     /// Since when a job that the planner does not monitor has been ready without interruption.
     #[serde(skip)]
     pub ready_since: Option<tokio::time::Instant>,
+    /// When the new job of a manifest first failed.
+    #[serde(skip)]
+    pub first_failure: Option<tokio::time::Instant>,
 }
 
 impl Awaited {
     pub fn new(object: ObjectRef) -> Self {
-        Self { object, has_new_revision: false, restarts_in_place: false, is_new: false, ready_since: None }
+        Self { object, has_new_revision: false, restarts_in_place: false, is_new: false, ready_since: None, first_failure: None }
+    }
+
+    /// Returns what to wait for after a manifest has been staged: its job, or the manifest itself if that has begun to wait.
+    pub fn for_manifest(before: &ClusterState, after: &ClusterState, object: &ObjectRef) -> Option<Self> {
+        let (manifest, old) = (declared::find(after, object)?, declared::job_of(before, object));
+        if manifest.waiting.is_some() {
+            let awaited = Self { has_new_revision: true, is_new: old.is_none(), ..Self::new(object.clone()) };
+            return (declared::find(before, object) != Some(manifest)).then_some(awaited);
+        }
+        let job = declared::job_of(after, object).filter(|job| old != Some(*job) && !job.paused)?;
+        let has_new_revision = old.is_none_or(|old| old.revision != job.revision);
+        Some(Self { has_new_revision, is_new: old.is_none(), ..Self::new(ObjectRef::new(ObjectKind::Job, &job.name)) })
     }
 }
 
@@ -82,6 +100,7 @@ fn status(cached: &CachedState, Awaited { object, has_new_revision, .. }: &Await
         }),
         (ObjectKind::Job, Some(name)) => view::brief_job(state, &name).map(|job| of_job(&job, *has_new_revision)),
         (ObjectKind::Container, Some(name)) => state.containers.get(&name).map(|spec| of_container(state, spec)),
+        (MANIFEST, _) => of_manifest(state, object, *has_new_revision),
         (ObjectKind::Other(kind), Some(name)) => state.records.get(kind, &name).map(|record| of_resource(state, record)),
         _ => Some(Status::Ready(String::new())),
     };
@@ -117,6 +136,34 @@ fn monitored_status(cached: &CachedState, awaited: &mut Awaited) -> Status {
     } else {
         Status::Pending(format!("{event}, and being monitored"), Some(monitor))
     }
+}
+
+/// Like [`monitored_status`], but the new job of a manifest may fail at first.
+fn tolerant_status(cached: &CachedState, awaited: &mut Awaited) -> Status {
+    let (current, state) = (monitored_status(cached, awaited), &cached.state);
+    if !awaited.is_new || !matches!(&current, Status::Failed(error) if error.kind != Kind::NotPlaced) {
+        return current;
+    }
+    let owned = admit::manifests::owner_of(state, &awaited.object).and_then(|_| state.jobs.get(awaited.object.name.as_str()));
+    let job = declared::job_of(state, &awaited.object).or(owned.map(|job| &**job));
+    if job.is_some_and(|job| !job.is_task())
+        && awaited.first_failure.get_or_insert_with(base::env::timer).elapsed() < MANIFEST_START_GRACE
+    {
+        return Status::Pending("failing, and being restarted".to_owned(), Some(Span(0)));
+    }
+    current
+}
+
+fn of_manifest(state: &ClusterState, object: &ObjectRef, has_new_revision: bool) -> Option<Status> {
+    Some(match (&declared::find(state, object)?.waiting, declared::job_of(state, object)) {
+        (Some(wait), _) if matches!(wait.cause, ManifestWaitCause::PullFailed | ManifestWaitCause::Refused) => {
+            Status::Failed(Error::failed(format!("{object} failed: {}", wait.message)))
+        }
+        (Some(wait), _) => Status::Pending(format!("waiting: {}", wait.message), Some(Span(0))),
+        (None, Some(job)) if job.paused => Status::Ready("paused".to_owned()),
+        (None, Some(job)) => of_job(&view::brief_job(state, &job.name)?, has_new_revision),
+        (None, None) => Status::Ready(String::new()),
+    })
 }
 
 /// Returns how long one instance may take to replace another.
@@ -202,7 +249,7 @@ fn evaluate(cached: &CachedState, awaited: Vec<Awaited>) -> Result<Remaining> {
     let mut remaining = Remaining { allowance: Some(Span(0)), ..Remaining::default() };
     let mut failures = Vec::new();
     for mut one in awaited {
-        match monitored_status(cached, &mut one) {
+        match tolerant_status(cached, &mut one) {
             Status::Ready(_) => {}
             Status::Failed(error) => failures.push(error),
             Status::Pending(text, allowance) => {
@@ -255,8 +302,12 @@ impl Stacks {
                 return Err(Error::not_placed(format!("the stack has made no progress for {limit}")).detail(named));
             }
             show(format!("{}/{total} ready; {named}", total - rest.len()));
-            // No update announces the end of a monitor time.
-            let longest = if rest.iter().any(|one| one.ready_since.is_some()) { Duration::ZERO } else { STALL_MARGIN };
+            // No update announces the end of a monitor time or a grace period.
+            let longest = if rest.iter().any(|one| one.ready_since.or(one.first_failure).is_some()) {
+                Duration::ZERO
+            } else {
+                STALL_MARGIN
+            };
             let interest = interest_in(&rest);
             awaited = rest;
             updates.pause((began.elapsed() / 32).clamp(PAUSE.0, PAUSE.1)).await;

@@ -1,6 +1,6 @@
 //! Parses the objects of a stack, and orders them so that each comes after those that it uses.
 
-use crate::{apply::unknown_fields, objects::edit, resources::ResourceId};
+use crate::{apply::unknown_fields, manifests::declared::Declared, objects::edit, resources::ResourceId};
 use api::{
     Error, Name, Result,
     object::{MetadataPatch, ObjectKind, ObjectRef},
@@ -31,6 +31,7 @@ pub(super) enum ItemSpec {
     Volume(Box<NewVolume>),
     Site(Box<StackSite>),
     Resource(ResourceId, Box<Spec>),
+    Manifest(Box<Declared>),
     /// A secret that must exist, and whose value the stack does not set.
     SecretReference(Name),
 }
@@ -84,6 +85,7 @@ impl Item {
             ObjectKind::Other(Kind::Pool | Kind::Share) => {
                 return Err(Error::usage("a stack cannot hold shares and pools").hint("create it first, with its own command"));
             }
+            ObjectKind::Other(Kind::Manifest) => ItemSpec::Manifest(Box::new(Declared::parse(&name()?, spec)?)),
             ObjectKind::Other(kind) => parse_resource(ResourceId { kind, name: name()? }, spec)?,
             _ => return Err(Error::usage("a stack can hold only jobs, containers, volumes, sites and resources")),
         };
@@ -103,6 +105,10 @@ impl Item {
         MetadataPatch { labels: set(&self.labels), annotations: set(&self.annotations), uid: None }
     }
 
+    pub fn manifest(&self) -> Option<&Declared> {
+        if let ItemSpec::Manifest(declared) = &self.spec { Some(declared) } else { None }
+    }
+
     pub fn template(&self) -> Option<&PodTemplate> {
         match &self.spec {
             ItemSpec::Job(_, job) => Some(&job.template),
@@ -113,6 +119,9 @@ impl Item {
 
     /// Returns the images that the item names, except the one that the manager makes of its own binary.
     pub fn images(&self) -> Vec<api::spec::ImageRef> {
+        if let Some(declared) = self.manifest() {
+            return declared.images();
+        }
         if let ItemSpec::Resource(_, spec) = &self.spec {
             let mut spec = Spec::clone(spec);
             return spec
@@ -180,7 +189,7 @@ fn parse_resource(id: ResourceId, spec: Value) -> Result<ItemSpec> {
 /// Orders items by the rank of their kind and then by name, except that an item follows those that it needs. Items that need each
 /// other come last, and admission rejects the first of them.
 fn in_order_of_use(mut items: Vec<Item>) -> Vec<Item> {
-    items.sort_by_key(|item| (crate::apply::rank(item.object.kind), item.object.clone()));
+    items.sort_by_key(|item| (crate::apply::rank(item.object.kind), item.manifest().map(Declared::rank), item.object.clone()));
     let workloads = items.iter().enumerate().filter(|(_, item)| item.is_workload());
     let workloads: BTreeMap<&str, usize> = workloads.map(|(index, item)| (item.object.name.as_str(), index)).collect();
     let (mut blockers, mut followers) = (vec![0_usize; items.len()], vec![Vec::new(); items.len()]);

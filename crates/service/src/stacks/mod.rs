@@ -3,6 +3,7 @@
 mod change;
 mod container;
 mod diff;
+mod documents;
 mod export;
 mod generated;
 mod health;
@@ -116,7 +117,8 @@ impl Stacks {
         Ok(all)
     }
 
-    /// Returns every object that a stack could hold. It leaves out those that belong to another object, such as an app.
+    /// Returns every object that a stack could hold. It leaves out those that belong to another object, such as an app or
+    /// a manifest.
     pub fn export_all(&self, actor: &Actor) -> Result<Vec<StackObject>> {
         actor.may(Verb::Secrets)?;
         let state = self.cluster.state();

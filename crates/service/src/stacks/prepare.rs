@@ -57,6 +57,16 @@ impl Stacks {
                         self.volumes.prepare_declared(volume, dry_run || change.purpose == Purpose::Rollback).await;
                     first_record.map(|record| Ready::Volume(record.map(Box::new)))
                 }
+                ItemSpec::Manifest(declared) if !declared.is_storable(actor) => {
+                    let why = "only an administrator's stack in the default project holds kinds without a namespace";
+                    change.warnings.push(format!("{} is left out: {why}", item.object));
+                    continue;
+                }
+                ItemSpec::Manifest(declared) => {
+                    let first_record =
+                        self.resources.manifests.prepare_claim(declared, dry_run || change.purpose == Purpose::Rollback);
+                    Box::pin(first_record).await.map(|record| Ready::Volume(record.map(Box::new)))
+                }
                 _ => Ok(Ready::Direct),
             };
             let ready = match ready {

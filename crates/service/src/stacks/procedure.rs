@@ -11,7 +11,7 @@ use super::{
     item,
     removal::Leftovers,
 };
-use crate::images::follow_fetch;
+use crate::{images::follow_fetch, manifests::declared};
 use api::{
     Error, Kind, Name, Result, Span,
     cluster::event::EventReason,
@@ -19,7 +19,7 @@ use api::{
     operation::{OperationKind, OperationProgress, OperationResult},
     project::local_name,
     stack::{RevisionState, StackRequest, StackRevision},
-    view::{BootstrapRequest, PullRequest},
+    view::{BootstrapRequest, Login, PullRequest},
 };
 use cluster::{CachedState, Transaction, clock};
 use operation::{Context, Procedure};
@@ -174,7 +174,7 @@ impl Stacks {
             let lines = match BootstrapRequest::for_image(image) {
                 Some(request) => self.images.stream_bootstrap(ctx.actor(), request).await,
                 None => {
-                    let login = request_of(ctx)?.logins.remove(registry_of_image(local_name(image)));
+                    let login = self.login_for(request_of(ctx)?, image)?;
                     self.images.stream_pull(ctx.actor(), PullRequest { login, ..PullRequest::new(image) }).await
                 }
             };
@@ -185,6 +185,14 @@ impl Stacks {
             ctx.update(|data| data.fetching.retain(|other| other != image)).await?;
         }
         Ok(())
+    }
+
+    /// Returns the credentials that a manifest names for an image, or else those of the client.
+    fn login_for(&self, mut request: StackRequest, image: &str) -> Result<Option<Login>> {
+        let items = item::parse_all(&request.objects)?;
+        let manifests: Vec<_> = items.iter().filter_map(item::Item::manifest).collect();
+        let named = declared::login(&self.cluster.state(), self.cluster.keys(), &manifests, image);
+        Ok(named.or_else(|| request.logins.remove(registry_of_image(local_name(image)))))
     }
 
     async fn commit(&self, ctx: &Context<Data>, data: &Data) -> Result<()> {

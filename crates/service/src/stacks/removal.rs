@@ -4,12 +4,17 @@
 //! or a rollback could not bring back, goes only after the new revision has succeeded.
 
 use super::{Stacks, container, export, generated, sites};
-use crate::{containers, jobs, resources, resources::ResourceId};
+use crate::{
+    containers, jobs,
+    manifests::declared,
+    resources::{ResourceId, Resources},
+};
 use admit::Actor;
 use api::{
     ClusterState, Error, Name, Result, Target,
     object::{ObjectKind, ObjectRef},
     primitives::name::database_volume,
+    project::local_name,
     resource::Kind,
     volume::anonymous::Slot,
 };
@@ -33,9 +38,12 @@ pub(super) struct Leftovers {
 }
 
 /// Whether an object that has left its stack is removed in the commit itself.
-pub(super) const fn goes_at_once(kind: ObjectKind) -> bool {
+pub(super) fn goes_at_once(object: &ObjectRef) -> bool {
     use ObjectKind::{Container, Other, Volume};
-    !matches!(kind, Container | Volume | Other(Kind::Config | Kind::Secret | Kind::Network | Kind::Db))
+    if object.kind == Other(Kind::Manifest) {
+        return !matches!(local_name(&object.name).split('-').next(), Some("configmap" | "secret" | "persistentvolumeclaim"));
+    }
+    !matches!(object.kind, Container | Volume | Other(Kind::Config | Kind::Secret | Kind::Network | Kind::Db))
 }
 
 /// Whether removing an object would delete data, stop a database, or lose a generated secret that the data needs.
@@ -44,6 +52,7 @@ pub(super) fn holds_data(state: &ClusterState, object: &ObjectRef) -> bool {
         ObjectKind::Container => {
             state.containers.get(object.name.as_str()).is_some_and(|spec| container::holds_data(state, spec))
         }
+        ObjectKind::Other(Kind::Manifest) => declared::volume_of(state, object).is_some(),
         kind => matches!(kind, ObjectKind::Volume | ObjectKind::Other(Kind::Db)) || generated::is_generated(state, object),
     }
 }
@@ -52,13 +61,16 @@ pub(super) fn holds_data(state: &ClusterState, object: &ObjectRef) -> bool {
 pub(super) fn user_of(state: &ClusterState, object: &ObjectRef) -> Option<Name> {
     match object.kind {
         ObjectKind::Volume => plan::storage::volume::mounting(state, &object.name).next().map(|(owner, _)| owner.name().clone()),
+        ObjectKind::Other(Kind::Manifest) => {
+            user_of(state, &ObjectRef::new(ObjectKind::Volume, declared::volume_of(state, object)?.as_str()))
+        }
         ObjectKind::Other(kind) => plan::resource_users(state, kind, &object.parsed_name()?).into_iter().next(),
         _ => None,
     }
 }
 
 /// Stages the removal of anything but a volume, and returns the warnings about it.
-pub(super) fn stage(txn: &mut Transaction, object: &ObjectRef) -> Result<Vec<String>> {
+pub(super) fn stage(txn: &mut Transaction, resources: &Resources, object: &ObjectRef) -> Result<Vec<String>> {
     if object.kind == ObjectKind::Site {
         return sites::stage_remove(txn, &object.name).map(|()| Vec::new());
     }
@@ -70,10 +82,12 @@ pub(super) fn stage(txn: &mut Transaction, object: &ObjectRef) -> Result<Vec<Str
     match object.kind {
         ObjectKind::Job => jobs::stage_delete(txn, &name)?,
         ObjectKind::Container => containers::stage_remove(txn, &Target { server: None, name, slot: None }, true)?,
-        ObjectKind::Other(kind) => resources::stage_remove(txn, &ResourceId { kind, name }, false)?,
+        ObjectKind::Other(kind) => resources.stage_remove(txn, &ResourceId { kind, name }, false)?,
         _ => return Err(Error::failed(format!("{object} cannot be removed by a transaction"))),
     }
-    Ok(txn.summary().get(first..).unwrap_or_default().to_vec())
+    // The other lines of a manifest name the objects that it owned.
+    let is_warning = |line: &&String| object.kind != Kind::Manifest.into() || line.starts_with("warning: ");
+    Ok(txn.summary().iter().skip(first).filter(is_warning).cloned().collect())
 }
 
 /// Whether an instance of a workload that has been removed is still placed.
@@ -114,7 +128,9 @@ impl Stacks {
         };
         let removed = if object.kind != ObjectKind::Volume {
             self.cluster
-                .transact(actor, false, |txn| if is_member(&txn.state()) { stage(txn, object).map(drop) } else { Ok(()) })
+                .transact(actor, false, |txn| {
+                    if is_member(&txn.state()) { stage(txn, &self.resources, object).map(drop) } else { Ok(()) }
+                })
                 .await
         } else if is_member(&self.cluster.state()) {
             self.volumes.delete_volume(actor, &object.name, None, false).await

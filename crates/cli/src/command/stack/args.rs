@@ -13,6 +13,8 @@ use clap::{Args, Subcommand, ValueEnum};
 /// The files are Compose files, or stack files such as {stack: shop, jobs: {web: {image: nginx, count: 2}}}. To see existing
 /// objects in that format: roost stack export --all
 ///
+/// The files may also be Kubernetes manifests, in YAML or JSON. A namespace that they name selects the project.
+///
 /// Objects that have left the files are removed, except those that hold data. The command waits until everything is healthy. If
 /// something fails, the whole stack returns to its previous revision, and the exit code is 7. Ctrl-C and --timeout end only the
 /// wait.

@@ -97,6 +97,11 @@ fn read_file(path: &str) -> Result<File> {
     Ok(File { name, directory: parent.unwrap_or(".").to_owned(), text })
 }
 
+/// Whether a file looks like a Kubernetes manifest. It is not parsed, so that an invalid one is reported and not left out.
+fn resembles_manifest(path: &str) -> bool {
+    !is_stream(path) && read_file(path).is_ok_and(|file| file.text.contains("apiVersion") && file.text.contains("kind"))
+}
+
 /// Returns the files of a directory, or else the argument itself.
 fn expand(argument: &str) -> Result<Vec<String>> {
     let directory = Path::new(argument);
@@ -112,6 +117,12 @@ fn expand(argument: &str) -> Result<Vec<String>> {
     let is_yaml = |name: &&str| !name.starts_with('.') && [".yaml", ".yml"].iter().any(|end| name.to_lowercase().ends_with(end));
     let mut files: Vec<String> = names.iter().map(String::as_str).filter(is_yaml).map(path).collect();
     files.retain(|file| !Path::new(file).is_dir());
+    // Other JSON files, and all of those beside stack files, are content to mount.
+    let json = names.iter().filter(|name| !name.starts_with('.') && name.to_lowercase().ends_with(".json"));
+    let manifests: Vec<String> = json.map(|name| path(name)).filter(|file| resembles_manifest(file)).collect();
+    if !manifests.is_empty() && (files.is_empty() || files.iter().any(|file| resembles_manifest(file))) {
+        files.extend(manifests);
+    }
     files.sort_unstable();
     if files.is_empty() {
         return Err(Error::not_found(format!("the directory {argument} has no *.yaml or *.yml files, so nothing was changed")));

@@ -2,6 +2,7 @@
 
 mod args;
 mod files;
+mod namespaces;
 mod show;
 
 pub use args::{ApplyArgs, PlanArgs, StackCommand};
@@ -17,31 +18,33 @@ use crate::{
 use api::{
     Error, Name, Result,
     primitives::name::host_label,
-    stack::{StackRequest, StackView},
+    stack::StackView,
     view::{ChangeSummary, PullPolicy},
 };
 use args::{ClusterCommand, DeployArgs, ResolveArg, SourceArgs};
 use files::Input;
 use wire::client::Client;
 
-/// Runs `roost apply`.
-pub async fn apply(client: &Client, args: ApplyArgs) -> Result<u8> {
+/// Runs `roost apply`. `project` is the value of `--project`.
+pub async fn apply(client: &Client, args: ApplyArgs, project: Option<&Name>) -> Result<u8> {
     let base = Options { yes: args.yes, confirm_within: args.confirm.confirm_within, ..args.wait.options() };
-    with_plan_exit_code(Box::pin(apply_files(client, &args.plan, base)).await, args.wait.dry_run)
+    with_plan_exit_code(Box::pin(apply_files(client, &args.plan, project, base)).await, args.wait.dry_run)
 }
 
 /// Runs `roost plan`.
-pub async fn plan(client: &Client, args: PlanArgs) -> Result<u8> {
-    with_plan_exit_code(Box::pin(apply_files(client, &args.plan, Options { dry_run: true, ..Options::default() })).await, true)
+pub async fn plan(client: &Client, args: PlanArgs, project: Option<&Name>) -> Result<u8> {
+    with_plan_exit_code(
+        Box::pin(apply_files(client, &args.plan, project, Options { dry_run: true, ..Options::default() })).await,
+        true,
+    )
 }
 
-async fn apply_files(client: &Client, args: &SourceArgs, base: Options) -> Result<u8> {
+async fn apply_files(client: &Client, args: &SourceArgs, project: Option<&Name>, base: Options) -> Result<u8> {
     let (name, options) = (args.stack.as_ref(), args.options(base));
     let loaded = match files::read(&args.file, name)? {
         Input::Stack(stack) => {
-            let request = StackRequest { objects: stack.objects, ..StackRequest::default() };
             stack_client::print_notes(&stack.notes);
-            return stack_client::submit(client, &stack.name, request, &options).await;
+            return namespaces::submit(client, stack, project, &options).await;
         }
         Input::Compose(paths) => compose::load_stack(&paths, name)?,
         Input::ComposeText(text) => compose::load_stack_from_text(&text, name)?,

@@ -1,0 +1,195 @@
+//! Manifests in the form in which a stack lists them.
+
+mod stage;
+
+pub(crate) use stage::Staging;
+
+use super::{
+    access::LAST_APPLIED,
+    delete::own_job,
+    errors::api_error,
+    pull::login_in,
+    revisions::REVISION,
+    stored::{ManifestId, set, take},
+};
+use admit::secret_values::decrypt_secret;
+use api::{
+    ClusterState, Error, Name, Result,
+    image::normalise,
+    object::ObjectRef,
+    project::{ObjectNames as _, ProjectScope, local_name},
+    resource::{self, Manifest},
+    spec::{ImageRef, JobSpec},
+    view::Login,
+};
+use kubeobject::{Kind, Resource, convert, defaults, resource::Origin};
+use plan::workload::follow_tag::effective_template;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use wire::encryption::Keys;
+
+/// The spec of a stack's object of the kind `manifest`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Listed {
+    document: Value,
+    /// In a revision, the digest of each image by its name.
+    #[serde(default)]
+    digests: BTreeMap<String, String>,
+}
+
+/// A manifest of a stack.
+#[derive(Clone)]
+pub(crate) struct Declared {
+    id: ManifestId,
+    /// The object in the preferred version. It has not been validated.
+    document: Value,
+    digests: BTreeMap<String, String>,
+}
+
+impl Declared {
+    /// Parses the spec of the object with this stored name.
+    pub fn parse(name: &Name, spec: Value) -> Result<Self> {
+        let Listed { mut document, digests } =
+            serde_json::from_value(spec).map_err(|error| Error::usage(format!("the spec is not valid: {error}")))?;
+        let text = |pointer: &str| document.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
+        let resource = Resource::find(text("/apiVersion"), text("/kind"))
+            .filter(|resource| resource.origin == Origin::Stored && resource.kind != Kind::Namespace)
+            .ok_or_else(|| Error::usage("the document needs an apiVersion and a kind that a stack can hold"))?;
+        let id = ManifestId::new(name.project(), resource.kind, text("/metadata/name"))?;
+        if id.record != *name {
+            return Err(Error::usage(format!("the manifest of this document must have the name {}", id.record.local())));
+        }
+        remove_maintained(&mut document);
+        Ok(Self { id, document: convert::to_preferred(resource, document).map_err(api_error)?, digests })
+    }
+
+    /// Returns a number by which a manifest sorts after those that it may need.
+    pub const fn rank(&self) -> u8 {
+        match self.id.kind {
+            Kind::HorizontalPodAutoscaler | Kind::Ingress => 2,
+            kind if kind.pod_template().is_some() => 1,
+            _ => 0,
+        }
+    }
+
+    pub fn has_replicas(&self) -> bool {
+        !self.document["spec"]["replicas"].is_null()
+    }
+
+    /// Whether the actor can store the manifest. A kind without a namespace needs an administrator and the default project.
+    pub fn is_storable(&self, actor: &admit::Actor) -> bool {
+        self.id.kind.preferred().is_namespaced || (self.id.project().is_default() && actor.is_admin())
+    }
+
+    fn pod(&self) -> &Value {
+        let template = self.id.kind.pod_template().and_then(|pointer| self.document.pointer(pointer));
+        template.map_or(&Value::Null, |template| &template["spec"])
+    }
+
+    /// Returns the images that may be pulled, with stored names.
+    pub fn images(&self) -> Vec<ImageRef> {
+        let containers = ["initContainers", "containers"].into_iter().filter_map(|key| self.pod()[key].as_array()).flatten();
+        let names = containers.filter(|one| one["imagePullPolicy"] != "Never").filter_map(|one| one["image"].as_str());
+        let images = names.map(|name| ImageRef { name: name.to_owned(), digest: self.digests.get(&digest_key(name)).cloned() });
+        images.filter_map(|image| image.qualified(ProjectScope::One(self.id.project())).ok()).collect()
+    }
+}
+
+fn digest_key(image: &str) -> String {
+    normalise(local_name(image)).unwrap_or_default()
+}
+
+/// Removes the metadata that servers and clients maintain.
+fn remove_maintained(document: &mut Value) {
+    for key in ["uid", "creationTimestamp", "resourceVersion", "generation", "managedFields"] {
+        take(document, "/metadata", key);
+    }
+    for key in [LAST_APPLIED, REVISION] {
+        take(document, "/metadata/annotations", key);
+    }
+    if document["metadata"]["annotations"] == json!({}) {
+        take(document, "/metadata", "annotations");
+    }
+}
+
+fn remove_address(document: &mut Value) {
+    if document["spec"]["clusterIP"] != "None" {
+        take(document, "/spec", "clusterIP");
+        take(document, "/spec", "clusterIPs");
+    }
+}
+
+fn identify(state: &ClusterState, object: &ObjectRef) -> Option<ManifestId> {
+    ManifestId::of_record(state, &object.parsed_name().filter(|_| object.kind == resource::Kind::Manifest.into())?)
+}
+
+/// Returns an object's record, if the object is a manifest.
+pub(crate) fn find<'a>(state: &'a ClusterState, object: &ObjectRef) -> Option<&'a Manifest> {
+    identify(state, object)?.manifest(state)
+}
+
+/// Returns the job that a manifest owns.
+pub(crate) fn job_of<'a>(state: &'a ClusterState, object: &ObjectRef) -> Option<&'a JobSpec> {
+    state.jobs.get(&own_job(state, &identify(state, object)?)?).map(AsRef::as_ref)
+}
+
+/// Returns the stored name of a claim's volume.
+pub(crate) fn volume_of(state: &ClusterState, object: &ObjectRef) -> Option<String> {
+    let id = identify(state, object).filter(|id| id.kind == Kind::PersistentVolumeClaim)?;
+    id.project().qualify(kubemap::names::object(&id.name).ok()?.as_str()).ok()
+}
+
+fn is_autoscaled(state: &ClusterState, id: &ManifestId) -> bool {
+    own_job(state, id).is_some_and(|job| state.records.get(resource::Kind::Autoscaler, &job).is_some())
+}
+
+/// Returns a Secret's data, unless its key has been abandoned.
+fn secret_data(manifest: &Manifest, keys: &Keys) -> Option<Value> {
+    let part: Value = serde_json::from_str(&decrypt_secret(manifest.confidential.as_ref()?, keys).ok()?).ok()?;
+    Some(part["data"].as_object().cloned().unwrap_or_default().into())
+}
+
+/// Returns the spec with which a stack lists a stored manifest. Only with `keys` does it have a Secret's data, a Service's address
+/// and the digests of images.
+pub(crate) fn listed(state: &ClusterState, object: &ObjectRef, keys: Option<&Keys>) -> Option<Value> {
+    let id = identify(state, object)?;
+    let manifest = id.manifest(state)?;
+    let (mut document, job) = (Value::clone(&manifest.document), job_of(state, object).filter(|_| manifest.waiting.is_none()));
+    remove_maintained(&mut document);
+    take(&mut document, "/metadata", "namespace");
+    if is_autoscaled(state, &id) {
+        take(&mut document, "/spec", "replicas");
+    } else if id.kind.is_scalable() {
+        set(&mut document, &["spec", "replicas"], json!(job.map(|job| job.count)));
+    }
+    let Some(keys) = keys else {
+        remove_address(&mut document);
+        return Some(json!({"document": document}));
+    };
+    set(&mut document, &["data"], secret_data(manifest, keys).unwrap_or_default());
+    let images = job.into_iter().flat_map(|job| &effective_template(state, job).containers).map(|container| &container.image);
+    let digests: BTreeMap<_, _> = images.filter_map(|image| Some((digest_key(&image.name), image.digest.as_ref()?))).collect();
+    Some(json!({"document": document, "digests": digests}))
+}
+
+/// Returns the credentials for an image from the `imagePullSecrets` of a stack's pods, or of their ServiceAccounts. The stack's own
+/// objects have not been stored yet, and take precedence.
+pub(crate) fn login(state: &ClusterState, keys: &Keys, all: &[&Declared], image: &str) -> Option<Login> {
+    let project = all.first()?.id.project();
+    let own = |kind: Kind, name: &str| all.iter().find(|one| one.id.kind == kind && one.id.name == name).map(|one| &one.document);
+    let stored = |kind: Kind, name: &str| ManifestId::new(project, kind, name).ok()?.manifest(state);
+    let in_secret = |name: &str| {
+        let mut secret = own(Kind::Secret, name).cloned().unwrap_or_else(|| json!({}));
+        defaults::apply(Kind::Secret, &mut secret, None);
+        let data = secret.get("data").cloned().or_else(|| secret_data(stored(Kind::Secret, name)?, keys))?;
+        login_in(&data, local_name(image))
+    };
+    all.iter().filter(|one| one.images().iter().any(|used| used.name == image)).find_map(|user| {
+        let name = user.pod()["serviceAccountName"].as_str().unwrap_or("default");
+        let account = own(Kind::ServiceAccount, name).or_else(|| Some(&*stored(Kind::ServiceAccount, name)?.document));
+        let secrets = user.pod()["imagePullSecrets"].as_array().or_else(|| account?["imagePullSecrets"].as_array())?;
+        secrets.iter().find_map(|secret| in_secret(secret["name"].as_str()?))
+    })
+}

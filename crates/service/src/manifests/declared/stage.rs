@@ -1,0 +1,187 @@
+//! Stages a manifest of a stack. It replaces the stored one, and the stack has fetched its images and prepared its volume.
+
+use super::{Declared, digest_key, is_autoscaled, remove_address};
+use crate::{
+    jobs::{self, DefineMode},
+    manifests::{
+        Manifests, affects_ingresses,
+        errors::api_error,
+        objects::{Objects, stage_pruning},
+        obstacle::Obstacle,
+        revisions::{self, REVISION},
+        stored::{set, take},
+        write::{authorise, own_write, rfc3339},
+    },
+};
+use admit::manifests::is_released;
+use api::{ClusterState, Error, Result, cluster::event::EventReason, resource::Manifest, volume::Volume};
+use cluster::{Transaction, clock};
+use kubemap::compile::CompiledJob;
+use kubeobject::{
+    Kind,
+    write::{Change, Write},
+};
+use serde_json::Value;
+
+/// The annotation by which `kubectl rollout restart` changes a pod template.
+const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
+
+/// How a manifest is staged.
+#[derive(Clone, Copy)]
+pub(crate) struct Staging<'a> {
+    /// Whether the stack returns to a manifest that it had before.
+    pub restores: bool,
+    /// The result of [`Manifests::prepare_claim`].
+    pub volume: Option<&'a Volume>,
+}
+
+/// A valid document with its objects.
+struct Admitted {
+    document: Value,
+    objects: Objects,
+}
+
+impl Declared {
+    fn is_secret_without_data(&self) -> bool {
+        self.id.kind == Kind::Secret && self.document["data"].is_null() && self.document["stringData"].is_null()
+    }
+
+    /// Returns the document with the current values of what files leave to the cluster.
+    fn completed(&self, state: &ClusterState, current: &Value, restores: bool) -> Value {
+        let mut document = self.document.clone();
+        let restarted = &self.document["spec"]["template"]["metadata"]["annotations"][RESTARTED_AT];
+        let kept: [(&[&str], bool); 4] = [
+            (&["metadata", "annotations", REVISION], true),
+            (&["spec", "replicas"], !self.has_replicas() || is_autoscaled(state, &self.id)),
+            (&["spec", "template", "metadata", "annotations", RESTARTED_AT], !restores && restarted.is_null()),
+            (&["data"], self.is_secret_without_data()),
+        ];
+        for parent in ["/metadata", "/spec/template/metadata"] {
+            if document.pointer(parent).is_some_and(|metadata| metadata["annotations"].is_null()) {
+                take(&mut document, parent, "annotations");
+            }
+        }
+        for (path, _) in kept.into_iter().filter(|(_, is_kept)| *is_kept) {
+            set(&mut document, path, path.iter().fold(current, |value, key| &value[*key]).clone());
+        }
+        document
+    }
+
+    fn admit(&self, state: &ClusterState, document: Value, current: Option<&Value>) -> Result<Admitted> {
+        let (id, change) = (&self.id, if current.is_some() { Change::Replace(document) } else { Change::Create(document) });
+        let write =
+            Write { namespace: Some(id.snapshot(state).namespace.to_owned()), ..own_write(id.kind.preferred(), id, change) };
+        let mut document = write.apply(current, &rfc3339(clock::now())).map_err(api_error)?.document;
+        let mut objects = Objects::compile(state, id, &document).map_err(api_error)?;
+        objects.check_owners(state)?;
+        objects.allocate(state, &mut document)?;
+        Ok(Admitted { document, objects })
+    }
+
+    /// Admits an earlier document as a new object, because it differs in an immutable field or its address is no longer free.
+    fn admit_anew(&self, state: &ClusterState, mut document: Value, current: Option<&Value>) -> Result<Admitted> {
+        remove_address(&mut document);
+        let mut admitted = self.admit(state, document, None)?;
+        let generation = current.and_then(|current| current["metadata"]["generation"].as_u64());
+        set(&mut admitted.document, &["metadata", "generation"], generation.map(|number| number + 1).into());
+        Ok(admitted)
+    }
+
+    /// Gives a job the digests of the revision, as far as they are still known. Any other image follows its tag.
+    fn pin_images(&self, state: &ClusterState, job: &mut CompiledJob) {
+        let stored = state.jobs.get(&job.name).into_iter();
+        let templates = stored.flat_map(|spec| spec.history.iter().map(|past| &past.template).chain([&spec.template]));
+        let known: Vec<_> = templates.flat_map(|template| &template.containers).map(|one| &one.image.digest).collect();
+        for image in job.definition.template.containers.iter_mut().map(|container| &mut container.image) {
+            image.digest = self.digests.get(&digest_key(&image.name)).cloned();
+            if state.pinned_image(image).is_none() && !known.contains(&&image.digest) {
+                image.digest = None;
+            }
+        }
+    }
+}
+
+impl Manifests {
+    /// Has a server create or enlarge the volume of a claim, and returns its first record if it has none yet.
+    pub(crate) async fn prepare_claim(&self, declared: &Declared, dry_run: bool) -> Result<Option<Volume>> {
+        if declared.id.kind != Kind::PersistentVolumeClaim {
+            return Ok(None);
+        }
+        let state = self.cluster.state();
+        // The transaction reports a claim that is not valid.
+        let admitted = declared.admit(&state, declared.document.clone(), self.current(&state, &declared.id)?.as_ref()).ok();
+        let asked = admitted.and_then(|admitted| admitted.objects.compiled.volume);
+        let Some(asked) = asked.filter(|asked| !is_released(&state, &asked.name)) else { return Ok(None) };
+        self.volumes.prepare_declared(&asked, dry_run).await
+    }
+
+    /// Stages a manifest with its objects, or with the object that they wait for. Returns the warnings about it.
+    pub(crate) fn stage_declared(&self, txn: &mut Transaction, declared: &Declared, how: Staging<'_>) -> Result<Vec<String>> {
+        let (state, id) = (txn.state(), &declared.id);
+        authorise(txn.actor(), id.kind)?;
+        let (before, current) = (id.manifest(&state), self.current(&state, id)?);
+        let wanted = declared.completed(&state, current.as_ref().unwrap_or(&Value::Null), how.restores);
+        let Admitted { mut document, mut objects } = match declared.admit(&state, wanted.clone(), current.as_ref()) {
+            Err(error) if how.restores && id.kind == Kind::PersistentVolumeClaim && before.is_some() => {
+                return Ok(vec![format!("it stays as it is: {}", error.message)]);
+            }
+            Err(_) if how.restores => declared.admit_anew(&state, wanted, current.as_ref())?,
+            admitted => admitted?,
+        };
+        objects.compiled.job.iter_mut().for_each(|job| declared.pin_images(&state, job));
+        let revisions = revisions::advance(&state, id, &mut document, txn.now());
+        let mut manifest = match before.filter(|_| current.as_ref() == Some(&document)) {
+            Some(unchanged) => unchanged.clone(),
+            None => Manifest { revisions, ..self.stored_form(document, None)? },
+        };
+        let is_written = !how.restores || before != Some(&manifest);
+        manifest.by_administrator |= is_written && id.kind == Kind::Ingress && txn.actor().is_admin();
+        let obstacle = objects.obstacle(&state, true);
+        manifest.waiting = obstacle.as_ref().map(|obstacle| manifest.waiting.take().unwrap_or_else(|| obstacle.wait(txn)));
+        let (is_changed, mut warnings) = (id.stage(txn, manifest)?, Vec::new());
+        if before.is_some() {
+            stage_pruning(txn, id, &objects.references())?;
+        } else if declared.is_secret_without_data() {
+            warnings.push("it is created without data".to_owned());
+        }
+        self.stage_declared_objects(txn, &objects, obstacle.as_ref(), how)?;
+        warnings.extend(obstacle.map(|obstacle| format!("it waits: {}", obstacle.message())));
+        if is_changed {
+            let (reason, text) =
+                if before.is_some() { (EventReason::Changed, "changed") } else { (EventReason::Created, "created") };
+            txn.event(id.object(), reason, text);
+            warnings.extend(objects.compiled.warnings);
+            if affects_ingresses(id.kind) {
+                warnings.extend(self.stage_ingresses(txn, id.project())?);
+            }
+        }
+        Ok(warnings)
+    }
+
+    fn stage_declared_objects(
+        &self,
+        txn: &mut Transaction,
+        objects: &Objects,
+        obstacle: Option<&Obstacle>,
+        how: Staging<'_>,
+    ) -> Result<()> {
+        match obstacle {
+            // A manifest may have been waiting before the change that is undone.
+            Some(_) if how.restores => return objects.stage_count(txn),
+            Some(Obstacle::Pull(images)) => {
+                return Err(Error::not_found(format!("no image {} in this cluster", Vec::from_iter(images.clone()).join(", "))));
+            }
+            Some(missing @ Obstacle::MissingImage(_)) => return Err(Error::not_found(missing.message())),
+            Some(other) => return objects.rehearse(txn, other).and_then(|()| objects.stage_count(txn)),
+            None => {}
+        }
+        let state = txn.state();
+        if let Some(job) = objects.compiled.job.as_ref().filter(|job| how.restores && state.jobs.contains_key(&job.name)) {
+            // The job returns to its earlier revision number, so that instances which were never replaced keep running.
+            let mut definition = job.definition.clone();
+            admit::project::apply_default_limits(&state, &job.name, &mut definition.template);
+            jobs::stage_definition(txn, &job.name, &definition, DefineMode::Restore)?;
+        }
+        objects.stage(txn, &self.cluster, how.volume)
+    }
+}
