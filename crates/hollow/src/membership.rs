@@ -65,7 +65,7 @@ fn initial_specs(first: &Server, identity: &Identity) -> Result<(ClusterSpec, Se
         subnet: "10.0.2.0/23".parse()?,
         manager: true,
         draining: false,
-       cordoned: false,
+        cordoned: false,
         labels: first.labels(),
         key_fingerprint: identity.fingerprint()?,
         worker: false,

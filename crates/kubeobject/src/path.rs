@@ -51,10 +51,14 @@ mod tests {
     #[test]
     fn a_path_has_a_namespace_only_where_its_kind_does() {
         let scale = Target::parse("/apis/extensions/v1beta1/namespaces/shop/deployments/web/scale").unwrap();
-        assert_eq!((scale.resource.kind, scale.namespace.as_deref(), scale.subresource.as_deref()), (Kind::Deployment, Some("shop"), Some("scale")));
+        assert_eq!(
+            (scale.resource.kind, scale.namespace.as_deref(), scale.subresource.as_deref()),
+            (Kind::Deployment, Some("shop"), Some("scale"))
+        );
         let namespace = Target::parse("/api/v1/namespaces/shop").unwrap();
         assert_eq!((namespace.namespace, namespace.name.as_deref()), (None, Some("shop")));
-        for path in ["/api/v1", "/api/v1/pods/web", "/api/v1/namespaces/shop/nodes", "/api/v1/namespaces//pods", "/apis//v1/pods"] {
+        for path in ["/api/v1", "/api/v1/pods/web", "/api/v1/namespaces/shop/nodes", "/api/v1/namespaces//pods", "/apis//v1/pods"]
+        {
             assert_eq!(Target::parse(path), None, "{path}");
         }
     }

@@ -86,7 +86,9 @@ impl Protected {
             self.volumes.entry(volume.to_owned()).or_insert_with(|| refusal("volume", volume));
         }
         let files = template.containers.iter().flat_map(|container| &container.files);
-        for (kind, file) in files.filter_map(|file| file.from.resource()).chain(template.bundles().map(|bundle| bundle.resource())) {
+        for (kind, file) in
+            files.filter_map(|file| file.from.resource()).chain(template.bundles().map(|bundle| bundle.resource()))
+        {
             self.files.insert((kind, file.clone()), refusal(kind.as_str(), file.as_str()));
         }
         let copies = template.containers.iter().flat_map(|container| &container.copied_volumes);

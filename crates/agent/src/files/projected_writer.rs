@@ -91,7 +91,13 @@ impl Delivery {
             .containers
             .iter()
             .flat_map(|container| mounts(container, directory).into_iter().take(container.folders.len()));
-        Self { files: files.collect(), directories: own.map(|mount| mount.source).collect(), bundles: None, notifications, versions }
+        Self {
+            files: files.collect(),
+            directories: own.map(|mount| mount.source).collect(),
+            bundles: None,
+            notifications,
+            versions,
+        }
     }
 
     /// Adds the pod's bundle mounts.

@@ -32,7 +32,12 @@ pub fn hostname(template: &PodTemplate, own: &str, server: &str) -> String {
 }
 
 /// Returns the `/etc/hosts` entry with the fully qualified name of a pod that has a subdomain.
-pub fn qualified_host(template: &PodTemplate, host: &str, own: Ipv4Addr, network: &NetworkAssignment) -> Option<(String, IpAddr)> {
+pub fn qualified_host(
+    template: &PodTemplate,
+    host: &str,
+    own: Ipv4Addr,
+    network: &NetworkAssignment,
+) -> Option<(String, IpAddr)> {
     let subdomain = template.instance_name.as_ref()?.subdomain.as_ref()?;
     let name = format!("{host}.{subdomain}.{}", template.naming.search.first().unwrap_or(&network.domain));
     Some((name.trim_end_matches('.').to_owned(), address(template, own, network).into()))

@@ -107,8 +107,9 @@ impl Reconciler {
         let pods = isolation::local_pods(assignment, &state.pods);
         let policies = policies::filter(assignment, &state.pods, state.applied.as_ref().map(|(applied, _)| &applied.policies));
         self.lock().assigned.take_if(|assigned| !isolation::is_current(assigned, &pods) || assigned.policies != policies);
-        let compute =
-            || Arc::new(Dataplane { projects: isolation::filter(assignment, pods), policies, ..dataplane::dataplane(assignment) });
+        let compute = || {
+            Arc::new(Dataplane { projects: isolation::filter(assignment, pods), policies, ..dataplane::dataplane(assignment) })
+        };
         let mut wanted = Arc::clone(self.lock().assigned.get_or_insert_with(compute));
         if !state.withheld.is_empty() {
             state.withheld.filter_routes(&mut Arc::make_mut(&mut wanted).routes);

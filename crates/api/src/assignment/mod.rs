@@ -15,9 +15,9 @@ use crate::{
     cluster::managers::ManagerAddress,
     network::{
         ipv6::Prefix,
-        policies::PolicyFilter,
         isolation::{DnsClients, ProjectNetwork, ProjectNetworks},
         mesh::Mesh,
+        policies::PolicyFilter,
         segment::{BgpSpeaker, Segment},
         wireguard::PublicKey,
     },

@@ -44,7 +44,8 @@ pub enum LabelOperator {
 impl LabelSelector {
     /// Returns the selector that requires each of these labels.
     pub fn of_labels(labels: impl IntoIterator<Item = (String, String)>) -> Self {
-        let required = labels.into_iter().map(|(key, value)| LabelRequirement { key, operator: LabelOperator::In, values: vec![value] });
+        let required =
+            labels.into_iter().map(|(key, value)| LabelRequirement { key, operator: LabelOperator::In, values: vec![value] });
         Self(required.collect())
     }
 

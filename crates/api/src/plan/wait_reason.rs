@@ -169,7 +169,9 @@ impl fmt::Display for Exclusion {
             Self::Draining => f.write_str("draining"),
             Self::Cordoned => f.write_str("cordoned"),
             Self::OldAgent => f.write_str("older release, which would ignore some of the pod's settings"),
-            Self::NoIsolation => f.write_str("cannot isolate projects or enforce policies (older release, or no nftables for bridges)"),
+            Self::NoIsolation => {
+                f.write_str("cannot isolate projects or enforce policies (older release, or no nftables for bridges)")
+            }
             Self::NotListed => f.write_str("not among the servers asked for"),
             Self::Platform { image, needed, found } => write!(f, "image {image} is for {needed}, not for {found}"),
             Self::Volumes { names, on } => {

@@ -36,15 +36,15 @@ pub use frontend::backend::Backend;
 pub use frontend::https::{Acme, Tls};
 pub use kind::Kind;
 pub use lb::Lb;
-pub use network::{Network, NetworkType};
 pub use manifest::Manifest;
+pub use network::{Network, NetworkType};
 pub use policy::Policy;
 pub use pool::Pool;
-pub use vservice::Vservice;
 pub use rule::Rule;
 pub use secret::Secret;
 pub use share::Share;
 pub use vip::Vip;
+pub use vservice::Vservice;
 pub use webhook::Webhook;
 pub use webserver::{Site, Webserver};
 

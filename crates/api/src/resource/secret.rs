@@ -26,7 +26,9 @@ impl Resource for Secret {
         let wrong = match (&self.value, &self.sealed) {
             (_, Some(_)) => "a secret is encrypted by the manager: give its value",
             (None, None) => "a secret needs a value",
-            (Some(value), None) if value.len() > VALUE_MAX && bundle::decode_secret(value.as_bytes()).is_none() => "a secret has at most 1 MiB in Base64",
+            (Some(value), None) if value.len() > VALUE_MAX && bundle::decode_secret(value.as_bytes()).is_none() => {
+                "a secret has at most 1 MiB in Base64"
+            }
             (Some(_), None) => return Vec::new(),
         };
         vec![wrong.to_owned()]

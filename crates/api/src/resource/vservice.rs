@@ -148,7 +148,9 @@ impl Vservice {
     /// Returns the position of the TCP port with this number or name.
     pub fn tcp_port(&self, port: &str) -> Option<usize> {
         let number = port.parse::<u16>().ok();
-        self.ports.iter().position(|own| own.protocol == Protocol::Tcp && number.map_or(own.name == port, |number| own.port == number))
+        self.ports
+            .iter()
+            .position(|own| own.protocol == Protocol::Tcp && number.map_or(own.name == port, |number| own.port == number))
     }
 
     /// Whether the service is neither headless nor an alias.

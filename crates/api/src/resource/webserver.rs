@@ -218,8 +218,9 @@ impl Site {
                         "gRPC needs HTTP/2, which a web server speaks only over HTTPS: add --acme EMAIL, -c and -k, or -s",
                     )
                 }
-                Destination::Redirect(target) => (target_path(&target) == if path.is_empty() { "/" } else { path.trim_start_matches(EXACT) })
-                    .then_some("it would redirect to itself: choose another path"),
+                Destination::Redirect(target) => (target_path(&target)
+                    == if path.is_empty() { "/" } else { path.trim_start_matches(EXACT) })
+                .then_some("it would redirect to itself: choose another path"),
             };
             out.extend(why.map(|why| format!("{host}{path}: {why}")));
         }

@@ -133,7 +133,11 @@ mod tests {
     fn only_host_names_are_valid() {
         assert!(rule("a.b-1", NameSuffix::Id).validate().is_empty());
         for bad in ["", "A", "a b", "a\n", "-a", "a..b"] {
-            assert_eq!(InstanceName { subdomain: Some(bad.to_owned()), ..rule(bad, NameSuffix::Id) }.validate().len(), 2, "{bad}");
+            assert_eq!(
+                InstanceName { subdomain: Some(bad.to_owned()), ..rule(bad, NameSuffix::Id) }.validate().len(),
+                2,
+                "{bad}"
+            );
         }
     }
 }

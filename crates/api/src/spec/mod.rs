@@ -23,8 +23,8 @@ mod update;
 pub mod validate;
 mod vip;
 
-pub use container::bundles::{BundleItem, BundleMount, BundleRef, BundleSource, Variable};
 pub use affinity::{InstanceAffinity, ServerPreference, TopologySpread};
+pub use container::bundles::{BundleItem, BundleMount, BundleRef, BundleSource, Variable};
 pub use container::disk_io::{DeviceIoLimits, DiskIoLimits};
 pub use container::extended::EXTENDED_PODS;
 pub use container::launch::{Foreground, ImageRef, Restart};
@@ -50,10 +50,7 @@ pub use service_tags::{invalid_tags, oversized_tags};
 pub use stack_scope::StackScope;
 pub use start_order::{Condition, StartDependency};
 pub use task::{CatchUp, Overlap, Run, Schedule, SkippedRun, TaskRules, Timetable};
-pub use template::{
-    ContainerTemplate, CopiedVolume, Mount, PodTemplate, default_drain, default_grace,
-    default_healthy,
-};
+pub use template::{ContainerTemplate, CopiedVolume, Mount, PodTemplate, default_drain, default_grace, default_healthy};
 pub use update::{Portion, UpdateLimits, UpdateRules};
 pub use vip::{Spread, Vip, VipPort};
 

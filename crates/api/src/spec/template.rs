@@ -1,9 +1,9 @@
 //! Pod and container templates.
 
 use super::{
-    BundleMount, Foreground, ImageRef, InstanceName, Restart, Variable,
-    Attachment, CheckTiming, ContainerKind, DnsOptions, HealthCheck, HostNamespaces, Limits, Logging, NetworkMode, OnChange,
-    Privileges, Probe, Probes, ProjectedFile, PublishedPort, StackScope, StartDependency, Tuning, is_default,
+    Attachment, BundleMount, CheckTiming, ContainerKind, DnsOptions, Foreground, HealthCheck, HostNamespaces, ImageRef,
+    InstanceName, Limits, Logging, NetworkMode, OnChange, Privileges, Probe, Probes, ProjectedFile, PublishedPort, Restart,
+    StackScope, StartDependency, Tuning, Variable, is_default,
 };
 use crate::{
     primitives::{

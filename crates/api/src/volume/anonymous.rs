@@ -45,7 +45,8 @@ pub fn is_temporary(path: &str) -> bool {
 
 /// Whether the template mounts something at or above a path.
 pub fn is_covered(container: &ContainerTemplate, path: &str) -> bool {
-    let mounts = container.mounts.iter().chain(&container.scratch_mounts).chain(&container.slot_mounts).map(|mount| &mount.target);
+    let mounts =
+        container.mounts.iter().chain(&container.scratch_mounts).chain(&container.slot_mounts).map(|mount| &mount.target);
     let mounts = mounts.chain(container.bundle_mounts.iter().map(|mount| &mount.target));
     let copies = container.copied_volumes.iter().map(|copy| &copy.path);
     mounts.chain(copies).chain(container.tuning.tmpfs.keys()).chain(&container.folders).any(|target| is_within(path, target))
@@ -104,7 +105,11 @@ impl<'a> Slot<'a> {
 
     /// Returns the mounts of all volumes that a container has in this slot. `declared` lists the image's `VOLUME` paths.
     pub fn mounts(self, container: &ContainerTemplate, declared: &[String]) -> Vec<Mount> {
-        let named = container.slot_mounts.iter().map(|mount| Mount { source: self.volume(&mount.source), no_copy: true, ..mount.clone() });
+        let named = container.slot_mounts.iter().map(|mount| Mount {
+            source: self.volume(&mount.source),
+            no_copy: true,
+            ..mount.clone()
+        });
         paths(container, declared).into_iter().map(|path| self.mount(container.name.as_str(), path)).chain(named).collect()
     }
 }

@@ -66,7 +66,7 @@ pub mod transfer;
 pub mod user;
 pub mod vip;
 pub mod volume;
-pub mod wait;
 pub mod vservice;
+pub mod wait;
 pub mod webhook;
 pub mod webserver;

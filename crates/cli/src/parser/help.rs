@@ -16,7 +16,10 @@ pub const GROUPS: &[(&str, &[&str])] = &[
     ("Copying containers and their files", &["cp", "diff", "export", "clone", "snapshot", "move", "transfer"]),
     ("Images and apps", &["image", "build", "commit", "pull", "push", "login", "logout", "registry", "apps", "search"]),
     ("Sites and load balancers", &["webserver", "site", "certificates", "hosts", "lb", "vip", "vservice"]),
-    ("Networks and discovery", &["publish", "unpublish", "port", "network", "rule", "policy", "ip", "service", "check", "endpoint"]),
+    (
+        "Networks and discovery",
+        &["publish", "unpublish", "port", "network", "rule", "policy", "ip", "service", "check", "endpoint"],
+    ),
     ("Data and configuration", &["db", "volume", "share", "pool", "backup", "restore", "config", "secret"]),
     ("Monitoring", &["ps", "inspect", "stats", "top", "events", "audit", "operation", "object", "metrics", "webhook"]),
     (

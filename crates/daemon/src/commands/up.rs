@@ -166,7 +166,7 @@ fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterS
         subnet,
         manager: true,
         draining: false,
-       cordoned: false,
+        cordoned: false,
         labels: Default::default(),
         key_fingerprint: String::new(),
         worker: false,

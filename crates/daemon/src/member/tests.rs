@@ -76,7 +76,7 @@ impl Server {
             subnet: "10.0.1.0/24".parse().unwrap(),
             manager: true,
             draining: false,
-           cordoned: false,
+            cordoned: false,
             labels: Default::default(),
             key_fingerprint: String::new(),
             worker: false,

@@ -8,6 +8,7 @@ mod disk;
 mod heal;
 mod interference;
 mod job_upgrades;
+mod kubernetes;
 mod manager_outage;
 mod managers;
 mod previous_release;

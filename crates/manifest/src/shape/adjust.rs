@@ -71,7 +71,9 @@ pub fn field(owner: &str, field: Field) -> Option<Field> {
         ("Db", "clients") => list_of(&forms::DB_CLIENT),
         ("Autoscaler", "cpu" | "memory") => Shape::Optional(Box::new(Shape::only(&forms::PERCENT))),
         ("GivenFile", "mode") => Shape::only(&forms::MODE),
-        ("VolumeStorage" | "BundleMount" | "BundleItem" | "BundleSource.text" | "BundleSource.fact", "mode") => Shape::Optional(Box::new(Shape::only(&forms::MODE))),
+        ("VolumeStorage" | "BundleMount" | "BundleItem" | "BundleSource.text" | "BundleSource.fact", "mode") => {
+            Shape::Optional(Box::new(Shape::only(&forms::MODE)))
+        }
         ("Probe", "http") => field.shape.clone().or_short(&forms::HTTP_PROBE),
         ("Probe" | "ContainerHook", "command") => field.shape.clone().or_short(&forms::SHELL_COMMAND),
         ("Account" | "FloatingIp", "password") | ("Db", "replication") | ("Backup", "passphrase") => secret(Encoding::Password),
@@ -84,7 +86,9 @@ pub fn field(owner: &str, field: Field) -> Option<Field> {
         _ => field.shape.clone(),
     };
     let about = match (owner, field.key.as_str()) {
-        ("GivenFile" | "VolumeStorage" | "BundleMount" | "BundleItem" | "BundleSource.text" | "BundleSource.fact", "mode") => "The permission bits in octal.".to_owned(),
+        ("GivenFile" | "VolumeStorage" | "BundleMount" | "BundleItem" | "BundleSource.text" | "BundleSource.fact", "mode") => {
+            "The permission bits in octal.".to_owned()
+        }
         ("DbLimits", "cpu") => "The CPU limit in cores: at least 0.1. Default: none.".to_owned(),
         _ => field.about.clone(),
     };

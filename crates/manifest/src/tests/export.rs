@@ -30,7 +30,10 @@ fn job(template: &Value, container: &Value) -> StackObject {
 #[test]
 fn every_kind_is_exported_as_it_was_written() {
     let stack = load(EVERY_KIND);
-    let resources = Kind::ALL.iter().filter(|kind| !Kind::SHARED.contains(kind) && **kind != Kind::Manifest).map(|kind| ObjectKind::from(*kind));
+    let resources = Kind::ALL
+        .iter()
+        .filter(|kind| !Kind::SHARED.contains(kind) && **kind != Kind::Manifest)
+        .map(|kind| ObjectKind::from(*kind));
     for kind in resources.chain([ObjectKind::Job, ObjectKind::Container, ObjectKind::Volume]) {
         assert!(sections().iter().any(|section| section.kind == kind), "stack files lack the kind {kind}");
         assert!(stack.objects.iter().any(|object| object.kind == kind), "the sample lacks the kind {kind}");

@@ -386,7 +386,9 @@ fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
     let host = &fleet.hosts[index];
     let lone = crate::network::routes::placed_containers(view.state).filter(|(_, one)| one.server == *name).count();
     let state = match (seen.liveness, seen.spec.draining) {
-        (Liveness::Alive, false) if seen.spec.cordoned => "is cordoned: its instances stay, and only global jobs get new ones".to_owned(),
+        (Liveness::Alive, false) if seen.spec.cordoned => {
+            "is cordoned: its instances stay, and only global jobs get new ones".to_owned()
+        }
         (Liveness::Alive, false) => "is up".to_owned(),
         (Liveness::Alive, true) => format!("is draining: {} still there", format_instance_count(host.instances)),
         (Liveness::Lost, _) => "is lost: it does not respond, and its instances are replaced elsewhere".to_owned(),

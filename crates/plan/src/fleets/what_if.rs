@@ -118,7 +118,7 @@ pub(super) fn add_server(state: &mut ClusterState, owner: &Name, kind: &str) -> 
         subnet: next_subnet(state).ok()?,
         manager: false,
         draining: false,
-       cordoned: false,
+        cordoned: false,
         labels,
         key_fingerprint: String::new(),
         worker: fleet.spec.worker,
@@ -126,7 +126,11 @@ pub(super) fn add_server(state: &mut ClusterState, owner: &Name, kind: &str) -> 
             cpu: size.cpu,
             memory: size.memory,
             arch: manager_arch(state).to_owned(),
-            features: vec![api::network::isolation::FEATURE.to_owned(), api::network::policies::FEATURE.to_owned(), api::spec::EXTENDED_PODS.to_owned()],
+            features: vec![
+                api::network::isolation::FEATURE.to_owned(),
+                api::network::policies::FEATURE.to_owned(),
+                api::spec::EXTENDED_PODS.to_owned(),
+            ],
             ..ServerFacts::default()
         },
         joined: Timestamp(0),

@@ -28,7 +28,7 @@ impl Model {
                 subnet: format!("10.0.{number}.0/24").parse().unwrap(),
                 manager: number == 1,
                 draining: false,
-               cordoned: false,
+                cordoned: false,
                 labels: Default::default(),
                 key_fingerprint: String::new(),
                 worker: false,

@@ -28,7 +28,8 @@ impl Timer {
             let names = state.servers.values().filter(|server| holds(server)).map(|server| &server.name);
             names.map(|name| (name.clone(), known.get(name).copied().unwrap_or(now))).collect::<BTreeMap<_, _>>()
         };
-        self.in_service = since(&self.in_service, &|server| server.is_schedulable() && state.liveness(&server.name) == Liveness::Alive);
+        self.in_service =
+            since(&self.in_service, &|server| server.is_schedulable() && state.liveness(&server.name) == Liveness::Alive);
         self.draining = since(&self.draining, &|server| server.draining);
     }
 

@@ -232,7 +232,7 @@ impl World {
             subnet: format!("10.{high}.{low}.0/24").parse().unwrap(),
             manager: number == 1,
             draining: false,
-           cordoned: false,
+            cordoned: false,
             labels: words[3..]
                 .iter()
                 .map(|word| word.split_once('=').unwrap())
@@ -244,7 +244,11 @@ impl World {
                 memory: words[1].parse::<Bytes>().unwrap(),
                 cpu: words[2].parse::<Cpu>().unwrap(),
                 wireguard: Some(api::network::wireguard::PublicKey([low; 32])),
-                features: vec![api::network::isolation::FEATURE.to_owned(), api::network::policies::FEATURE.to_owned(), api::spec::EXTENDED_PODS.to_owned()],
+                features: vec![
+                    api::network::isolation::FEATURE.to_owned(),
+                    api::network::policies::FEATURE.to_owned(),
+                    api::spec::EXTENDED_PODS.to_owned(),
+                ],
                 ..ServerFacts::default()
             },
             joined: self.now,

@@ -86,7 +86,11 @@ fn address_of(state: &ClusterState, spec: &JobSpec, placement: &Placement) -> Op
 /// Whether clients can reach a job by more than its DNS name: through a site, a load balancer, a published port, a virtual
 /// address or a discovery service.
 pub(crate) fn has_frontend(state: &ClusterState, spec: &JobSpec, plan: &JobPlan) -> bool {
-    if !spec.template.publish.is_empty() || spec.vip.is_some() || routes_to_job(state, &spec.name) || !spec.offers.services.is_empty() {
+    if !spec.template.publish.is_empty()
+        || spec.vip.is_some()
+        || routes_to_job(state, &spec.name)
+        || !spec.offers.services.is_empty()
+    {
         return true;
     }
     let own: BTreeSet<Ipv4Addr> = plan.placements.iter().filter_map(|one| address_of(state, spec, one)).collect();

@@ -127,5 +127,17 @@ impl Apply {
 /// Whether preparing an object of this kind may make servers check it or act on it.
 pub(crate) const fn involves_servers(kind: ObjectKind) -> bool {
     let ObjectKind::Other(kind) = kind else { return false };
-    !matches!(kind, Kind::Autoscaler | Kind::Manifest | Kind::Fleet | Kind::Config | Kind::Secret | Kind::Network | Kind::Rule | Kind::Webhook | Kind::Vservice | Kind::Policy)
+    !matches!(
+        kind,
+        Kind::Autoscaler
+            | Kind::Manifest
+            | Kind::Fleet
+            | Kind::Config
+            | Kind::Secret
+            | Kind::Network
+            | Kind::Rule
+            | Kind::Webhook
+            | Kind::Vservice
+            | Kind::Policy
+    )
 }

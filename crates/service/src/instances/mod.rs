@@ -166,12 +166,12 @@ impl Instances {
 
 /// Returns the template that an instance runs, if it is known.
 fn running_template(state: &ClusterState, owner: Owner<'_>, placement: &Placement) -> Option<Arc<PodTemplate>> {
-        // The instance of a removed container may still run after another container has taken its name.
-        let is_current = match owner {
-            Owner::Container(name) => admit::transfer::current_placement(state, name).is_some(),
-            Owner::Job(_) => true,
-        };
-        crate::view::template(state, owner, placement).filter(|_| is_current).cloned()
+    // The instance of a removed container may still run after another container has taken its name.
+    let is_current = match owner {
+        Owner::Container(name) => admit::transfer::current_placement(state, name).is_some(),
+        Owner::Job(_) => true,
+    };
+    crate::view::template(state, owner, placement).filter(|_| is_current).cloned()
 }
 
 /// Returns the server of the target's instance with this id.

@@ -107,10 +107,10 @@ pub(super) fn stage_start(txn: &mut Transaction, name: &Name, force: bool, disco
     }
     let mut contents = contents(&cached, id);
     if let Some(entries) = discovery.map(|discovery| discovery.current(id)) {
-    contents.extend((!entries.pairs.is_empty()).then(|| "keys of service discovery".to_owned()));
-    let has_registrations = entries.services.iter().any(|(_, row)| row.value.origin == Origin::Registered)
-        || entries.checks.iter().any(|(_, row)| row.value.origin == Origin::Registered);
-    contents.extend(has_registrations.then(|| "published services or checks".to_owned()));
+        contents.extend((!entries.pairs.is_empty()).then(|| "keys of service discovery".to_owned()));
+        let has_registrations = entries.services.iter().any(|(_, row)| row.value.origin == Origin::Registered)
+            || entries.checks.iter().any(|(_, row)| row.value.origin == Origin::Registered);
+        contents.extend(has_registrations.then(|| "published services or checks".to_owned()));
     }
     if let Some(first) = first_blocker(&cached.state, id, &contents).filter(|_| !force && !project.deleting) {
         return Err(Error::conflict(format!("project {name} is not empty: it has {first}"))

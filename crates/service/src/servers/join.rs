@@ -49,7 +49,7 @@ impl Servers {
                 manager: false,
                 worker,
                 draining: false,
-               cordoned: false,
+                cordoned: false,
                 labels: request.labels.clone(),
                 key_fingerprint: key_fingerprint.clone(),
                 facts: request.facts.clone(),

@@ -55,7 +55,7 @@ pub async fn first_server(store: &Rc<DurableStore>) -> Result<Server> {
         subnet: format!("10.0.{MANAGER_NUMBER}.0/24").parse().map_err(failed)?,
         manager: true,
         draining: false,
-       cordoned: false,
+        cordoned: false,
         labels: Default::default(),
         key_fingerprint: identity.fingerprint()?,
         worker: false,

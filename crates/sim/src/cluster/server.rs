@@ -52,7 +52,18 @@ pub fn facts() -> ServerFacts {
         arch: std::env::consts::ARCH.to_owned(),
         cgroups: "v2".to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        features: ["overlay", "nftables", "lxc", "bootstrap", "user namespaces", "projects", "policies", api::spec::EXTENDED_PODS].map(str::to_owned).into(),
+        features: [
+            "overlay",
+            "nftables",
+            "lxc",
+            "bootstrap",
+            "user namespaces",
+            "projects",
+            "policies",
+            api::spec::EXTENDED_PODS,
+        ]
+        .map(str::to_owned)
+        .into(),
         ..ServerFacts::default()
     }
 }

@@ -102,7 +102,8 @@ fn decode(source: &BundleRef, text: &ProjectedText, keys: &Keys) -> Result<Entri
     let entries = match text {
         ProjectedText::Plain(text) => bundle::decode(text.as_bytes()),
         ProjectedText::Sealed(text) => {
-            let value = keys.open(text).map_err(|error| DriverError::retryable(format!("{}: {}", source.key(), error.message)))?;
+            let value =
+                keys.open(text).map_err(|error| DriverError::retryable(format!("{}: {}", source.key(), error.message)))?;
             bundle::decode_secret(&value)
         }
     };

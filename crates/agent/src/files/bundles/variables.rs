@@ -132,7 +132,8 @@ mod tests {
         let mut known = Environment::default();
         known.set("A", Value::plain("a".to_owned())).unwrap();
         known.set("B", Value::plain("$(A)".to_owned())).unwrap();
-        for (text, expanded) in [("é$(A)$(A))", "éaa)"), ("$(B)", "$(A)"), ("$$(A)", "$(A)"), ("$$$(A)", "$a"), ("$(A$$", "$(A$")] {
+        for (text, expanded) in [("é$(A)$(A))", "éaa)"), ("$(B)", "$(A)"), ("$$(A)", "$(A)"), ("$$$(A)", "$a"), ("$(A$$", "$(A$")]
+        {
             assert_eq!(known.expand(text).unwrap().text, expanded);
         }
         for text in ["$(C)", "$A", "${A}", "$", "$()", "$(A$(A))", "$(C$$)"] {

@@ -38,7 +38,9 @@ impl ObjectNames for Backend {
         let Self { place, label: _, weight: _, scheme: _, path: _ } = self;
         match place {
             BackendTarget::Address(_) => Ok(()),
-            BackendTarget::Job(name, _) | BackendTarget::Service(name, _) | BackendTarget::Vservice(name, _) => name.visit_names(action),
+            BackendTarget::Job(name, _) | BackendTarget::Service(name, _) | BackendTarget::Vservice(name, _) => {
+                name.visit_names(action)
+            }
             BackendTarget::Host(host, _) => {
                 let (first, rest) = host.split_at(host.find('.').unwrap_or(host.len()));
                 let is_outside = rest.strip_prefix('.').is_some_and(|suffix| !CLUSTER_SUFFIXES.contains(&suffix));

@@ -133,7 +133,9 @@ fn parse_unweighted(text: &str) -> Option<Backend> {
         ["service", name, number] => (None, BackendTarget::Service(name.parse().ok()?, Some(parse_port(number)?))),
         ["job", name] => (None, BackendTarget::Job(name.parse().ok()?, None)),
         ["job", name, number] => (None, BackendTarget::Job(name.parse().ok()?, Some(parse_port(number)?))),
-        ["vservice", name, port] if NamedPort::is_name(port) => (None, BackendTarget::Vservice(name.parse().ok()?, port.to_owned())),
+        ["vservice", name, port] if NamedPort::is_name(port) => {
+            (None, BackendTarget::Vservice(name.parse().ok()?, port.to_owned()))
+        }
         [host, number] => (None, parse_target(host, parse_port(number)?)?),
         [label, host, number] => (Some(label.parse().ok()?), parse_target(host, parse_port(number)?)?),
         _ => return None,

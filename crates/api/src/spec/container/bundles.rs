@@ -102,7 +102,8 @@ impl Variable {
     }
 
     pub(super) fn problem(&self) -> Option<String> {
-        let (Self::Text { name, .. } | Self::Key { name, .. } | Self::Fact { name, .. } | Self::Bundle { prefix: name, .. }) = self;
+        let (Self::Text { name, .. } | Self::Key { name, .. } | Self::Fact { name, .. } | Self::Bundle { prefix: name, .. }) =
+            self;
         if name.contains(['=', '\0']) || (name.is_empty() && !matches!(self, Self::Bundle { .. })) {
             return Some(format!("{name:?} is not a variable's name: use text without ="));
         }
@@ -217,7 +218,8 @@ fn key_problem(key: &str) -> Option<String> {
 }
 
 fn mode_problem(mode: Option<u32>) -> Option<String> {
-    mode.filter(|mode| *mode > 0o777).map(|mode| format!("mode {mode:o} has bits other than read, write and execute: use 0 to 777"))
+    mode.filter(|mode| *mode > 0o777)
+        .map(|mode| format!("mode {mode:o} has bits other than read, write and execute: use 0 to 777"))
 }
 
 /// Checks a path in a mount. The server uses the names at the top that start with two dots.

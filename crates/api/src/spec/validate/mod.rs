@@ -1,7 +1,7 @@
 //! Validation of specs. All errors are returned at once, and each message explains what would be valid.
 
-mod lifecycle;
 mod job_rules;
+mod lifecycle;
 mod start_order;
 
 use crate::{
@@ -160,7 +160,8 @@ fn validate_container(container: &ContainerTemplate) -> Vec<String> {
 /// known once its image is resolved.
 pub fn system_container(container: &ContainerTemplate) -> Vec<String> {
     let rights = &container.rights;
-    let mut projected = container.files.iter().map(|file| &file.path).chain(container.bundle_mounts.iter().map(|one| &one.target));
+    let mut projected =
+        container.files.iter().map(|file| &file.path).chain(container.bundle_mounts.iter().map(|one| &one.target));
     let all = [
         (container.non_root || container.group.is_some(), "non_root or group: its init runs as root"),
         (container.tuning.init, "a small init: it has its own"),

@@ -5,5 +5,5 @@ mod selection;
 pub(crate) mod tracker;
 
 pub use allocation::allocate;
-pub(crate) use selection::{instance_name, routes_to_job};
 pub use selection::{Endpoint, endpoints};
+pub(crate) use selection::{instance_name, routes_to_job};

@@ -88,7 +88,9 @@ mod tests {
         }});
         let (state, spec) = (ClusterState::default(), serde_json::from_value(spec).unwrap());
         let text = nginx(&Resolver::new(&state), &spec).sites();
-        for (part, count) in [("location = /a ", 1), ("location /a/ ", 1), ("/b$is_args$args;", 1), ("name ~^;", 1), ("return 308", 0)] {
+        for (part, count) in
+            [("location = /a ", 1), ("location /a/ ", 1), ("/b$is_args$args;", 1), ("name ~^;", 1), ("return 308", 0)]
+        {
             assert_eq!(text.matches(part).count(), count, "{part}: {text}");
         }
     }

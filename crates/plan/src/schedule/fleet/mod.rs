@@ -97,7 +97,8 @@ impl Host<'_> {
         let candidates = lost.skipped.iter().flat_map(|ids| report.instances.range(InstanceId(ids.start)..InstanceId(ids.end)));
         let mut kept = candidates.filter(|(id, _)| lost.keeps(&report.server, **id));
         if kept.any(|(id, _)| strays.iter().all(|stray| stray.id != *id)) {
-            self.unschedulable = self.unschedulable.filter(|why| *why != Unschedulable::Cordoned).or(Some(Unschedulable::Unknown));
+            self.unschedulable =
+                self.unschedulable.filter(|why| *why != Unschedulable::Cordoned).or(Some(Unschedulable::Unknown));
         }
         let linked = strays.into_iter().filter(|stray| stray.conflict.is_none());
         linked.flat_map(|stray| stray.addresses).for_each(|address| self.addresses.reserve(address));

@@ -3,7 +3,7 @@
 pub mod mesh;
 mod names_on_demand;
 pub mod path_check;
-mod stack_names;
 mod policies;
+mod stack_names;
 pub mod user_networks;
 mod vservices;

@@ -80,7 +80,11 @@ impl Groups {
             address: None,
             standalone: false,
             has_policy: crate::network::policies::may_select(cluster.state, &spec.name, &spec.template),
-            is_extended: cluster.state.jobs.values().any(|job| job.placement.group.as_ref() == Some(group) && job.template.is_extended()),
+            is_extended: cluster
+                .state
+                .jobs
+                .values()
+                .any(|job| job.placement.group.as_ref() == Some(group) && job.template.is_extended()),
             stops_first: false,
             topology: Default::default(),
         };

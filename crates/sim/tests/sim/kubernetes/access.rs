@@ -197,7 +197,11 @@ fn namespaces_are_projects_and_nodes_are_servers() {
         let mut cordoned = get(root, node);
         (cordoned["spec"]["unschedulable"], cordoned["metadata"]["labels"]["disk"]) = (json!(true), json!("ssd"));
         assert_eq!([0; 2].map(|_| send(root, "PUT", node, &cordoned).0), [200, 409]);
-        assert!(lab.server_views().iter().all(|server| server.spec.cordoned && !server.spec.draining && server.spec.labels["disk"] == "ssd"));
+        assert!(
+            lab.server_views()
+                .iter()
+                .all(|server| server.spec.cordoned && !server.spec.draining && server.spec.labels["disk"] == "ssd")
+        );
         let mut tainted = get(root, node);
         tainted["spec"]["taints"] = json!([{"key": "a", "effect": "NoSchedule"}]);
         assert!(send(root, "PUT", node, &tainted).1.to_string().contains("Roost has no taints"));

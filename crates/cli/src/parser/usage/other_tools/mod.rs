@@ -98,7 +98,10 @@ const HINTS: &[(&str, &str)] = &[
     (concat!("logs ", workload!()), LOGS),
     ("logs pod", LOGS),
     ("expose|port-forward", PUBLISH),
-    ("cordon|uncordon|taint", "to keep new instances away: roost server cordon <server>; to end that: roost server uncordon <server>"),
+    (
+        "cordon|uncordon|taint",
+        "to keep new instances away: roost server cordon <server>; to end that: roost server uncordon <server>",
+    ),
     ("drain --ignore-daemonsets|--delete-emptydir-data", DRAIN),
     ("label", "to label a server: roost server set <server> <key>=<value>"),
     ("top nodes|node", LIST_SERVERS),

@@ -27,7 +27,9 @@ pub(crate) fn named_job<'a>(state: &'a ClusterState, backend: &Backend) -> Optio
     let (name, port) = match &backend.place {
         BackendTarget::Job(name, port) => (name.as_str(), *port),
         BackendTarget::Host(host, port) if service_name(host).is_none() => (workload_name(state, host)?, Some(*port)),
-        BackendTarget::Host(..) | BackendTarget::Address(_) | BackendTarget::Service(..) | BackendTarget::Vservice(..) => return None,
+        BackendTarget::Host(..) | BackendTarget::Address(_) | BackendTarget::Service(..) | BackendTarget::Vservice(..) => {
+            return None;
+        }
     };
     Some((state.jobs.get(name)?.as_ref(), port))
 }

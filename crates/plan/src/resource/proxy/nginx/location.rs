@@ -7,7 +7,10 @@ use super::{
     trusted_proxies::TrustedProxies,
     upstream::Upstream,
 };
-use api::resource::{frontend::proxy::HttpOptions, webserver::{EXACT, target_path}};
+use api::resource::{
+    frontend::proxy::HttpOptions,
+    webserver::{EXACT, target_path},
+};
 
 /// The directive that logs each request.
 pub const ACCESS_LOG: &str = "access_log /dev/stdout combined buffer=64k flush=1s;\n";
@@ -126,7 +129,9 @@ fn matchers(host: &Host<'_>, path: &str, route: &Route) -> Vec<String> {
         _ => vec![format!("= {path}"), below],
     };
     // An exact route wins, and Nginx refuses a repeated location.
-    all.retain(|matcher| !matcher.starts_with(EXACT) || host.site.is_none_or(|site| !site.paths.contains_key(&matcher.replace(' ', ""))));
+    all.retain(|matcher| {
+        !matcher.starts_with(EXACT) || host.site.is_none_or(|site| !site.paths.contains_key(&matcher.replace(' ', "")))
+    });
     all
 }
 

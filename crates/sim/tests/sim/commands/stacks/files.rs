@@ -332,7 +332,10 @@ fn the_export_of_every_kind_gives_the_same_export_on_an_empty_cluster() {
     // Each simulation needs a thread of its own.
     let on_new_cluster = |text: String| std::thread::spawn(move || export_after_applying(text)).join().unwrap();
     let first = on_new_cluster(EVERY_KIND.to_owned());
-    let resources = Kind::ALL.iter().filter(|kind| !Kind::SHARED.contains(kind) && **kind != Kind::Manifest).map(|kind| ObjectKind::from(*kind));
+    let resources = Kind::ALL
+        .iter()
+        .filter(|kind| !Kind::SHARED.contains(kind) && **kind != Kind::Manifest)
+        .map(|kind| ObjectKind::from(*kind));
     for kind in resources.chain([ObjectKind::Job, ObjectKind::Container, ObjectKind::Volume]) {
         assert!(first.lines().any(|line| line == format!("{kind}s:")), "no {kind} in:\n{first}");
     }

@@ -1,0 +1,9 @@
+//! Tests of the Kubernetes adapter.
+
+mod applications;
+mod client;
+mod kubectl;
+mod other_clients;
+mod rolling_update;
+mod stacks;
+mod transcript;

@@ -1,0 +1,5 @@
+//! Tests of the Kubernetes adapter.
+
+mod access;
+mod rest;
+mod stacks;
