@@ -57,6 +57,7 @@ pages! {
     drill: "docs/drill.md", Start::Cluster(2);
     rebalance: "docs/rebalance.md", Start::Cluster(2);
     jobs: "docs/jobs.md", Start::Cluster(2);
+    kubernetes: "docs/kubernetes.md", Start::Cluster(1);
     logs: "docs/logs.md", Start::Cluster(2);
     monitoring: "docs/monitoring.md", Start::Cluster(1);
     moving: "docs/moving.md", Start::Cluster(3);
@@ -91,11 +92,15 @@ const PROSE: &[&str] = &[
     "docs/design/README.md",
     "docs/docker.md",
     "docs/install.md",
+    "docs/kubernetes-ingress.md",
     "docs/performance.md",
+    "docs/pods.md",
     "docs/reference/commands.md",
     "docs/reference/compose-keys.md",
     "docs/reference/files.md",
     "docs/reference/flat-commands.md",
+    "docs/reference/kubernetes-differences.md",
+    "docs/reference/kubernetes-fields.md",
     "docs/reference/limits.md",
     "docs/reference/stack-files.md",
     "docs/reference/firewall.md",

@@ -31,7 +31,7 @@ const PUBLISH: &str = "to publish a port: roost publish <name> 8080:80";
 const ADD_SERVER: &str = "to add a server: roost token create, then on that server: roost join <token>";
 const CONTEXTS: &str = "to list clusters: roost context list; to choose one: roost context use <name>";
 const LIMITS: &str = "to change the limits of a container: roost set <container> --memory 512M";
-const NO_FILES: &str = "Roost reads Compose files and its own, but no Kubernetes or Nomad files: roost apply -f <file>";
+const APPLY_FILES: &str = "to run Kubernetes manifests, Compose files or stack files: roost apply -f <file>";
 
 /// Command patterns with their hints. The first pattern that matches is used.
 ///
@@ -43,7 +43,7 @@ const HINTS: &[(&str, &str)] = &[
     ("service rm|remove", DELETE_JOB),
     ("service info", "to list services: roost service list"),
     ("stack config", "to print a Compose project: roost compose config"),
-    ("validate|kustomize", NO_FILES),
+    ("validate|kustomize", APPLY_FILES),
     ("node|cluster|server inspect|describe|info", SHOW_SERVER),
     ("node|cluster drain|eligibility|evacuate|restore", DRAIN),
     ("node ps", "to list the containers of a server: roost ls <server>:"),
@@ -68,8 +68,8 @@ const HINTS: &[(&str, &str)] = &[
     ("get configmaps|configmap|cm", "to list configs: roost config list"),
     ("get pvc|pv|persistentvolumeclaims|persistentvolumes", "to list volumes: roost volume list"),
     ("get events|event|ev", "to see what happened: roost events"),
-    ("get networkpolicies|networkpolicy|netpol", "to list the rules between networks: roost rule list"),
-    ("get|create namespaces|namespace|ns", "Roost has no namespaces; to isolate containers: roost network add <name>"),
+    ("get networkpolicies|networkpolicy|netpol", "to list policies: roost policy list"),
+    ("get|create namespaces|namespace|ns", "a namespace is a project: roost project list; to add one: roost project add <name>"),
     ("describe nodes|node|no", SHOW_SERVER),
     ("describe", "to show an object: roost show <name>; to explain its state: roost why <name>"),
     (concat!("create ", workload!()), ADD_JOB),
@@ -77,7 +77,7 @@ const HINTS: &[(&str, &str)] = &[
     ("create configmap|cm", "to store a config: roost config add <name> <file>"),
     ("create ingress", "to serve an app at a host name: roost site add --help"),
     ("create service|svc", PUBLISH),
-    ("create -f|--filename", NO_FILES),
+    ("create -f|--filename", APPLY_FILES),
     ("run --replicas", ADD_JOB),
     ("run --image", "the image is an argument, not a flag: roost run -d <name> <image>"),
     (concat!("delete ", workload!()), DELETE_JOB),
