@@ -78,12 +78,15 @@ pub fn limit_files(state: &ClusterState, server: &Name, template: &mut PodTempla
     if !state.servers.get(server).is_some_and(|spec| spec.worker) {
         return;
     }
-    let mut given = Vec::new();
+    let (mut given, mut bundles) = (Vec::new(), BTreeSet::new());
     for_each_pod(state, server, |pod| {
         given.extend(pod.containers.iter().flat_map(|one| &one.files).map(|file| file.from.clone()));
+        bundles.extend(pod.bundles().cloned());
     });
     for member in &mut template.containers {
         member.files.retain(|file| matches!(file.from, Source::Text(_)) || given.contains(&file.from));
+        member.variables.retain(|variable| variable.bundle().is_none_or(|bundle| bundles.contains(bundle)));
+        member.bundle_mounts.retain(|mount| mount.bundles().all(|bundle| bundles.contains(bundle)));
     }
 }
 

@@ -9,7 +9,7 @@ use api::{
     ClusterState, Error, Name, Result,
     cluster::access::Role,
     project::{ProjectId, ProjectScope},
-    resource::Kind,
+    resource::{Kind, Manifest},
     spec::{JobSpec, PodTemplate},
     user::JOB,
     volume::anonymous::Slot,
@@ -41,6 +41,10 @@ fn templates(state: &ClusterState, project: ProjectId) -> Vec<(&Name, &PodTempla
         revisions.extend(plan.into_iter().flat_map(|plan| &plan.placements).map(|placement| placement.revision));
         all.extend(revisions.into_iter().filter_map(|revision| Some((name, &**plan::template_of(job, revision)?))));
     }
+    // A waiting manifest is completed with its writer's rights, whoever supplies its image, files and volumes.
+    let manifests = state.records.in_scope(Kind::Manifest, ProjectScope::One(project));
+    let waiting = manifests.filter_map(|record| Manifest::of(record)?.waiting.as_ref()?.job.as_ref());
+    all.extend(waiting.map(|(name, template)| (name, &**template)));
     // The only host mount of a project's endpoint is the socket of that project.
     all.retain(|(name, _)| project.is_default() || !matches!(state.owners.get(*name), Some((Kind::Endpoint, _))));
     all

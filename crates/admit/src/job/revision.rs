@@ -97,6 +97,7 @@ pub(super) fn check_changed(state: &ClusterState, before: &JobDefinition, fresh:
     validate::check(validate::job(fresh))?;
     plan::autoscale::check_job(state, fresh)?;
     check_settings(state, Some(before), fresh)?;
+    plan::storage::locality::check_added_volumes(state, fresh, &before.template)?;
     check_ports(state, fresh)
 }
 

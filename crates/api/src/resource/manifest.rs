@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Record, Resource, Secret, Spec};
-use crate::{Name, Result, Timestamp};
+use crate::{Name, Result, Timestamp, spec::PodTemplate};
 
 /// A Kubernetes object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -58,6 +58,10 @@ pub struct ManifestWait {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub actor: Option<Value>,
+    /// The stored name and the template of the job that will run, so that its inputs are protected already. Responses omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub job: Option<(Name, Arc<PodTemplate>)>,
 }
 
 /// Why a manifest waits.
@@ -99,7 +103,7 @@ impl Manifest {
 
 impl Resource for Manifest {
     fn redacted(&self) -> Self {
-        let waiting = self.waiting.clone().map(|wait| ManifestWait { actor: None, ..wait });
+        let waiting = self.waiting.clone().map(|wait| ManifestWait { actor: None, job: None, ..wait });
         Self { confidential: self.confidential.as_ref().map(Secret::redacted), waiting, ..self.clone() }
     }
 

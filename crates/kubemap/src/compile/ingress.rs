@@ -279,10 +279,10 @@ mod tests {
         let manifests = documents.map(|document| serde_json::from_value::<Manifest>(json!({"document": document})).unwrap());
         let sites = merge(&ClusterState::default(), ProjectId::DEFAULT, &manifests.each_ref());
         let own = &sites.by_host["a.example.org"];
-        let expected = [("", "vservice:web:http"), ("/api", "vservice:web:http/v1/"), ("=/api", "vservice:web:http")];
+        let expected = [("", "vservice::web:http"), ("/api", "vservice::web:http/v1/"), ("=/api", "vservice::web:http")];
         assert_eq!(own.site.routes().collect::<Vec<_>>(), expected);
         assert_eq!((own.secret.as_deref(), own.is_approved), (Some("key"), false));
-        assert_eq!(sites.by_host["*"].site.backend, "vservice:rest:80");
+        assert_eq!(sites.by_host["*"].site.backend, "vservice::rest:80");
         assert!(sites.warnings.concat().contains("an earlier rule has a.example.org/api/"));
     }
 

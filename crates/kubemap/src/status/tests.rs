@@ -122,7 +122,8 @@ fn failed_pull_shows_a_pending_pod_and_exceeds_the_deadline() {
     let mut web = Fixture::new(Kind::Deployment);
     web.declare("new");
     let message = "no image 0p00000a--hidden here\na line of a log".to_owned();
-    web.manifest.waiting = Some(ManifestWait { actor: None, cause: ManifestWaitCause::PullFailed, message, since: START });
+    web.manifest.waiting =
+        Some(ManifestWait { actor: None, job: None, cause: ManifestWaitCause::PullFailed, message, since: START });
     let expected = json!({"reason": "ErrImagePull", "message": "no image another-project here"});
     assert_eq!(web.list(Kind::Pod)[1]["status"]["containerStatuses"][0]["state"]["waiting"], expected);
     assert_eq!(web.progress(), "ReplicaSetUpdated");

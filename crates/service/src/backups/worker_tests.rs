@@ -28,6 +28,8 @@ async fn a_worker_is_not_chosen_by_its_name_or_its_report() {
 async fn a_saved_template_gains_no_secret_and_no_directory_in_a_proof() {
     let saved: PodTemplate = serde_json::from_value(json!({"containers": [{
         "name": "main", "image": {"name": "web"}, "files": [{"path": "/key", "from": {"secret": "other"}}],
+        "variables": [{"bundle": {"bundle": {"secret": "other"}}}],
+        "bundle_mounts": [{"target": "/keys", "sources": [{"keys": {"bundle": {"secret": "other"}}}]}],
         "mounts": [{"source": "data", "target": "/a"}, {"source": "../../other", "target": "/b"}],
     }]}))
     .unwrap();
@@ -37,6 +39,7 @@ async fn a_saved_template_gains_no_secret_and_no_directory_in_a_proof() {
     for (server, files) in [("s1", 1), ("s2", 0)] {
         admit::worker::limit_files(&state, &name(server), &mut copy);
         assert_eq!(copy.containers[0].files.len(), files);
+        assert_eq!(copy.bundles().count(), 2 * files);
     }
 }
 
@@ -57,4 +60,20 @@ async fn a_reported_volume_brings_no_workload_to_a_worker_unless_the_user_names_
     job.placement.servers.extend([name("s2")]);
     check_container(&state, &container).unwrap();
     assert_eq!(initial_homes(&state, &job, None).unwrap()[0].server, name("s2"));
+}
+
+#[tokio::test]
+async fn an_upgrade_follows_no_reported_volume_to_a_worker_unless_the_job_names_it() {
+    let mut state = with_worker("s2").await;
+    state.job_plans = Default::default();
+    Arc::make_mut(state.reports.get_mut("s2").unwrap()).usage.volumes.insert("ledger".to_owned());
+    let mut job = api::spec::JobSpec::clone(state.jobs.values().next().unwrap());
+    job.placement = Default::default();
+    let (before, mount) = (Arc::clone(&job.template), json!({"source": "ledger", "target": "/a"}));
+    Arc::make_mut(&mut job.template).containers[0].mounts = vec![serde_json::from_value(mount).unwrap()];
+    let check = plan::storage::locality::check_added_volumes;
+    assert!(check(&state, &job, &before).unwrap_err().message.starts_with("the worker s2 reports a volume ledger"));
+    check(&state, &job, &job.template).unwrap();
+    job.placement.servers.extend([name("s2")]);
+    check(&state, &job, &before).unwrap();
 }

@@ -50,7 +50,7 @@ impl Obstacle {
             Self::MissingImage(_) => ManifestWaitCause::PullFailed,
             Self::Pull(_) => ManifestWaitCause::Pulling,
         };
-        ManifestWait { cause, message: self.message(), since: txn.now(), actor: Some(json!(txn.actor())) }
+        ManifestWait { cause, message: self.message(), since: txn.now(), actor: Some(json!(txn.actor())), job: None }
     }
 }
 
@@ -64,7 +64,19 @@ fn is_stopping(state: &ClusterState, name: &Name) -> bool {
         || (state.container_plans.contains_key(name) && !state.containers.contains_key(name))
 }
 
+/// Whether a server has a volume without a record. A claim that took it over would delete data that is not its own.
+fn is_unrecorded(state: &ClusterState, volume: &str) -> bool {
+    !state.volumes.contains_key(volume) && !admit::volume::views_named(state, volume).is_empty()
+}
+
 impl Objects {
+    /// Returns the wait to store. The `earlier` one of the same document is kept, unless it was refused to another caller.
+    pub fn wait(&self, txn: &Transaction, obstacle: &Obstacle, earlier: Option<ManifestWait>) -> ManifestWait {
+        let job = self.compiled.job.as_ref().map(|job| (job.name.clone(), Arc::new(job.definition.template.clone())));
+        let new = ManifestWait { job, ..obstacle.wait(txn) };
+        earlier.filter(|old| old.cause != ManifestWaitCause::Refused || old.actor == new.actor).unwrap_or(new)
+    }
+
     /// Returns the first obstacle. `is_prepared` says that tags have just been pulled again, and that the volume's data exists.
     pub fn obstacle(&self, state: &ClusterState, is_prepared: bool) -> Option<Obstacle> {
         let dependency = self.dependency(state).map(Obstacle::Dependency);
@@ -72,7 +84,6 @@ impl Objects {
             let asked = self.compiled.volume.as_ref().filter(|_| !is_prepared)?;
             let needs_server = match state.volumes.get(&asked.name) {
                 Some(volume) => asked.settings.size.or(asked.storage.size).is_some_and(|size| volume.storage.size != Some(size)),
-                // Data without a record is from an attempt that was interrupted before its commit.
                 None => new_volume(state, asked).map_or(true, |new| new.holder.is_some() || new.storage.source.is_some()),
             };
             needs_server.then_some(Obstacle::Volume)
@@ -95,6 +106,8 @@ impl Objects {
             "the pods of an earlier workload of this name are still stopping"
         } else if compiled.volume.as_ref().is_some_and(|volume| is_released(state, &volume.name)) {
             "the volume of an earlier claim of this name is deleted once no pod uses it"
+        } else if compiled.volume.as_ref().is_some_and(|volume| is_unrecorded(state, &volume.name)) {
+            "a server has a volume of this name that belongs to no claim: delete that volume, or use another name"
         } else {
             return None;
         };

@@ -51,7 +51,7 @@ impl Manifests {
 fn stage_scaled(txn: &mut Transaction, mut manifest: Manifest, objects: &Objects, count: u32) -> Result<()> {
     // A claim may have been deleted since the last write.
     let dependency = objects.obstacle(&txn.state(), true).filter(|obstacle| matches!(obstacle, Obstacle::Dependency(_)));
-    manifest.waiting = manifest.waiting.or_else(|| dependency.map(|obstacle| obstacle.wait(txn)));
+    manifest.waiting = manifest.waiting.or_else(|| dependency.map(|obstacle| objects.wait(txn, &obstacle, None)));
     if manifest.waiting.is_some() {
         objects.stage_count(txn)?;
     } else {

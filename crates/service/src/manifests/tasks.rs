@@ -10,7 +10,7 @@ use super::{
 };
 use crate::volumes::Selector;
 use admit::{
-    Actor,
+    Actor, Verb,
     manifests::{is_needed, is_released, is_unmounting},
 };
 use api::{
@@ -131,6 +131,16 @@ impl Pending {
         self.id.manifest(state).filter(|manifest| manifest.waiting.as_ref().is_some_and(is_same))
     }
 
+    /// Returns the caller that began the wait, with the rights that it has now.
+    fn writer(&self, state: &ClusterState) -> Result<Actor> {
+        let actor: Actor = serde_json::from_value(pending.wait.actor.clone().unwrap_or_default())
+            .map_err(|_| Error::failed("the manifest does not record its writer").hint("change it, or create it again"))?;
+        // An operator begins a wait by scaling.
+        let verb = if actor.may(Verb::Deploy).is_ok() { Verb::Deploy } else { Verb::Operate };
+        let current = actor.in_scope(state, actor.scope, cluster::clock::now()).ok().filter(|now| now.may(verb).is_ok());
+        current.ok_or_else(|| Error::not_allowed("its writer may no longer change it").hint("change it, or create it again"))
+    }
+
     /// Stages another cause for the wait, and returns whether that is a change.
     fn stage_cause(&self, txn: &mut Transaction, cause: ManifestWaitCause, message: String) -> Result<bool> {
         let (state, waiting) = (txn.state(), Some(ManifestWait { cause, message, ..self.wait.clone() }));
@@ -180,8 +190,7 @@ impl Manifests {
     }
 
     async fn complete(&self, pending: &Pending) -> Result<()> {
-        let actor: Actor = serde_json::from_value(pending.wait.actor.clone().unwrap_or_default())
-            .map_err(|_| Error::failed("the manifest does not record its writer").hint("change it, or create it again"))?;
+        let actor = pending.writer(&self.cluster.state())?;
         let state = self.cluster.state();
         let Some(manifest) = pending.manifest(&state) else { return Ok(()) };
         let objects = Objects::compile(&state, &pending.id, &manifest.document).map_err(api_error)?;
@@ -201,6 +210,8 @@ impl Manifests {
             (None, _) => {}
         }
         let _blocker = self.images.block_pruning().await;
+        // A pull can take minutes.
+        let actor = pending.writer(&self.cluster.state())?;
         self.cluster.transact(&actor, false, |txn| self.stage_completion(txn, pending, volume.as_ref())).await.map(drop)
     }
 

@@ -153,3 +153,47 @@ async fn the_route_of_resources_seals_a_secret_and_ignores_a_given_wait() {
 fn failures_have_local_names() {
     assert_eq!(failure(Error::conflict("job 0p3fa91c--web exists").hint("wait")).message, "job web exists; wait");
 }
+
+async fn alice(all: &Services, role: api::user::ProjectRole) -> Actor {
+    let (now, scope) = (cluster::clock::now(), api::project::ProjectScope::One(ProjectId::DEFAULT));
+    let user = api::user::User { roles: [(ProjectId::DEFAULT, role)].into(), ..api::user::User::new("alice", now) };
+    all.cluster.transact(&ROOT, false, |txn| txn.put(&user)).await.unwrap();
+    Actor::for_user(&all.cluster.state(), "alice", scope, now).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_does_not_outlast_the_role_of_its_writer() {
+    let (all, kind) = (Services::sample().await, Kind::Deployment);
+    let deployer = alice(&all, api::user::ProjectRole::Deployer).await;
+    let write = own_write(kind.preferred(), &id(kind), Change::Patch(PatchType::Apply, deployment("late:1", "a")));
+    all.manifests.write(&deployer, write, false).await.unwrap();
+    alice(&all, api::user::ProjectRole::Operator).await;
+    import(&all, "late:1", "sha256:11").await;
+    assert_eq!(all.manifests.run(&due(&all)[0]).await.unwrap_err().kind, api::Kind::NotAllowed);
+    assert!(!all.cluster.state().jobs.contains_key("shop"));
+    apply(&all, kind, deployment("late:1", "a")).await.unwrap();
+    assert!(all.cluster.state().jobs.contains_key("shop"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deployer_supplies_nothing_to_a_waiting_privileged_workload() {
+    let (all, kind, mut body) = (Services::sample().await, Kind::ConfigMap, deployment("late:1", "a"));
+    let deployer = alice(&all, api::user::ProjectRole::Deployer).await;
+    let container = &mut body["spec"]["template"]["spec"]["containers"][0];
+    container["securityContext"] = json!({"privileged": true});
+    container["envFrom"] = json!([{"configMapRef": {"name": "shop"}}]);
+    apply(&all, Kind::Deployment, body).await.unwrap();
+    assert!(deployer.may_push(&all.cluster.state(), "late").is_err());
+    let write = own_write(kind.preferred(), &id(kind), Change::Patch(PatchType::Apply, json!({"data": {"A": "b"}})));
+    assert_eq!(all.manifests.write(&deployer, write, false).await.map(drop).unwrap_err().reason, Reason::Forbidden);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_does_not_take_over_a_volume_that_a_mount_has_created() {
+    let (mut state, kind) = (Services::sample().await.cluster.state(), Kind::PersistentVolumeClaim);
+    let claim = json!({"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
+    let objects = super::objects::Objects::compile(&state, &id(kind), &claim).unwrap();
+    assert_eq!(objects.obstacle(&state, true), None);
+    std::sync::Arc::make_mut(state.reports.get_mut("s2").unwrap()).usage.volumes.insert("shop".to_owned());
+    assert!(objects.obstacle(&state, true).unwrap().message().contains("belongs to no claim"));
+}

@@ -124,7 +124,7 @@ impl Manifests {
     fn stage_with_objects(&self, txn: &mut Transaction, mut manifest: Manifest, objects: &Objects) -> Result<()> {
         let (state, id) = (txn.state(), &objects.id);
         let (obstacle, is_new) = (objects.obstacle(&state, false), id.stored(&state).is_none());
-        manifest.waiting = obstacle.as_ref().map(|obstacle| manifest.waiting.take().unwrap_or_else(|| obstacle.wait(txn)));
+        manifest.waiting = obstacle.as_ref().map(|obstacle| objects.wait(txn, obstacle, manifest.waiting.take()));
         if id.stage(txn, manifest)? {
             let (verb, reason) = if is_new { ("create", EventReason::Created) } else { ("change", EventReason::Changed) };
             txn.note(format!("{verb} {}", id.object()));

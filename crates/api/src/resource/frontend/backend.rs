@@ -87,7 +87,8 @@ pub enum BackendTarget {
     /// Every healthy instance of a job. The default port is that of the job's first service, then its first published port,
     /// then 80.
     Job(Name, Option<u16>),
-    /// The instances behind a TCP port of a virtual service, written `vservice:name:port`. The port is a number or a name.
+    /// The instances behind a TCP port of a virtual service, written `vservice::name:port`. The port is a number or a name.
+    /// With a single colon, `vservice` is the label of a host.
     Vservice(Name, String),
 }
 
@@ -133,7 +134,7 @@ fn parse_unweighted(text: &str) -> Option<Backend> {
         ["service", name, number] => (None, BackendTarget::Service(name.parse().ok()?, Some(parse_port(number)?))),
         ["job", name] => (None, BackendTarget::Job(name.parse().ok()?, None)),
         ["job", name, number] => (None, BackendTarget::Job(name.parse().ok()?, Some(parse_port(number)?))),
-        ["vservice", name, port] if NamedPort::is_name(port) => {
+        ["vservice", "", name, port] if NamedPort::is_name(port) => {
             (None, BackendTarget::Vservice(name.parse().ok()?, port.to_owned()))
         }
         [host, number] => (None, parse_target(host, parse_port(number)?)?),
@@ -196,7 +197,7 @@ impl fmt::Display for BackendTarget {
             Self::Address(address) => write!(f, "{address}"),
             Self::Host(host, port) => write!(f, "{host}:{port}"),
             Self::Service(name, port) => write!(f, "service:{name}{}", at(port)),
-            Self::Vservice(name, port) => write!(f, "vservice:{name}:{port}"),
+            Self::Vservice(name, port) => write!(f, "vservice::{name}:{port}"),
             Self::Job(name, port) => write!(f, "job:{name}{}", at(port)),
         }
     }
@@ -268,6 +269,14 @@ mod tests {
             ("a:80//", "not a path"),
         ] {
             assert!(text.parse::<Backend>().unwrap_err().message.contains(says), "{text}");
+        }
+    }
+
+    #[test]
+    fn vservice_is_still_a_label() {
+        for (text, is_label) in [("vservice:web:80", true), ("vservice:10.0.4.20:80", true), ("vservice::web:80", false)] {
+            let backend: Backend = text.parse().unwrap();
+            assert_eq!((backend.to_string().as_str(), backend.label.is_some()), (text, is_label));
         }
     }
 

@@ -81,9 +81,9 @@ mod tests {
 
     #[test]
     fn exact_paths_plain_http_and_any_host_are_served() {
-        let paths = serde_json::json!({"/a": "vservice:web:http", "=/a": "192.0.2.1:80/b"});
+        let paths = serde_json::json!({"/a": "vservice::web:http", "=/a": "192.0.2.1:80/b"});
         let spec = serde_json::json!({"server": "s1", "image": {"name": "nginx"}, "sites": {
-            "*": {"backend": "vservice:web:80"},
+            "*": {"backend": "vservice::web:80"},
             "a.example": {"paths": paths, "allow_http": true, "tls": {"certificate": "c"}},
         }});
         let (state, spec) = (ClusterState::default(), serde_json::from_value(spec).unwrap());

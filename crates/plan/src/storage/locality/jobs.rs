@@ -95,6 +95,22 @@ fn check_confirmed(state: &ClusterState, spec: &JobSpec, server: &Name, volume: 
     Ok(())
 }
 
+/// Refuses a changed job whose added volumes only workers report, without confirmation. `before` is its earlier template.
+pub fn check_added_volumes(state: &ClusterState, spec: &JobSpec, before: &PodTemplate) -> Result<()> {
+    let added: Vec<&str> = spec.template.volumes().filter(|volume| before.volumes().all(|old| old != *volume)).collect();
+    // Only a single instance follows a named volume, and only while it has no data elsewhere.
+    let has_home = state.job_plans.get(&spec.name).is_some_and(|plan| plan.homes.iter().any(|home| home.slot == 1));
+    if added.is_empty() || has_home || spec.placement.global {
+        return Ok(());
+    }
+    let mut servers = servers_with_all_volumes(state, &spec.template);
+    servers.retain(|server| allows_server(spec, server));
+    if servers.iter().any(|server| may_follow(state, spec, server)) {
+        return Ok(());
+    }
+    servers.iter().try_for_each(|server| added.iter().try_for_each(|volume| check_confirmed(state, spec, server, volume)))
+}
+
 /// Whether [`check_confirmed`] passes for every volume of a job that a server reports.
 fn may_follow(state: &ClusterState, spec: &JobSpec, server: &Name) -> bool {
     let Some(report) = state.reports.get(server).filter(|_| is_worker(state, server)) else { return true };

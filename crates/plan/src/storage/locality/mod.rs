@@ -14,7 +14,7 @@ pub mod warnings;
 mod workers;
 
 pub(crate) use jobs::{base_container, servers_of_slot};
-pub use jobs::{deleted_job_record, expired_records, group_data_server, initial_homes, slot_with_data_on};
+pub use jobs::{check_added_volumes, deleted_job_record, expired_records, group_data_server, initial_homes, slot_with_data_on};
 pub use location::{check_container, holders, share_volumes};
 pub(crate) use location::{conflicting_affinities, servers_with_all_volumes};
 pub use paths::{carry_volumes, instance_volumes};

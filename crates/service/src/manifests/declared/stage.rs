@@ -137,7 +137,7 @@ impl Manifests {
         let is_written = !how.restores || before != Some(&manifest);
         manifest.by_administrator |= is_written && id.kind == Kind::Ingress && txn.actor().is_admin();
         let obstacle = objects.obstacle(&state, true);
-        manifest.waiting = obstacle.as_ref().map(|obstacle| manifest.waiting.take().unwrap_or_else(|| obstacle.wait(txn)));
+        manifest.waiting = obstacle.as_ref().map(|obstacle| objects.wait(txn, obstacle, manifest.waiting.take()));
         let (is_changed, mut warnings) = (id.stage(txn, manifest)?, Vec::new());
         if before.is_some() {
             stage_pruning(txn, id, &objects.references())?;
