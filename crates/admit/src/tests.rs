@@ -297,6 +297,7 @@ fn upgrades_after_a_rollback_start_from_the_effective_revision() {
         last_batch: NOW,
         healthy_since: None,
         proven: false,
+        suspended: false,
         message: None,
     };
     let plan = JobPlan { rollout: Some(rollout), ..JobPlan::default() };

@@ -148,6 +148,16 @@ impl<'a> Deleter<'a> {
         Ok(Self { call, options, dry_run: is_dry_run(call)? || in_body })
     }
 
+    /// Refreshes the cached pods before a workload is deleted, so that they stay visible until they have stopped.
+    async fn load_pods(&self, cache: &Cache) -> Result<()> {
+        if self.dry_run || self.call.target.resource.kind.pod_template().is_none() {
+            return Ok(());
+        }
+        let mut call = Call::clone(self.call);
+        call.target.resource = Kind::Pod.preferred();
+        cache.current(&call, &Source::all(&call)).await.map(drop)
+    }
+
     async fn delete(&self, name: &str) -> Result<()> {
         let deletion = Deletion { kind: self.call.target.resource.kind, name: name.to_owned(), options: self.options.clone() };
         self.call.services.manifests.delete(&self.call.actor, deletion, self.dry_run).await
@@ -158,8 +168,17 @@ pub async fn delete(cache: &Cache, presenter: &Presenter, name: &str, body: Valu
     let (call, resource) = (&presenter.call, presenter.call.target.resource);
     let deleter = Deleter::new(call, body)?;
     let before = look_up(cache, call, name).await?;
-    deleter.delete(name).await?;
+    deleter.load_pods(cache).await?;
+    match deleter.delete(name).await {
+        // Only the cache has the pod of a deleted workload.
+        Err(failure) if failure.reason == Reason::NotFound && resource.kind == Kind::Pod && before.found.is_ok() => {}
+        other => other?,
+    }
     let after = look_up(cache, call, name).await?;
+    let is_forced = !deleter.dry_run && deleter.options["gracePeriodSeconds"] == 0;
+    if is_forced && let Ok(found) = &after.found {
+        cache.lock(resource.kind).await.forget_terminating(found.source.key, name);
+    }
     let uid = before.found.as_ref().map(|found| found.entry.uid.to_string()).unwrap_or_default();
     // Generated clients expect the object for these kinds, and a status for the others.
     let returns_object = matches!(
@@ -185,6 +204,7 @@ pub async fn delete_collection(cache: &Cache, presenter: Presenter, body: Value)
     let call = &presenter.call;
     let deleter = Deleter::new(call, body)?;
     let (page, mut first_failure) = (Page::select(cache, call).await?, None);
+    deleter.load_pods(cache).await?;
     for found in &page.objects {
         let deleted = deleter.delete(&found.entry.name).await;
         first_failure = first_failure.or(deleted.err().filter(|failure| failure.reason != Reason::NotFound));

@@ -320,6 +320,9 @@ pub struct Rollout {
     /// wait.
     #[serde(default)]
     pub proven: bool,
+    /// Whether a pause has suspended the deadline, which starts again when the upgrade is resumed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub suspended: bool,
     /// The reason for the failure, with the last log lines if there are any.
     #[serde(default)]
     pub message: Option<String>,

@@ -24,6 +24,9 @@ pub struct TaskRules {
     /// How many failed attempts of all instances together are run again before the task fails. If set, `retries` has no effect.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub total_retries: Option<u32>,
+    /// Keeps the ended instances of a failed task or of a run, with their logs, until it is deleted. Default: for one minute.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keep_instances: bool,
 }
 
 impl TaskRules {
@@ -135,4 +138,11 @@ pub struct Run {
     pub at: Timestamp,
     /// Whether the schedule started the run.
     pub scheduled: bool,
+}
+
+impl super::JobSpec {
+    /// Whether the job is a task that keeps its ended instances until it is deleted.
+    pub fn keeps_ended_instances(&self) -> bool {
+        self.task.as_ref().is_some_and(|task| task.keep_instances)
+    }
 }

@@ -25,6 +25,9 @@ pub struct PodTemplate {
     /// every server.
     #[serde(default)]
     pub publish: Vec<PublishedPort>,
+    /// Forwards a job's published ports only to the instances on the server that gets the connection.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub publish_locally: bool,
     /// The grace period between the stop signal and the kill.
     #[serde(default = "default_grace")]
     pub stop_grace: Span,
@@ -97,6 +100,7 @@ impl PodTemplate {
         Self {
             containers: vec![container],
             publish: Vec::new(),
+            publish_locally: false,
             stop_grace: default_grace(),
             drain_timeout: default_drain(),
             healthy_deadline: default_healthy(),

@@ -11,7 +11,10 @@ use std::time::Duration;
 use api::project::{ProjectId, Projects};
 use api::{cluster::store_key, resource::manifest::Manifest};
 use cluster::CachedState;
-use kubemap::{names::VERSION_SHIFT, status::Item};
+use kubemap::{
+    names::VERSION_SHIFT,
+    status::{Item, Terminating},
+};
 use kubeobject::{Failure, Kind, Reason, Result};
 use tokio::time::Instant;
 
@@ -54,6 +57,8 @@ struct Slot {
     /// Whether the refresh in progress has found the object.
     is_listed: bool,
     entry: Arc<Entry>,
+    /// Set for the pod of a deleted workload, which only this cache still has.
+    terminating: Option<Terminating>,
 }
 
 /// The objects of one project.
@@ -124,17 +129,18 @@ impl Collection {
                     self.update_object(key, cached, &mut slots, item);
                 }
                 slots.retain(|_, slot| {
-                    if !slot.is_listed {
+                    let stays = std::mem::take(&mut slot.is_listed) || self.keep_terminating(key, cached, slot);
+                    if !stays {
                         self.record(key, Some(Arc::clone(&slot.entry)), None);
                     }
-                    std::mem::take(&mut slot.is_listed)
+                    stays
                 });
                 (slots, oldest)
             }
             None => {
                 let slots = items.into_iter().map(|item| {
                     let entry = Arc::new(Entry::new(self.kind, &mut (item.render)(), self.began));
-                    (item.name, Slot { fingerprint: item.fingerprint, is_listed: false, entry })
+                    (item.name, Slot { fingerprint: item.fingerprint, is_listed: false, entry, terminating: None })
                 });
                 (slots.collect(), self.began)
             }
@@ -142,6 +148,31 @@ impl Collection {
         self.views.insert(key, View { slots, oldest, sequence: cached.sequence, refreshed: base::env::timer() });
         if self.version > self.began {
             self.trim_log(self.began);
+        }
+    }
+
+    /// Shows a pod that is no longer listed as terminating, and returns whether its instance is still stopping.
+    fn keep_terminating(&mut self, key: Key, cached: &CachedState, slot: &mut Slot) -> bool {
+        let has_project = key.project.is_default() || cached.state.projects.get(key.project).is_some();
+        if self.kind != Kind::Pod || !has_project {
+            return false;
+        }
+        if let Some(terminating) = &slot.terminating {
+            return terminating.continues(&cached.state);
+        }
+        let mut pod = slot.entry.object();
+        let Some(terminating) = Terminating::begin(&cached.state, &mut pod, cluster::clock::now()) else { return false };
+        (slot.terminating, slot.fingerprint) = (Some(terminating), 0);
+        let old = std::mem::replace(&mut slot.entry, Arc::new(Entry::new(self.kind, &mut pod, self.version + 1)));
+        self.record(key, Some(old), Some(Arc::clone(&slot.entry)));
+        true
+    }
+
+    /// Removes the pod of a deleted workload without waiting until it has stopped.
+    pub fn forget_terminating(&mut self, key: Key, name: &str) {
+        let view = self.views.get_mut(&key).filter(|view| view.slots.get(name).is_some_and(|slot| slot.terminating.is_some()));
+        if let Some(slot) = view.and_then(|view| view.slots.remove(name)) {
+            self.record(key, Some(slot.entry), None);
         }
     }
 
@@ -168,7 +199,7 @@ impl Collection {
         }
         let entry = Arc::new(Entry::new(self.kind, &mut object, self.version + 1));
         self.record(key, old, Some(Arc::clone(&entry)));
-        slots.insert(item.name, Slot { fingerprint: item.fingerprint, is_listed: true, entry });
+        slots.insert(item.name, Slot { fingerprint: item.fingerprint, is_listed: true, entry, terminating: None });
     }
 
     fn stored_revision(&self, cached: &CachedState, project: ProjectId, name: &str) -> Option<u64> {

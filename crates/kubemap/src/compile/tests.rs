@@ -54,6 +54,7 @@ fn an_everyday_deployment_causes_no_warning() {
     assert_eq!(app.probes.readiness.as_ref().unwrap().probe, Probe::http(80, "/up"));
     assert_eq!((app.limits.memory, job.template.memory(), job.template.cpu()), (None, Bytes(1 << 20), Cpu(1)));
     assert!(app.entrypoint.is_none() && app.check().is_none() && job.template.restricted_flags().is_empty());
+    assert_eq!((job.update.min_ready, json!(app.variables)), (Span(0), json!(["vservices"])));
     assert_eq!(job.template.naming.search[0], "shop.svc.cluster.local");
 }
 
@@ -61,6 +62,7 @@ fn an_everyday_deployment_causes_no_warning() {
 fn each_kind_gets_its_rules() {
     let pod = template(json!({}), json!({}));
     let spec = json!({"template": pod});
+    assert_eq!(job(Kind::Deployment, spec.clone()).update.min_ready, Span::seconds(2));
     assert!(job(Kind::DaemonSet, spec.clone()).placement.global);
     assert!(job(Kind::ReplicationController, spec.clone()).update.on_replacement);
     assert!(job(Kind::Pod, pod["spec"].clone()).task.is_none());
@@ -82,7 +84,7 @@ fn variables_keep_their_order_and_fields_are_not_expanded() {
         {"name": "C", "valueFrom": {"resourceFieldRef": {"resource": "requests.cpu"}}},
     ]);
     let container = json!({"env": env, "envFrom": [{"secretRef": {"name": "db"}}], "resources": {"limits": {"cpu": "1100m"}}});
-    let all = json!(deployment(container, json!({})).template.containers[0].variables);
+    let all = json!(deployment(container, json!({"enableServiceLinks": false})).template.containers[0].variables);
     let found = json!([all[0]["bundle"]["bundle"], all[1]["fact"]["fact"], all[2]["text"]["value"], all[3]["text"]["value"]]);
     assert_eq!(found, json!([{"secret": "db"}, "address", "$$(A)", "2"]));
 }

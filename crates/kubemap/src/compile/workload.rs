@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::output::{Compiled, CompiledJob, Input};
 use super::pod;
-use super::read::{flag, given, number, seconds, text};
+use super::read::{flag, given, items, number, seconds, text};
 use crate::names;
 
 /// The default of a Deployment's `progressDeadlineSeconds`, which also applies to the kinds without that field.
@@ -18,6 +18,9 @@ const PROGRESS_DEADLINE: Span = Span::seconds(600);
 
 /// The default of `backoffLimit`. The job template of a CronJob is stored without defaults.
 const BACKOFF_LIMIT: u32 = 6;
+
+/// How long a pod without a readiness probe must run before it is available, so that a crash at its start completes no rollout.
+const STABLE_TIME: Span = Span::seconds(2);
 
 pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), Failure> {
     let spec = &input.document["spec"];
@@ -31,7 +34,7 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
         Kind::Pod => {
             let deadline = seconds(&spec["activeDeadlineSeconds"]);
             let ends = definition.template.wait_for_all || deadline.is_some();
-            definition.task = ends.then(|| TaskRules { deadline, ..TaskRules::default() });
+            definition.task = ends.then(|| TaskRules { deadline, keep_instances: true, ..TaskRules::default() });
             definition.update.recreate = !ends;
         }
         Kind::Job => set_task(spec, &mut definition),
@@ -65,7 +68,7 @@ fn update_rules(kind: Kind, spec: &Value) -> UpdateRules {
     let is_stateful = kind == Kind::StatefulSet;
     UpdateRules {
         monitor: Some(Span(0)),
-        min_ready: seconds(&spec["minReadySeconds"]).unwrap_or_default(),
+        min_ready: min_ready(kind, spec),
         surge: portion(&rolling["maxSurge"]),
         unavailable: portion(&rolling["maxUnavailable"]),
         partition: number(&rolling["partition"]).unwrap_or(0),
@@ -75,6 +78,12 @@ fn update_rules(kind: Kind, spec: &Value) -> UpdateRules {
         ordered: is_stateful && spec["podManagementPolicy"] != "Parallel",
         ..UpdateRules::default()
     }
+}
+
+fn min_ready(kind: Kind, spec: &Value) -> Span {
+    let needs_time = matches!(kind, Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet)
+        && items(&spec["template"]["spec"]["containers"]).any(|container| container["readinessProbe"].is_null());
+    seconds(&spec["minReadySeconds"]).filter(|time| time.0 > 0).or(needs_time.then_some(STABLE_TIME)).unwrap_or_default()
 }
 
 fn portion(value: &Value) -> Option<Portion> {
@@ -91,6 +100,7 @@ fn set_task(spec: &Value, definition: &mut JobDefinition) {
         total_retries: per_index.is_none().then(|| number(&spec["backoffLimit"]).unwrap_or(BACKOFF_LIMIT)),
         deadline: seconds(&spec["activeDeadlineSeconds"]).map(|deadline| deadline.max(Span(1))),
         parallelism: Some(parallelism.max(1)),
+        keep_instances: true,
     });
     if spec["completionMode"] == "Indexed" {
         let index = Variable::Fact { name: "JOB_COMPLETION_INDEX".to_owned(), fact: InstanceFact::Ordinal };

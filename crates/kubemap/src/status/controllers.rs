@@ -148,10 +148,12 @@ fn oldest<'p, 'a>(pods: &'p [Pod<'a>]) -> Vec<&'p Pod<'a>> {
 fn stateful_set(workload: &Workload<'_>, pods: &[Pod<'_>]) -> Value {
     let slots = oldest(pods);
     let counts = Counts::of(slots.iter().copied());
+    // `rollout status` reads only the ready pods of this kind, so they must have run for the default stable time.
+    let ready = if workload.spec()["minReadySeconds"].as_u64().unwrap_or(0) == 0 { counts.available } else { counts.ready };
     let current = pods.iter().rfind(|pod| !pod.is_updated()).map_or(&workload.hash, |pod| &pod.hash);
     json!({
         "observedGeneration": workload.generation(), "replicas": counts.all, "collisionCount": 0,
-        "readyReplicas": positive(counts.ready), "availableReplicas": counts.available,
+        "readyReplicas": positive(ready), "availableReplicas": counts.available,
         "currentReplicas": positive(slots.iter().filter(|pod| pod.hash == *current).count()),
         "updatedReplicas": positive(counts.updated),
         "currentRevision": workload.revision(current).name, "updateRevision": workload.revision(&workload.hash).name,

@@ -33,6 +33,8 @@ struct Claim {
     address: Option<Ipv4Addr>,
     spread: Spread,
     targets: Vec<Backend>,
+    /// The targets by server, if each server forwards only to its own.
+    local: Option<Arc<BTreeMap<Name, Vec<Backend>>>>,
 }
 
 /// Returns every published port of a server with its targets. A job's ports are on every server, and a standalone container's
@@ -45,7 +47,7 @@ pub fn routes(state: &ClusterState, server: &Name) -> Vec<Route> {
     Arc::unwrap_or_clone(jobs.on(state, server, &state.containers.keys().cloned().collect()))
 }
 
-/// The routes of all jobs and virtual services, which are the same on every server.
+/// The routes of all jobs and virtual services, whose ports are on every server.
 #[derive(Clone, Default)]
 pub(crate) struct JobRoutes {
     by_job: BTreeMap<Name, RouteTable>,
@@ -53,6 +55,8 @@ pub(crate) struct JobRoutes {
     vservices: Tracker,
     /// The routes of a server that has none of its own.
     shared: Arc<Vec<Route>>,
+    /// Whether the targets of any port differ between servers.
+    has_local: bool,
 }
 
 impl JobRoutes {
@@ -70,17 +74,24 @@ impl JobRoutes {
             self.by_vservice.extend(fresh.map(|table| (name, table)));
         }
         if differs {
-            self.shared = Arc::new(finish(self.merged()));
+            let table = self.merged();
+            self.has_local = table.values().any(|claim| claim.local.is_some());
+            self.shared = Arc::new(finish(table));
         }
         differs
     }
 
     /// Returns all routes of a server. `containers` must include its standalone containers that publish ports.
     pub fn on(&self, state: &ClusterState, server: &Name, containers: &BTreeSet<Name>) -> Arc<Vec<Route>> {
-        if containers.is_empty() && !state.forwards.values().any(|forward| forward.is_on(server)) {
+        if !self.has_local && containers.is_empty() && !state.forwards.values().any(|forward| forward.is_on(server)) {
             return Arc::clone(&self.shared);
         }
         let (view, mut table) = (ClusterView::of_server(state, server), self.merged());
+        for claim in table.values_mut() {
+            if let Some(local) = &claim.local {
+                claim.targets = local.get(server).cloned().unwrap_or_default();
+            }
+        }
         for name in containers {
             let here = state
                 .placements_of(Owner::Container(name))
@@ -92,7 +103,7 @@ impl JobRoutes {
         Arc::new(finish(table))
     }
 
-    /// Returns the routes that every server has.
+    /// Returns the routes that every server has, with the targets of all servers.
     pub fn shared(&self) -> &[Route] {
         &self.shared
     }
@@ -110,7 +121,13 @@ impl JobRoutes {
 fn add_forwards(state: &ClusterState, table: &mut RouteTable, server: &Name) {
     for (owner, forward) in state.forwards.iter().filter(|(_, forward)| forward.is_on(server)) {
         let Route { address, vip, spread, targets, .. } = forward.route.clone();
-        table.entry((vip, forward.route.ports())).or_insert(Claim { owner: owner.clone(), address, spread, targets });
+        table.entry((vip, forward.route.ports())).or_insert(Claim {
+            owner: owner.clone(),
+            address,
+            spread,
+            targets,
+            local: None,
+        });
     }
 }
 
@@ -150,7 +167,7 @@ fn vip_routes(owner: &Name, vip: &Vip, behind: &[(Ipv4Addr, &Name)]) -> impl Ite
         let targets = behind.iter().map(backend).collect();
         (
             (vip.address, PortRange::new(port.port, port.count, port.protocol)),
-            Claim { owner: owner.clone(), address: None, spread: vip.spread, targets },
+            Claim { owner: owner.clone(), address: None, spread: vip.spread, targets, local: None },
         )
     })
 }
@@ -162,7 +179,7 @@ fn vservice_routes(owner: &Name, Resolved { spec, endpoints }: &Resolved<'_>) ->
         // Through an instance in the host's network, a service could lead to any port of a server.
         let routed = endpoints.iter().filter(|one| one.template.network != NetworkMode::Host);
         let targets = routed.filter_map(|one| Some(Backend::from(SocketAddrV4::new(one.address, one.ports[index]?)))).collect();
-        let claim = Claim { owner: owner.clone(), address: None, spread: spec.spread, targets };
+        let claim = Claim { owner: owner.clone(), address: None, spread: spec.spread, targets, local: None };
         table.extend(port.host_ports().map(|ports| ((None, ports), claim.clone())));
         table.insert((Some(address), PortRange::new(port.port, 1, port.protocol)), claim);
     }
@@ -187,7 +204,8 @@ fn add_container(view: &ClusterView<'_>, table: &mut RouteTable, name: &Name, pl
 fn claim(table: &mut RouteTable, owner: &Name, template: &PodTemplate) {
     for port in &template.publish {
         if let Entry::Vacant(free) = table.entry((None, port.host_ports())) {
-            free.insert(Claim { owner: owner.clone(), address: port.address, spread: Spread::Turns, targets: Vec::new() });
+            let local = template.publish_locally.then(Arc::default);
+            free.insert(Claim { owner: owner.clone(), address: port.address, spread: Spread::Turns, targets: Vec::new(), local });
         }
     }
 }
@@ -195,9 +213,11 @@ fn claim(table: &mut RouteTable, owner: &Name, template: &PodTemplate) {
 fn add_targets(table: &mut RouteTable, owner: &Name, template: &PodTemplate, placement: &Placement) {
     let Some(address) = placement.primary_address(template.network) else { return };
     for port in &template.publish {
-        match table.get_mut(&(None, port.host_ports())) {
-            Some(claim) if claim.owner == *owner => claim.targets.push(SocketAddrV4::new(address, port.container).into()),
-            _ => {}
+        let Some(claim) = table.get_mut(&(None, port.host_ports())).filter(|claim| claim.owner == *owner) else { continue };
+        let target = Backend::from(SocketAddrV4::new(address, port.container));
+        claim.targets.push(target);
+        if let Some(local) = &mut claim.local {
+            Arc::make_mut(local).entry(placement.server.clone()).or_default().push(target);
         }
     }
 }

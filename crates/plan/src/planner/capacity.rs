@@ -7,16 +7,16 @@ use crate::{
 };
 use api::{
     Name,
-    cluster::index::WorkloadSpec,
-    plan::{Completed, Owner, Placement, Wanted, WorkloadId},
+    cluster::index::{Finished, WorkloadSpec},
+    plan::{Owner, Placement, Wanted, WorkloadId},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The plans that a planning pass has changed so far. They take the place of the stored ones.
 #[derive(Default)]
 pub(crate) struct Pending<'p> {
-    /// The placements and the completed slots of each workload.
-    pub plans: BTreeMap<Owner<'p>, (&'p [Placement], &'p [Completed])>,
+    /// The placements of each workload, and which of them have finished.
+    pub plans: BTreeMap<Owner<'p>, (&'p [Placement], Finished<'p>)>,
     /// The only workloads that the model will be asked about, or `None` for all.
     pub scope: Option<&'p BTreeSet<WorkloadId>>,
 }
@@ -49,9 +49,9 @@ fn replace_pending(view: &ClusterView<'_>, fleet: &mut Fleet<'_>, pending: &Pend
             fleet.hosts[at].release(placed);
         }
     }
-    for (owner, (placements, completed)) in &pending.plans {
+    for (owner, (placements, finished)) in &pending.plans {
         let spec = view.placements().spec(&owner.id());
-        let reservation = WorkloadSpec::reservations(spec.as_ref(), completed);
+        let reservation = WorkloadSpec::reservations(spec.as_ref(), *finished);
         for placement in *placements {
             if let Some(at) = view.index(&placement.server) {
                 fleet.add_existing(at, placement, reservation(placement).into());

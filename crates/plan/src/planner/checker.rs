@@ -104,7 +104,9 @@ fn reservations(state: &ClusterState) -> Reservations<'_> {
         // The reservation of an instance left over from an earlier job of the same name is unknown. A completed instance reserves
         // nothing.
         let done = |one: &Placement| plan.completed.iter().any(|done| (done.slot, done.revision) == (one.slot, one.revision));
-        let needs = |one: &&Placement| one.belongs_to(spec.created) && !done(one);
+        let keeps_failed = spec.keeps_ended_instances() && plan.task.as_ref().is_some_and(|task| task.failure.is_some());
+        let is_kept = |one: &Placement| keeps_failed && one.wanted == Wanted::Run;
+        let needs = |one: &&Placement| one.belongs_to(spec.created) && !done(one) && !is_kept(one);
         for one in plan.placements.iter().filter(needs) {
             let (memory, cpu) =
                 *known.entry(one.revision).or_insert_with(|| template(spec, one.revision).map_or((0, 0), reserved_by));

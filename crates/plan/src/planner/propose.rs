@@ -19,6 +19,7 @@ use api::{
     ClusterState, Name, Timestamp,
     cluster::{
         event::{EventReason, ObjectKind},
+        index::Finished,
         state::Baseline,
     },
     plan::{JobPlan, Owner, Placement, Wanted, WorkloadId},
@@ -91,9 +92,11 @@ impl<'a> Drafts<'a> {
     fn pending<'p>(&'p self, scope: &'p BTreeSet<WorkloadId>) -> Pending<'p> {
         let jobs =
             self.jobs.iter().map(|draft| (draft.name, &draft.plan)).chain(self.orphans.iter().map(|(name, plan)| (*name, plan)));
-        let jobs = jobs.map(|(name, plan)| (Owner::Job(name), (&plan.placements[..], &plan.completed[..])));
-        let containers =
-            self.containers.iter().map(|draft| (Owner::Container(draft.name), (draft.plan.placement.as_slice(), &[][..])));
+        let jobs = jobs.map(|(name, plan)| (Owner::Job(name), (&plan.placements[..], Finished::of(plan))));
+        let containers = self
+            .containers
+            .iter()
+            .map(|draft| (Owner::Container(draft.name), (draft.plan.placement.as_slice(), Finished::default())));
         Pending { plans: jobs.chain(containers).collect(), scope: Some(scope) }
     }
 

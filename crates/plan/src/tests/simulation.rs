@@ -266,6 +266,7 @@ impl World {
             deadline: options.get("deadline").map(|text| text.parse().unwrap()),
             parallelism: options.number("together"),
             total_retries: options.number("total"),
+            keep_instances: options.get("keep").is_some(),
         });
         let spec = JobSpec {
             count: words[1].parse().unwrap(),

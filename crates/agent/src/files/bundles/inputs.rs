@@ -6,8 +6,9 @@ use crate::{
 };
 use api::{
     InstanceId, Name,
-    assignment::{Assignment, ProjectedContent, ProjectedText},
+    assignment::{Assignment, ProjectedContent, ProjectedText, vservices::VserviceTable},
     primitives::bundle::{self, Entries, WAITING_PREFIX},
+    project::ProjectId,
     spec::{BundleMount, BundleRef, InstanceFact, instance_uid},
 };
 use driver::DriverError;
@@ -27,6 +28,8 @@ pub struct Inputs {
     server: Name,
     server_address: IpAddr,
     contents: BTreeMap<BundleRef, ProjectedContent>,
+    project: ProjectId,
+    vservices: Option<VserviceTable>,
 }
 
 impl Inputs {
@@ -41,6 +44,8 @@ impl Inputs {
             server: assignment.server.clone(),
             server_address: assignment.network.underlay,
             contents: told.template.bundles().filter_map(content).collect(),
+            project: ProjectId::of(&told.pod.display),
+            vservices: assignment.names.vservices.clone(),
         }
     }
 
@@ -77,6 +82,11 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Returns the names and values of the variables for the virtual services of the instance's project.
+    pub fn vservice_variables(&self) -> Vec<(String, String)> {
+        self.inputs.vservices.as_ref().map(|table| variables_of(table, self.inputs.project)).unwrap_or_default()
+    }
+
     /// Returns a bundle's entries, or `None` if it is optional and missing.
     pub fn entries(&mut self, source: &BundleRef, optional: bool) -> Result<Option<&Entries>, DriverError> {
         let Some(content) = self.inputs.contents.get(source) else {
@@ -98,6 +108,18 @@ impl<'a> Reader<'a> {
     }
 }
 
+fn variables_of(table: &VserviceTable, project: ProjectId) -> Vec<(String, String)> {
+    let mut all = Vec::new();
+    for (name, service) in table.iter().filter(|(name, _)| name.project() == project) {
+        let Some((address, first)) = service.address.zip(service.ports.first()) else { continue };
+        let key = |suffix: &str| format!("{}_SERVICE_{suffix}", name.local()).to_ascii_uppercase().replace('-', "_");
+        all.extend([(key("HOST"), address.to_string()), (key("PORT"), first.port.to_string())]);
+        let named = service.ports.iter().filter(|port| !port.name.is_empty());
+        all.extend(named.map(|port| (key(&format!("PORT_{}", port.name)), port.port.to_string())));
+    }
+    all
+}
+
 fn decode(source: &BundleRef, text: &ProjectedText, keys: &Keys) -> Result<Entries, DriverError> {
     let entries = match text {
         ProjectedText::Plain(text) => bundle::decode(text.as_bytes()),
@@ -114,4 +136,19 @@ fn decode(source: &BundleRef, text: &ProjectedText, keys: &Keys) -> Result<Entri
 pub fn waiting(source: &BundleRef, problem: &str) -> DriverError {
     let (kind, name) = source.resource();
     DriverError::retryable(format!("{WAITING_PREFIX}{} {} {problem}", kind.as_str(), api::project::local_name(name.as_str())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn only_the_projects_services_with_an_address_become_variables() {
+        let service = json!({"address": "10.96.0.5", "ports": [{"name": "sql", "port": 5432, "protocol": "tcp"}]});
+        let table: VserviceTable = serde_json::from_value(json!({"my-db": service, "headless": {}})).unwrap();
+        let all: Vec<_> = variables_of(&table, ProjectId::DEFAULT).iter().map(|(name, text)| format!("{name}={text}")).collect();
+        assert_eq!(all, ["MY_DB_SERVICE_HOST=10.96.0.5", "MY_DB_SERVICE_PORT=5432", "MY_DB_SERVICE_PORT_SQL=5432"]);
+        assert!(variables_of(&table, ProjectId::from_random([1; 3])).is_empty());
+    }
 }

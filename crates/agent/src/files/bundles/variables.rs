@@ -53,6 +53,11 @@ impl Environment {
         match variable {
             Variable::Text { name, value } => self.set(name, self.expand(value)?),
             Variable::Fact { name, fact } => self.set(name, Value::plain(reader.fact(*fact))),
+            Variable::Vservices => {
+                let mut all = reader.vservice_variables();
+                all.retain(|(name, _)| !self.values.contains_key(name));
+                all.into_iter().try_for_each(|(name, text)| self.set(&name, Value::plain(text)))
+            }
             Variable::Key { name, bundle, key, optional } => {
                 let Some(bytes) = reader.value(bundle, key, *optional)? else { return Ok(()) };
                 let unusable = || waiting(bundle, &format!("has a key {key} that is not text of at most {ENV_VALUE} bytes"));

@@ -7,7 +7,7 @@ mod placed;
 mod server;
 mod sources;
 
-pub use placed::{Placed, WorkloadSpec};
+pub use placed::{Finished, Placed, WorkloadSpec};
 pub use server::ServerPlacements;
 pub(crate) use sources::Sources;
 
@@ -102,15 +102,15 @@ impl PlacementIndex {
         let old = std::mem::take(&mut self.sources);
         let mut added = Vec::new();
         for workload in old.changed(&new) {
-            let (spec, (before, was_completed), (after, completed)) =
+            let (spec, (before, was_finished), (after, finished)) =
                 (new.spec(&workload), old.plan(&workload), new.plan(&workload));
             visits::add(before.len().max(after.len()));
-            let (gone, fresh) = match old.spec(&workload) == spec && was_completed == completed {
+            let (gone, fresh) = match old.spec(&workload) == spec && was_finished == finished {
                 true => changed_items(before, after, |placement| placement.id),
                 false => (before.iter().collect(), after.iter().collect()),
             };
             gone.into_iter().for_each(|placement| self.remove_own(&workload, placement));
-            let reservation = WorkloadSpec::reservations(spec.as_ref(), completed);
+            let reservation = WorkloadSpec::reservations(spec.as_ref(), finished);
             added.extend(fresh.into_iter().map(|placement| {
                 let (memory, cpu) = reservation(placement);
                 Arc::new(Placed { workload: workload.clone(), placement: placement.clone(), spec: spec.clone(), memory, cpu })

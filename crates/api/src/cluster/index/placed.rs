@@ -2,10 +2,23 @@
 
 use crate::{
     Bytes, Cpu,
-    plan::{Completed, Placement, WorkloadId},
+    plan::{Completed, JobPlan, Placement, Wanted, WorkloadId},
     spec::{ContainerSpec, JobSpec, PodTemplate},
 };
 use std::{collections::BTreeSet, sync::Arc};
+
+/// The parts of a job's plan that say which instances will not run again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Finished<'a> {
+    completed: &'a [Completed],
+    has_failed: bool,
+}
+
+impl<'a> Finished<'a> {
+    pub fn of(plan: &'a JobPlan) -> Self {
+        Self { completed: &plan.completed, has_failed: plan.task.as_ref().is_some_and(|task| task.failure.is_some()) }
+    }
+}
 
 /// A placed instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,10 +51,12 @@ impl WorkloadSpec {
     }
 
     /// Returns a function that gives the memory and CPU that an instance reserves. An instance reserves nothing if it has
-    /// completed, or if it belongs to a deleted workload of the same name.
-    pub fn reservations<'a>(spec: Option<&'a Self>, completed: &[Completed]) -> impl Fn(&Placement) -> (Bytes, Cpu) + use<'a> {
-        let completed: BTreeSet<_> = completed.iter().map(|done| (done.slot, done.revision)).collect();
+    /// completed, if a failed task keeps it for its logs, or if it belongs to a deleted workload of the same name.
+    pub fn reservations<'a>(spec: Option<&'a Self>, finished: Finished<'_>) -> impl Fn(&Placement) -> (Bytes, Cpu) + use<'a> {
+        let completed: BTreeSet<_> = finished.completed.iter().map(|done| (done.slot, done.revision)).collect();
+        let keeps_failed = finished.has_failed && matches!(spec, Some(Self::Job(job)) if job.keeps_ended_instances());
         move |placement| {
+            let spec = spec.filter(|_| !keeps_failed || placement.wanted != Wanted::Run);
             let spec = spec.filter(|spec| spec.owns(placement) && !completed.contains(&(placement.slot, placement.revision)));
             let template = spec.and_then(|spec| spec.template_of(placement));
             template.map_or((Bytes(0), Cpu(0)), |template| (template.memory(), template.cpu()))

@@ -1,9 +1,9 @@
 //! The specs and plans that a placement index was built from.
 
-use super::WorkloadSpec;
+use super::{Finished, WorkloadSpec};
 use crate::{
     Name,
-    plan::{Completed, ContainerPlan, JobPlan, Placement, WorkloadId},
+    plan::{ContainerPlan, JobPlan, Placement, WorkloadId},
     primitives::diff::changed_keys,
     spec::{ContainerSpec, JobSpec},
 };
@@ -35,11 +35,13 @@ impl Sources {
         }
     }
 
-    /// Returns a workload's placements, and its completed slots.
-    pub fn plan(&self, workload: &WorkloadId) -> (&[Placement], &[Completed]) {
+    /// Returns a workload's placements, and which of them have finished.
+    pub fn plan(&self, workload: &WorkloadId) -> (&[Placement], Finished<'_>) {
         match workload {
-            WorkloadId::Job(name) => self.job_plans.get(name).map(|plan| (&plan.placements[..], &plan.completed[..])),
-            WorkloadId::Container(name) => self.container_plans.get(name).map(|plan| (plan.placement.as_slice(), &[][..])),
+            WorkloadId::Job(name) => self.job_plans.get(name).map(|plan| (&plan.placements[..], Finished::of(plan))),
+            WorkloadId::Container(name) => {
+                self.container_plans.get(name).map(|plan| (plan.placement.as_slice(), Finished::default()))
+            }
         }
         .unwrap_or_default()
     }

@@ -18,7 +18,7 @@ impl ObjectNames for Variable {
         match self {
             Self::Key { bundle, .. } | Self::Bundle { bundle, .. } => bundle.visit_names(action),
             Self::Text { value, .. } => check_text(value, action),
-            Self::Fact { .. } => Ok(()),
+            Self::Fact { .. } | Self::Vservices => Ok(()),
         }
     }
 }

@@ -44,7 +44,7 @@ names! {
     PodTemplate {
         instance_name by check_text,
         containers, after, attachments, naming, stack;
-        publish, scratch, volume_group, wait_for_all,
+        publish, publish_locally, scratch, volume_group, wait_for_all,
         ports, stop_grace, drain_timeout, healthy_deadline, restart_in_place, labels, network, allow, shared
     }
     ContainerTemplate {

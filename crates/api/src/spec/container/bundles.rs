@@ -85,6 +85,9 @@ pub enum Variable {
         /// The fact.
         fact: InstanceFact,
     },
+    /// `NAME_SERVICE_HOST`, `NAME_SERVICE_PORT` and, for each named port, `NAME_SERVICE_PORT_PORTNAME` of every virtual service
+    /// of the project that has an address. They replace no earlier variable.
+    Vservices,
 }
 
 impl Variable {
@@ -92,7 +95,7 @@ impl Variable {
     pub const fn bundle(&self) -> Option<&BundleRef> {
         match self {
             Self::Key { bundle, .. } | Self::Bundle { bundle, .. } => Some(bundle),
-            Self::Text { .. } | Self::Fact { .. } => None,
+            Self::Text { .. } | Self::Fact { .. } | Self::Vservices => None,
         }
     }
 
@@ -103,7 +106,10 @@ impl Variable {
 
     pub(super) fn problem(&self) -> Option<String> {
         let (Self::Text { name, .. } | Self::Key { name, .. } | Self::Fact { name, .. } | Self::Bundle { prefix: name, .. }) =
-            self;
+            self
+        else {
+            return None;
+        };
         if name.contains(['=', '\0']) || (name.is_empty() && !matches!(self, Self::Bundle { .. })) {
             return Some(format!("{name:?} is not a variable's name: use text without ="));
         }

@@ -215,6 +215,7 @@ impl SettingArgs {
             deadline: *deadline,
             parallelism: *parallelism,
             total_retries: None,
+            keep_instances: false,
         }))
     }
 

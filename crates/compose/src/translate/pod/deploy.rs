@@ -124,6 +124,7 @@ pub(super) fn apply_lifetime(entry: Entry, lifetime: Lifetime, job: &mut JobDefi
             deadline: own.deadline.map(span),
             parallelism: None,
             total_retries: None,
+            keep_instances: false,
         });
         (main.restart, main.on_change) = (Restart::No, OnChange::Nothing);
         return;

@@ -46,7 +46,7 @@ pub(super) fn compile(pod: &mut Pod<'_>, source: &Value, at: &str) -> Result<Con
 }
 
 fn variables(pod: &mut Pod<'_>, container: &Value, at: &str) -> Result<Vec<Variable>, Failure> {
-    let mut all = Vec::new();
+    let mut all = if pod.spec["enableServiceLinks"] == false { Vec::new() } else { vec![Variable::Vservices] };
     for entry in items(&container["envFrom"]) {
         if let Some((bundle, from)) = pod.bundle(&entry["configMapRef"], &entry["secretRef"])? {
             all.push(Variable::Bundle { bundle, prefix: text(&entry["prefix"]).to_owned(), optional: flag(&from["optional"]) });

@@ -90,6 +90,7 @@ fn add_ports(pod: &mut Pod<'_>, template: &mut PodTemplate) -> Result<(), Failur
         let address = given(&entry["hostIP"]).map(|address| address.parse::<Ipv4Addr>()).transpose();
         let address = address.map_err(|_| pod.refuse("containers", format!("hostIP of port {host} must be an IPv4 address")))?;
         let address = address.filter(|address| !address.is_unspecified());
+        template.publish_locally = pod.input.kind == Kind::DaemonSet;
         template.publish.push(PublishedPort { host, container, count: 1, protocol, address });
     }
     Ok(())

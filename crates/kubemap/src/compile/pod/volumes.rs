@@ -59,7 +59,7 @@ fn expand(expression: &str, variables: &[Variable]) -> Option<String> {
         let (wanted, rest) = part.split_once(')')?;
         let last = variables.iter().rfind(|variable| match variable {
             Variable::Text { name, .. } | Variable::Key { name, .. } | Variable::Fact { name, .. } => name == wanted,
-            Variable::Bundle { .. } => false,
+            Variable::Bundle { .. } | Variable::Vservices => false,
         });
         let Variable::Text { value, .. } = last? else { return None };
         if value.is_empty() || value.contains('$') || path.len() > PATH_MAX {

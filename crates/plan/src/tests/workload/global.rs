@@ -49,3 +49,14 @@ fn a_paused_rollout_finishes_its_batch_and_starts_no_other() {
     world.run("resume web\nsettle");
     assert_eq!((world.rollout("web"), revisions(&world, "web")), (Some(RolloutState::Done), vec![2; 4]));
 }
+
+#[test]
+fn a_locally_published_port_leads_only_to_the_servers_own_instance() {
+    let mut world = three_servers("job log 1 global=yes port=8080");
+    world.change("log", |job| std::sync::Arc::make_mut(&mut job.template).publish_locally = true);
+    assert_eq!(instances(world.run("settle"), "log").len(), 3);
+    for one in &world.plan("log").placements {
+        let routes = crate::routes(&world.state, &one.server);
+        assert!(routes[0].targets.iter().map(|target| *target.address.ip()).eq([one.address]));
+    }
+}

@@ -141,7 +141,8 @@ fn an_instance_that_was_upgraded_long_ago_may_be_unready_for_a_while() {
     world.run("settle\ntick 3600s").change("web", |job| job.update.partition = 0);
     assert_eq!(world.run("look\nbusy web/3\nlook\nlook").rollout("web"), Some(RolloutState::Running));
     assert_eq!(world.run("pause web\nsettle\ntick 3600s\nlook").rollout("web"), Some(RolloutState::Running));
-    assert_eq!(revisions(world.run("well web/3\nlook\nresume web\nsettle"), "web"), [2; 3]);
+    assert_eq!(world.run("resume web\nlook\nlook").rollout("web"), Some(RolloutState::Running));
+    assert_eq!(revisions(world.run("well web/3\nsettle"), "web"), [2; 3]);
 }
 
 #[test]
@@ -158,4 +159,16 @@ fn the_instances_of_a_task_share_its_total_retries() {
     assert_eq!(world.plan("web").task.as_ref().unwrap().failure, None);
     let status = world.run("fail web/2\nsettle").plan("web").task.clone().unwrap();
     assert_eq!((status.failure.is_some(), status.failed_attempts), (true, Some(2)));
+}
+
+#[test]
+fn a_failed_task_can_keep_its_last_instance_without_a_reservation() {
+    let mut world = three_servers("job web 2 retries=0 keep=yes");
+    world.change("web", |job| Arc::make_mut(&mut job.template).containers[0].limits.memory = Some(api::Bytes(1 << 30)));
+    let kept = instance(world.run("settle\nfail web/1\nsettle\ntick 3600s\nsettle"), 1);
+    let server = &kept.server;
+    assert_eq!(world.state.index().get(server, kept.id).unwrap().memory.0, 0);
+    let all = world.run(&format!("unknown {server}\nlook")).plan("web").placements.clone();
+    assert!(all.iter().map(|one| one.wanted).eq([Wanted::Run]));
+    assert!(world.run(&format!("back {server}\ndrain {server}\nsettle")).plan("web").placements.is_empty());
 }

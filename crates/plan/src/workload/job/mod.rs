@@ -394,7 +394,9 @@ pub(crate) fn backoff_status(failures: &SlotFailures) -> Waiting {
 /// [`Draft::reconcile`] then runs and changes nothing.
 fn is_steady(view: &ClusterView<'_>, groups: &Groups, Job { spec, plan }: Job<'_>, wanted: &Slots) -> bool {
     if spec.is_task() || plan.task.is_some() || plan.hold.is_some() {
-        return spec.run.is_some() && plan.placements.is_empty() && plan.task.as_ref().is_some_and(|task| task.ended.is_some());
+        return spec.run.is_some()
+            && plan.task.as_ref().is_some_and(|task| task.ended.is_some())
+            && plan.placements.iter().all(|one| wanted.contains(one.slot) && task::is_kept(view, groups, spec, one));
     }
     plan.placements.len() == wanted.count() as usize && are_instances_steady(view, groups, Job { spec, plan }, wanted)
 }

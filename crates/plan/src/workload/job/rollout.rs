@@ -51,7 +51,17 @@ impl Draft<'_> {
         // The planner never returns to a task, because that would run it again.
         let from = if self.spec.is_task_at(from) && state == RolloutState::Running { to } else { from };
         let now = view.now.max(self.spec.created);
-        let begun = Rollout { to, from, state, started: now, last_batch: now, healthy_since: None, proven: false, message: None };
+        let begun = Rollout {
+            to,
+            from,
+            state,
+            started: now,
+            last_batch: now,
+            healthy_since: None,
+            proven: false,
+            suspended: false,
+            message: None,
+        };
         self.plan.rollout = Some(begun);
         self.plan.failures.clear();
         self.notes.push(match state {
@@ -67,8 +77,18 @@ impl Draft<'_> {
         (given_up && self.target != rollout.to).then_some(rollout.to)
     }
 
+    /// Records a pause of instances that restart in place, and restarts the upgrade's deadline when the pause ends.
+    fn track_pause(&mut self, now: Timestamp) {
+        let is_suspended = self.spec.paused && self.spec.template.restart_in_place;
+        let Some(rollout) = self.plan.rollout.as_mut().filter(|rollout| rollout.state == RolloutState::Running) else { return };
+        if std::mem::replace(&mut rollout.suspended, is_suspended) && !is_suspended {
+            rollout.last_batch = now.max(self.spec.created);
+        }
+    }
+
     /// Checks the new instances. The upgrade fails if one has exited, is not ready by its deadline, or is no longer healthy.
     pub(super) fn check_rollout(&mut self, view: &ClusterView<'_>) {
+        self.track_pause(view.now);
         let Some(rollout) = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running) else { return };
         let new = |placement: &&Placement| {
             // After the manager's start, a server is alive before its first report arrives. Its instances would look overdue.

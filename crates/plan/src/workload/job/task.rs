@@ -3,7 +3,7 @@
 //! An agent never starts a task's program again, so every further attempt is a new instance that is decided here. A task has no
 //! rolling upgrade and no rollback. A new revision stops the old instances, and starts when they are gone.
 
-use super::{Cause, Draft, Groups, Need};
+use super::{Cause, Draft, Groups, Need, slot::eviction_reason};
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
     workload::template::{failures_of, is_completed},
@@ -12,6 +12,7 @@ use api::{
     Span, Timestamp,
     cluster::event::EventReason,
     plan::{Placement, TaskStatus, Wanted},
+    spec::JobSpec,
 };
 use std::collections::HashSet;
 
@@ -19,6 +20,17 @@ use std::collections::HashSet;
 const LOST_GRACE: Span = Span::seconds(300);
 /// How long the instances of a failed task or of a run stay after the end, so that a client can read their last output.
 const LINGER: Span = Span::seconds(60);
+
+/// Whether an ended instance stays because of `keep_instances`. It also stays while its server does not report.
+pub(super) fn is_kept(view: &ClusterView<'_>, groups: &Groups, spec: &JobSpec, one: &Placement) -> bool {
+    spec.keeps_ended_instances()
+        && !spec.is_idle()
+        && one.wanted == Wanted::Run
+        && one.belongs_to(spec.created)
+        && !spec.replaced.contains(&one.id)
+        && !matches!(view.observe(one), ObservedState::Absent | ObservedState::NoServer)
+        && eviction_reason(view, groups, spec, one).is_none()
+}
 
 impl Draft<'_> {
     /// Applies every change to a task that needs no new placement. While its rollout is held, the old instances are left alone.
@@ -174,16 +186,21 @@ impl Draft<'_> {
     /// Stops the instances that are no longer needed. One that still works stays even on a draining server, because moving it
     /// would run its program again.
     fn retire_finished(&mut self, view: &ClusterView<'_>, groups: &Groups, status: &TaskStatus) {
-        let is_brief = status.failure.is_some() || self.spec.run.is_some();
+        let is_brief = (status.failure.is_some() || self.spec.run.is_some()) && !self.spec.keeps_ended_instances();
+        // The pass that ended the task has stopped every instance that still worked.
+        let was_over = status.ended.is_some_and(|ended| ended < view.now);
         let leaves = status.ended.filter(|_| is_brief).map(|ended| ended.after(LINGER));
         if let Some(leaves) = leaves.filter(|leaves| view.now < *leaves) {
             self.wake_at(leaves);
         }
         let stays = |at: usize, one: &Placement| {
             let observed = view.observe(one);
+            let is_done = is_completed(&self.plan, one.slot, one.revision);
             if leaves.is_some_and(|leaves| leaves <= view.now) || self.spec.is_idle() {
                 false
-            } else if is_completed(&self.plan, one.slot, one.revision) {
+            } else if self.spec.keeps_ended_instances() && (was_over || is_done || observed == ObservedState::Ended) {
+                self.wanted.contains(one.slot) && is_kept(view, groups, self.spec, one)
+            } else if is_done {
                 self.wanted.contains(one.slot) && self.should_keep_completed(view, groups, at)
             } else if status.failure.is_some() {
                 self.wanted.contains(one.slot) && observed == ObservedState::Ended
