@@ -134,7 +134,7 @@ impl Services {
             heartbeats: Heartbeats::default(),
             report_bases: ReportBases::default(),
             runner: Runner::new(&operations),
-            manifests: Manifests { cluster: cluster.clone(), images: images.clone(), volumes: volumes.clone() },
+            manifests: Manifests::new(&cluster, &images, &volumes),
             servers: Servers::new(&cluster, &authority, port),
             managers: Managers::new(&cluster, &agents, &authority, port),
             sso: Sso::new(&cluster, &tokens, &authority, port),

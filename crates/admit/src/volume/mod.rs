@@ -196,6 +196,20 @@ pub fn new(state: &ClusterState, request: &NewVolume, now: Timestamp) -> Result<
     settings::apply(state, volume, &settings)
 }
 
+/// Returns the storage for a volume that must hold `size`. A new one is limited to that only under a quota for storage, because a
+/// limit needs btrfs and takes all its space at once. An existing one keeps its driver, and never shrinks.
+pub fn storage_for(state: &ClusterState, name: &str, size: Bytes) -> Storage {
+    let size = Bytes(size.0.div_ceil(1 << 20).saturating_mul(1 << 20));
+    if let Some(volume) = state.volumes.get(name) {
+        let size = volume.storage.size.map(|own| if size > own { size.max(settings::RESIZE_MIN) } else { own });
+        return Storage { size, ..volume.storage.clone() };
+    }
+    match state.projects.get(ProjectId::of(name)).and_then(|project| project.settings.quota.storage) {
+        Some(_) => Storage { driver: api::volume::Driver::Btrfs, size: Some(size.max(SIZE_MIN)), ..Storage::default() },
+        None => Storage::default(),
+    }
+}
+
 fn check_storage(storage: &Storage) -> Result<()> {
     let (can, word) = (storage.driver.capabilities(), storage.driver.as_str());
     let complaints = [

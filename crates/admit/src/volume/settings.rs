@@ -7,7 +7,7 @@ use api::{
 };
 
 /// The kernel refuses to resize a btrfs file system to less than this.
-const RESIZE_MIN: Bytes = Bytes(256 << 20);
+pub(super) const RESIZE_MIN: Bytes = Bytes(256 << 20);
 const COPIES_MAX: u8 = 3;
 const DEFAULT_RPO: Span = Span::seconds(60);
 const DEFAULT_LEASE: Span = Span::seconds(15);

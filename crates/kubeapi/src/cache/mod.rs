@@ -96,6 +96,8 @@ impl Cache {
                 stale.push((Arc::clone(source), Some(Vec::new())));
             } else if kind == Kind::Event || is_metrics(kind) {
                 stale.push((Arc::clone(source), Some(observe(call, source).await?)));
+            } else if kind == Kind::HorizontalPodAutoscaler {
+                stale.push((Arc::clone(source), Some(autoscalers(call, source, &cached.state))));
             } else if !collection.is_current(source.key, &cached) {
                 stale.push((Arc::clone(source), None));
             }
@@ -146,6 +148,13 @@ async fn observe(call: &Call, source: &Source) -> Result<Vec<Value>> {
         call.target.resource = Kind::Event.preferred();
     }
     observed::list(&call, source.key.project, &source.namespace).await
+}
+
+/// Returns a project's autoscalers with their load, which changes while the cluster state does not.
+fn autoscalers(call: &Call, source: &Source, state: &ClusterState) -> Vec<Value> {
+    let snapshot = Snapshot { state, project: source.key.project, namespace: &source.namespace, now: cluster::clock::now() };
+    let items = status::list(snapshot, Kind::HorizontalPodAutoscaler).into_iter();
+    items.map(|one| status::with_load(snapshot, (one.render)(), |job| call.services.autoscalers.status(state, job))).collect()
 }
 
 fn item(object: &Value) -> Item<'_> {

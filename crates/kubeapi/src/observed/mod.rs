@@ -3,8 +3,8 @@
 mod events;
 mod metrics;
 
-use api::{Timestamp, project::ProjectId};
-use kubemap::status::Snapshot;
+use api::project::ProjectId;
+use kubemap::status::{Snapshot, time};
 use kubeobject::{Kind, Result};
 use serde_json::Value;
 
@@ -20,9 +20,4 @@ pub async fn list(call: &Call, project: ProjectId, namespace: &str) -> Result<Ve
         Kind::PodMetrics => metrics::pods(&call.services, snapshot).await,
         _ => events::list(&call.services.cluster, snapshot).await,
     })
-}
-
-/// Formats a time in whole seconds. Such texts sort like the times.
-fn time(at: Timestamp) -> String {
-    jiff::Timestamp::from_second((at.0 / 1_000).cast_signed()).unwrap_or_default().to_string()
 }

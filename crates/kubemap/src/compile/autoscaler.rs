@@ -4,9 +4,10 @@ use api::resource::Autoscaler;
 use api::resource::autoscaler::LoadBasis;
 use api::{Bytes, Cpu, Span};
 use kubeobject::{Failure, Kind, quantity};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::output::{Compiled, Input};
+use super::read::number;
 use crate::names;
 
 /// Kubernetes' CPU target for an autoscaler without metrics, in percent.
@@ -22,13 +23,17 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
     let mut rule = Autoscaler::new(number(&spec["minReplicas"]).unwrap_or(1), number(&spec["maxReplicas"]).unwrap_or(1));
     let mut basis = LoadBasis::default();
     let metrics = spec["metrics"].as_array().map(Vec::as_slice).unwrap_or_default();
-    for resource in metrics.iter().map(|metric| &metric["resource"]) {
+    for (index, resource) in metrics.iter().map(|metric| &metric["resource"]).enumerate() {
         let amount = quantity::millis(&resource["target"]["averageValue"]);
         let percent = amount.map(|_| 100).or(number(&resource["target"]["averageUtilization"]));
-        if resource["name"] == "cpu" {
+        if resource["name"] == "cpu" && rule.cpu.is_none() {
             (rule.cpu, basis.cpu) = (percent, amount.map(|millis| Cpu(millis.try_into().unwrap_or(u32::MAX))));
-        } else if resource["name"] == "memory" {
+        } else if resource["name"] == "memory" && rule.memory.is_none() {
             (rule.memory, basis.memory) = (percent, amount.map(|millis| Bytes((millis / 1000).try_into().unwrap_or(u64::MAX))));
+        } else if !resource.is_null() {
+            compiled
+                .warnings
+                .push(format!("spec.metrics[{index}]: has no effect. Only the first targets for cpu and memory apply."));
         }
     }
     rule.basis = Some(basis);
@@ -40,13 +45,27 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
     if let Some(seconds) = number(&spec["behavior"]["scaleDown"]["stabilizationWindowSeconds"]) {
         rule.down_after = Span::seconds(seconds.max(1).into());
     }
+    compiled.warnings.extend(ignored_behaviour(&spec["behavior"]));
     compiled.needs.push((kind, target.to_owned()));
     compiled.resources.push((job, rule.into()));
     Ok(())
 }
 
-fn number(value: &Value) -> Option<u32> {
-    value.as_u64()?.try_into().ok()
+/// Returns warnings for the parts of `behavior` that have no effect and differ from Kubernetes' defaults.
+fn ignored_behaviour(behaviour: &Value) -> Vec<String> {
+    let step = |unit: &str, value: u32| json!({"type": unit, "value": value, "periodSeconds": 15});
+    let mut warnings = Vec::new();
+    for (direction, usual) in
+        [("scaleUp", vec![step("Pods", 4), step("Percent", 100)]), ("scaleDown", vec![step("Percent", 100)])]
+    {
+        if behaviour[direction]["policies"].as_array().is_some_and(|given| *given != usual) {
+            warnings.push(format!("spec.behavior.{direction}.policies: has no effect. Roost's own steps apply."));
+        }
+    }
+    if number(&behaviour["scaleUp"]["stabilizationWindowSeconds"]) > Some(0) {
+        warnings.push("spec.behavior.scaleUp.stabilizationWindowSeconds: has no effect.".to_owned());
+    }
+    warnings
 }
 
 #[cfg(test)]
@@ -54,8 +73,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn steps_and_a_window_for_scaling_up_cause_warnings() {
+        let rules =
+            json!({"stabilizationWindowSeconds": 60, "policies": [{"type": "Percent", "value": 100, "periodSeconds": 15}]});
+        assert!(ignored_behaviour(&json!({"scaleDown": rules})).is_empty());
+        assert_eq!(ignored_behaviour(&json!({"scaleUp": rules})).len(), 2);
+    }
+
+    #[test]
     fn rule_needs_its_target_and_may_exceed_the_reservation() {
-        let document = serde_json::json!({"spec": {
+        let document = json!({"spec": {
             "scaleTargetRef": {"kind": "StatefulSet", "name": "db"}, "maxReplicas": 5,
             "metrics": [{"resource": {"name": "memory", "target": {"averageUtilization": 150}}}, {"type": "External"}],
         }});

@@ -1,20 +1,19 @@
 //! Compiles a PersistentVolumeClaim to a volume.
 //!
-//! The volume is a directory on the server of the first pod that mounts it. It has no size, because a volume with a size needs
-//! btrfs and takes all its space at once.
+//! The volume has the requested size. The manager chooses its driver, and decides whether that size is a limit.
 
-use api::volume::request::NewVolume;
+use api::Bytes;
+use api::volume::{Storage, request::NewVolume};
 use kubeobject::Failure;
 
 use super::output::{Compiled, Input};
+use super::read::millis;
 use crate::names;
 
 pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), Failure> {
-    let spec = &input.document["spec"];
-    if spec["accessModes"].as_array().into_iter().flatten().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany") {
-        compiled.warnings.push("spec.accessModes: the volume is on one server, so all pods that mount it run there".to_owned());
-    }
+    let size = millis(&input.document["spec"]["resources"]["requests"]["storage"]).map(|amount| Bytes(amount.div_ceil(1000)));
+    let storage = Storage { size, ..Storage::default() };
     let name = names::object(input.name).map_err(|error| input.refuse("metadata.name", error.message))?;
-    compiled.volume = Some(NewVolume { name: name.to_string(), ..NewVolume::default() });
+    compiled.volume = Some(NewVolume { name: name.to_string(), storage, ..NewVolume::default() });
     Ok(())
 }

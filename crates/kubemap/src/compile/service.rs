@@ -8,6 +8,7 @@ use kubeobject::Failure;
 use serde_json::Value;
 
 use super::output::{Compiled, Input};
+use super::read;
 use crate::names;
 
 pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), Failure> {
@@ -20,13 +21,37 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
         Some(host) => Vservice { alias: Some(host.to_owned()), ..Vservice::default() },
         None => with_instances(input, spec)?,
     };
+    if vservice.alias.is_none() && vservice.selector.is_none() {
+        let why = "the Service has no backends, because Endpoints cannot be written. For another host, use the type ExternalName";
+        compiled.warnings.push(format!("spec.selector: is empty, so {why}."));
+    }
+    if vservice.expose == Exposure::Servers {
+        check_load_balancer(input, compiled)?;
+    }
     compiled.resources.push((name, vservice.into()));
     Ok(())
 }
 
+/// Reports the settings of a LoadBalancer that the table of fields cannot express.
+fn check_load_balancer(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), Failure> {
+    if input.document["spec"]["allocateLoadBalancerNodePorts"] == false {
+        compiled.warnings.push("spec.allocateLoadBalancerNodePorts: has no effect. Node ports are always opened.".to_owned());
+    }
+    for (key, value) in read::text_map(&input.document["metadata"]["annotations"]) {
+        let field = format!("metadata.annotations[{key}]");
+        let is_open = value.split(',').all(|range| matches!(range.trim(), "" | "0.0.0.0/0" | "::/0"));
+        if key == "service.beta.kubernetes.io/load-balancer-source-ranges" && !is_open {
+            return Err(input.refuse(field, "the ports would be open to every client; restrict them in the servers' firewall"));
+        }
+        if key.contains("load-balancer") || key.starts_with("metallb.") {
+            compiled.warnings.push(format!("{field}: has no effect. The ports are open on every server."));
+        }
+    }
+    Ok(())
+}
+
 fn with_instances(input: &Input<'_>, spec: &Value) -> Result<Vservice, Failure> {
-    let labels = spec["selector"].as_object().into_iter().flatten();
-    let selector = LabelSelector::of_labels(labels.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))));
+    let selector = LabelSelector::of_labels(read::text_map(&spec["selector"]));
     let address = match spec["clusterIP"].as_str() {
         None | Some("" | "None") => None,
         Some(text) => Some(text.parse().map_err(|_| input.refuse("spec.clusterIP", "a Service has only an IPv4 address"))?),
@@ -49,7 +74,7 @@ fn with_instances(input: &Input<'_>, spec: &Value) -> Result<Vservice, Failure> 
 }
 
 fn port(input: &Input<'_>, index: usize, port: &Value) -> Result<VservicePort, Failure> {
-    let number = |field: &str| port[field].as_u64().and_then(|number| u16::try_from(number).ok()).filter(|number| *number > 0);
+    let number = |field: &str| read::port(&port[field]);
     let protocol = match port["protocol"].as_str() {
         None | Some("TCP") => Protocol::Tcp,
         Some("UDP") => Protocol::Udp,
@@ -70,6 +95,18 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn settings_without_effect_are_reported() {
+        let warnings = |annotations: Value| {
+            let spec = json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false});
+            let (document, mut compiled) = (json!({"metadata": {"annotations": annotations}, "spec": spec}), Compiled::default());
+            let input = Input { kind: kubeobject::Kind::Service, name: "web", namespace: "default", document: &document };
+            compile(&input, &mut compiled).ok().map(|()| compiled.warnings.len())
+        };
+        assert_eq!(warnings(json!({"networking.gke.io/load-balancer-type": "Internal"})), Some(3));
+        assert_eq!(warnings(json!({"service.beta.kubernetes.io/load-balancer-source-ranges": "10.0.0.0/8"})), None);
+    }
 
     #[test]
     fn empty_selector_selects_nothing_and_zero_ports_are_unset() {

@@ -35,7 +35,7 @@ pub(super) fn nodes<'a>(snapshot: Snapshot<'a>) -> Vec<Item<'a>> {
         let (facts, liveness) = (&server.facts, snapshot.state.liveness(&server.name));
         let fingerprint = fingerprint(&(
             metadata.map(|own| (own.uid, &own.annotations)),
-            (liveness, server.joined, server.is_schedulable(), server.address, server.subnet, &server.labels),
+            (liveness, server.joined, server.is_schedulable(), server.address, server.subnet, server.manager, &server.labels),
             (facts.cpu, facts.memory, &facts.arch, &facts.kernel, &facts.os, &facts.version),
         ));
         Item { name: server.name.to_string(), fingerprint, render: Box::new(move || node(snapshot, server)) }

@@ -105,8 +105,8 @@ pub(super) fn positive(count: usize) -> Option<usize> {
     (count > 0).then_some(count)
 }
 
-/// Formats a time in whole seconds.
-pub(super) fn time(at: Timestamp) -> String {
+/// Formats a time in whole seconds. Such texts sort like the times.
+pub fn time(at: Timestamp) -> String {
     jiff::Timestamp::from_second(i64::try_from(at.0 / 1000).unwrap_or_default()).unwrap_or_default().to_string()
 }
 

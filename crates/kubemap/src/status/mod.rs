@@ -5,6 +5,7 @@ mod batch;
 mod cluster;
 mod controllers;
 mod document;
+mod load;
 mod native;
 mod network;
 mod pod_object;
@@ -21,7 +22,8 @@ mod workload;
 use kubeobject::Kind;
 use serde_json::{Value, json};
 
-pub use document::Item;
+pub use document::{Item, time};
+pub use load::with_load;
 pub use pods::{PodRef, find_pod, pod_name};
 pub use snapshot::Snapshot;
 pub use stored::current;

@@ -45,8 +45,16 @@ pub(crate) fn free_address(state: &ClusterState, asked: Option<Ipv4Addr>) -> Res
         None => home
             .hosts()
             .find(|address| !taken.contains(address) && !of_services.contains(address))
-            .ok_or_else(|| Error::conflict(format!("no virtual address is left in {home}")))?,
+            .ok_or_else(|| exhausted(home))?,
     })
+}
+
+fn exhausted(home: Ipv4Net) -> Error {
+    let count = home.hosts().count();
+    Error::conflict(format!("no virtual address is left in {home}: the services and jobs of all projects share {count}")).hint(
+        "delete an unused service, or use a headless one (clusterIP: None in Kubernetes), which needs no address; \
+         a new cluster has more addresses with a shorter --prefix",
+    )
 }
 
 /// Returns the subnet for virtual addresses. This is the first subnet of the cluster's range, which a server gets only when no

@@ -3,8 +3,16 @@
 use api::{cluster::server::ServerSpec, image::Platform, object::LabelSelector, spec::PlacementRules};
 use std::{borrow::Cow, collections::BTreeMap};
 
-const IMPLICIT: [&str; 5] =
-    ["kubernetes.io/hostname", "kubernetes.io/os", "kubernetes.io/arch", "beta.kubernetes.io/os", "beta.kubernetes.io/arch"];
+/// The label that only managers have.
+const MANAGER: &str = "node-role.kubernetes.io/control-plane";
+const IMPLICIT: [&str; 6] = [
+    "kubernetes.io/hostname",
+    "kubernetes.io/os",
+    "kubernetes.io/arch",
+    "beta.kubernetes.io/os",
+    "beta.kubernetes.io/arch",
+    MANAGER,
+];
 
 /// Returns all labels of a server. A label that a user has set takes precedence over an implicit one.
 pub fn server_labels(server: &ServerSpec) -> BTreeMap<String, String> {
@@ -21,6 +29,7 @@ pub(super) fn label<'s>(server: &'s ServerSpec, key: &str) -> Option<Cow<'s, str
         (None, "kubernetes.io/arch" | "beta.kubernetes.io/arch") => {
             Platform::from_server(&server.facts).map(|platform| Cow::Owned(platform.architecture().to_owned()))
         }
+        (None, MANAGER) => server.manager.then_some(Cow::Borrowed("")),
         (None, _) => None,
     }
 }

@@ -14,7 +14,8 @@ use plan::autoscale::{self, Decision};
 use wire::metrics::Page;
 
 impl Autoscalers {
-    fn status(&self, state: &ClusterState, name: &Name) -> Option<AutoscalerStatus> {
+    /// Returns what the rule of a job has measured and decided.
+    pub fn status(&self, state: &ClusterState, name: &Name) -> Option<AutoscalerStatus> {
         let (job, decision) = self.decide(state, state.jobs.get(name)?, autoscale::rule_of(state, name)?);
         let Decision { state, message, desired, load, .. } = decision;
         let trackers = self.trackers();

@@ -16,6 +16,7 @@ mod obstacle;
 mod pull;
 mod revisions;
 mod scale;
+mod staging;
 mod stored;
 mod tasks;
 #[cfg(test)]
@@ -32,6 +33,7 @@ use api::Error;
 use cluster::{Cluster, Transaction};
 use kubeobject::{Failure, Kind};
 use serde_json::Value;
+use std::sync::Arc;
 
 /// The service for Kubernetes objects. Cheap to clone.
 #[derive(Clone)]
@@ -39,6 +41,8 @@ pub struct Manifests {
     pub(crate) cluster: Cluster,
     pub(crate) images: Images,
     pub(crate) volumes: Volumes,
+    /// Held while the space of a claim is allocated.
+    allocating: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The result of a write.
@@ -70,6 +74,10 @@ pub struct Scaling {
 }
 
 impl Manifests {
+    pub(crate) fn new(cluster: &Cluster, images: &Images, volumes: &Volumes) -> Self {
+        Self { cluster: cluster.clone(), images: images.clone(), volumes: volumes.clone(), allocating: Arc::default() }
+    }
+
     /// Runs a transaction whose errors are those of Kubernetes. Also returns the revision of its commit, or 0 without one.
     async fn transact<T: Send>(
         &self,

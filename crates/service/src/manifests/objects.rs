@@ -43,6 +43,12 @@ impl Objects {
         if let Some(job) = &mut compiled.job {
             compiled.warnings.extend(keep_instances(state, id.kind, job));
         }
+        if let Some(volume) = &mut compiled.volume {
+            volume.storage = admit::volume::storage_for(state, &volume.name, volume.storage.size.unwrap_or_default());
+        }
+        for (name, spec) in &compiled.resources {
+            compiled.warnings.extend(plan::network::policies::warnings(state, name, spec));
+        }
         let template = id.kind.pod_template().and_then(|pointer| document.pointer(pointer));
         Ok(Self { id: id.clone(), compiled, pod: template.map(|template| template["spec"].clone()).unwrap_or_default() })
     }

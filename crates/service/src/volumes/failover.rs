@@ -177,7 +177,8 @@ fn candidate(state: &ClusterState, group: &Group, server: &Name, stopped: Timest
         (loss, is_fresh) = (loss.max(own), is_fresh && own <= volume.replication?.rpo);
     }
     let fits = admit::volume::moves::state_after_move(state, group, server, clock::now()).is_ok();
-    Some(Candidate { server: server.clone(), loss, is_fresh, fits })
+    let is_schedulable = state.servers.get(server).is_some_and(|spec| spec.is_schedulable());
+    Some(Candidate { server: server.clone(), loss, is_fresh, fits, is_schedulable })
 }
 
 /// Returns the copy that would take over by itself if the holder of a volume were lost now. `state` shows the holder as lost.

@@ -1,11 +1,14 @@
 //! The OpenAPI 3.1 description of the API, built from one table of operations. Request and response schemas are derived from the
 //! Rust types, so a type without a schema does not compile and none is described twice.
 
+mod agent;
+mod images;
 pub(super) mod operation;
 mod schemas;
 mod table;
 #[cfg(test)]
 mod tests;
+mod workloads;
 
 use super::local_names::Verbatim;
 use super::{
@@ -13,13 +16,17 @@ use super::{
 };
 use api::path;
 use axum::{Extension, Json};
+use images::OLD_PATHS;
 use operation::{Operation, PathParameter};
 use serde_json::{Map, Value, json};
-use table::{OLD_PATHS, OPERATIONS, PATH_PARAMETERS};
+use table::{OPERATIONS, PATH_PARAMETERS};
 
-/// The tables of operations: the main one, and those that stand beside their handlers.
+/// The tables of operations: those of this module, and those that stand beside their handlers.
 const TABLES: &[&[Operation]] = &[
     OPERATIONS,
+    workloads::OPERATIONS,
+    images::OPERATIONS,
+    agent::OPERATIONS,
     volumes::OPERATIONS,
     resources::OPERATIONS,
     backups::OPERATIONS,

@@ -7,10 +7,11 @@ use std::cmp::Reverse;
 ///
 /// 1. The server can run the workloads that mount the volume. Otherwise its copy could not take over.
 /// 2. It has copies of the pod's other volumes, because they can only fail over together.
-/// 3. It is not a manager. The volume's server needs the manager or the copies to continue, so those should not fail together.
-/// 4. It is not a worker, which could attract copies by reporting much free space.
-/// 5. It held the volume before, and so already has most of the data.
-/// 6. It has the most free disk space.
+/// 3. It is not cordoned.
+/// 4. It is not a manager. The volume's server needs the manager or the copies to continue, so those should not fail together.
+/// 5. It is not a worker, which could attract copies by reporting much free space.
+/// 6. It held the volume before, and so already has most of the data.
+/// 7. It has the most free disk space.
 pub fn copy_servers<'a>(state: &'a ClusterState, volume: &Volume) -> Vec<&'a Name> {
     let group = super::group(state, &volume.name);
     let has_sibling =
@@ -25,7 +26,18 @@ pub fn copy_servers<'a>(state: &'a ClusterState, volume: &Volume) -> Vec<&'a Nam
         let is_open =
             state.liveness(name) == Liveness::Alive && !spec.draining && (is_former || !usage.volumes.contains(&volume.name));
         (is_open && !is_taken).then(|| {
-            (Reverse((runs_users(name), has_sibling(name), !spec.manager, !spec.worker, is_former, usage.disk_free)), name)
+            (
+                Reverse((
+                    runs_users(name),
+                    has_sibling(name),
+                    !spec.cordoned,
+                    !spec.manager,
+                    !spec.worker,
+                    is_former,
+                    usage.disk_free,
+                )),
+                name,
+            )
         })
     });
     std::collections::BTreeSet::from_iter(ranked).into_iter().map(|(_, name)| name).collect()
@@ -41,14 +53,16 @@ pub struct Candidate {
     pub is_fresh: bool,
     /// Whether the server has enough capacity for the containers that use the volumes.
     pub fits: bool,
+    /// Whether the server is neither cordoned nor draining.
+    pub is_schedulable: bool,
 }
 
 /// Chooses the copy that takes over in a failover. A copy that is older than the RPO qualifies only if the user has accepted a
-/// loss that large.
+/// loss that large. Among those that qualify, capacity counts first, then the absence of a cordon, and then the loss.
 pub fn choose_failover<'a>(volume: &Volume, candidates: &'a [Candidate], accepted: Span) -> Result<&'a Candidate> {
     let name = &volume.name;
     let allowed = candidates.iter().filter(|one| one.is_fresh || one.loss <= accepted);
-    allowed.min_by_key(|one| (!one.fits, one.loss)).ok_or_else(|| {
+    allowed.min_by_key(|one| (!one.fits, !one.is_schedulable, one.loss)).ok_or_else(|| {
         let Some(Candidate { server, loss, .. }) = candidates.iter().min_by_key(|one| one.loss) else {
             return Error::conflict(format!("volume {name} cannot fail over: no server that answers has a complete copy"));
         };
@@ -70,6 +84,7 @@ mod tests {
             loss: Span::seconds(seconds),
             is_fresh: seconds <= 60,
             fits,
+            is_schedulable: server != "cordoned",
         };
         let chosen = |all: &[Candidate], accepted| {
             choose_failover(&Volume::default(), all, Span::seconds(accepted)).map(|one| one.server.to_string())
@@ -80,6 +95,8 @@ mod tests {
             chosen(&[copy("a", 300, true), copy("b", 250, true)], 249).unwrap_err().hint.unwrap().ends_with("--accept-loss 251s")
         );
         assert_eq!(chosen(&[copy("a", 300, true), copy("b", 250, true)], 251).unwrap(), "b");
+        assert_eq!(chosen(&[copy("a", 40, true), copy("cordoned", 30, true)], 0).unwrap(), "a");
+        assert_eq!(chosen(&[copy("a", 61, true), copy("cordoned", 30, true)], 0).unwrap(), "cordoned");
         assert!(chosen(&[], 999).is_err());
     }
 }

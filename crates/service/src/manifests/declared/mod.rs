@@ -2,7 +2,7 @@
 
 mod stage;
 
-pub(crate) use stage::Staging;
+pub(crate) use super::staging::Staging;
 
 use super::{
     access::LAST_APPLIED,
