@@ -12,6 +12,7 @@ use kubeobject::Failure;
 use serde_json::Value;
 
 use super::output::{Compiled, Input};
+use super::read::{items, text};
 use crate::names;
 
 const NGINX: &str = "nginx.ingress.kubernetes.io/";
@@ -55,14 +56,6 @@ struct Route<'a> {
     /// The entry of `paths`, which is null for the default backend.
     entry: &'a Value,
     backend: &'a Value,
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }
 
 fn annotation<'a>(document: &'a Value, name: &str) -> Option<&'a str> {
@@ -162,6 +155,9 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
             }
             Some("proxy-body-size") if body_size(text(value)).is_none() => {
                 return Err(input.refuse(field, "use a size such as 8m"));
+            }
+            None if key == "kubernetes.io/ingress.class" && !matches!(text(value), "roost" | "nginx" | "traefik") => {
+                compiled.warnings.push(format!("{field} has no effect: Roost serves every class on the same addresses"));
             }
             Some(name) if HONOURED.contains(&name) => {}
             _ if key.contains("ingress.kubernetes.io/")

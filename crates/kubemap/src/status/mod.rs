@@ -15,6 +15,7 @@ mod revisions;
 mod snapshot;
 mod storage;
 mod stored;
+mod terminating;
 #[cfg(test)]
 mod tests;
 mod workload;
@@ -27,6 +28,7 @@ pub use load::with_load;
 pub use pods::{PodRef, find_pod, pod_name};
 pub use snapshot::Snapshot;
 pub use stored::current;
+pub use terminating::Terminating;
 
 use snapshot::Stored;
 use workload::Workload;

@@ -108,8 +108,17 @@ fn deployment_is_complete_only_with_the_current_template_and_fails_with_a_rollba
     web.upgrade();
     assert_eq!(web.progress(), "ReplicaSetUpdated");
     let (state, message) = (RolloutState::RolledBack, None);
-    web.plan.rollout =
-        Some(Rollout { to: 2, from: 1, state, started: START, last_batch: START, healthy_since: None, proven: false, message });
+    web.plan.rollout = Some(Rollout {
+        to: 2,
+        from: 1,
+        state,
+        started: START,
+        last_batch: START,
+        healthy_since: None,
+        proven: false,
+        suspended: false,
+        message,
+    });
     assert_eq!(web.progress(), "ProgressDeadlineExceeded");
     let (sets, pods) = (web.list(Kind::ReplicaSet), web.list(Kind::Pod));
     assert_eq!(pods[0]["spec"]["containers"][0]["image"], "old");
@@ -165,4 +174,17 @@ fn bare_pod_keeps_its_uid_and_result_and_ignores_those_of_a_predecessor() {
     assert_eq!(web.list(Kind::Pod)[0]["status"]["phase"], "Failed");
     web.job.created = Timestamp(START.0 + 1);
     assert_eq!(web.list(Kind::Pod)[0]["status"]["phase"], "Pending");
+}
+
+#[test]
+fn pod_of_a_deleted_workload_terminates_until_its_instance_is_gone() {
+    let (mut web, mut state) = (Fixture::new(Kind::Deployment), ClusterState::default());
+    web.report["started"] = json!(START);
+    let mut pod = web.list(Kind::Pod).remove(0);
+    state.job_plans.insert(web.job.name.clone(), Arc::new(web.plan));
+    let terminating = super::Terminating::begin(&state, &mut pod, START).unwrap();
+    assert!(pod["metadata"]["deletionTimestamp"].is_string());
+    assert!(!terminating.continues(&ClusterState::default()));
+    state.jobs.insert(web.job.name.clone(), Arc::new(web.job));
+    assert!(!terminating.continues(&state));
 }

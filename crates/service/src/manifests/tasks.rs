@@ -195,6 +195,7 @@ impl Manifests {
         let Some(manifest) = pending.manifest(&state) else { return Ok(()) };
         let objects = Objects::compile(&state, &pending.id, &manifest.document).map_err(api_error)?;
         objects.check_owners(&state)?;
+        let _turn = self.reserve_space(&actor, &objects).await?;
         let mut volume = None;
         match (objects.obstacle(&state, false), &objects.compiled.volume) {
             (Some(Obstacle::Pull(images)), _) => {

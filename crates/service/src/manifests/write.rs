@@ -1,14 +1,14 @@
 //! Creates and changes manifests, for the Kubernetes API and for Roost's routes of resources.
 
 use super::{
-    Manifests, Outcome, affects_ingresses,
+    Manifests, Outcome,
     errors::{api_error, derived, failure},
-    objects::{Objects, is_orphan, stage_pruning},
-    revisions,
+    objects::is_orphan,
+    staging::Admitted,
     stored::{ManifestId, set, take},
 };
 use admit::{Actor, Verb};
-use api::{ClusterState, Error, Name, Result, Timestamp, cluster::event::EventReason, project::ProjectId, resource::Manifest};
+use api::{ClusterState, Error, Name, Result, Timestamp, project::ProjectId, resource::Manifest};
 use cluster::Transaction;
 use kubemap::names::VERSION_SHIFT;
 use kubeobject::{
@@ -93,7 +93,7 @@ impl Manifests {
         if write.resource.origin != Origin::Stored {
             return Err(derived(id.kind, &id.name));
         }
-        let (before, version) = (id.manifest(&state), txn.cached().revisions.get(&id.key()).copied());
+        let version = txn.cached().revisions.get(&id.key()).copied();
         let current = match self.current(&state, &id).map_err(failure)? {
             None => built_in(&state, &id, &write.change)?,
             stored => stored,
@@ -102,43 +102,11 @@ impl Manifests {
         let named = Write { name: Some(id.name.clone()), namespace, ..write.clone() };
         let Written { mut document, mut warnings } = named.apply(current.as_ref(), &rfc3339(txn.now()))?;
         id.check_version(txn, take(&mut document, "/metadata", "resourceVersion").as_ref().and_then(Value::as_str))?;
-        let mut objects = Objects::compile(&state, &id, &document)?;
-        objects.check_owners(&state).and_then(|()| objects.allocate(&state, &mut document)).map_err(failure)?;
-        let revisions = revisions::advance(&state, &id, &mut document, txn.now());
-        let mut manifest = match before.filter(|_| current.as_ref() == Some(&document)) {
-            Some(unchanged) => unchanged.clone(),
-            None => Manifest { revisions, waiting: None, ..self.stored_form(document, None).map_err(failure)? },
-        };
-        manifest.by_administrator |= id.kind == Kind::Ingress && txn.actor().is_admin();
-        self.stage_with_objects(txn, manifest, &objects).map_err(failure)?;
-        warnings.extend(objects.compiled.warnings);
-        if affects_ingresses(id.kind) {
-            warnings.extend(self.stage_ingresses(txn, project).map_err(failure)?);
-        }
+        let admitted = Admitted::new(&state, &id, document, current.as_ref())?;
+        warnings.extend(self.stage_admitted(txn, admitted, None).map_err(failure)?);
         let mut document = self.current(&txn.state(), &id).map_err(failure)?.unwrap_or_default();
         set_version(&mut document, version.unwrap_or(0));
         Ok(Outcome { document, warnings, created: current.is_none() })
-    }
-
-    /// Stages a manifest with its objects, or with what they wait for. A wait that the manifest has already is kept.
-    fn stage_with_objects(&self, txn: &mut Transaction, mut manifest: Manifest, objects: &Objects) -> Result<()> {
-        let (state, id) = (txn.state(), &objects.id);
-        let (obstacle, is_new) = (objects.obstacle(&state, false), id.stored(&state).is_none());
-        manifest.waiting = obstacle.as_ref().map(|obstacle| objects.wait(txn, obstacle, manifest.waiting.take()));
-        if id.stage(txn, manifest)? {
-            let (verb, reason) = if is_new { ("create", EventReason::Created) } else { ("change", EventReason::Changed) };
-            txn.note(format!("{verb} {}", id.object()));
-            txn.event(id.object(), reason, format!("{verb}d"));
-        } else {
-            txn.note(format!("{} needs no change", id.object()));
-        }
-        if !is_new {
-            stage_pruning(txn, id, &objects.references())?;
-        }
-        let Some(obstacle) = obstacle else { return objects.stage(txn, &self.cluster, None) };
-        txn.note(format!("{} waits: {}", id.object(), obstacle.message()));
-        objects.rehearse(txn, &obstacle)?;
-        objects.stage_count(txn)
     }
 
     /// Stages a document in any served version as the record with this stored name, and adds the warnings to the summary. It is a

@@ -1,20 +1,16 @@
 //! Stages a manifest of a stack. It replaces the stored one, and the stack has fetched its images and prepared its volume.
 
 use super::{Declared, digest_key, is_autoscaled, remove_address};
-use crate::{
-    jobs::{self, DefineMode},
-    manifests::{
-        Manifests, affects_ingresses,
-        errors::api_error,
-        objects::{Objects, stage_pruning},
-        obstacle::Obstacle,
-        revisions::{self, REVISION},
-        stored::{set, take},
-        write::{authorise, own_write, rfc3339},
-    },
+use crate::manifests::{
+    Manifests,
+    errors::api_error,
+    revisions::REVISION,
+    staging::{Admitted, Staging},
+    stored::{set, take},
+    write::{authorise, own_write, rfc3339},
 };
 use admit::manifests::is_released;
-use api::{ClusterState, Error, Result, cluster::event::EventReason, resource::Manifest, volume::Volume};
+use api::{ClusterState, Result, volume::Volume};
 use cluster::{Transaction, clock};
 use kubemap::compile::CompiledJob;
 use kubeobject::{
@@ -25,21 +21,6 @@ use serde_json::Value;
 
 /// The annotation by which `kubectl rollout restart` changes a pod template.
 const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
-
-/// How a manifest is staged.
-#[derive(Clone, Copy)]
-pub(crate) struct Staging<'a> {
-    /// Whether the stack returns to a manifest that it had before.
-    pub restores: bool,
-    /// The result of [`Manifests::prepare_claim`].
-    pub volume: Option<&'a Volume>,
-}
-
-/// A valid document with its objects.
-struct Admitted {
-    document: Value,
-    objects: Objects,
-}
 
 impl Declared {
     fn is_secret_without_data(&self) -> bool {
@@ -67,24 +48,21 @@ impl Declared {
         document
     }
 
-    fn admit(&self, state: &ClusterState, document: Value, current: Option<&Value>) -> Result<Admitted> {
+    fn admit<'a>(&self, state: &ClusterState, document: Value, current: Option<&'a Value>) -> Result<Admitted<'a>> {
         let (id, change) = (&self.id, if current.is_some() { Change::Replace(document) } else { Change::Create(document) });
         let write =
             Write { namespace: Some(id.snapshot(state).namespace.to_owned()), ..own_write(id.kind.preferred(), id, change) };
-        let mut document = write.apply(current, &rfc3339(clock::now())).map_err(api_error)?.document;
-        let mut objects = Objects::compile(state, id, &document).map_err(api_error)?;
-        objects.check_owners(state)?;
-        objects.allocate(state, &mut document)?;
-        Ok(Admitted { document, objects })
+        let document = write.apply(current, &rfc3339(clock::now())).map_err(api_error)?.document;
+        Admitted::new(state, id, document, current).map_err(api_error)
     }
 
     /// Admits an earlier document as a new object, because it differs in an immutable field or its address is no longer free.
-    fn admit_anew(&self, state: &ClusterState, mut document: Value, current: Option<&Value>) -> Result<Admitted> {
+    fn admit_anew<'a>(&self, state: &ClusterState, mut document: Value, current: Option<&'a Value>) -> Result<Admitted<'a>> {
         remove_address(&mut document);
         let mut admitted = self.admit(state, document, None)?;
         let generation = current.and_then(|current| current["metadata"]["generation"].as_u64());
         set(&mut admitted.document, &["metadata", "generation"], generation.map(|number| number + 1).into());
-        Ok(admitted)
+        Ok(Admitted { current, ..admitted })
     }
 
     /// Gives a job the digests of the revision, as far as they are still known. Any other image follows its tag.
@@ -108,8 +86,9 @@ impl Manifests {
             return Ok(None);
         }
         let state = self.cluster.state();
+        let current = self.current(&state, &declared.id)?;
         // The transaction reports a claim that is not valid.
-        let admitted = declared.admit(&state, declared.document.clone(), self.current(&state, &declared.id)?.as_ref()).ok();
+        let admitted = declared.admit(&state, declared.document.clone(), current.as_ref()).ok();
         let asked = admitted.and_then(|admitted| admitted.objects.compiled.volume);
         let Some(asked) = asked.filter(|asked| !is_released(&state, &asked.name)) else { return Ok(None) };
         self.volumes.prepare_declared(&asked, dry_run).await
@@ -121,67 +100,18 @@ impl Manifests {
         authorise(txn.actor(), id.kind)?;
         let (before, current) = (id.manifest(&state), self.current(&state, id)?);
         let wanted = declared.completed(&state, current.as_ref().unwrap_or(&Value::Null), how.restores);
-        let Admitted { mut document, mut objects } = match declared.admit(&state, wanted.clone(), current.as_ref()) {
+        let mut admitted = match declared.admit(&state, wanted.clone(), current.as_ref()) {
             Err(error) if how.restores && id.kind == Kind::PersistentVolumeClaim && before.is_some() => {
                 return Ok(vec![format!("it stays as it is: {}", error.message)]);
             }
             Err(_) if how.restores => declared.admit_anew(&state, wanted, current.as_ref())?,
             admitted => admitted?,
         };
-        objects.compiled.job.iter_mut().for_each(|job| declared.pin_images(&state, job));
-        let revisions = revisions::advance(&state, id, &mut document, txn.now());
-        let mut manifest = match before.filter(|_| current.as_ref() == Some(&document)) {
-            Some(unchanged) => unchanged.clone(),
-            None => Manifest { revisions, ..self.stored_form(document, None)? },
-        };
-        let is_written = !how.restores || before != Some(&manifest);
-        manifest.by_administrator |= is_written && id.kind == Kind::Ingress && txn.actor().is_admin();
-        let obstacle = objects.obstacle(&state, true);
-        manifest.waiting = obstacle.as_ref().map(|obstacle| objects.wait(txn, obstacle, manifest.waiting.take()));
-        let (is_changed, mut warnings) = (id.stage(txn, manifest)?, Vec::new());
-        if before.is_some() {
-            stage_pruning(txn, id, &objects.references())?;
-        } else if declared.is_secret_without_data() {
+        admitted.objects.compiled.job.iter_mut().for_each(|job| declared.pin_images(&state, job));
+        let mut warnings = self.stage_admitted(txn, admitted, Some(how))?;
+        if before.is_none() && declared.is_secret_without_data() {
             warnings.push("it is created without data".to_owned());
         }
-        self.stage_declared_objects(txn, &objects, obstacle.as_ref(), how)?;
-        warnings.extend(obstacle.map(|obstacle| format!("it waits: {}", obstacle.message())));
-        if is_changed {
-            let (reason, text) =
-                if before.is_some() { (EventReason::Changed, "changed") } else { (EventReason::Created, "created") };
-            txn.event(id.object(), reason, text);
-            warnings.extend(objects.compiled.warnings);
-            if affects_ingresses(id.kind) {
-                warnings.extend(self.stage_ingresses(txn, id.project())?);
-            }
-        }
         Ok(warnings)
-    }
-
-    fn stage_declared_objects(
-        &self,
-        txn: &mut Transaction,
-        objects: &Objects,
-        obstacle: Option<&Obstacle>,
-        how: Staging<'_>,
-    ) -> Result<()> {
-        match obstacle {
-            // A manifest may have been waiting before the change that is undone.
-            Some(_) if how.restores => return objects.stage_count(txn),
-            Some(Obstacle::Pull(images)) => {
-                return Err(Error::not_found(format!("no image {} in this cluster", Vec::from_iter(images.clone()).join(", "))));
-            }
-            Some(missing @ Obstacle::MissingImage(_)) => return Err(Error::not_found(missing.message())),
-            Some(other) => return objects.rehearse(txn, other).and_then(|()| objects.stage_count(txn)),
-            None => {}
-        }
-        let state = txn.state();
-        if let Some(job) = objects.compiled.job.as_ref().filter(|job| how.restores && state.jobs.contains_key(&job.name)) {
-            // The job returns to its earlier revision number, so that instances which were never replaced keep running.
-            let mut definition = job.definition.clone();
-            admit::project::apply_default_limits(&state, &job.name, &mut definition.template);
-            jobs::stage_definition(txn, &job.name, &definition, DefineMode::Restore)?;
-        }
-        objects.stage(txn, &self.cluster, how.volume)
     }
 }
