@@ -205,9 +205,14 @@ pub async fn delete_collection(cache: &Cache, presenter: Presenter, body: Value)
     let deleter = Deleter::new(call, body)?;
     let (page, mut first_failure) = (Page::select(cache, call).await?, None);
     deleter.load_pods(cache).await?;
+    // A built-in object stays, as the default ServiceAccount does in Kubernetes, where it is created again at once.
+    let has_built_in = matches!(call.target.resource.kind, Kind::ServiceAccount | Kind::StorageClass | Kind::IngressClass);
+    let is_expected = |failure: &Failure| {
+        failure.reason == Reason::NotFound || has_built_in && failure.reason == Reason::Forbidden && failure.object.is_some()
+    };
     for found in &page.objects {
         let deleted = deleter.delete(&found.entry.name).await;
-        first_failure = first_failure.or(deleted.err().filter(|failure| failure.reason != Reason::NotFound));
+        first_failure = first_failure.or(deleted.err().filter(|failure| !is_expected(failure)));
     }
     drop(cache.current(call, &Source::all(call)).await?);
     first_failure.map_or_else(|| Ok(page.respond(presenter)), Err)
