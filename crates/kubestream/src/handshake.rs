@@ -52,12 +52,7 @@ pub fn negotiate(purpose: Purpose, header: impl Fn(&str) -> String) -> Result<Ac
     }
     let mut headers = vec![("connection", "Upgrade".to_owned()), ("upgrade", upgrade)];
     if is_websocket {
-        let key = header("sec-websocket-key");
-        if key.is_empty() || header("sec-websocket-version") != "13" {
-            return Err("a WebSocket request needs a key and version 13".to_owned());
-        }
-        let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, format!("{key}{ACCEPT_SUFFIX}").as_bytes());
-        headers.push(("sec-websocket-accept", STANDARD.encode(hash)));
+        headers.push(("sec-websocket-accept", accept_key(&header("sec-websocket-key"), &header("sec-websocket-version"))?));
     }
     let field = if is_websocket { "sec-websocket-protocol" } else { "x-stream-protocol-version" };
     let offered = header(field);
@@ -67,6 +62,14 @@ pub fn negotiate(purpose: Purpose, header: impl Fn(&str) -> String) -> Result<Ac
         headers.push((field, name.to_owned()));
     }
     Ok(Accepted { protocol, headers })
+}
+
+/// Returns the value of `Sec-WebSocket-Accept` for a request's key and version.
+pub fn accept_key(key: &str, version: &str) -> Result<String, String> {
+    if key.is_empty() || version != "13" {
+        return Err("a WebSocket request needs a key and version 13".to_owned());
+    }
+    Ok(STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, format!("{key}{ACCEPT_SUFFIX}").as_bytes())))
 }
 
 fn find_protocol(purpose: Purpose, is_websocket: bool, name: &str) -> Option<Protocol> {
