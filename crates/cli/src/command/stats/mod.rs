@@ -45,7 +45,10 @@ pub struct StatsArgs {
     pub list: ListArgs,
 }
 
-/// Watch the containers that use the most CPU or memory
+/// Watch and manage servers, containers and events
+///
+/// On a terminal, this opens a console in which ? lists the keys. In a pipe, or with --times or --by, it prints a table of the
+/// containers that use the most CPU or memory.
 ///
 /// Example: roost top
 #[derive(Args)]
@@ -53,9 +56,17 @@ pub struct TopArgs {
     /// Number of updates to show (default: unlimited on a terminal, otherwise 1)
     #[arg(short = 'n', long)]
     pub times: Option<u32>,
-    /// Sort by cpu or memory
-    #[arg(long, default_value = "cpu", value_parser = ["cpu", "memory"])]
-    pub by: String,
+    /// Sort by cpu or memory (default: cpu)
+    #[arg(long, value_parser = ["cpu", "memory"])]
+    pub by: Option<String>,
+}
+
+impl TopArgs {
+    /// Whether to open the terminal console instead of printing the table.
+    pub fn opens_console(&self) -> bool {
+        let is_terminal = crate::terminal::is_interactive() && std::io::stdout().is_terminal();
+        self.times.is_none() && self.by.is_none() && is_terminal && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
+    }
 }
 
 /// The period over which CPU usage is measured.
@@ -204,13 +215,13 @@ pub async fn stats(client: &Client, args: StatsArgs) -> Result<()> {
     }
 }
 
-/// Runs `roost top`.
+/// Prints the table of `roost top`.
 pub async fn top(client: &Client, args: TopArgs) -> Result<()> {
     let terminal = std::io::stdout().is_terminal();
     let mut left = args.times.unwrap_or(if terminal { u32::MAX } else { 1 });
     while left > 0 {
         let mut rows = measure(client, "").await?;
-        if args.by == "memory" {
+        if args.by.as_deref() == Some("memory") {
             rows.sort_by_key(|row| std::cmp::Reverse(row.now.stats.memory));
         } else {
             rows.sort_by(|a, b| b.cpu_percent.total_cmp(&a.cpu_percent));
