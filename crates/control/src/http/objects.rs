@@ -60,6 +60,15 @@ struct ObjectQuery {
     /// Return only objects with these labels: `key=value`, `key!=value`, `key` or `!key`, separated by commas.
     #[serde(default)]
     selector: String,
+    /// Return only objects whose name contains this text.
+    #[serde(default)]
+    q: String,
+    /// Skip this many of the matching objects, which are ordered by kind and name.
+    #[serde(default)]
+    offset: usize,
+    /// The maximum number of objects.
+    #[serde(default)]
+    limit: Option<usize>,
 }
 
 /// The query parameters of the change feed.
@@ -84,7 +93,8 @@ fn parse_object(scope: ProjectScope, kind: &str, name: String) -> api::Result<Ob
 }
 
 async fn list(Acting { subject: objects, actor }: Acting<Objects>, Query(query): Query<ObjectQuery>) -> JsonResult<ObjectList> {
-    Ok(Json(objects.list(&actor, &parse_kinds(&query.kind)?, &query.selector.parse::<Selector>()?)?))
+    let search = service::objects::Search { text: &query.q, offset: query.offset, limit: query.limit };
+    Ok(Json(objects.search(&actor, &parse_kinds(&query.kind)?, &query.selector.parse::<Selector>()?, &search)?))
 }
 
 async fn show(

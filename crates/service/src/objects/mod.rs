@@ -23,6 +23,15 @@ pub struct Objects {
     cluster: Cluster,
 }
 
+/// The part of a list of objects that a caller wants. The default is the whole list.
+#[derive(Default)]
+pub struct Search<'a> {
+    /// A text that the names must contain.
+    pub text: &'a str,
+    pub offset: usize,
+    pub limit: Option<usize>,
+}
+
 impl Objects {
     pub fn new(cluster: &Cluster) -> Self {
         Self { cluster: cluster.clone() }
@@ -30,10 +39,17 @@ impl Objects {
 
     /// Lists the stored objects of these kinds that match a selector. Without any kind, lists all that the actor may see.
     pub fn list(&self, actor: &Actor, kinds: &[ObjectKind], selector: &Selector) -> Result<ObjectList> {
+        self.search(actor, kinds, selector, &Search::default())
+    }
+
+    /// Returns a part of [`Self::list`].
+    pub fn search(&self, actor: &Actor, kinds: &[ObjectKind], selector: &Selector, search: &Search<'_>) -> Result<ObjectList> {
         let (filter, cached) = (Filter::new(actor, kinds)?, self.cluster.cached());
         let visible = filter.select(&cached).into_iter();
+        let visible = visible.filter(|stored| api::project::local_name(&stored.name).contains(search.text));
         let objects = visible.filter_map(|stored| cached.state.metadata_of(&stored.reference()));
-        let objects = objects.filter(|metadata| selector.matches(&metadata.labels)).collect();
+        let objects = objects.filter(|metadata| selector.matches(&metadata.labels));
+        let objects = objects.skip(search.offset).take(search.limit.unwrap_or(usize::MAX)).collect();
         Ok(ObjectList { revision: cached.state.revision, objects })
     }
 

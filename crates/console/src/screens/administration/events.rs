@@ -1,0 +1,59 @@
+//! The event log, newest first.
+
+use api::Result;
+use api::cluster::event::{Event, EventReason};
+use api::object::ObjectKind;
+use web::{Link, Page, Table, Text, Tone};
+
+use super::{ROWS, links};
+use crate::context::{Context, search_field};
+use crate::screens::data::parts::{choice, forwarded, line, note, table_or, time};
+
+pub async fn list(cx: &Context) -> Result<Page> {
+    let mut path = format!("{}?tail={}&{}", api::path::EVENTS, ROWS + 1, forwarded(cx, &["q", "kind", "name"]));
+    // New events would shift numbered pages, so a page is named by the sequence number that follows it.
+    path.extend(cx.value("page").parse::<u64>().ok().map(|before| format!("&before={before}")));
+    let mut events: Vec<Event> = cx.get(&path).await?;
+    events.reverse();
+    let rows = events.iter().take(ROWS).map(|event| row(cx, event));
+    let mut table = Table::new(&["Time", "Reason", "Object", "Message", "By"], rows.collect());
+    let mut page = Page { is_static: !cx.value("page").is_empty(), ..Page::new("Events") };
+    if page.is_static {
+        table.pages.push(Link::new("Newest", cx.with(&[("page", "")])));
+    }
+    if events.len() > ROWS {
+        table.pages.push(Link::new("Older", cx.with(&[("page", events[ROWS - 1].sequence.to_string().as_str())])));
+    }
+    let kinds = ObjectKind::with_events().map(ObjectKind::as_str).collect();
+    page.filters = vec![search_field(cx), choice(cx, "kind", "Kind", kinds), line("name", "Name").value(cx.value("name"))];
+    page.add(
+        "",
+        table_or(cx, table, note("No events found", "Keep this page open to see changes as they happen, or clear the filters.")),
+    );
+    Ok(page)
+}
+
+fn row(cx: &Context, event: &Event) -> Vec<Text> {
+    let reason = serde_json::json!(event.reason).as_str().unwrap_or_default().replace('_', " ");
+    let object = match event.reason {
+        EventReason::Deleted | EventReason::Removed => Text::Plain(format!("{} {}", event.noun, event.name)),
+        _ => links::link(cx, event.noun, &event.name),
+    };
+    vec![
+        time(event.at),
+        Text::Status(tone(&reason), reason),
+        object,
+        Text::plain(&event.message),
+        Text::optional(event.actor.as_ref()),
+    ]
+}
+
+fn tone(reason: &str) -> Tone {
+    match reason {
+        "lost" | "out of memory" | "unhealthy" | "address conflict" | "failover blocked" | "key missing" => Tone::Bad,
+        _ if reason.ends_with("failed") => Tone::Bad,
+        "agent away" | "rolled back" | "restarting" | "unready" | "failed over" | "run skipped" => Tone::Warning,
+        "alive" | "healthy" | "ready" | "rollout finished" | "task completed" | "backup succeeded" => Tone::Good,
+        _ => Tone::Neutral,
+    }
+}

@@ -1,0 +1,214 @@
+//! The actions that create, run, restore and delete backups.
+
+use api::backup::{Location, Subject};
+use api::resource::{Backup, Secret};
+use api::{Error, Result};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::json;
+use web::{Field, Input};
+
+use super::parts::{line, option, prompt, ready};
+use crate::action::{Action, Change, Prompt};
+use crate::context::{Context, segment};
+
+pub const PURPOSE: &str = "A backup saves data to an encrypted repository on a schedule, and proves it with a test restore.";
+
+pub static ADD: Action = Action {
+    id: "backup-add",
+    label: "Create backup",
+    route: "PUT /v1/backups/x",
+    is_dangerous: false,
+    prompt: |cx| ready(Ok(ask_add(cx))),
+    plan: |cx| ready(add(cx)),
+};
+
+pub static RUN: Action = Action {
+    id: "backup-run",
+    label: "Run now",
+    route: "POST /v1/backups/x/run",
+    is_dangerous: false,
+    prompt: |cx| ready(ask(cx, "Run", "Saves a new restore point. The oldest one may then expire.")),
+    plan: |cx| ready(start(cx, "run")),
+};
+
+pub static PROVE: Action = Action {
+    id: "backup-prove",
+    label: "Test",
+    route: "POST /v1/backups/x/prove",
+    is_dangerous: false,
+    prompt: |cx| ready(ask(cx, "Test", "Restores a temporary copy of the newest restore point, and checks it.")),
+    plan: |cx| ready(start(cx, "prove")),
+};
+
+pub static RESTORE: Action = Action {
+    id: "backup-restore",
+    label: "Restore",
+    route: "POST /v1/backups/x/restore",
+    is_dangerous: false,
+    prompt: |cx| ready(ask_restore(cx, false)),
+    plan: |cx| ready(restore(cx, false)),
+};
+
+pub static REPLACE: Action = Action {
+    id: "backup-replace",
+    label: "Restore in place",
+    route: "POST /v1/backups/x/restore",
+    is_dangerous: true,
+    prompt: |cx| ready(ask_restore(cx, true)),
+    plan: |cx| ready(restore(cx, true)),
+};
+
+pub static DELETE: Action = Action {
+    id: "backup-delete",
+    label: "Delete",
+    route: "DELETE /v1/backups/x",
+    is_dangerous: true,
+    prompt: |cx| {
+        ready(ask(cx, "Delete", "Nothing more is saved. The repository stays, but you need its passphrase to read it again."))
+    },
+    plan: |cx| ready(delete(cx)),
+};
+
+pub fn path(name: &str, rest: &str) -> String {
+    format!("/v1/backups/{}{rest}", segment(name))
+}
+
+fn ask(cx: &Context, verb: &str, explanation: &str) -> Result<Prompt> {
+    let name = cx.required("name")?;
+    Ok(prompt(format!("{verb} backup {name}"), explanation, cx.href("/backup", &[("name", name)])))
+}
+
+fn start(cx: &Context, verb: &str) -> Result<Change> {
+    let name = cx.required("name")?;
+    Ok(Change::new("POST", path(name, &format!("/{verb}")), &["backup", verb, name]))
+}
+
+fn delete(cx: &Context) -> Result<Change> {
+    let name = cx.required("name")?;
+    Ok(Change { next: Some(cx.href("/backups", &[])), ..Change::new("DELETE", path(name, ""), &["backup", "delete", name]) })
+}
+
+fn ask_add(cx: &Context) -> Prompt {
+    let fields = vec![
+        line("subject", "What to save")
+            .value(cx.value("subject"))
+            .help("volume/NAME, db/NAME, job/NAME, container/NAME or cluster.")
+            .required(),
+        line("to", "Repository").help("An absolute path, sftp:user@host:/path or s3:https://host/bucket/path.").required(),
+        Field::new("passphrase", "Passphrase", Input::Password)
+            .help("Keep it outside the cluster. Nothing can be restored without it.")
+            .required(),
+        Field::new("repeated", "Repeat the passphrase", Input::Password).required(),
+        line("name", "Name").help("Default: the name of what is saved."),
+        line("every", "Run every").value("1d"),
+        Field::new("keep", "Restore points to keep", Input::Number).value("7"),
+        Field::new("credentials", "Credentials", Input::Lines).help("For SFTP, a private key. For S3, a credentials file."),
+        Field::new("known-hosts", "Known hosts", Input::Lines).help("For SFTP, the host's lines of a known_hosts file."),
+    ];
+    Prompt { fields, ..prompt("Create a backup".to_owned(), PURPOSE, cx.href("/backups", &[])) }
+}
+
+fn add(cx: &Context) -> Result<Change> {
+    let (subject, to) = (cx.required("subject")?, cx.required("to")?);
+    let mut spec = Backup::new(subject.parse()?, to.to_owned());
+    let mut change = Change::new("PUT", String::new(), &["backup", "add", subject, "--to", to]);
+    let name =
+        option(cx, &mut change, "name").map_or_else(|| api::primitives::name::host_label(spec.subject.name()), str::to_owned);
+    if let Some(every) = option(cx, &mut change, "every") {
+        spec.every = every.parse()?;
+    }
+    if let Some(keep) = option(cx, &mut change, "keep") {
+        spec.keep = keep.parse().map_err(|_| Error::usage("the number of restore points must be a whole number"))?;
+    }
+    let passphrase = cx.required("passphrase")?.trim();
+    if passphrase != cx.value("repeated").trim() {
+        return Err(Error::usage("the two passphrases differ: type both again"));
+    }
+    spec.passphrase = secret(passphrase);
+    let flags = add_credentials(&mut spec, cx.value("credentials"), cx.value("known-hosts"))?;
+    change.command.extend(flags.into_iter().map(str::to_owned));
+    let next = Some(cx.href("/backup", &[("name", name.as_str())]));
+    Ok(Change { path: path(&name, "?generation=0"), body: json!(spec), next, ..change })
+}
+
+fn secret(text: &str) -> Secret {
+    Secret { value: Some(STANDARD.encode(text)), sealed: None }
+}
+
+/// Adds the pasted files to the spec, and returns the flags with which the command reads them.
+fn add_credentials(spec: &mut Backup, credentials: &str, known_hosts: &str) -> Result<Vec<&'static str>> {
+    let file = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
+    spec.credentials = file(credentials).as_deref().map(secret);
+    spec.known_hosts = file(known_hosts);
+    let (location, mut flags) = (Location::parse(&spec.to)?, vec!["--passphrase-file", "passphrase.txt"]);
+    if spec.known_hosts.is_some() {
+        if !matches!(location, Location::Sftp { .. }) {
+            return Err(Error::usage("known hosts need an SFTP repository"));
+        }
+        flags.extend(["--known-hosts", "known_hosts"]);
+    }
+    match location {
+        _ if spec.credentials.is_none() => {}
+        Location::Sftp { .. } => flags.extend(["--ssh-key", "ssh_key"]),
+        Location::S3 => flags.extend(["--s3-credentials", "credentials"]),
+        Location::Directory(_) => return Err(Error::usage("credentials need an SFTP or S3 repository")),
+    }
+    Ok(flags)
+}
+
+fn ask_restore(cx: &Context, replace: bool) -> Result<Prompt> {
+    let mut fields = vec![
+        line("point", "Restore point").value(cx.value("point")).help("Default: the newest."),
+        line("only", "Only this object").help("Such as volume/data. A backup of the cluster needs this."),
+        line("from", "From server").help("Needed only if several servers had the object."),
+        line("server", "To server").help("Default: the object's current or last server."),
+    ];
+    if replace {
+        fields.push(line("path", "Only this file or directory"));
+        let asked = ask(
+            cx,
+            "Restore in place from",
+            "The saved data replaces the present data. Changes since the restore point are lost.",
+        )?;
+        return Ok(Prompt { fields, confirmation: Some(cx.value("name").to_owned()), ..asked });
+    }
+    fields.insert(0, line("as", "New name").help("Leave it empty only if the original no longer exists."));
+    Ok(Prompt {
+        fields,
+        ..ask(cx, "Restore from", "Restores a copy or a deleted object. To overwrite the original, use \"Restore in place\".")?
+    })
+}
+
+fn restore(cx: &Context, replace: bool) -> Result<Change> {
+    let mut change = start(cx, "restore")?;
+    let only = option(cx, &mut change, "only").map(str::parse::<Subject>).transpose()?;
+    let mut body = json!({ "only": only, "replace": replace });
+    // Only the fields of this form count, so that a link cannot add one that the user does not see.
+    let own = if replace { ("path", "path") } else { ("as", "name") };
+    for (flag, key) in [own, ("point", "point"), ("from", "from"), ("server", "server")] {
+        body[key] = json!(option(cx, &mut change, flag));
+    }
+    change.command.extend(replace.then(|| "--replace".to_owned()));
+    Ok(Change { body, ..change })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pasted_key_stays_out_of_the_command() {
+        let mut spec = Backup::new(Subject::Cluster, "sftp:me@host:/saved".to_owned());
+        let flags = add_credentials(&mut spec, "one\ntwo\n", " ").unwrap();
+        assert_eq!(flags, ["--passphrase-file", "passphrase.txt", "--ssh-key", "ssh_key"]);
+        assert_eq!(spec.credentials.unwrap().value, secret("one\ntwo").value);
+    }
+
+    #[test]
+    fn a_directory_takes_no_credentials() {
+        let mut spec = Backup::new(Subject::Cluster, "/saved".to_owned());
+        assert!(add_credentials(&mut spec, "key", "").is_err());
+        assert!(add_credentials(&mut spec, "", "host").is_err());
+        assert!(add_credentials(&mut spec, "", "").is_ok());
+    }
+}

@@ -1,0 +1,236 @@
+//! Database instances, with their replicas and users.
+
+use api::network::request_chain::Chain;
+use api::resource::{Db, RecordView, ResourceContainer, Spec};
+use api::{Error, Result};
+use serde_json::{Value, json};
+use web::{Block, Field, Input, Notice, Page, Step, Table, Text, Tone};
+
+use super::backup_actions;
+use super::parts::{
+    buttons, detail_page, facts, joined, line, link_button, named_link, note, notice, prompt, ready, server_link, table_or, tabs,
+};
+use crate::action::{Action, Change, Prompt};
+use crate::context::{Context, search_field, segment};
+
+pub static GRANT: Action = Action {
+    id: "database-grant",
+    label: "Grant access",
+    route: "POST /v1/dbs/x/grant",
+    is_dangerous: false,
+    prompt: |cx| {
+        let fields = vec![line("user", "User").required(), line("database", "Database").required()];
+        ready(ask(cx, "Grant access to", "A missing user or database is created. A new user gets a generated password.", fields))
+    },
+    plan: |cx| ready(grant(cx)),
+};
+
+pub static PASSWORD: Action = Action {
+    id: "database-password",
+    label: "Show password",
+    route: "POST /v1/dbs/x/passwords",
+    is_dangerous: false,
+    prompt: |cx| {
+        ready(ask(cx, "Show a password of", "A generated password is shown only once. Be ready to save it.", Vec::new()))
+    },
+    plan: |cx| ready(password(cx)),
+};
+
+pub static REPLICA: Action = Action {
+    id: "database-replica",
+    label: "Set replica",
+    route: "PUT /v1/dbs/x",
+    is_dangerous: false,
+    prompt: |cx| {
+        let fields =
+            vec![line("server", "Server").help("Another server than the primary's, or \"none\" for no replica.").required()];
+        ready(ask(cx, "Set the replica of", "A replica follows the primary, and can be promoted if the primary is lost.", fields))
+    },
+    plan: |cx| Box::pin(replica(cx)),
+};
+
+pub static PROMOTE: Action = Action {
+    id: "database-promote",
+    label: "Promote replica",
+    route: "POST /v1/dbs/x/promote",
+    is_dangerous: true,
+    prompt: |cx| {
+        let force =
+            Field::new("force", "Promote it even if it lacks transactions", Input::Check).help("Those transactions are lost.");
+        ready(ask(
+            cx,
+            "Promote the replica of",
+            "The replica becomes the primary. The instance then has no replica.",
+            vec![force],
+        ))
+    },
+    plan: |cx| ready(promote(cx)),
+};
+
+fn path(name: &str, rest: &str) -> String {
+    format!("/v1/dbs/{}{rest}", segment(name))
+}
+
+fn spec(view: &RecordView) -> Result<&Db> {
+    match &view.record.spec {
+        Spec::Db(db) => Ok(db),
+        _ => Err(Error::failed(format!("{} is not a database", view.record.name))),
+    }
+}
+
+fn state(db: &Db, runs: &[ResourceContainer]) -> (Tone, &'static str) {
+    match runs.first() {
+        _ if db.upgrades.active().is_some() => (Tone::Busy, "upgrading"),
+        _ if db.stopped => (Tone::Neutral, "stopped"),
+        None => (Tone::Busy, "pending"),
+        Some(primary) if !primary.serves => (Tone::Bad, "not serving"),
+        Some(_) if runs.iter().any(|run| !run.serves) => (Tone::Warning, "degraded"),
+        Some(_) => (Tone::Good, "running"),
+    }
+}
+
+pub async fn list(cx: &Context) -> Result<Page> {
+    let (views, paging) = cx.list::<RecordView>("/v1/dbs").await?;
+    let mut table = Table {
+        summary: paging.summary,
+        pages: paging.pages,
+        ..Table::new(&["Name", "State", "Engine", "Primary", "Replica", "Databases"], Vec::new())
+    };
+    for view in &views {
+        let db = spec(view)?;
+        let (tone, word) = state(db, &view.runs);
+        table.rows.push(vec![
+            named_link(cx, "/database", view.record.name.as_str()),
+            Text::status(tone, word),
+            Text::plain(db.engine.as_str()),
+            server_link(cx, Some(&db.server)),
+            server_link(cx, db.replica.as_ref()),
+            joined(&Vec::from_iter(db.databases.clone())),
+        ]);
+    }
+    let empty = Notice {
+        code: "roost db add postgresql s1 app shop".to_owned(),
+        buttons: vec![link_button("Open stacks", cx.href("/stacks", &[]))],
+        ..note(
+            "No databases yet",
+            "Declare PostgreSQL or MariaDB in a stack, or give a server, a user and a database to this command.",
+        )
+    };
+    let mut page = Page { filters: vec![search_field(cx)], ..Page::new("Databases") };
+    page.add("", table_or(cx, table, empty));
+    Ok(page)
+}
+
+pub async fn show(cx: &Context) -> Result<Page> {
+    let name = cx.required("name")?;
+    let view: RecordView = cx.get(&path(name, "")).await?;
+    let (db, mut page) = (spec(&view)?, detail_page(cx, name, "Databases", "/databases"));
+    let (tone, word) = state(db, &view.runs);
+    page.status = Some((tone, word.to_owned()));
+    page.tabs = tabs(cx, "check", "Connection check");
+    page.buttons = buttons(cx, &[&GRANT, &REPLICA], &[("name", name)]);
+    page.buttons.extend(backup_actions::ADD.button(cx, &[("subject", format!("db/{name}").as_str())]));
+    page.buttons.extend(PROMOTE.button(cx, &[("name", name)]).filter(|_| db.replica.is_some()));
+    if cx.value("tab") == "check" {
+        // The check runs programs in the containers, which is too costly for every update.
+        page.is_static = true;
+        let chain: Chain = cx.get(&format!("{}/{}", api::path::CHAINS, segment(name))).await?;
+        page.add("", check(chain));
+        return Ok(page);
+    }
+    let address = view.runs.first().and_then(|run| run.address).map(|address| format!("{address}:{}", db.engine.port()));
+    let details = vec![
+        ("Engine", Text::plain(db.engine.as_str())),
+        ("Image", Text::code(&db.image.name)),
+        ("Address", Text::optional(address)),
+        ("TLS", Text::plain(db.tls.mode.as_str())),
+        ("Allowed clients", joined(&db.allowed())),
+        ("Databases", joined(&Vec::from_iter(db.databases.clone()))),
+    ];
+    page.add("Containers", vec![containers(cx, &view)]);
+    page.add("Details", vec![facts(details)]);
+    page.add("Users", table_or(cx, users(cx, db), note("No users", "Grant access to create one.")));
+    Ok(page)
+}
+
+fn check(chain: Chain) -> Vec<Block> {
+    let steps = chain.links.into_iter().map(|link| Step {
+        tone: if link.fault.is_some() { Tone::Bad } else { Tone::Good },
+        title: link.name,
+        detail: link.fault.unwrap_or(link.detail),
+        href: None,
+    });
+    let figures = vec![("Connections", Text::optional(chain.connections)), ("Replica's lag", Text::optional(chain.lag))];
+    vec![Block::Steps(steps.collect()), facts(figures)]
+}
+
+fn containers(cx: &Context, view: &RecordView) -> Block {
+    let rows = view.runs.iter().map(|run| {
+        vec![
+            named_link(cx, "/container", run.name.as_str()),
+            Text::plain(if run.name == view.record.name { "primary" } else { "replica" }),
+            Text::status(if run.serves { Tone::Good } else { Tone::Warning }, run.state.as_str()),
+            server_link(cx, run.server.as_ref()),
+            Text::optional(run.message.as_ref()),
+        ]
+    });
+    Block::Table(Table::new(&["Name", "Role", "State", "Server", "Message"], rows.collect()))
+}
+
+fn users(cx: &Context, db: &Db) -> Table {
+    let rows = db.users.iter().map(|(user, account)| {
+        let password = match PASSWORD.button(cx, &[("name", cx.value("name")), ("user", user.as_str())]) {
+            Some(button) if account.unseen => Text::Buttons(vec![button]),
+            _ => Text::Muted("cannot be shown".to_owned()),
+        };
+        vec![Text::plain(user), joined(&Vec::from_iter(account.databases.clone())), password]
+    });
+    cx.paged(Table::new(&["User", "Databases", "Password"], rows.collect()))
+}
+
+fn ask(cx: &Context, verb: &str, explanation: &str, fields: Vec<Field>) -> Result<Prompt> {
+    let name = cx.required("name")?;
+    Ok(Prompt { fields, ..prompt(format!("{verb} {name}"), explanation, cx.href("/database", &[("name", name)])) })
+}
+
+fn grant(cx: &Context) -> Result<Change> {
+    let (name, user, database) = (cx.required("name")?, cx.required("user")?, cx.required("database")?);
+    Ok(Change {
+        body: json!({ "user": user, "database": database }),
+        // This route ignores `dry_run` in the query.
+        description: Some(format!("Gives {user} all privileges on {database}, and creates both if they do not exist.")),
+        ..Change::new("POST", path(name, "/grant"), &["db", "grant", name, user, database])
+    })
+}
+
+fn password(cx: &Context) -> Result<Change> {
+    let (name, user) = (cx.required("name")?, cx.required("user")?);
+    let target = path(name, &format!("/passwords?user={}", segment(user)));
+    Ok(Change {
+        description: Some(format!("Shows the password of {user}, which cannot be shown again.")),
+        result: Some(shown_passwords),
+        ..Change::new("POST", target, &["db", "show", name, "--password", "--user", user])
+    })
+}
+
+fn shown_passwords(response: &Value) -> Vec<Block> {
+    let all = response.as_object().into_iter().flatten();
+    let all = all.map(|(user, password)| (user.as_str(), Text::code(password.as_str().unwrap_or_default())));
+    vec![notice(Tone::Warning, "Save this password now. It cannot be shown again.", Vec::new()), facts(all.collect())]
+}
+
+async fn replica(cx: &Context) -> Result<Change> {
+    let (name, server) = (cx.required("name")?, cx.required("server")?);
+    let stored: Value = cx.get(&path(name, "")).await?;
+    let mut body = stored["spec"].clone();
+    body["replica"] = json!((server != "none").then_some(server));
+    let target = path(name, &format!("?generation={}", stored["generation"]));
+    Ok(Change { body, ..Change::new("PUT", target, &["db", "replica", name, server]) })
+}
+
+fn promote(cx: &Context) -> Result<Change> {
+    let (name, force) = (cx.required("name")?, cx.flag("force"));
+    let mut change = Change::new("POST", path(name, &format!("/promote?force={force}")), &["db", "promote", name]);
+    change.command.extend(force.then(|| "--force".to_owned()));
+    Ok(change)
+}

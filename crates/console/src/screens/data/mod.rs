@@ -1,0 +1,35 @@
+//! Databases, volumes and backups.
+
+mod backup_actions;
+mod backups;
+mod databases;
+pub mod parts;
+mod volumes;
+
+use crate::action::{Action, Screen};
+
+pub static SCREENS: &[Screen] = &[
+    Screen { path: "/databases", page: |cx| Box::pin(databases::list(cx)) },
+    Screen { path: "/database", page: |cx| Box::pin(databases::show(cx)) },
+    Screen { path: "/volumes", page: |cx| Box::pin(volumes::list(cx)) },
+    Screen { path: "/volume", page: |cx| Box::pin(volumes::show(cx)) },
+    Screen { path: "/backups", page: |cx| Box::pin(backups::list(cx)) },
+    Screen { path: "/backup", page: |cx| Box::pin(backups::show(cx)) },
+];
+
+pub static ACTIONS: &[&Action] = &[
+    &databases::GRANT,
+    &databases::PASSWORD,
+    &databases::REPLICA,
+    &databases::PROMOTE,
+    &volumes::ADD,
+    &volumes::SNAPSHOT,
+    &volumes::RESTORE,
+    &volumes::DELETE,
+    &backup_actions::ADD,
+    &backup_actions::RUN,
+    &backup_actions::PROVE,
+    &backup_actions::RESTORE,
+    &backup_actions::REPLACE,
+    &backup_actions::DELETE,
+];
