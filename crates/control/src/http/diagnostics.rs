@@ -9,13 +9,17 @@ use api::{
     network::connectivity::{PathCheckQuery, PathCheckView},
     path,
     project::ObjectNames as _,
-    view::{Explanation, StatsView},
+    view::{
+        Explanation, StatsView,
+        overview::{Overview, OverviewQuery, RankingQuery, UsageRanking},
+    },
 };
 use axum::{
     Json, Router,
     extract::{Query, State},
     routing::get,
 };
+use cluster::Cluster;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use service::{explain::Explainer, instances::Instances};
@@ -23,6 +27,8 @@ use service::{explain::Explainer, instances::Instances};
 pub fn routes() -> Router<ApiState> {
     Router::new()
         .route(path::STATS, get(stats))
+        .route("/v1/stats:ranking", get(ranking))
+        .route("/v1/overview", get(overview))
         .route(path::CHECK, get(check))
         .route(&format!("{}/{{target}}", path::WHY), get(why))
 }
@@ -69,4 +75,20 @@ async fn why(
     NamedTarget(target): NamedTarget,
 ) -> JsonResult<Explanation> {
     Ok(Json(explainer.why(&actor, &target)?))
+}
+
+async fn ranking(
+    State(instances): State<Instances>,
+    InScope(scope): InScope,
+    Query(query): Query<RankingQuery>,
+) -> Json<UsageRanking> {
+    Json(instances.ranking(scope, &query).await)
+}
+
+async fn overview(
+    Acting { subject: explainer, actor }: Acting<Explainer>,
+    State(cluster): State<Cluster>,
+    Query(query): Query<OverviewQuery>,
+) -> Json<Overview> {
+    Json(service::overview::summarise(&cluster.state(), &explainer, &actor, &query))
 }

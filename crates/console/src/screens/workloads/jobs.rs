@@ -1,0 +1,185 @@
+//! The lists of jobs and schedules, and the page of a job.
+
+use super::{autoscaling, forms, job_actions as actions, parts, revisions, usage};
+use crate::context::{Context, search_field, segment};
+use api::{
+    Result,
+    plan::RolloutState,
+    view::{JobView, RunState, RunView, overview::PAGE_ROWS},
+};
+use web::{Block, Button, Link, Notice, Page, Table, Text, Tone};
+
+/// The most failing instances whose log lines a page shows.
+const MAX_FAILURES: usize = 3;
+
+fn rollout_state(job: &JobView) -> Option<RolloutState> {
+    job.rollout.as_ref().filter(|rollout| rollout.to == job.spec.revision).map(|rollout| rollout.state)
+}
+
+fn status(job: &JobView) -> (Tone, &'static str) {
+    match rollout_state(job) {
+        _ if job.task_status.as_ref().is_some_and(|task| task.failure.is_some()) => (Tone::Bad, "failed"),
+        _ if job.spec.stopped => (Tone::Neutral, "stopped"),
+        _ if job.asleep => (Tone::Neutral, "asleep"),
+        _ if job.spec.schedule.is_some() => (Tone::Good, "scheduled"),
+        _ if job.hold.is_some() => (Tone::Warning, "waiting"),
+        Some(RolloutState::Running) if job.spec.paused => (Tone::Neutral, "paused"),
+        Some(RolloutState::Running) => (Tone::Busy, "upgrading"),
+        Some(RolloutState::RollingBack) => (Tone::Warning, "rolling back"),
+        Some(RolloutState::RolledBack) => (Tone::Warning, "rolled back"),
+        _ if job.totals.as_ref().map_or(job.waiting.len(), |totals| totals.waiting) > 0 => (Tone::Warning, "waiting"),
+        _ if job.completed > 0 && job.completed == job.spec.count => (Tone::Good, "completed"),
+        _ if !job.spec.is_task() && job.running + job.completed < job.spec.count => (Tone::Busy, "not ready"),
+        _ => (Tone::Good, "running"),
+    }
+}
+
+fn first_cells(cx: &Context, job: &JobView) -> Vec<Text> {
+    let (tone, state) = status(job);
+    vec![
+        parts::link(cx, "/job", job.spec.name.as_str()),
+        Text::status(tone, state),
+        Text::code(parts::image(revisions::active_template(job))),
+    ]
+}
+
+fn healthy(job: &JobView) -> Text {
+    Text::Plain(format!("{} of {}", job.running, job.wanted()))
+}
+
+/// Returns a job's schedule, and the time of its next run.
+fn timing(job: &JobView) -> [Text; 2] {
+    let schedule = job.spec.schedule.as_ref().map(|own| format!("{} ({})", own.cron, own.zone()));
+    [
+        Text::optional(schedule),
+        Text::optional(job.spec.timetable.as_ref().and_then(|times| times.next).filter(|_| !job.spec.stopped)),
+    ]
+}
+
+fn list_page(cx: &Context, title: &str, table: Table, add: Option<Button>) -> Page {
+    let mut page = Page { buttons: Vec::from_iter(add.clone()), filters: vec![search_field(cx)], ..Page::new(title) };
+    page.add("", parts::table_or(cx, table, "A job runs instances of an image, all the time or on a schedule.", add));
+    page
+}
+
+pub async fn list(cx: &Context) -> Result<Page> {
+    // Slots start at 1, so this leaves out the instances.
+    let (jobs, Table { summary, pages, .. }) = cx.list::<JobView>("/v1/jobs?last_slot=0").await?;
+    let rows = jobs.iter().map(|job| [first_cells(cx, job), vec![healthy(job), Text::plain(job.active_revision())]].concat());
+    let table = Table { summary, pages, ..Table::new(&["Name", "State", "Image", "Healthy", "Revision"], rows.collect()) };
+    Ok(list_page(cx, "Jobs", table, actions::ADD.button(cx, &[])))
+}
+
+pub async fn schedules(cx: &Context) -> Result<Page> {
+    let (jobs, Table { summary, pages, .. }) = cx.list::<JobView>("/v1/jobs?last_slot=0&scheduled=true").await?;
+    let rows = jobs.iter().map(|job| {
+        let switch = if job.spec.stopped { &actions::START } else { &actions::STOP };
+        let buttons = parts::buttons(cx, job.spec.name.as_str(), &[&actions::RUN, switch]);
+        [first_cells(cx, job), timing(job).to_vec(), vec![Text::Buttons(buttons)]].concat()
+    });
+    let table =
+        Table { summary, pages, ..Table::new(&["Name", "State", "Image", "Schedule", "Next run", "Actions"], rows.collect()) };
+    Ok(list_page(cx, "Schedules", table, actions::ADD.button(cx, &[("schedule", "0 3 * * *")])))
+}
+
+pub async fn show(cx: &Context) -> Result<Page> {
+    let path = forms::subject_path(cx, "job")?;
+    let job: JobView = cx.get(&format!("{path}?brief=true")).await?;
+    let (name, (tone, state)) = (job.spec.name.as_str(), status(&job));
+    let mut page = Page { status: Some((tone, state.to_owned())), buttons: buttons(cx, &job), ..Page::new(name) };
+    page.parents.push(Link::new("Jobs", cx.href("/jobs", &[])));
+    let mut problems = failures(cx, &job);
+    if tone == Tone::Bad || job.hold.is_some() || !job.waiting.is_empty() {
+        problems.extend(parts::why(cx, Tone::Warning, name).await);
+    }
+    page.add("Problems", problems);
+    page.add("Rollout", rollout(&job));
+    let mut facts = parts::template_facts(revisions::active_template(&job));
+    if job.spec.schedule.is_some() {
+        facts.extend(["Schedule", "Next run"].into_iter().zip(timing(&job)));
+    } else {
+        let figures = vec![("Healthy instances", healthy(&job)), ("Revision", Text::plain(job.active_revision()))];
+        page.add("", vec![Block::Figures(parts::labelled(figures))]);
+        let table = parts::instances(cx, &format!("/v1/containers?of={}", segment(name))).await?;
+        page.add("Instances", parts::table_or(cx, table, "The job has no instances.", None));
+        page.add("Usage", usage::charts(cx, &job.instances).await);
+    }
+    if job.spec.run.is_none() {
+        let all: Vec<RunView> = cx.get(&format!("{path}/runs")).await?;
+        page.add("Latest runs", Vec::from_iter((!all.is_empty()).then(|| runs(cx, all))));
+    }
+    page.add("Details", vec![Block::Facts(parts::labelled(facts))]);
+    page.add("Revisions", revisions::blocks(cx, &job));
+    Ok(page)
+}
+
+fn buttons(cx: &Context, job: &JobView) -> Vec<Button> {
+    let (spec, name) = (&job.spec, job.spec.name.as_str());
+    let is_service = spec.schedule.is_none() && !spec.is_task();
+    let offered = [
+        (&actions::START, spec.stopped),
+        (&actions::RESUME, spec.paused),
+        (&actions::RUN, !is_service),
+        (&actions::SCALE, is_service && !spec.placement.global),
+        (&actions::UPGRADE, true),
+        (&actions::ROLLBACK, spec.history.iter().any(|past| !past.failed && past.revision != job.active_revision())),
+        (&actions::PAUSE, !spec.paused && rollout_state(job) == Some(RolloutState::Running)),
+        (&autoscaling::SET, is_service && !spec.placement.global),
+        (&actions::RESTART, is_service && !spec.stopped),
+        (&actions::STOP, !spec.stopped),
+    ];
+    let offered: Vec<_> = offered.iter().filter(|(_, applies)| *applies && spec.run.is_none()).map(|one| one.0).collect();
+    let mut all = parts::buttons(cx, name, &offered);
+    all.extend(parts::logs_button(cx, name));
+    all.extend(actions::DELETE.button(cx, &[("name", name)]));
+    all
+}
+
+fn failures(cx: &Context, job: &JobView) -> Vec<Block> {
+    let failing = job.instances.iter().filter(|one| parts::tone(one.state) == Tone::Bad).take(MAX_FAILURES);
+    let mut blocks: Vec<_> = failing.map(|one| parts::failure(cx, one)).collect();
+    if let Some(failure) = job.last_failure.as_ref().filter(|_| blocks.is_empty() && job.running + job.completed < job.wanted()) {
+        blocks.push(Block::Notice(Notice { code: failure.clone(), ..parts::notice(Tone::Bad, "The last failure", &[]) }));
+    }
+    blocks
+}
+
+fn rollout(job: &JobView) -> Vec<Block> {
+    let Some(rollout) = job.rollout.as_ref().filter(|rollout| rollout.to == job.spec.revision) else { return Vec::new() };
+    let (from, to) = (rollout.from, rollout.to);
+    let (tone, title) = match rollout.state {
+        RolloutState::Done => return Vec::new(),
+        RolloutState::Running => (Tone::Busy, format!("Upgrading from revision {from} to {to}")),
+        RolloutState::RollingBack => (Tone::Bad, format!("Revision {to} failed, and revision {from} is being restored")),
+        RolloutState::RolledBack => (Tone::Warning, format!("Revision {to} failed, and revision {from} was restored")),
+    };
+    vec![
+        Block::Notice(Notice { tone, title, code: rollout.message.clone().unwrap_or_default(), ..Notice::default() }),
+        Block::Progress(vec![
+            (Tone::Good, job.healthy, format!("healthy on revision {}", job.active_revision())),
+            (Tone::Neutral, job.running.saturating_sub(job.healthy), "to be replaced".to_owned()),
+            (Tone::Busy, job.wanted().saturating_sub(job.running), "not ready".to_owned()),
+        ]),
+    ]
+}
+
+fn runs(cx: &Context, mut all: Vec<RunView>) -> Block {
+    all.sort_unstable_by_key(|run| run.at);
+    let rows = all.iter().rev().take(PAGE_ROWS).map(|run| {
+        let tone = match run.state {
+            RunState::Completed => Tone::Good,
+            RunState::Failed => Tone::Bad,
+            RunState::Skipped => Tone::Warning,
+            RunState::Queued | RunState::Waiting | RunState::Running => Tone::Busy,
+        };
+        vec![
+            parts::optional_link(cx, "/job", run.name.as_ref()),
+            Text::Status(tone, format!("{:?}", run.state).to_lowercase()),
+            Text::Plain(parts::ago(cx, run.at)),
+            Text::optional(run.duration),
+            Text::optional(run.exit_code),
+            Text::optional(run.message.as_deref().map(parts::shorten)),
+        ]
+    });
+    Block::Table(Table::new(&["Run", "State", "Time", "Duration", "Exit code", "Message"], rows.collect()))
+}

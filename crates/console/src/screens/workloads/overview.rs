@@ -1,0 +1,85 @@
+//! The first page: the problems with their remedies, then the map of servers and instances.
+
+use super::{container_actions, job_actions, parts, servers};
+use crate::action::Action;
+use crate::context::Context;
+use api::{
+    Result,
+    view::overview::{Overview, PAGE_ROWS, WorkloadProblem, WorkloadProblemKind as Kind},
+};
+use web::{Block, Button, Link, Notice, Page, Text, Tone};
+
+/// The most servers whose problems are explained. The map shows the others.
+const MAX_SERVER_PROBLEMS: usize = 4;
+
+pub async fn show(cx: &Context) -> Result<Page> {
+    let mut overview: Overview = cx.get("/v1/overview").await?;
+    let mut page = Page { status: Some(servers::cluster_status(&overview)), ..Page::new("Overview") };
+    if cx.may("PUT /v1/stacks/x") {
+        page.buttons.push(Button {
+            text: "Deploy a file".to_owned(),
+            href: cx.href("/do/stack-apply", &[]),
+            is_dangerous: false,
+        });
+    }
+    page.buttons.extend(job_actions::ADD.button(cx, &[]));
+    let of_servers = overview.servers.iter().filter_map(|one| servers::problem(cx, &one.server)).take(MAX_SERVER_PROBLEMS);
+    let mut problems: Vec<_> = of_servers.chain(overview.problems.iter().map(|one| problem(cx, one))).collect();
+    if overview.problem_count > overview.problems.len() {
+        problems.push(Block::Paragraph(format!(
+            "{} jobs and containers have problems. These are the most serious.",
+            overview.problem_count
+        )));
+    }
+    page.add("Problems", problems);
+    let mut summary = vec![Block::Figures(parts::labelled(vec![
+        ("Servers", Text::link(overview.server_count, cx.href("/servers", &[]))),
+        ("Jobs", Text::link(overview.jobs, cx.href("/jobs", &[]))),
+        ("Healthy instances", Text::link(format!("{} of {}", overview.healthy, overview.instances), cx.href("/containers", &[]))),
+        ("Workloads with problems", Text::plain(overview.problem_count)),
+    ]))];
+    if overview.jobs + overview.instances + overview.problem_count == 0 {
+        let lines = ["Deploy a Compose file, or create a job from an image.".to_owned()];
+        summary.push(Block::Empty(Notice {
+            buttons: std::mem::take(&mut page.buttons),
+            ..parts::notice(Tone::Neutral, "Nothing runs yet", &lines)
+        }));
+    }
+    page.add("", summary);
+    let map = if overview.server_count > PAGE_ROWS {
+        let mut table = servers::table(cx, &overview.servers);
+        table.summary = format!("{} of {}, those with problems first", table.rows.len(), overview.server_count);
+        table.pages.push(Link::new("All servers", cx.href("/servers", &[])));
+        Block::Table(table)
+    } else {
+        // A tile keeps its place when its server fails.
+        overview.servers.sort_unstable_by_key(|one| one.server.spec.number);
+        Block::Tiles(overview.servers.iter().map(|one| servers::tile(cx, one)).collect())
+    };
+    page.add("Servers", vec![map]);
+    Ok(page)
+}
+
+fn problem(cx: &Context, problem: &WorkloadProblem) -> Block {
+    let name = problem.name.as_str();
+    let (tone, actions): (Tone, Vec<&Action>) = match (problem.kind, problem.is_job) {
+        (Kind::Failing, true) if problem.can_roll_back => (Tone::Bad, vec![&job_actions::ROLLBACK, &job_actions::UPGRADE]),
+        (Kind::Failing, true) => (Tone::Bad, vec![&job_actions::UPGRADE, &job_actions::RESTART]),
+        (Kind::Failing, false) => (Tone::Bad, vec![&container_actions::RESTART]),
+        (Kind::Unplaced, true) => (Tone::Warning, vec![&job_actions::SCALE, &servers::ADD]),
+        (Kind::Unplaced, false) => (Tone::Warning, vec![&container_actions::LIMITS, &servers::ADD]),
+        (Kind::RolledBack, _) => (Tone::Warning, vec![&job_actions::UPGRADE]),
+        (Kind::Blocked, _) => (Tone::Warning, Vec::new()),
+    };
+    let mut query = vec![("name", name)];
+    query.extend(problem.why.fix.as_deref().and_then(suggested_per_server).map(|most| ("per-server", most)));
+    let mut buttons: Vec<_> = actions.iter().filter_map(|action| action.button(cx, &query)).collect();
+    buttons.extend(parts::logs_button(cx, name).filter(|_| problem.kind == Kind::Failing));
+    buttons.push(parts::page_button(cx, "Details", if problem.is_job { "/job" } else { "/container" }, name));
+    Block::Notice(Notice { buttons, ..parts::explanation(tone, &problem.why) })
+}
+
+/// Returns the limit per server that a remedy suggests, to fill in the form.
+fn suggested_per_server(fix: &str) -> Option<&str> {
+    fix.split_once("--per-server ")?.1.split(|c: char| !c.is_ascii_digit()).next()
+}

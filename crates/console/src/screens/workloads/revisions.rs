@@ -1,0 +1,103 @@
+//! A job's revisions, and the differences between them.
+
+use super::{job_actions, parts};
+use crate::context::Context;
+use api::{spec::PodTemplate, view::JobView};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use web::{Block, Table, Text, Tone};
+
+/// The most lines of a difference that a page shows.
+const MAX_LINES: usize = 200;
+
+/// Returns the template that the job's instances should run, which is an earlier one after a failed upgrade.
+pub fn active_template(job: &JobView) -> &PodTemplate {
+    job.spec.past(job.active_revision()).map_or(&job.spec.template, |past| &past.template).as_ref()
+}
+
+/// Lists the revisions, and shows what the selected or the newest one changed.
+pub fn blocks(cx: &Context, job: &JobView) -> Vec<Block> {
+    let (spec, active) = (&job.spec, job.active_revision());
+    let mut all: Vec<_> =
+        spec.history.iter().map(|past| (past.revision, &past.template, past.settings.clone(), past.failed)).collect();
+    all.push((
+        spec.revision,
+        &spec.template,
+        spec.failed_settings.clone().or_else(|| Some(spec.settings())),
+        active != spec.revision,
+    ));
+    let rows = all.iter().enumerate().rev().map(|(at, (revision, template, _, failed))| {
+        let number = revision.to_string();
+        let (state, button) = match (*failed, *revision == active) {
+            (true, _) => (Text::status(Tone::Bad, "failed"), None),
+            (_, true) => (Text::status(Tone::Good, "current"), None),
+            _ => (
+                Text::status(Tone::Neutral, "replaced"),
+                job_actions::ROLLBACK.button(cx, &[("name", spec.name.as_str()), ("revision", &number)]),
+            ),
+        };
+        let since = at.checked_sub(1).map(|before| spec.history[before].until).or((*revision == 1).then_some(spec.created));
+        let name = if at == 0 { Text::Plain(number) } else { Text::link(&number, cx.with(&[("revision", &number)])) };
+        vec![
+            name,
+            state,
+            Text::code(parts::image(template)),
+            Text::optional(since.map(|at| parts::ago(cx, at))),
+            Text::Buttons(Vec::from_iter(button)),
+        ]
+    });
+    let mut blocks = vec![Block::Table(Table::new(&["Revision", "State", "Image", "Created", "Actions"], rows.collect()))];
+    let selected: u32 = cx.value("revision").parse().unwrap_or(spec.revision);
+    if let Some([old, new]) = all.windows(2).find(|pair| pair[1].0 == selected) {
+        let mut lines = difference(&json!(old.1), &json!(new.1));
+        if let (Some(old), Some(new)) = (&old.2, &new.2) {
+            lines.extend(difference(&json!(old), &json!(new)));
+        }
+        if lines.len() > MAX_LINES {
+            lines.truncate(MAX_LINES);
+            lines.push("  …".to_owned());
+        }
+        let end = if lines.is_empty() { " none that are visible." } else { "" };
+        blocks.push(Block::Paragraph(format!("Changes from revision {} to {}:{end}", old.0, new.0)));
+        blocks.extend((!lines.is_empty()).then_some(Block::Diff(lines)));
+    }
+    blocks
+}
+
+fn difference(old: &Value, new: &Value) -> Vec<String> {
+    let (mut before, mut after, mut lines) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    flatten("", old, &mut before);
+    flatten("", new, &mut after);
+    for key in BTreeSet::from_iter(before.keys().chain(after.keys())) {
+        if before.get(key) != after.get(key) {
+            lines.extend(before.get(key).map(|value| parts::shorten(&format!("- {key}: {value}"))));
+            lines.extend(after.get(key).map(|value| parts::shorten(&format!("+ {key}: {value}"))));
+        }
+    }
+    lines
+}
+
+/// Collects each value under its path. A list of plain values, such as a command, stays whole.
+fn flatten(path: &str, value: &Value, found: &mut BTreeMap<String, String>) {
+    match value {
+        Value::Null => {}
+        Value::Object(fields) => fields.iter().for_each(|(key, value)| flatten(&format!("{path}.{key}"), value, found)),
+        Value::Array(items) if items.iter().all(Value::is_object) => {
+            items.iter().enumerate().for_each(|(at, item)| flatten(&format!("{path}[{at}]"), item, found));
+        }
+        _ => {
+            found.insert(path.trim_start_matches('.').to_owned(), value.to_string());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_changed_values_are_listed() {
+        let (old, new) = (json!({"a": [{"b": 1, "c": 2}], "d": null}), json!({"a": [{"b": 1, "c": 3}], "d": [4, 5]}));
+        assert_eq!(difference(&old, &new), ["- a[0].c: 2", "+ a[0].c: 3", "+ d: [4,5]"]);
+    }
+}

@@ -1,0 +1,87 @@
+//! Sorts instances by their usage. That needs a call to every agent, so all callers share one recent reading.
+
+use super::Instances;
+use crate::containers::Selection;
+use api::{
+    InstanceId, Timestamp,
+    plan::Owner,
+    project::ProjectScope,
+    report::{InstanceStats, InstanceUse},
+    view::overview::{PAGE_ROWS, RankedInstance, RankedResource, RankingQuery, UsageRanking},
+};
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// How long a reading is reused, in milliseconds. It is shorter than the console's refresh interval.
+const MAX_AGE: u64 = 1_500;
+/// How old the basis of a CPU rate may be, in milliseconds. Agents take at least one sample in this time.
+const MAX_RATE_INTERVAL: u64 = 20_000;
+
+/// The counters of all instances at one time, each with its CPU use in thousandths of a core.
+#[derive(Default)]
+pub(super) struct Reading {
+    at: u64,
+    instances: BTreeMap<InstanceId, (InstanceStats, u64)>,
+}
+
+impl Reading {
+    /// Returns the CPU use since this reading, or else that of the agent's last sample.
+    fn cpu_since(&self, id: InstanceId, used: &InstanceUse, now: u64) -> u64 {
+        let elapsed = now.saturating_sub(self.at);
+        let before = self.instances.get(&id).filter(|_| elapsed <= MAX_RATE_INTERVAL);
+        let rate = before.and_then(|(stats, _)| used.now.cpu_micros.checked_sub(stats.cpu_micros)?.checked_div(elapsed));
+        rate.unwrap_or_else(|| used.samples.last().map_or(0, |sample| sample.cpu_milli.into()))
+    }
+}
+
+impl Instances {
+    /// Returns one page of a project's running instances, highest usage first.
+    pub async fn ranking(&self, scope: ProjectScope, query: &RankingQuery) -> UsageRanking {
+        let mut reading = self.reading.lock().await;
+        let (state, now) = (self.cluster.state(), base::env::now_millis());
+        if now.abs_diff(reading.at) >= MAX_AGE {
+            let since = Timestamp(now.saturating_sub(MAX_RATE_INTERVAL));
+            let servers = state.servers.keys().collect();
+            let answers = self.fetch_usage(&state, servers, Some(since), &[]).await;
+            let at = base::env::now_millis();
+            let instances =
+                answers.into_values().flatten().map(|(id, used)| (id, (used.now, reading.cpu_since(id, &used, at)))).collect();
+            *reading = Reading { at, instances };
+        }
+        let selection = Selection::of(scope, None, None);
+        let found = selection.placements(&state).filter_map(|(owner, one)| {
+            let (Owner::Job(name) | Owner::Container(name)) = owner;
+            let (stats, cpu) = reading.instances.get(&one.id).filter(|_| name.local().contains(&query.q))?;
+            Some((owner, one, stats, *cpu))
+        });
+        let mut all: Vec<_> = found.collect();
+        all.sort_by_key(|&(_, _, stats, cpu)| {
+            Reverse(match query.by {
+                RankedResource::Cpu => cpu,
+                RankedResource::Memory => stats.memory.0,
+                RankedResource::Network => stats.received.0.saturating_add(stats.sent.0),
+            })
+        });
+        let rows = all.iter().skip(query.offset).take(PAGE_ROWS).map(|&(owner, one, stats, cpu_milli)| RankedInstance {
+            name: owner.instance_name(one),
+            server: one.server.clone(),
+            cpu_milli,
+            stats: *stats,
+        });
+        UsageRanking { total: all.len(), rows: rows.collect() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_needs_a_recent_reading_of_the_same_run() {
+        let used =
+            |cpu_micros| InstanceUse { now: InstanceStats { cpu_micros, ..InstanceStats::default() }, samples: Vec::new() };
+        let reading = Reading { at: 1_000, instances: [(InstanceId(1), (used(1_000_000).now, 0))].into() };
+        assert_eq!(reading.cpu_since(InstanceId(1), &used(2_000_000), 3_000), 500);
+        assert_eq!(reading.cpu_since(InstanceId(1), &used(5), 3_000), 0);
+        assert_eq!(reading.cpu_since(InstanceId(1), &used(2_000_000), 60_000), 0);
+    }
+}
