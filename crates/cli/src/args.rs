@@ -68,6 +68,7 @@ pub enum Command {
     Export(diff_export::ExportArgs),
     Stats(stats::StatsArgs),
     Top(stats::TopArgs),
+    Ui(crate::command::ui::UiArgs),
     Apps(apps::AppsArgs),
     Search(apps::SearchArgs),
     Get(get::GetArgs),

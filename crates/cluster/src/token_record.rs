@@ -1,8 +1,17 @@
 //! The stored records of tokens. Each is keyed by the hash of its secret, so reading the store does not reveal a token.
 
-use api::{Timestamp, cluster::access::ApiGrant, image::registry::Access};
+use api::{
+    Span, Timestamp,
+    cluster::{access::ApiGrant, console::IDLE_TIMEOUT},
+    image::registry::Access,
+};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+
+/// How far the stored time of last use may lag, so that a scrape every few seconds causes no writes.
+const USE_PRECISION: Span = Span::seconds(3600);
+/// The same for a session, whose expiry follows its last use.
+const SESSION_USE_PRECISION: Span = Span::seconds(300);
 
 /// The stored record of a token with which servers join the cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -34,6 +43,45 @@ pub struct BearerRecord {
     pub expires: Timestamp,
     /// The approximate time of the token's last use.
     pub last_used: Option<Timestamp>,
+    /// Present if the token belongs to the web console.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session: Option<Session>,
+}
+
+/// What distinguishes a session of the web console from other API tokens.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Session {
+    /// The time beyond which use does not extend the session.
+    pub ends: Timestamp,
+    /// The hash of the token with which it was opened.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
+    /// Whether the secret is a sign-in code, which can only be exchanged.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_code: bool,
+}
+
+impl BearerRecord {
+    pub fn is_code(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.is_code)
+    }
+
+    pub fn parent(&self) -> Option<&str> {
+        self.session.as_ref()?.parent.as_deref()
+    }
+
+    /// Whether a use at this time is to be stored.
+    pub fn lags_behind(&self, used: Timestamp) -> bool {
+        let precision = if self.session.is_some() { SESSION_USE_PRECISION } else { USE_PRECISION };
+        self.last_used.is_none_or(|stored| used > stored.after(precision))
+    }
+
+    /// Returns the record after a use, which extends a session.
+    #[must_use]
+    pub fn used_at(&self, used: Timestamp) -> Self {
+        let expires = self.session.as_ref().map_or(self.expires, |session| session.ends.min(used.after(IDLE_TIMEOUT)));
+        Self { expires, last_used: Some(used), ..self.clone() }
+    }
 }
 
 /// Returns the hex-encoded SHA-256 hash that is stored in place of a token's secret.

@@ -68,6 +68,10 @@ pub struct Change {
     pub result: Option<fn(&Value) -> Vec<Block>>,
     /// The page to open afterwards. By default it is that of the operation in the response, or else [`Prompt::back`].
     pub next: Option<String>,
+    /// The apps whose default images are built before the request is sent.
+    pub builds: Vec<String>,
+    /// Warnings that the preview shows.
+    pub notes: Vec<String>,
 }
 
 impl Change {

@@ -2,6 +2,7 @@
 //!
 //! *Invariant:* this crate holds no rules. Its handlers decode a request, call the service layer and encode the result.
 
+mod console_ports;
 #[cfg(test)]
 mod format_compat_tests;
 mod http;
@@ -16,6 +17,7 @@ pub use service::fleets::provider;
 
 use base::supervise::Scope;
 use cluster::Cluster;
+use console_ports::ConsolePorts;
 use service::{Assembly, Services, metrics::Meters};
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use store::Store;
@@ -54,6 +56,8 @@ pub struct Options {
     pub replication: Option<Replication>,
     /// Why the store could not be moved to etcd or back before this start.
     pub conversion_error: Option<String>,
+    /// Whether to serve the web console.
+    pub has_console: bool,
 }
 
 /// An error that ends the control plane.
@@ -79,7 +83,10 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
     let cluster = Cluster::open(manager.config(), Arc::clone(&manager.store), &manager.scope).await?;
     let (remote, own) = (wire::server::bind(manager.options.listen).await?, cluster.clone());
     let certificate = manager.certificate(move || own.cached())?;
-    let router = manager.lead(cluster, certificate.clone()).await?;
+    let router = manager.lead(cluster.clone(), certificate.clone()).await?;
+    let (changes, cached) = (manager.options.has_console.then(|| cluster.subscribe()), Arc::new(move || cluster.cached()));
+    ConsolePorts { api: router.clone(), certificate: certificate.clone(), cached, changes }
+        .serve(&manager.options, &manager.scope);
     http::serve(router, http::Sockets { local: manager.bind_socket().await?, remote }, certificate, &manager.scope);
     manager.scope.stopping().await;
     Ok(())

@@ -1,7 +1,7 @@
 //! Closes the connections of revoked and expired API tokens, and periodically stores the last use of each token.
 
 use admit::Actor;
-use api::{Span, Timestamp, cluster::store_key};
+use api::{Timestamp, cluster::store_key};
 use base::{
     reconcile::{Outcome, run},
     supervise::Scope,
@@ -12,8 +12,6 @@ use std::time::Duration;
 
 /// The longest time between two passes. Changes, first uses and expiries trigger one earlier.
 const PERIOD: Duration = Duration::from_secs(600);
-/// How far the stored time of last use may lag, so that a scrape every few seconds causes no writes.
-const PRECISION: Span = Span::seconds(3600);
 
 /// Starts separate reconcilers for closing connections and for storing last uses, so that a slow disk delays no revocation.
 pub fn start(scope: &Scope, cluster: &Cluster, tokens: &Tokens) {
@@ -52,12 +50,11 @@ async fn store_last_uses(cluster: &Cluster, usage: &TokenUsage) -> Outcome {
     Outcome::Done
 }
 
-/// Returns the store key and the new record of each token whose stored time of last use lags by more than [`PRECISION`].
+/// Returns the store key and the new record of each token whose stored time of last use lags too far.
 fn outdated(cached: &CachedState, usage: &TokenUsage) -> Vec<(String, BearerRecord)> {
     let fresh = cached.api_tokens.iter().filter_map(|(hash, record)| {
-        let last_used = usage.last_used(hash);
-        let lags = last_used > record.last_used.map(|stored| stored.after(PRECISION));
-        lags.then(|| (format!("{}{hash}", store_key::API_TOKENS), BearerRecord { last_used, ..BearerRecord::clone(record) }))
+        let used = usage.last_used(hash).filter(|used| record.lags_behind(*used))?;
+        Some((format!("{}{hash}", store_key::API_TOKENS), record.used_at(used)))
     });
     fresh.collect()
 }

@@ -118,6 +118,10 @@ const CLUSTER_ROUTES: &[Row] = &[
     ("PUT", "/v1/rebalance/settings", Verb::Administer),
     ("PATCH", "/v1/registry", Verb::Administer),
     ("GET|PUT|DELETE", "/v1/sso", Verb::Administer),
+    ("PATCH", "/v1/console", Verb::Administer),
+    // A session has no more rights than the caller who opens it.
+    ("POST", "/v1/console/codes", Verb::Identify),
+    ("GET|DELETE", "/v1/console/session", Verb::Identify),
 ];
 
 /// What a request requires.

@@ -3,6 +3,7 @@
 pub mod access;
 pub mod app;
 pub mod audit;
+pub mod console;
 pub mod event;
 mod images;
 pub mod index;

@@ -80,6 +80,10 @@ pub const PROJECTS: &str = "project/";
 pub const USERS: &str = "access/user/";
 /// The key of the encrypted settings of single sign-on.
 pub const SSO: &str = "access/sso";
+/// [`crate::cluster::console::ConsoleSettings`].
+pub const CONSOLE: &str = "access/console";
+/// The common prefix of users, API tokens, and the settings of single sign-on and the console.
+pub const ACCESS: &str = "access/";
 /// API tokens by the SHA-256 of their text.
 pub const API_TOKENS: &str = "access/token/";
 /// [`crate::image::registry::ManifestRecord`] by `repository@digest`.

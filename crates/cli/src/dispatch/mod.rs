@@ -47,6 +47,7 @@ async fn connect_and_run(command: Command, global: &Global) -> Result<u8> {
     match command {
         Command::Apply(args) => stack::apply(&client, args, global.project.as_ref()).await,
         Command::Plan(args) => stack::plan(&client, args, global.project.as_ref()).await,
+        Command::Top(args) if args.opens_console() => Box::pin(crate::command::top::run(&client, global)).await,
         other => run_on_cluster(&client, other).await,
     }
 }
@@ -92,6 +93,7 @@ async fn run_on_cluster(client: &Client, command: Command) -> Result<u8> {
         Command::Registry(Deferred(args)) => registry::run(client, args).await,
         Command::User(Deferred(args)) => crate::command::user::run(client, args).await,
         Command::Whoami(args) => crate::command::user::whoami(client, args).await,
+        Command::Ui(args) => crate::command::ui::run(client, args).await,
         Command::Sso(Deferred(args)) => crate::command::sso::run(client, args).await,
         Command::Token(Deferred(args)) => token::run(client, args).await,
         Command::Volume(Deferred(args)) => volume::run(client, args).await,

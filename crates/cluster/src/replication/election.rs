@@ -107,7 +107,7 @@ impl Candidate {
         }
     }
 
-    /// Returns the part of the store that a follower needs: the membership, the members' servers and the API tokens.
+    /// Returns the part of the store that a follower needs: the membership, the members' servers and the records of access.
     pub const fn directory(&self) -> &CachedState {
         &self.directory
     }
@@ -188,7 +188,7 @@ impl Candidate {
         if base::env::timer() >= self.directory_due {
             let mut directory = CachedState::default();
             self.load(&mut directory, store_key::MEMBERSHIP).await?;
-            self.load(&mut directory, store_key::API_TOKENS).await?;
+            self.load(&mut directory, store_key::ACCESS).await?;
             let membership = std::sync::Arc::clone(&directory.state.membership);
             for name in membership.members.keys().chain(&membership.retiring) {
                 self.load(&mut directory, &store_key::for_name(store_key::SERVERS, name)).await?;

@@ -145,7 +145,9 @@ fn admit_bearer(api: &ApiState, bearer: Bearer, request: &mut Request) -> Result
     let actor = admit_actor(&api.cluster.state(), &bearer.actor(), request)?;
     // A caller that revokes its own token or role must still receive the response.
     let revokes = matches!(request.method().as_str(), "PUT" | "DELETE")
-        && [path::TOKENS, api::user::PATH].iter().any(|prefix| request.uri().path().starts_with(prefix));
+        && [path::TOKENS, api::user::PATH, api::cluster::console::SESSION_PATH]
+            .iter()
+            .any(|prefix| request.uri().path().starts_with(prefix));
     let extensions = request.extensions_mut();
     if let Some(breaker) = extensions.get::<Breaker>().filter(|_| !revokes) {
         breaker.arm(&api.tokens.usage.rights_ended(&bearer, &actor, api.cluster.changed()));
@@ -169,7 +171,7 @@ pub fn certificate(
         let managers = cached.state.membership.members.keys().chain([&name]);
         let address = managers.filter_map(|name| cached.state.servers.get(name)).map(|server| server.address.to_string());
         let own = [name.as_str(), "localhost", "127.0.0.1"].map(str::to_owned);
-        asked.into_iter().take(HOSTS_MAX).cloned().chain(address).chain(own).collect()
+        asked.into_iter().take(HOSTS_MAX).cloned().chain(address).chain(own).chain(cached.console.host.clone()).collect()
     })
 }
 

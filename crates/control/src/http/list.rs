@@ -35,6 +35,9 @@ pub struct ListQuery {
     /// The maximum number of rows. The total number is in the header `x-total-count`.
     #[serde(default)]
     pub limit: Option<usize>,
+    /// The number of rows to skip, after filtering and sorting.
+    #[serde(default)]
+    pub offset: Option<usize>,
     /// Return only rows that sort after this name, whether or not a row still has it. Cannot be combined with `sort`.
     #[serde(default)]
     pub after: Option<String>,
@@ -155,11 +158,14 @@ impl ListQuery {
             let after = project.and_then(|project| project.qualify(after).ok()).unwrap_or_else(|| after.clone());
             all.retain(|(name, _)| sort_key(name) > sort_key(&after));
         }
-        let (length, mut rows) = (all.len(), all.into_iter().filter_map(move |(_, key)| row(&key)));
+        // Without filters, the skipped rows need not be built.
+        let offset = self.offset.unwrap_or_default();
+        let skipped = if self.filters_or_sorts() { 0 } else { offset };
+        let (length, mut rows) = (all.len(), all.into_iter().skip(skipped).filter_map(move |(_, key)| row(&key)));
         // Filtering and sorting use up `rows`, so only one half of the chain has any.
         let selected = self.filters_or_sorts().then(|| self.filter_and_sort(&mut rows));
         let total = selected.as_ref().map_or(length, Vec::len);
-        (selected.into_iter().flatten().chain(rows).take(self.limit.unwrap_or(usize::MAX)), total)
+        (selected.into_iter().flatten().skip(offset).chain(rows).take(self.limit.unwrap_or(usize::MAX)), total)
     }
 
     fn filter_and_sort<T: Row>(&self, rows: impl Iterator<Item = T>) -> Vec<T> {

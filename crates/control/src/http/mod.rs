@@ -12,6 +12,7 @@ mod binary_download;
 mod callbacks;
 mod cluster_upgrade;
 mod commits;
+mod console_sessions;
 mod containers;
 mod databases;
 mod deprecated;
@@ -121,6 +122,7 @@ fn routes() -> Router<ApiState> {
         .merge(network_attach::routes())
         .merge(tokens::routes())
         .merge(sso::routes())
+        .merge(console_sessions::routes())
         .merge(users::routes())
         .merge(objects::routes())
         .merge(operations::routes())

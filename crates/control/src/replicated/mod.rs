@@ -3,7 +3,11 @@
 mod authority;
 mod dispatch;
 
-use crate::{ControlError, Manager, http};
+use crate::{
+    ControlError, Manager,
+    console_ports::{ConsolePorts, Tasks},
+    http,
+};
 use admit::Actor;
 use api::{
     ClusterState, Error, Name, Result,
@@ -46,6 +50,9 @@ pub async fn run(manager: &Manager, replication: Replication) -> Result<(), Cont
     let own = dispatcher.clone();
     let certificate = manager.certificate(move || own.cached())?;
     http::serve(dispatcher.router(), sockets, certificate.clone(), scope);
+    let own = dispatcher.clone();
+    let cached = Arc::new(move || own.cached());
+    ConsolePorts { api: dispatcher.router(), certificate: certificate.clone(), cached, changes: None }.serve(options, scope);
     scope.component("mirror on disk", replication.clone().keep_mirror());
     let (leader, dispatcher) = (watch::Sender::new(None), &dispatcher);
     scope.job(authority::follow(Arc::clone(&manager.authority), options.server.clone(), dispatcher.clone(), leader.subscribe()));
@@ -76,15 +83,6 @@ async fn check_not_recovered(manager: &Manager, state: &ClusterState, skipped: O
 async fn ask(Manager { options, authority, .. }: &Manager, server: &ServerSpec) -> Result<Leadership> {
     let client = Client::tls_to(SocketAddr::new(server.address, options.listen.port()), authority.identity(), &server.name)?;
     client.with_timeout(RECOVERY_CHECK_TIMEOUT).get(path::AGENT_LEADER).await
-}
-
-/// Tasks that end when this is dropped.
-struct Tasks(Scope);
-
-impl Drop for Tasks {
-    fn drop(&mut self) {
-        self.0.stop();
-    }
 }
 
 /// A manager that does not lead yet.

@@ -29,6 +29,7 @@ pub fn run() -> Result<()> {
         return Err(Error::conflict(format!("{} is not a manager", config.name)));
     }
     let options = control::Options {
+        has_console: true,
         server: config.name.clone(),
         identity: Identity::load(&config::identity_path())?,
         authority: files.authority_keys()?,

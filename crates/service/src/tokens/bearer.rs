@@ -36,7 +36,7 @@ pub(super) fn expiry(valid: Option<Span>) -> Result<Timestamp> {
 
 /// Generates an API token.
 pub(super) fn grant(request: &ApiGrant, expires: Timestamp, managers: &[SocketAddr], authority: String) -> Result<NewToken> {
-    let record = BearerRecord { grant: admit(request.clone())?, expires, last_used: None };
+    let record = BearerRecord { grant: admit(request.clone())?, expires, last_used: None, session: None };
     let secret = format!("{TOKEN_PREFIX}{}", hex::encode(base::env::random_bytes::<32>()));
     let mut addresses = request.addresses.clone();
     addresses.extend(managers.iter().copied().map(ApiAddress::from).filter(|own| !request.addresses.contains(own)));

@@ -1,6 +1,7 @@
 //! Tokens of all kinds: for joining, for the API and for the registry. A token's secret is shown once, and only its hash is stored.
 
 pub mod bearer;
+mod console;
 pub mod first_boot;
 pub mod identities;
 pub mod join;
@@ -146,7 +147,8 @@ impl Tokens {
     pub async fn revoke(&self, actor: &Actor, id: &str, dry_run: bool) -> Result<ChangeSummary> {
         let revoked = self.cluster.transact(actor, dry_run, |txn| {
             txn.note(format!("revoke token {id}"));
-            txn.delete(find(&personal::managed_by(actor, txn.cached()), id)?)
+            let key = find(&personal::managed_by(actor, txn.cached()), id)?;
+            console::delete_with_sessions(txn, &key)
         });
         revoked.await
     }

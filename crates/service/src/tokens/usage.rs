@@ -56,7 +56,7 @@ impl TokenUsage {
     pub fn authenticate(&self, cached: &CachedState, secret: &str, reconciler: &Signal) -> Result<Bearer> {
         let refused = |why: String| Error::not_allowed(why).hint("ask an administrator for a new one");
         let (hash, now) = (hash(secret), Timestamp(base::env::now_millis()));
-        let record = cached.api_tokens.get(&hash).cloned();
+        let record = cached.api_tokens.get(&hash).filter(|record| !record.is_code()).cloned();
         let record = record.ok_or_else(|| refused("the token is no API token of this cluster, or was revoked".to_owned()))?;
         if now >= record.expires {
             return Err(refused(format!("the token expired at {}", record.expires)));
@@ -67,6 +67,9 @@ impl TokenUsage {
             Usage::default()
         });
         entry.last = now;
+        if record.session.is_some() && record.lags_behind(now) {
+            reconciler.wake();
+        }
         Ok(Bearer { hash, record, ended: entry.ended.clone() })
     }
 

@@ -6,7 +6,7 @@ use api::{Error, Result};
 use axum::body::Body;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Uri, header};
-use std::{fmt, path::PathBuf};
+use std::{fmt, net::SocketAddr, path::PathBuf};
 
 /// The maximum size of a response that is read into memory, in bytes.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
@@ -48,6 +48,12 @@ pub(crate) enum Endpoint {
     /// TLS inside a stream that this function opens.
     Dialled(Remote, Box<dyn Fn() -> BoxFuture<'static, Result<Upgraded>> + Send + Sync>),
     Linked(LinkConnector),
+    /// A router in this process, called on behalf of the client at an address.
+    InProcess {
+        router: axum::Router,
+        authorization: Option<HeaderValue>,
+        address: Option<SocketAddr>,
+    },
 }
 
 impl Endpoint {
@@ -56,7 +62,7 @@ impl Endpoint {
         match self {
             Self::Unix(path) => format!("roost at {}", path.display()),
             Self::Tls(remote) | Self::Dialled(remote, _) => format!("server at {}", remote.address),
-            Self::AnyOf(..) => "the manager".to_owned(),
+            Self::AnyOf(..) | Self::InProcess { .. } => "the manager".to_owned(),
             Self::Linked(linked) => format!("the manager at {}", linked.address()),
         }
     }
@@ -64,7 +70,7 @@ impl Endpoint {
     /// The `Host` header.
     pub fn host(&self) -> HeaderValue {
         let host = match self {
-            Self::Unix(_) => return HeaderValue::from_static("roost"),
+            Self::Unix(_) | Self::InProcess { .. } => return HeaderValue::from_static("roost"),
             Self::Tls(remote) | Self::AnyOf(remote, _) | Self::Dialled(remote, _) => remote.address.to_string(),
             Self::Linked(linked) => linked.address(),
         };
@@ -80,8 +86,10 @@ impl Endpoint {
         if let Some(project) = &call.project {
             request.headers_mut().insert(api::project::HEADER, project.clone());
         }
-        if let Self::Linked(linked) = self {
-            request.headers_mut().insert(header::AUTHORIZATION, linked.authorization.clone());
+        if let Self::Linked(LinkConnector { authorization, .. }) | Self::InProcess { authorization: Some(authorization), .. } =
+            self
+        {
+            request.headers_mut().insert(header::AUTHORIZATION, authorization.clone());
         }
         Ok(request)
     }

@@ -68,6 +68,11 @@ impl Client {
         Self::new(Endpoint::Unix(path.into()))
     }
 
+    /// Creates a client for a router in this process. It has only the token's rights, and appears to come from `address`.
+    pub fn in_process(router: axum::Router, token: &str, address: Option<SocketAddr>) -> Self {
+        Self::new(Endpoint::InProcess { router, authorization: HeaderValue::try_from(format!("Bearer {token}")).ok(), address })
+    }
+
     /// Returns the path of the Unix socket, if the client uses one.
     pub fn socket(&self) -> Option<&std::path::Path> {
         if let Endpoint::Unix(path) = &self.pool.endpoint { Some(path) } else { None }
@@ -208,6 +213,11 @@ impl Client {
     pub fn stale_age(&self) -> Option<Duration> {
         let notices = self.pool.notices();
         notices.stale_age.filter(|_| !notices.ignores_stale)
+    }
+
+    /// Like [`Self::stale_age`], for the responses since the last call, including ignored ones.
+    pub fn take_stale_age(&self) -> Option<Duration> {
+        self.pool.notices().stale_age.take()
     }
 
     /// Makes [`Self::stale_age`] return `None` for this client and its clones. For a caller that expects an election.

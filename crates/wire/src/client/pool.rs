@@ -6,7 +6,7 @@ use crate::{
         io::{Connection, connect_tls, connect_unix, handshake},
         race::connect_any,
     },
-    server::Breaker,
+    server::{Breaker, connect_in_process},
 };
 use api::{Error, Result, cluster::managers::STALE_HEADER};
 use axum::body::Body;
@@ -112,6 +112,7 @@ impl Pool {
             Endpoint::Tls(remote) => Box::new(connect_tls(remote).await?),
             Endpoint::AnyOf(first, others) => connect_any(std::iter::once(first).chain(others).collect()).await?.1,
             Endpoint::Dialled(remote, dial) => Box::new(handshake(remote, dial().await?).await?),
+            Endpoint::InProcess { router, address, .. } => connect_in_process(router.clone(), *address, &self.tasks)?,
             Endpoint::Linked(linked) => linked.connect().await.map_err(|error| linked.explain(error))?,
         };
         Ok(io)

@@ -1,5 +1,6 @@
 //! The HTTP server: serves an axum router on a root-only Unix socket or over mTLS, with limits on every connection.
 
+mod anonymous;
 mod body;
 mod breaker;
 mod certificate;
@@ -11,6 +12,8 @@ mod unix_socket;
 mod upgrade;
 
 pub use crate::{connection::io::Upgraded, transport::Listener};
+pub(crate) use anonymous::connect_in_process;
+pub use anonymous::serve_browsers;
 pub use body::{ApiError, Body, RegistryError, json_array, ndjson, ndjson_results, receiver_stream};
 pub use breaker::Breaker;
 pub use certificate::Certificate;

@@ -47,6 +47,7 @@ const TABLES: &[&[Operation]] = &[
     stacks::OPERATIONS,
     logs::OPERATIONS,
     super::sso::OPERATIONS,
+    super::console_sessions::OPERATIONS,
     super::identity::OPERATIONS,
     super::users::OPERATIONS,
 ];

@@ -147,6 +147,18 @@ pub(crate) fn server_config(identity: &Identity, lineage: &str) -> Result<Arc<Se
     Ok(Arc::new(config))
 }
 
+/// Returns a configuration with the same certificate that offers HTTP/2, and does not ask for a client certificate.
+pub(crate) fn browser_config(mutual: &ServerConfig) -> Result<Arc<ServerConfig>> {
+    let mut config = ServerConfig::builder_with_details(provider(), Arc::new(Clock))
+        .with_protocol_versions(&[&TLS13])
+        .map_err(|e| Error::failed(format!("cannot speak TLS 1.3: {e}")))?
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::clone(&mutual.cert_resolver));
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    config.send_tls13_tickets = 0;
+    Ok(Arc::new(config))
+}
+
 type WantsClientCertificate = rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert>;
 
 fn client(verifier: Verifier) -> Result<WantsClientCertificate> {

@@ -1,0 +1,173 @@
+//! The steps that every action shares: its form, its command line, its preview and its execution.
+
+use super::pages;
+use crate::{
+    action::{Action, Change},
+    context::{Context, Reply, append},
+};
+use api::{Error, Kind, Result};
+use axum::{
+    http::StatusCode,
+    response::{Html, IntoResponse as _, Response},
+};
+use serde_json::Value;
+use web::{Block, Button, Field, Form, Input, Notice, Page, Tone, render};
+
+/// The field in which the user types the name of what is deleted.
+const CONFIRMATION: &str = "confirmation";
+
+pub async fn show(mut cx: Context, action: &Action) -> Response {
+    let nonce = pages::nonce();
+    let page = form_page(&mut cx, action, &nonce).await;
+    pages::document(&cx, &nonce, page)
+}
+
+fn check_right(cx: &Context, action: &Action) -> Result<()> {
+    match cx.role() {
+        Ok(_) if cx.may(action.route) => Ok(()),
+        _ => Err(Error::not_allowed("your role does not allow this action")),
+    }
+}
+
+async fn form_page(cx: &mut Context, action: &Action, nonce: &str) -> Result<Page> {
+    check_right(cx, action)?;
+    let mut prompt = (action.prompt)(cx).await?;
+    cx.posted = prompt.fields.iter().map(|field| (field.name.clone(), initial_value(field))).collect();
+    let command = (action.plan)(cx).await.map(|change| command_line(&cx.project, &change.command)).unwrap_or_default();
+    // A cleared check box is not posted, so a parameter of the same name would take its place.
+    let boxes = prompt.fields.iter().filter(|field| matches!(field.input, Input::Check));
+    let href = cx.with(&boxes.map(|field| (field.name.as_str(), "")).chain([("nonce", nonce)]).collect::<Vec<_>>());
+    prompt
+        .fields
+        .extend(prompt.confirmation.map(|name| Field::new(CONFIRMATION, &format!("Type {name} to confirm"), Input::Line)));
+    let (submit, is_dangerous) = (action.label.to_owned(), action.is_dangerous);
+    let mut blocks = vec![Block::Form(Form { href, fields: prompt.fields, submit, is_dangerous, cancel: prompt.back, command })];
+    if !prompt.explanation.is_empty() {
+        blocks.insert(0, Block::Paragraph(prompt.explanation));
+    }
+    let mut page = Page { is_static: true, ..Page::new(prompt.title) };
+    page.add("", blocks);
+    Ok(page)
+}
+
+fn initial_value(field: &Field) -> String {
+    match &field.input {
+        Input::Choice(choices) if choices.iter().all(|choice| choice.0 != field.value) => {
+            choices.first().map(|choice| choice.0.clone()).unwrap_or_default()
+        }
+        _ => field.value.clone(),
+    }
+}
+
+pub async fn submit(cx: &Context, action: &Action, nonce: &str) -> Response {
+    if let Err(error) = check_right(cx, action) {
+        return failure(nonce, "", &error);
+    }
+    let change = (action.plan)(cx).await;
+    let command = change.as_ref().map(|change| command_line(&cx.project, &change.command)).unwrap_or_default();
+    let outcome = match (cx.posted.get("intent").map(String::as_str), change) {
+        (Some("preview"), Ok(change)) => preview(cx, &change).await.map(Outcome::Show),
+        (Some("run"), Ok(change)) => run(cx, action, change).await,
+        (Some("preview" | "run"), Err(error)) => Err(error),
+        _ => return Html(render::answer(nonce, &command, None)).into_response(),
+    };
+    match outcome {
+        Ok(Outcome::Show(blocks)) => Html(render::answer(nonce, &command, Some(blocks.as_slice()))).into_response(),
+        Ok(Outcome::Open(url)) => [("hx-redirect", url)].into_response(),
+        Err(error) => failure(nonce, &command, &error),
+    }
+}
+
+/// Shows an error below the form. Only a missing right has an error status, because browsers log those as faults of the page.
+pub fn failure(nonce: &str, command: &str, error: &Error) -> Response {
+    let status = if error.kind == Kind::NotAllowed { StatusCode::FORBIDDEN } else { StatusCode::OK };
+    (status, Html(render::answer(nonce, command, Some(&[Block::Notice(pages::notice(error))])))).into_response()
+}
+
+enum Outcome {
+    Show(Vec<Block>),
+    Open(String),
+}
+
+async fn preview(cx: &Context, change: &Change) -> Result<Vec<Block>> {
+    let heading =
+        |lines| Block::Notice(Notice { title: "Preview: nothing has been changed".to_owned(), lines, ..Notice::default() });
+    if let Some(description) = &change.description {
+        return Ok(vec![heading(vec![description.clone()])]);
+    }
+    let value = content(&cx.connection.send(change.method, &append(&change.path, &[("dry_run", "true")]), &change.body).await?)?;
+    if let Some(describe) = change.preview {
+        return Ok([vec![heading(change.notes.clone())], describe(&value)].concat());
+    }
+    let mut lines: Vec<String> =
+        value["summary"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
+    if lines.is_empty() {
+        let is_unchanged = value["unchanged"].as_bool().unwrap_or_default();
+        lines.push(if is_unchanged { "There is nothing to change." } else { "The request would be accepted." }.to_owned());
+    }
+    Ok(vec![heading(lines)])
+}
+
+async fn run(cx: &Context, action: &Action, change: Change) -> Result<Outcome> {
+    let prompt = (action.prompt)(cx).await?;
+    if let Some(name) = prompt.confirmation.filter(|name| cx.posted.get(CONFIRMATION).is_none_or(|typed| typed.trim() != name)) {
+        return Err(Error::usage(format!("type {name} to confirm")));
+    }
+    crate::screens::build_images(cx, &change.builds).await?;
+    let reply = cx.connection.send(change.method, &change.path, &change.body).await?;
+    let value = content(&reply)?;
+    let own_id = value["id"].as_str().filter(|_| value["steps"].is_array());
+    let operation = reply.header(api::operation::HEADER).or(value["operation"].as_str()).or(own_id);
+    let href = change.next.or_else(|| operation.map(|id| cx.href("/operation", &[("id", id)]))).unwrap_or(prompt.back);
+    let Some(describe) = change.result else { return Ok(Outcome::Open(href)) };
+    let buttons = vec![Button { text: "Continue".to_owned(), href, is_dangerous: false }];
+    let done = Block::Notice(Notice { tone: Tone::Good, title: "Done".to_owned(), buttons, ..Notice::default() });
+    Ok(Outcome::Show([describe(&value), vec![done]].concat()))
+}
+
+/// Returns a response as JSON. A stream becomes the array of its lines, unless one of them reports a failure.
+fn content(reply: &Reply) -> Result<Value> {
+    if !reply.is_stream() {
+        return reply.json();
+    }
+    let lines: Vec<Value> = reply.lines()?;
+    let error = lines.last().and_then(error_in);
+    error.map_or(Ok(Value::Array(lines)), Err)
+}
+
+fn error_in(line: &Value) -> Option<Error> {
+    [line, &line["error"], &line["failed"]].into_iter().find_map(|part| serde_json::from_value(part.clone()).ok())
+}
+
+fn command_line(project: &str, words: &[String]) -> String {
+    let selection = ["--project", project].into_iter().filter(|_| project != api::project::DEFAULT);
+    ["roost"].into_iter().chain(selection).chain(words.iter().map(String::as_str)).map(quote).collect::<Vec<_>>().join(" ")
+}
+
+fn quote(word: &str) -> String {
+    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_shell_reads_the_same_words() {
+        let words = ["run", "A=b c", "", "it's", "$HOME;*"].map(str::to_owned);
+        let read = shlex::split(&command_line("shop", &words)).unwrap();
+        assert_eq!(read[..3], ["roost", "--project", "shop"]);
+        assert_eq!(read[3..], words);
+    }
+
+    #[test]
+    fn a_failure_at_the_end_of_a_stream_is_found() {
+        let error = Error::failed("no space");
+        for line in [json!(error), json!({"step": "failed", "error": error}), json!({"failed": error})] {
+            assert_eq!(error_in(&line).as_ref(), Some(&error));
+        }
+        assert_eq!(error_in(&json!({"step": "working", "message": "unpacking"})), None);
+    }
+}
