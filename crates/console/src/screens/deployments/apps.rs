@@ -1,0 +1,198 @@
+//! The catalogue of apps, the installed apps, and their actions.
+
+use super::{
+    default_images::builtin_apps,
+    parts::{
+        self, add_words, confirmed, deletion, detail_page, empty, fact, given, joined, link, named, prompt, ready, table_or,
+    },
+    site_actions::acme,
+};
+use crate::{
+    action::{Action, Change, Prompt},
+    context::{Context, search_field},
+};
+use api::{
+    Error, Result,
+    cluster::app::{AppPart, AppRecord},
+};
+use catalogue::{App, Setting, Source};
+use serde_json::{Value, json};
+use web::{Block, Field, Input, Link, Page, Table, Text, Tile, Tone};
+
+pub static INSTALL: Action = Action {
+    id: "app-install",
+    label: "Install",
+    route: "POST /v1/apps/x/install",
+    is_dangerous: false,
+    prompt: |cx| ready(install_prompt(cx)),
+    plan: |cx| ready(install(cx)),
+};
+
+pub static PASSWORDS: Action = Action {
+    id: "app-passwords",
+    label: "Show passwords",
+    route: "GET /v1/apps/x",
+    is_dangerous: false,
+    prompt: |cx| ready(Ok(prompt(cx, "Passwords of", "These are the passwords that the app was installed with.", "/app"))),
+    plan: |cx| ready(passwords(cx)),
+};
+
+pub static DELETE: Action = Action {
+    id: "app-delete",
+    label: "Delete",
+    route: "DELETE /v1/apps/x",
+    is_dangerous: true,
+    prompt: |cx| ready(confirmed(cx, prompt(cx, "Delete app", "Its data is lost. Delete its containers first.", "/app"))),
+    plan: |cx| ready(deletion(cx, "apps", "apps", "/apps")),
+};
+
+pub async fn list(cx: &Context) -> Result<Page> {
+    let tabs = parts::tabs(cx, &[["", "Catalogue"], ["installed", "Installed"]]);
+    let mut page = Page { tabs, filters: vec![search_field(cx), parts::tab_field(cx)], ..Page::new("Apps") };
+    if cx.value("tab") == "installed" {
+        let all: Vec<AppRecord> = cx.get("/v1/apps").await?;
+        let row =
+            |app: &AppRecord| vec![link(cx, "/app", app.name.as_str()), Text::plain(&app.app), Text::optional(app.url.as_ref())];
+        let table = Table::new(&["Name", "App", "URL"], all.iter().map(row).collect());
+        page.add("", table_or(cx, table, empty("No apps are installed", "Choose one in the catalogue.", None)));
+        return Ok(page);
+    }
+    let tile = |app: &App| Tile {
+        title: Link::new(&app.title, app.home.as_str()),
+        note: app.summary.clone(),
+        buttons: Vec::from_iter(INSTALL.button(cx, &[("app", app.id.as_str())])),
+        ..Tile::default()
+    };
+    let groups = match given(cx, "q") {
+        Some(words) => vec![("Results", builtin_apps()?.search(words).apps)],
+        None => builtin_apps()?.categories().into_iter().collect(),
+    };
+    for (title, apps) in groups {
+        let none =
+            || Block::Empty(empty("No app matches", "Try other words, or deploy the app's Compose file as a stack.", None));
+        page.add(title, vec![if apps.is_empty() { none() } else { Block::Tiles(apps.into_iter().map(tile).collect()) }]);
+    }
+    Ok(Page { is_static: true, ..page })
+}
+
+pub async fn show(cx: &Context) -> Result<Page> {
+    // The route for one app returns its passwords, so viewers may not call it.
+    let (name, all) = (cx.required("name")?, cx.get::<Vec<AppRecord>>("/v1/apps").await?);
+    let found = all.iter().find(|record| record.name.as_str() == name);
+    let record = found.ok_or_else(|| Error::not_found(format!("no app is installed as {name}")))?;
+    let mut page = detail_page(cx, "Apps", "/apps");
+    page.status = record.making.as_ref().map(|_| (Tone::Busy, "installing".to_owned()));
+    page.buttons = [&PASSWORDS, &DELETE].iter().filter_map(|action| action.button(cx, &[("name", name)])).collect();
+    let mut blocks = vec![Block::Facts(vec![
+        fact("App", Text::plain(&record.app)),
+        fact("URL", Text::optional(record.url.as_ref())),
+        fact("Installed", Text::Plain(cx.age(record.got))),
+    ])];
+    blocks.extend(builtin_apps()?.get(&record.app).and_then(|app| app.notes.clone()).map(Block::Paragraph));
+    page.add("", blocks);
+    let row = |part: &AppPart| {
+        let volumes = joined(part.volumes.keys().cloned().collect());
+        vec![
+            link(cx, "/container", part.container.as_str()),
+            Text::plain(&part.app),
+            Text::optional(part.server.as_ref()),
+            volumes,
+        ]
+    };
+    let table = Table::new(&["Name", "App", "Server", "Volumes"], record.parts.iter().map(row).collect());
+    page.add("Containers", vec![Block::Table(table)]);
+    Ok(page)
+}
+
+const fn is_secret(setting: &Setting) -> bool {
+    setting.sensitive || matches!(setting.source, Source::Secret { .. })
+}
+
+fn setting_field(name: &str, setting: &Setting) -> Field {
+    let default = match &setting.source {
+        Source::Value(value) => Some(format!("Default: {value}")),
+        Source::Secret { .. } => Some("Generated if empty".to_owned()),
+        Source::Required | Source::Optional => None,
+    };
+    Field {
+        help: setting.about.clone().into_iter().chain(default).collect::<Vec<_>>().join(" · "),
+        is_required: matches!(setting.source, Source::Required) && setting.engine.is_none(),
+        ..Field::new(&format!("set_{name}"), name, if is_secret(setting) { Input::Password } else { Input::Line })
+    }
+}
+
+fn install_prompt(cx: &Context) -> Result<Prompt> {
+    let app = builtin_apps()?.find(cx.required("app")?)?;
+    let mut fields = vec![Field::new("name", "Name", Input::Line).value(&app.id).required()];
+    if app.web.is_some() {
+        fields.extend([
+            Field::new("url", "Host name", Input::Line).help("Such as app.example.org."),
+            Field::new("https", "Serve it over HTTPS", Input::Check),
+            Field::new("email", "E-mail address for Let's Encrypt", Input::Line)
+                .help("This accepts its terms. Without an address, the certificate is self-signed."),
+        ]);
+    }
+    fields.push(Field::new("server", "Server", Input::Line).help("Default: chosen by Roost."));
+    let mut settings: Vec<Field> = app.settings.iter().map(|(name, setting)| setting_field(name, setting)).collect();
+    settings.sort_by_key(|field| !field.is_required);
+    fields.extend(settings);
+    let (title, back) = (format!("Install {}", app.title), cx.href("/apps", &[]));
+    Ok(Prompt { title, explanation: app.summary.clone(), fields, back, confirmation: None })
+}
+
+fn install(cx: &Context) -> Result<Change> {
+    let app = builtin_apps()?.find(cx.required("app")?)?;
+    let mut change = Change::new("POST", named(cx, "apps")? + "/install", &["get", &app.id, cx.value("name")]);
+    // This route takes `dry_run` from the body, and ignores the query.
+    let mut body = json!({"app": app.id, "https": cx.flag("https"), "settings": {}, "dry_run": cx.value("intent") != "run"});
+    for key in ["url", "server"] {
+        if let Some(value) = given(cx, key) {
+            body[key] = value.into();
+            add_words(&mut change.command, &[&format!("--{key}"), value]);
+        }
+    }
+    change.command.extend(cx.flag("https").then(|| "--https".to_owned()));
+    if given(cx, "email").is_some() {
+        body["acme"] = json!(acme(cx, &mut change.command)?);
+    }
+    let mut has_secrets = false;
+    for (name, setting) in &app.settings {
+        let key = format!("set_{name}");
+        let value = cx.value(&key);
+        if value.is_empty() {
+            continue;
+        }
+        body["settings"][name] = value.into();
+        if is_secret(setting) {
+            has_secrets = true;
+        } else {
+            add_words(&mut change.command, &["--set", &format!("{name}={value}")]);
+        }
+    }
+    if has_secrets {
+        add_words(&mut change.command, &["--settings-from", "passwords.env"]);
+    }
+    Ok(Change { body, ..change })
+}
+
+fn passwords(cx: &Context) -> Result<Change> {
+    Ok(Change {
+        description: Some("The passwords would be shown. Nothing would change.".to_owned()),
+        result: Some(password_table),
+        ..Change::new("GET", named(cx, "apps")?, &["apps", "got", cx.value("name"), "--secrets"])
+    })
+}
+
+fn password_table(record: &Value) -> Vec<Block> {
+    let mut rows = Vec::new();
+    for part in record["parts"].as_array().into_iter().flatten() {
+        for (name, value) in part["secrets"].as_object().into_iter().flatten() {
+            let password = Text::code(value.as_str().unwrap_or_default());
+            rows.push(vec![Text::optional(part["container"].as_str()), Text::plain(name), password]);
+        }
+    }
+    if rows.is_empty() {
+        return vec![Block::Paragraph("This app has no passwords.".to_owned())];
+    }
+    vec![Block::Table(Table::new(&["Container", "Setting", "Password"], rows))]
+}

@@ -1,0 +1,243 @@
+//! Reads a Compose, Roost or Kubernetes file that a user has pasted.
+//!
+//! *Invariant:* the manager's files and environment are never read. The loaders do no I/O of their own, and [`Pasted`] gives them
+//! only the text and the variables of the form.
+
+use api::{Error, Name, Result, object::ObjectRef, stack::StackObject};
+use base::supervise::Scope;
+use compose::{
+    Files, Options, Position, Variables,
+    limits::{Budget, Size, TEXT_BYTES_MAX, VALUES_MAX},
+    translate::{self, FileInfo, LocalFiles},
+};
+use manifest::{Entry, File, Format, Host, Naming};
+use std::{io, sync::Arc};
+use tokio::sync::Semaphore;
+
+/// The name of the pasted file in messages and commands.
+pub const FILE_NAME: &str = "stack.yaml";
+/// The directory that the loaders are told the file is in.
+const DIRECTORY: &str = "/pasted";
+/// The maximum size of the file, and of the variables.
+const BYTES_MAX: usize = 256 << 10;
+/// The maximum size of the file after its aliases are expanded.
+const EXPANDED_MAX: Size = Size { values: 100_000, bytes: 4 << 20 };
+const NO_FILES: &str = "a pasted file cannot use other files; use a named volume or inline content, or the command line";
+
+/// Lets one file be parsed at a time, which bounds the memory and the threads in use.
+static PARSER: Semaphore = Semaphore::const_new(1);
+
+pub struct Pasted {
+    pub stack: Name,
+    pub project: String,
+    pub text: String,
+    pub variables: Variables,
+}
+
+pub struct Loaded {
+    pub objects: Vec<StackObject>,
+    /// The volumes and networks that must exist already.
+    pub externals: Vec<ObjectRef>,
+    pub notes: Vec<String>,
+}
+
+/// Parses lines of `NAME=value`. One pair of quotes around a value is removed.
+pub fn variables(text: &str) -> Result<Variables> {
+    check_length(text, "the list of variables")?;
+    let mut all = Variables::new();
+    for (index, line) in text.lines().map(str::trim).enumerate().filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
+        let pair = line.split_once('=').filter(|(name, _)| !name.is_empty() && !name.contains(char::is_whitespace));
+        let (name, value) = pair.ok_or_else(|| Error::usage(format!("line {} of the variables is not NAME=value", index + 1)))?;
+        let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+        all.insert(name.to_owned(), unquoted.unwrap_or(value).to_owned());
+    }
+    Ok(all)
+}
+
+fn check_length(text: &str, what: &str) -> Result<()> {
+    if text.len() > BYTES_MAX {
+        return Err(Error::usage(format!("{what} is larger than {} KiB", BYTES_MAX >> 10)).hint("use the command line"));
+    }
+    Ok(())
+}
+
+/// Refuses a file whose aliases expand beyond [`EXPANDED_MAX`]. Other errors are left to the loader of its format.
+fn check_expansion(text: &str) -> Result<()> {
+    let (file, mut budget) = (Arc::<str>::from(FILE_NAME), Budget::default());
+    let start = Position::new(&file, 1, 1);
+    budget.add(Size { values: VALUES_MAX - EXPANDED_MAX.values, bytes: TEXT_BYTES_MAX - EXPANDED_MAX.bytes }, &start)?;
+    drop(compose::yaml::parse_kubernetes(text, &file, &mut budget));
+    budget.add(Size::default(), &start).map_err(|_| start.error("with its aliases expanded, the file is too large to paste"))
+}
+
+impl Pasted {
+    /// Parses the file on a blocking thread.
+    pub async fn load(self) -> Result<Loaded> {
+        let permit = PARSER.acquire().await.map_err(|error| Error::failed(error.to_string()))?;
+        let work = move || {
+            // The thread holds the permit, because it continues if the request is cancelled.
+            let _permit = permit;
+            self.parse()
+        };
+        Scope::blocking(work).await.map_err(Error::failed)?
+    }
+
+    fn parse(&self) -> Result<Loaded> {
+        check_length(&self.text, "the file")?;
+        check_expansion(&self.text)?;
+        let loaded = match manifest::detect_format(&self.text, FILE_NAME)? {
+            Format::Compose => self.parse_compose()?,
+            Format::Roost => self.parse_manifests()?,
+        };
+        if loaded.objects.is_empty() {
+            return Err(Error::usage("the file defines no objects"));
+        }
+        Ok(loaded)
+    }
+
+    fn parse_compose(&self) -> Result<Loaded> {
+        let options = Options {
+            working_directory: DIRECTORY.to_owned(),
+            environment: self.variables.clone(),
+            files: vec![FILE_NAME.to_owned()],
+            name: Some(self.stack.to_string()),
+            keep_unnamed_services: true,
+            ..Options::default()
+        };
+        let mut warnings = Vec::new();
+        let project = compose::load(&options, self, &mut warnings)?;
+        let mut notes = Vec::new();
+        for (name, service) in &project.model.services {
+            if service.build.is_some() {
+                let at = project.position(&["services", name, "build"]);
+                return Err(at.error("a pasted file cannot build an image; remove build, and name an existing image"));
+            }
+            // `${PWD}/data` is an absolute path, and would otherwise be mounted from the server.
+            if service.volumes.iter().any(|mount| std::path::Path::new(&mount.source).starts_with(DIRECTORY)) {
+                return Err(project.position(&["services", name, "volumes"]).error(NO_FILES));
+            }
+            if !matches!(service.pull_policy.as_str(), "" | "missing") {
+                notes.push(format!("the pull_policy of {name} is ignored; the form decides when images are pulled"));
+            }
+        }
+        let translation = translate::translate(&project, self)?;
+        if translation.jobs.is_empty() && !project.disabled_services.is_empty() {
+            return Err(Error::usage("the file has no enabled service").hint("set the variable COMPOSE_PROFILES"));
+        }
+        notes.extend(warnings.iter().chain(&translation.notes).map(ToString::to_string));
+        Ok(Loaded { objects: translation.objects()?, externals: translation.externals.into_keys().collect(), notes })
+    }
+
+    fn parse_manifests(&self) -> Result<Loaded> {
+        let file = File { name: FILE_NAME.to_owned(), directory: ".".to_owned(), text: self.text.clone() };
+        let stack = manifest::load(&[file], Naming { given: Some(&self.stack), directory: "" }, self)?;
+        let (mut objects, mut notes) = (stack.objects, stack.notes);
+        for namespace in stack.namespaces {
+            let (name, source) = (namespace.name, namespace.source);
+            if name.as_str() != self.project {
+                let error = Error::usage(format!("{source}: the namespace {name} differs from the project {}", self.project));
+                return Err(error.hint("switch to that project, or remove the namespace"));
+            }
+            if namespace.declared.is_some_and(|labels| !labels.is_empty()) {
+                notes.push(format!("{source}: the labels of project {name} stay as they are"));
+            }
+            objects.extend(namespace.objects);
+        }
+        Ok(Loaded { objects, externals: Vec::new(), notes })
+    }
+}
+
+impl Files for Pasted {
+    fn read(&self, path: &str) -> io::Result<Vec<u8>> {
+        if self.is_file(path) { Ok(self.text.as_bytes().to_vec()) } else { Err(io::Error::other(NO_FILES)) }
+    }
+
+    fn is_file(&self, path: &str) -> bool {
+        path.rsplit_once('/') == Some((DIRECTORY, FILE_NAME))
+    }
+}
+
+impl LocalFiles for Pasted {
+    fn info(&self, _path: &str) -> io::Result<FileInfo> {
+        Err(io::Error::other(NO_FILES))
+    }
+
+    fn list(&self, _path: &str, _most: usize) -> io::Result<Vec<String>> {
+        Err(io::Error::other(NO_FILES))
+    }
+}
+
+impl Host for Pasted {
+    fn read(&self, _path: &str) -> io::Result<Vec<u8>> {
+        Err(io::Error::other(NO_FILES))
+    }
+
+    fn entry(&self, _path: &str) -> io::Result<Entry> {
+        Err(io::Error::other(NO_FILES))
+    }
+
+    fn variable(&self, name: &str) -> Option<Vec<u8>> {
+        self.variables.get(name).map(|value| value.as_bytes().to_vec())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pasted(text: &str) -> Pasted {
+        let variables = variables("# The version\r\nTAG='2'\r\n").unwrap();
+        Pasted { stack: "shop".parse().unwrap(), project: "default".to_owned(), text: text.to_owned(), variables }
+    }
+
+    fn assert_refused(text: &str, reason: &str) {
+        let error = pasted(text).parse().err().expect(text);
+        assert!(format!("{error:?}").contains(reason), "{text}: {error:?}");
+    }
+
+    #[test]
+    fn every_reference_to_another_file_is_refused() {
+        for text in [
+            "include: ['FILE']",
+            "services: {web: {extends: {file: 'FILE', service: web}}}",
+            "services: {web: {image: w, env_file: 'FILE'}}",
+            "services: {web: {image: w, label_file: 'FILE'}}",
+            "services: {web: {image: w, secrets: [key]}}\nsecrets: {key: {file: 'FILE'}}",
+            "services: {web: {image: w, configs: [key]}}\nconfigs: {key: {file: 'FILE'}}",
+            "services: {web: {image: w, build: .}}",
+            "services: {web: {image: w, volumes: ['./src:/src']}}",
+            "services: {web: {image: w, volumes: ['../console:/src:ro']}}",
+            "services: {web: {image: w, volumes: ['${PWD}/src:/src']}}",
+            "configs: {key: {file: 'FILE'}}",
+            "secrets: {key: {file: 'FILE'}}",
+            "jobs: {web: {image: w, mounts: ['./src:/src']}}",
+        ] {
+            for existing in ["Cargo.toml", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")] {
+                assert_refused(&text.replace("FILE", existing), "a pasted file cannot");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn variables_come_only_from_the_form() {
+        let loaded = pasted("services: {web: {image: 'web:${TAG}${PATH}'}}").load().await.unwrap();
+        assert!(loaded.objects.iter().any(|object| object.spec["template"]["containers"][0]["image"]["name"] == "web:2"));
+        assert!(loaded.notes.concat().contains("PATH"), "{:?}", loaded.notes);
+        assert!(pasted("secrets: {key: {env: TAG}}").parse().is_ok());
+        assert_refused("secrets: {key: {env: PATH}}", "is not set");
+        assert_eq!(variables("A=1\nsecret").unwrap_err().message, "line 2 of the variables is not NAME=value");
+    }
+
+    #[test]
+    fn manifests_stay_in_the_project() {
+        let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: default}";
+        assert_eq!(pasted(text).parse().unwrap().objects.len(), 1);
+        assert_refused(&text.replace("default", "other"), "differs from the project");
+    }
+
+    #[test]
+    fn large_files_are_refused() {
+        assert_refused(&"#".repeat(BYTES_MAX + 1), "larger than 256 KiB");
+        assert_refused(&format!("x-a: &a [{}]\nx-b: [{}]", "1, ".repeat(500), "*a, ".repeat(500)), "too large to paste");
+    }
+}

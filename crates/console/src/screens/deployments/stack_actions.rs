@@ -1,0 +1,215 @@
+//! The actions that apply, undo, confirm and delete stacks.
+
+use super::{
+    default_images,
+    parts::{add_words, confirmed, deletion, given, named, prompt, ready},
+    pasted::{self, FILE_NAME, Loaded, Pasted},
+};
+use crate::{
+    action::{Action, Change, Prompt},
+    context::{Context, segment},
+};
+use api::{
+    Error, Name, Result, Span,
+    object::ObjectKind,
+    resource::{Kind, RecordView},
+    stack::{Action as Effect, ObjectChange, StackObject, StackPlan, StackRequest, StackView},
+    view::PullPolicy,
+};
+use base::supervise::Scope;
+use serde_json::{Value, json};
+use web::{Block, Field, Input, Notice, Tone};
+
+pub static APPLY: Action = Action {
+    id: "stack-apply",
+    label: "Deploy",
+    route: "PUT /v1/stacks/x",
+    is_dangerous: false,
+    prompt: |cx| Box::pin(apply_prompt(cx)),
+    plan: |cx| Box::pin(apply(cx)),
+};
+
+pub static UNDO: Action = Action {
+    id: "stack-undo",
+    label: "Undo",
+    route: "POST /v1/stacks/x/undo",
+    is_dangerous: false,
+    prompt: |cx| ready(Ok(undo_prompt(cx))),
+    plan: |cx| ready(undo(cx)),
+};
+
+pub static CONFIRM: Action = Action {
+    id: "stack-confirm",
+    label: "Confirm",
+    route: "POST /v1/stacks/x/confirm",
+    is_dangerous: false,
+    prompt: |cx| ready(Ok(prompt(cx, "Confirm the change of", "A change that is not confirmed in time is undone.", "/stack"))),
+    plan: |cx| ready(confirm(cx)),
+};
+
+pub static DELETE: Action = Action {
+    id: "stack-delete",
+    label: "Delete",
+    route: "DELETE /v1/stacks/x",
+    is_dangerous: true,
+    prompt: |cx| ready(Ok(prompt(cx, "Delete stack", "Its volumes and databases stay. The rest is removed.", "/stack"))),
+    plan: |cx| ready(delete(cx, false)),
+};
+
+pub static PURGE: Action = Action {
+    id: "stack-purge",
+    label: "Delete with data",
+    route: "DELETE /v1/stacks/x",
+    is_dangerous: true,
+    prompt: |cx| ready(confirmed(cx, prompt(cx, "Delete stack", "The data of its volumes and databases is lost.", "/stack"))),
+    plan: |cx| ready(delete(cx, true)),
+};
+
+async fn apply_prompt(cx: &Context) -> Result<Prompt> {
+    let explanation = "The stack becomes equal to the file. If it does not become healthy, the change is undone.";
+    let file = Field::new("file", "Compose, Roost or Kubernetes file", Input::Lines).required();
+    let mut form = Prompt { title: "Deploy a stack".to_owned(), ..prompt(cx, "", explanation, "/stacks") };
+    form.fields = vec![
+        Field::new("name", "Name", Input::Line).value(cx.value("name")).required().help("A stack with this name is replaced."),
+        file.help("It cannot build images or use other files."),
+        Field::new("variables", "Variables", Input::Lines).help("One NAME=value on each line. For the command, export them."),
+        Field::new("pull", "Pull images even if the cluster has them", Input::Check),
+        Field::new("confirm_within", "Undo unless confirmed within", Input::Line).help("Optional, such as 5m."),
+    ];
+    if !cx.flag("edit") {
+        return Ok(form);
+    }
+    if cx.value("intent").is_empty() {
+        let path = named(cx, "stacks")?;
+        let view: StackView = cx.get(&path).await?;
+        form.fields[0] = Field::new("revision", "", Input::Hidden).value(view.stack.revision);
+        if cx.may("GET /v1/stacks/x/export") {
+            let objects: Vec<StackObject> = cx.get(&format!("{path}/export")).await?;
+            let name = view.stack.name;
+            let text = Scope::blocking(move || manifest::export(&objects, Some(&name))).await.map_err(Error::failed)??;
+            form.fields[1] = form.fields[1].clone().value(text).help("The stack as it is now. Edit it, or paste a new file.");
+        }
+    }
+    Ok(Prompt { fields: form.fields, ..prompt(cx, "Edit stack", explanation, "/stack") })
+}
+
+fn revision(cx: &Context) -> Result<Option<u32>> {
+    given(cx, "revision").map(str::parse).transpose().map_err(|_| Error::usage("the revision must be a whole number"))
+}
+
+async fn apply(cx: &Context) -> Result<Change> {
+    let stack = Name::parse("stack", cx.required("name")?)?;
+    let mut change = Change::new("PUT", named(cx, "stacks")?, &["apply", "-f", FILE_NAME, "--stack", stack.as_str()]);
+    let mut request = StackRequest { if_revision: revision(cx)?, ..StackRequest::default() };
+    if cx.flag("pull") {
+        request.pull = PullPolicy::Always;
+        add_words(&mut change.command, &["--pull", "always"]);
+    }
+    if let Some(within) = given(cx, "confirm_within") {
+        request.confirm_within = Some(within.parse::<Span>()?);
+        add_words(&mut change.command, &["--confirm-within", within]);
+    }
+    // The command is requested while the user types, and does not depend on the file.
+    if matches!(cx.value("intent"), "" | "command") {
+        return Ok(change);
+    }
+    let (text, variables) = (cx.required("file")?.to_owned(), pasted::variables(cx.value("variables"))?);
+    let mut loaded = Pasted { stack, project: cx.project.clone(), text, variables }.load().await?;
+    check_requirements(cx, &loaded).await?;
+    (change.builds, request.building) = default_images::fill_in(&mut loaded.objects)?.into_iter().unzip();
+    request.objects = loaded.objects;
+    Ok(Change { body: json!(request), notes: loaded.notes, preview: Some(show_plan), ..change })
+}
+
+/// Fails if something is missing that the stack uses but does not own. A missing volume would otherwise be created empty.
+async fn check_requirements(cx: &Context, loaded: &Loaded) -> Result<()> {
+    for external in &loaded.externals {
+        let found = cx.get::<Value>(&format!("/v1/{}s/{}", external.kind.as_str(), segment(&external.name))).await;
+        found.map_err(|error| error.detail(format!("the file declares {external} as external, so it must exist")))?;
+    }
+    let has = |kind: ObjectKind| loaded.objects.iter().any(|object| object.kind == kind);
+    let needs_webserver = has(ObjectKind::Site) && !has(Kind::Webserver.into());
+    if needs_webserver && cx.get::<Vec<RecordView>>("/v1/webservers?limit=1").await?.is_empty() {
+        return Err(Error::not_found("the file has sites, but there is no web server").hint("create one on the page Sites"));
+    }
+    Ok(())
+}
+
+fn undo_prompt(cx: &Context) -> Prompt {
+    let help = "If empty, a change in progress is cancelled, or else the previous successful revision is restored.";
+    let fields = vec![Field::new("revision", "Revision to restore", Input::Number).value(cx.value("revision")).help(help)];
+    Prompt { fields, ..prompt(cx, "Undo a change of", "The data in volumes and databases stays as it is.", "/stack") }
+}
+
+fn undo(cx: &Context) -> Result<Change> {
+    let revision = revision(cx)?;
+    let mut change = Change::new("POST", named(cx, "stacks")? + "/undo", &["stack", "undo", cx.value("name")]);
+    change.command.extend(revision.map(|number| number.to_string()));
+    Ok(Change { body: json!({"revision": revision}), preview: Some(show_plan), ..change })
+}
+
+fn confirm(cx: &Context) -> Result<Change> {
+    let name = cx.value("name");
+    Ok(Change {
+        description: Some(format!("The current revision of stack {name} would be kept.")),
+        next: Some(cx.href("/stack", &[("name", name)])),
+        ..Change::new("POST", named(cx, "stacks")? + "/confirm", &["stack", "confirm", name])
+    })
+}
+
+fn delete(cx: &Context, remove_data: bool) -> Result<Change> {
+    let mut change = deletion(cx, "stacks", "stack", "/stacks")?;
+    if remove_data {
+        change.path.push_str("?remove_data=true");
+        add_words(&mut change.command, &["--remove-data"]);
+    }
+    Ok(Change { preview: Some(show_plan), ..change })
+}
+
+fn show_plan(response: &Value) -> Vec<Block> {
+    let Ok(plan) = serde_json::from_value::<StackPlan>(response.clone()) else {
+        return vec![Block::Code(format!("{response:#}"))];
+    };
+    let mut lines: Vec<String> = plan.fetching.iter().map(|image| format!("+ fetch image {image}")).collect();
+    lines.extend(difference(&plan.changes));
+    let first = if lines.is_empty() { Block::Paragraph("No object would change.".to_owned()) } else { Block::Diff(lines) };
+    let warning = |title| Block::Notice(Notice { tone: Tone::Warning, title, ..Notice::default() });
+    std::iter::once(first).chain(plan.warnings.into_iter().map(warning)).collect()
+}
+
+/// Returns the lines of a diff: each object, followed by its changed fields.
+pub fn difference(changes: &[ObjectChange]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for change in changes {
+        let verb = match change.action {
+            Effect::Create => "+ create",
+            Effect::Adopt => "~ adopt",
+            Effect::Change => "~ change",
+            Effect::Remove => "- remove",
+            Effect::Keep => "  keep the data of",
+        };
+        lines.push(format!("{verb} {}{}", change.object, if change.restarts { ", which restarts" } else { "" }));
+        for field in &change.fields {
+            let path = field.path.trim_start_matches("template.").trim_start_matches("containers.main.");
+            lines.extend(field.before.as_ref().map(|value| format!("-     {path}: {value}")));
+            lines.extend(field.after.as_ref().map(|value| format!("+     {path}: {value}")));
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_shows_images_fields_and_warnings() {
+        let fields = json!([{"path": "template.containers.main.env.A", "before": "1", "after": "2"}]);
+        let changes = json!([{"object": {"kind": "job", "name": "web"}, "action": "change", "fields": fields, "restarts": true}]);
+        let blocks = show_plan(&json!({
+            "stack": "shop", "from_revision": 1, "unchanged": false, "changes": changes, "fetching": ["w:2"], "warnings": ["a"],
+        }));
+        let [Block::Diff(lines), Block::Notice(_)] = blocks.as_slice() else { panic!("{blocks:?}") };
+        assert_eq!(*lines, ["+ fetch image w:2", "~ change job web, which restarts", "-     env.A: 1", "+     env.A: 2"]);
+    }
+}
