@@ -1,0 +1,137 @@
+// Live updates, the forms of actions and filters, and the buttons that every page has.
+
+/** @param {string} id */
+const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
+
+/** @typedef {{ request: { abort: () => void }, text: string, response?: { status: number } }} Exchange */
+/** @typedef {{ ctx?: Exchange, data: string, status?: number }} Detail */
+
+/**
+ * Listens to an event of htmx or of the live stream.
+ * @param {EventTarget | null} target
+ * @param {string} name
+ * @param {(detail: Detail) => void} handle Gets the events of the target itself, and not those of its children.
+ */
+function on(target, name, handle) {
+  target?.addEventListener(name, (event) => {
+    if (event.target === target) handle(/** @type {CustomEvent<Detail>} */ (event).detail);
+  });
+}
+
+/** @param {string} text */
+function announce(text) {
+  byId("announcer").textContent = text;
+}
+
+/** @param {HTMLElement} badge The element that holds the stream and shows its state. */
+function watchConnection(badge) {
+  const banner = byId("offline");
+  const show = (label = "Live", problem = "") => {
+    badge.textContent = label;
+    badge.className = `badge ${problem ? "warning" : "good"}`;
+    if (banner.textContent !== problem) announce(problem || "The page is live again.");
+    banner.textContent = problem;
+    banner.hidden = !problem;
+  };
+  // The page is not reloaded, because that would lose typed text.
+  const signedOut = () => {
+    show("Signed out", "You are signed out. Reload the page to sign in.");
+    badge.remove();
+  };
+  /** @param {Detail} detail */
+  const failed = ({ ctx, status = ctx?.response?.status }) => {
+    if (status === 401 || status === 403) signedOut();
+    else if (badge.isConnected) show("Reconnecting", "Reconnecting to the manager. This page may be out of date.");
+  };
+  for (const name of ["htmx:error", "htmx:sse:error", "htmx:after:request"]) on(badge, name, failed);
+  for (const name of ["htmx:sse:after:connection", "fresh"]) on(badge, name, () => show());
+  on(badge, "stale", ({ data }) => show("Not live", `Updates are delayed: ${data}`));
+  on(badge, "signed-out", signedOut);
+  // Browsers allow six HTTP/1 connections to a host, so hidden tabs and pages in the history must hold none.
+  for (const name of ["htmx:before:request", "htmx:sse:before:connection"]) {
+    badge.addEventListener(name, (event) => document.hidden && event.preventDefault());
+  }
+  /** @type {(() => void) | undefined} */
+  let abort;
+  on(badge, "htmx:before:request", ({ ctx }) => (abort = ctx?.request.abort));
+  addEventListener("pagehide", () => abort?.());
+  // The stream opens only when the listeners above exist.
+  addEventListener("load", () => setTimeout(() => badge.dispatchEvent(new Event("connect"))));
+}
+
+/** @param {HTMLElement} source The element that holds the stream. */
+function watchUpdates(source) {
+  let status = byId("status").textContent;
+  let href = "";
+  const focusedHref = () => document.activeElement?.getAttribute("href") ?? "";
+  on(source, "htmx:sse:before:message", () => (href = focusedHref()));
+  on(source, "htmx:sse:after:message", () => {
+    // When rows move, an update can give the focused link another target.
+    if (href && href !== focusedHref()) {
+      const link = [...byId("main").querySelectorAll("a")].find((link) => link.getAttribute("href") === href);
+      (link ?? byId("main")).focus({ preventScroll: true });
+    }
+    const current = byId("status").textContent;
+    if (current && current !== status) announce(`${document.querySelector("h1")?.textContent}: ${current}`);
+    status = current;
+  });
+}
+
+/** @param {HTMLElement} form */
+function watchAction(form) {
+  const result = byId("result");
+  /** @param {string} textContent */
+  const fail = (textContent) => {
+    result.replaceChildren(Object.assign(document.createElement("p"), { className: "banner bad", textContent }));
+    result.focus();
+  };
+  form.addEventListener("input", () => result.classList.add("outdated"));
+  on(form, "htmx:finally:request", () => result.classList.remove("outdated"));
+  on(form, "htmx:error", () => fail("The manager did not answer. Check whether the change was made before you try again."));
+  on(form, "htmx:after:swap", ({ ctx }) => {
+    const status = ctx?.response?.status ?? 0;
+    if (!ctx || status < 400 || ctx.text.startsWith("<hx-partial")) result.focus();
+    else if (ctx.text && !ctx.text.startsWith("<")) fail(ctx.text);
+    else fail(`The request failed with status ${status}. If you are signed out, sign in from another tab and try again.`);
+  });
+}
+
+/** @param {Element} button */
+async function copy(button) {
+  const code = /** @type {Element} */ (button.previousElementSibling);
+  try {
+    await navigator.clipboard.writeText(code.textContent ?? "");
+    button.textContent = "Copied";
+  } catch {
+    getSelection()?.selectAllChildren(code);
+    button.textContent = "Press Ctrl-C";
+  }
+  announce(button.textContent);
+  setTimeout(() => (button.textContent = "Copy"), 2000);
+}
+
+const connection = document.getElementById("connection");
+if (connection) {
+  watchConnection(connection);
+  watchUpdates(connection);
+}
+if (document.getElementById("action")) watchAction(byId("action"));
+
+// A filter keeps the page's other parameters, and returns to the first page of the list.
+const filters = /** @type {HTMLFormElement | null} */ (document.getElementById("filters"));
+filters?.addEventListener("submit", (event) => {
+  event.preventDefault();
+  const query = new URLSearchParams(location.search);
+  query.delete("page");
+  for (const field of filters.querySelectorAll("[name]")) query.delete(field.getAttribute("name") ?? "");
+  for (const [name, value] of new FormData(filters)) if (value) query.set(name, String(value));
+  location.search = query.toString();
+});
+
+document.addEventListener("click", ({ target }) => {
+  if (target instanceof Element && target.matches("[data-copy]")) copy(target);
+});
+byId("menu").addEventListener("click", () => {
+  byId("menu").setAttribute("aria-expanded", String(byId("sidebar").classList.toggle("open")));
+});
+byId("sign-out").addEventListener("click", () => fetch("/sign-out", { method: "POST" }).finally(() => location.assign("/")));
