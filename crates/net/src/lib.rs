@@ -92,7 +92,7 @@ impl Options {
             netns_dir: run_dir.join("netns"),
             bird_dir: run_dir.join("bird"),
             nft: "nft".into(),
-            control_ports: vec![api::path::MANAGER_PORT, api::path::AGENT_PORT, api::cluster::console::PORT],
+            control_ports: vec![api::path::MANAGER_PORT, api::path::AGENT_PORT],
             recheck_interval: Duration::from_secs(1),
             wireguard,
         }

@@ -1,6 +1,6 @@
 //! The steps that every action shares: its form, its command line, its preview and its execution.
 
-use super::pages;
+use super::{dry_run, pages};
 use crate::{
     action::{Action, Change},
     context::{Context, Reply, append},
@@ -94,6 +94,9 @@ async fn preview(cx: &Context, change: &Change) -> Result<Vec<Block>> {
         |lines| Block::Notice(Notice { title: "Preview: nothing has been changed".to_owned(), lines, ..Notice::default() });
     if let Some(description) = &change.description {
         return Ok(vec![heading(vec![description.clone()])]);
+    }
+    if !dry_run::is_honoured(change.method, &change.path, &change.body) {
+        return Err(Error::usage("this action has no preview"));
     }
     let value = content(&cx.connection.send(change.method, &append(&change.path, &[("dry_run", "true")]), &change.body).await?)?;
     if let Some(describe) = change.preview {

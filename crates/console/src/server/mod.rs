@@ -2,6 +2,7 @@
 
 mod actions;
 mod checks;
+mod dry_run;
 mod live;
 mod pages;
 mod session;

@@ -1,6 +1,6 @@
 //! Finds the programs that listen on the server's own ports, from the kernel's socket tables and the processes' descriptors.
 
-use api::{report::HeldPort, spec::Protocol};
+use api::{cluster::console, report::HeldPort, spec::Protocol};
 use std::{
     collections::BTreeMap,
     fs,
@@ -78,7 +78,11 @@ fn parse_table(list: &str, protocol: Protocol, waiting: &str) -> Vec<Listener> {
         let (address, port) = words.get(1)?.split_once(':')?;
         let inode = words.get(9)?.parse().ok()?;
         (words.get(3) == Some(&waiting) && accepts_ipv4(address)).then_some(())?;
-        Some(Listener { port: u16::from_str_radix(port, 16).ok()?, protocol, inode })
+        let port = u16::from_str_radix(port, 16).ok()?;
+        // The web console's port on 127.0.0.1 is never forwarded, so it does not conflict with a published port.
+        let is_console = (port, protocol) == (console::PORT, Protocol::Tcp)
+            && u32::from_str_radix(address, 16).map(u32::to_ne_bytes) == Ok([127, 0, 0, 1]);
+        (!is_console).then_some(Listener { port, protocol, inode })
     };
     list.lines().skip(1).filter_map(one).collect()
 }
@@ -139,6 +143,7 @@ mod tests {
         let found =
             |text: &str| parse_table(text, Protocol::Tcp, "0A").into_iter().map(|one| (one.port, one.inode)).collect::<Vec<_>>();
         assert_eq!(found(tcp), [(22, 11), (8080, 12)]);
+        assert_eq!(found(&tcp.replace(":0016", ":1D16").replace(":1F90", ":1D16")), [(console::PORT, 11)]);
         let six = "  sl  local_address                         remote_address                        st
    0: 00000000000000000000000000000000:0050 00000000000000000000000000000000:0000 0A 0:0 0:0 0 0 0 21 1
    1: 00000000000000000000000001000000:0051 00000000000000000000000000000000:0000 0A 0:0 0:0 0 0 0 22 1

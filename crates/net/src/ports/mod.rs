@@ -65,7 +65,8 @@ impl driver::Ports for ServerPorts {
 
 fn reserve_port(port: u16, protocol: Protocol) -> Result<OwnedFd> {
     let failed = |source: nix::Error| Error::kernel(format!("keep port {port}"), source);
-    if port == DNS {
+    // A reservation would keep the web console from listening on loopback, where its port is never forwarded.
+    if port == DNS || (port, protocol) == (api::cluster::console::PORT, Protocol::Tcp) {
         return Err(failed(nix::Error::EADDRINUSE));
     }
     let kind = if protocol == Protocol::Udp { SockType::Datagram } else { SockType::Stream };

@@ -25,6 +25,7 @@ const SESSIONS_MAX: usize = 50;
 impl Tokens {
     /// Creates a sign-in code with at most the caller's rights. `bearer` is the API token that it presented, if any.
     pub async fn create_code(&self, actor: &Actor, bearer: Option<&Bearer>, read_only: bool) -> Result<ConsoleCode> {
+        refuse_session(&self.cluster.cached(), actor)?;
         let grant = session_grant(&self.cluster.state(), actor, bearer, read_only)?;
         let (address, code) = (crate::agents::manager_address(&self.cluster, self.port)?.ip(), secret());
         let stored = self.cluster.transact(actor, false, |txn| {
@@ -33,9 +34,8 @@ impl Tokens {
                 if !txn.cached().api_tokens.contains_key(hash) {
                     return Err(Error::not_allowed("the token was revoked"));
                 }
-                let own = record.session.as_ref();
-                session.ends = session.ends.min(own.map_or(record.expires, |own| own.ends));
-                session.parent = own.and_then(|own| own.parent.clone()).or_else(|| Some(hash.clone()));
+                session.ends = session.ends.min(record.expires);
+                session.parent = Some(hash.clone());
             }
             make_room(txn, session.parent.as_deref())?;
             if let Some(user) = &grant.user {
@@ -115,6 +115,15 @@ fn key(hash: &str) -> String {
     format!("{}{hash}", store_key::API_TOKENS)
 }
 
+/// Refuses a caller that is a session. A token that it created would remain valid after the session has ended.
+pub(super) fn refuse_session(cached: &CachedState, actor: &Actor) -> Result<()> {
+    let Caller::Token(id) = &actor.caller else { return Ok(()) };
+    if cached.api_tokens.iter().any(|(hash, record)| record.session.is_some() && hash.starts_with(id.as_str())) {
+        return Err(Error::not_allowed("a session of the console may not manage tokens").hint("use the command line"));
+    }
+    Ok(())
+}
+
 fn session_grant(state: &ClusterState, actor: &Actor, bearer: Option<&Bearer>, read_only: bool) -> Result<ApiGrant> {
     let is_trusted = match &actor.caller {
         Caller::Server(name) => state.servers.get(name).is_some_and(|server| !server.worker),
@@ -169,7 +178,7 @@ pub(super) fn delete_with_sessions(txn: &mut Transaction, token: &str) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Services;
+    use crate::{Services, tokens::Grant};
 
     #[tokio::test]
     async fn a_code_works_once_and_a_session_never_exceeds_its_source() {
@@ -182,12 +191,28 @@ mod tests {
         assert!(tokens.redeem_code(&code).await.is_err() && tokens.redeem_code(&secret).await.is_err());
 
         let first = tokens.authenticate(&secret).unwrap();
-        let code = tokens.create_code(&first.actor(), Some(&first), false).await.unwrap().code;
-        let secret = tokens.redeem_code(&code).await.unwrap().token;
-        let (second, ends) = (tokens.authenticate(&secret).unwrap().record, first.record.session.as_ref().unwrap().ends);
-        assert_eq!((&second.grant.role, second.used_at(ends).expires), (&Role::Read, ends));
-        assert!(second.expires < ends);
+        let ends = first.record.session.as_ref().unwrap().ends;
+        assert_eq!((&first.record.grant.role, first.record.used_at(ends).expires), (&Role::Read, ends));
+        assert!(first.record.expires < ends);
         tokens.end_session(&first.actor(), Some(&first)).await.unwrap();
+        assert!(tokens.authenticate(&secret).is_err());
+    }
+
+    #[tokio::test]
+    async fn a_session_creates_only_join_tokens_and_ends_with_its_source() {
+        let tokens = Services::sample().await.tokens;
+        let grant: Grant = serde_json::from_value(serde_json::json!({"api": {"role": "admin"}})).unwrap();
+        let created = tokens.create(&Actor::ROOT, &grant).await.unwrap();
+        let source = tokens.authenticate(created.token.as_deref().unwrap()).unwrap();
+        let code = tokens.create_code(&source.actor(), Some(&source), false).await.unwrap().code;
+        let secret = tokens.redeem_code(&code).await.unwrap().token;
+        let session = tokens.authenticate(&secret).unwrap();
+        let actor = session.actor();
+        assert!(tokens.create_code(&actor, Some(&session), false).await.is_err());
+        assert!(tokens.create(&actor, &grant).await.is_err());
+        assert!(tokens.revoke(&actor, &created.id, false).await.is_err());
+        tokens.create(&actor, &Grant::default()).await.unwrap();
+        tokens.revoke(&Actor::ROOT, &created.id, false).await.unwrap();
         assert!(tokens.authenticate(&secret).is_err());
     }
 }

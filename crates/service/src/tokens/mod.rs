@@ -125,6 +125,9 @@ impl Tokens {
 
     /// Creates a token. It is valid as soon as this returns.
     pub async fn create(&self, actor: &Actor, grant: &Grant) -> Result<Token> {
+        if grant.api.is_some() || grant.registry.is_some() {
+            console::refuse_session(&self.cluster.cached(), actor)?;
+        }
         let latest = personal::latest_expiry(actor, &self.cluster.cached(), grant.api.as_ref(), grant.valid)?;
         let new = self.generate_until(grant, latest)?;
         let stored = self.cluster.transact(actor, false, |txn| {
@@ -145,6 +148,7 @@ impl Tokens {
 
     /// Revokes the token whose id starts with `id`.
     pub async fn revoke(&self, actor: &Actor, id: &str, dry_run: bool) -> Result<ChangeSummary> {
+        console::refuse_session(&self.cluster.cached(), actor)?;
         let revoked = self.cluster.transact(actor, dry_run, |txn| {
             txn.note(format!("revoke token {id}"));
             let key = find(&personal::managed_by(actor, txn.cached()), id)?;
