@@ -79,12 +79,28 @@ fn optional<'a>(cx: &'a Context, key: &str) -> Option<&'a str> {
     Some(cx.value(key)).filter(|value| !value.is_empty())
 }
 
-/// Waits until the API refuses the session's token, so that a stream does not outlast its sign-in.
+/// Waits until the API refuses the session's token, so that a stream does not outlast its sign-in. Each request also counts as use
+/// of the session, which would otherwise expire while the user types in a terminal.
 async fn signed_out(client: Client) -> Error {
     loop {
         tokio::time::sleep(PING_INTERVAL).await;
         if client.get::<Value>(path::WHOAMI).await.is_err_and(|error| error.kind == Kind::NotAllowed) {
             return Error::not_allowed("you are signed out");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    #[tokio::test(start_paused = true)]
+    async fn an_open_stream_keeps_using_its_session() {
+        static USES: AtomicU32 = AtomicU32::new(0);
+        let api = axum::Router::new().fallback(|| async { axum::Json(USES.fetch_add(1, Ordering::SeqCst)) });
+        let waiting = signed_out(Client::in_process(api, "secret", None));
+        assert!(tokio::time::timeout(PING_INTERVAL * 4, waiting).await.is_err());
+        assert!(USES.load(Ordering::SeqCst) >= 3);
     }
 }
