@@ -65,7 +65,7 @@ test sim demo conformance: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/.ci/lint
 test: packages vm ## Check everything: formatting, tidy, script linters, clippy, unit tests, black-box tests
 	@$(STEP) "formatting" cargo fmt --all --check
 	@$(STEP) "tidy" cargo xtask tidy
-	@$(STEP) "shellcheck and ruff" .ci/lint-scripts $(TARGET_DIR)/ruff
+	@$(STEP) "script linters" .ci/lint-scripts $(TARGET_DIR)/ruff
 	@$(STEP) "clippy, binaries and tests" cargo build $(LOCKED) --workspace --all-targets
 	@if cargo nextest --version >/dev/null 2>&1; then \
 		$(STEP) "tests" cargo nextest run $(LOCKED) --workspace --test-threads $(TESTS) -- $(SKIP); \

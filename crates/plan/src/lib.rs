@@ -39,7 +39,9 @@ pub use network::ipv6::ipv6_addresses;
 pub use network::job_vip::virtual_address;
 pub use network::lease::validate_attachments;
 pub use network::mesh::{Origin, detect_nat};
-pub use network::published_ports::{choose_ports, port_conflicts, ports_in_use, ports_taken, store_port_publisher};
+pub use network::published_ports::{
+    choose_ports, port_conflicts, port_publisher, ports_in_use, ports_taken, store_port_publisher,
+};
 pub use network::routes::routes;
 pub use network::services::{Offering, RunningOffer, check_state, offerings, offerings_on, services};
 pub use network::subnet::next_subnet;

@@ -29,6 +29,7 @@ pub mod manifests;
 pub mod metrics;
 pub mod objects;
 pub mod operations;
+pub mod overview;
 pub mod projects;
 pub mod prune;
 pub mod rebalance;

@@ -85,6 +85,7 @@ pub struct Services {
     pub sso: Sso,
     pub tokens: Tokens,
     pub traffic: Traffic,
+    managed: ManagedServices,
     pub discovery: Discovery,
     pub images: Images,
     pub volumes: Volumes,
@@ -93,6 +94,7 @@ pub struct Services {
     pub transfers: Transfers,
     pub commits: Commits,
     pub jobs: Jobs,
+    instances: Instances,
     pub autoscalers: Autoscalers,
     pub backups: Backups,
     pub webhooks: Webhooks,
@@ -142,6 +144,8 @@ impl Services {
             tokens,
             autoscalers: Autoscalers::new(&cluster, &agents, &traffic),
             traffic,
+            managed: ManagedServices::new(&cluster, &agents),
+            instances: Instances::new(&cluster, &agents),
             discovery: Discovery::default(),
             shared_storage: SharedStorage::new(&cluster, &agents),
             jobs: Jobs::new(&cluster, &agents, &images, &commits),
@@ -209,7 +213,7 @@ impl Services {
     }
 
     pub fn instances(&self) -> Instances {
-        Instances::new(&self.cluster, &self.agents)
+        self.instances.clone()
     }
 
     pub fn explainer(&self) -> Explainer {
@@ -221,7 +225,7 @@ impl Services {
     }
 
     pub fn managed_services(&self) -> ManagedServices {
-        ManagedServices::new(&self.cluster, &self.agents)
+        self.managed.clone()
     }
 
     pub fn image_updates(&self) -> ImageUpdates {

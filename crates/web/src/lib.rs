@@ -12,6 +12,7 @@ pub mod table;
 #[cfg(test)]
 mod tests;
 
+pub use escape::visible;
 pub use form::{Field, Form, Input};
 pub use page::{Block, Chart, Frame, Notice, Page, Section, Step, Tile};
 pub use table::{Button, Column, Link, Meter, Table, Text, Tone};

@@ -77,9 +77,14 @@ pub enum Block {
     Diff(Vec<String>),
     Form(Form),
     /// The log viewer, with the URLs of its lines and of their download.
-    Logs { stream: String, download: String },
+    Logs {
+        stream: String,
+        download: String,
+    },
     /// The terminal, with the URL of its WebSocket.
-    Terminal { socket: String },
+    Terminal {
+        socket: String,
+    },
 }
 
 #[derive(Clone, Debug, Default)]

@@ -15,6 +15,7 @@ const PROJECT_ROUTES: &[Row] = &[
     ("DELETE", "/v1/containers|jobs|images|apps|services|volumes|stacks|transfers|operations/*", Verb::Deploy),
     // Everyday commands read these on their way, so a role in the selected project is enough.
     ("GET", "/v1/servers|registry", Verb::List),
+    ("GET", "/v1/overview|stats:ranking", Verb::List),
     ("GET", "/v1/servers/*", Verb::List),
     ("GET", "/v1/settled|operations", Verb::ShowJob),
     ("GET", "/v1/operations/*", Verb::ShowJob),
@@ -36,6 +37,8 @@ const PROJECT_ROUTES: &[Row] = &[
     ("POST", "/v1/jobs/*/scale|start|stop|restart|pause|resume", Verb::Operate),
     ("POST", "/v1/jobs/*/runs|follow", Verb::Deploy),
     ("POST", "/v1/jobs/*/start-empty/*", Verb::Deploy),
+    ("GET", "/v1/chains/*/history", Verb::List),
+    ("GET", "/v1/images:copies", Verb::List),
     ("POST", "/v1/images:outdated", Verb::List),
     ("POST", "/v1/images:import|images:load|images:build|images:pull|images:push|images:tags", Verb::Deploy),
     ("POST", "/v1/images:bootstrap|images:app", Verb::Deploy),

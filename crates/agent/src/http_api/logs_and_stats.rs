@@ -160,6 +160,14 @@ pub async fn size(State(ctx): AppState, Instance(id): Instance) -> Result<Json<S
 #[derive(Deserialize)]
 pub struct StatsQuery {
     since: Option<Timestamp>,
+    /// The instances to return, as decimal ids with commas between them. Default: all.
+    ids: Option<String>,
+}
+
+impl StatsQuery {
+    fn selects(&self, id: InstanceId) -> bool {
+        self.ids.as_ref().is_none_or(|ids| ids.split(',').any(|one| one.parse::<u64>() == Ok(id.0)))
+    }
 }
 
 /// Handles `GET /v1/stats?since=`: returns the resource usage of every running instance. With `since`, it adds past samples,
@@ -168,14 +176,15 @@ pub async fn stats(
     State(ctx): AppState,
     ApiQuery(past): ApiQuery<StatsQuery>,
 ) -> Result<Json<BTreeMap<InstanceId, InstanceUse>>, ApiError> {
-    let ids: Vec<InstanceId> = ctx.lock().pods.iter().filter(|(_, pod)| pod.is_up()).map(|(id, _)| *id).collect();
+    let ids: Vec<InstanceId> =
+        ctx.lock().pods.iter().filter(|(id, pod)| pod.is_up() && past.selects(**id)).map(|(id, _)| *id).collect();
     let before = past.since.map(|since| ctx.samples().since(since)).unwrap_or_default();
     let now = Scope::blocking(move || ids.into_iter().filter_map(|id| Some((id, usage(&ctx, id)?))).collect::<Vec<_>>());
     let mut all: BTreeMap<InstanceId, InstanceUse> = BTreeMap::new();
     for (id, now) in now.await.map_err(Error::failed)? {
         all.entry(id).or_default().now = now;
     }
-    for (id, samples) in before.into_iter().filter(|(_, samples)| !samples.is_empty()) {
+    for (id, samples) in before.into_iter().filter(|(id, samples)| !samples.is_empty() && past.selects(*id)) {
         all.entry(id).or_default().samples = samples;
     }
     Ok(Json(all))

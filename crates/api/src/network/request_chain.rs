@@ -126,6 +126,28 @@ impl Chain {
     }
 }
 
+/// A managed service's latest chain and recent traffic. The manager samples them on request, at most every two seconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChainHistory {
+    /// The chain at the time of the last sample.
+    pub chain: Chain,
+    /// The samples of the last five minutes, oldest first.
+    pub samples: Vec<TrafficSample>,
+}
+
+/// The traffic of a managed service at one time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TrafficSample {
+    /// When the sample was taken.
+    pub at: Timestamp,
+    /// The number of open client connections.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connections: Option<u64>,
+    /// For HAProxy: the rate of requests since the previous sample. With TCP, each connection is a request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requests_per_minute: Option<u64>,
+}
+
 /// Selects the part of a request chain to return.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ChainQuery {

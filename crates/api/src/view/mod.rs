@@ -7,6 +7,7 @@ mod job;
 mod job_outcome;
 mod job_totals;
 mod launch;
+pub mod overview;
 mod service;
 mod start_outcome;
 mod whoami;

@@ -71,7 +71,7 @@ async fn with_session(connection: Connection, path: &str, request: Request) -> R
     }
     let session = match session::find(&connection).await {
         Ok(Some(reply)) => reply.json()?,
-        Ok(None) if is_post => return Ok((StatusCode::FORBIDDEN, [("hx-redirect", "/sign-in")]).into_response()),
+        Ok(None) if is_post => return Ok(StatusCode::FORBIDDEN.into_response()),
         Ok(None) => return Ok(session::page(&connection, StatusCode::FORBIDDEN).await),
         Err(error) if is_post => return Ok(actions::failure(&nonce, "", &error)),
         Err(error) => return Err(error),

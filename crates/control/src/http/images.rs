@@ -29,6 +29,7 @@ use service::{
     images::{ExportSource, Images},
     prune::Prune,
 };
+use std::collections::BTreeMap;
 use tokio::{io::AsyncRead, sync::mpsc};
 use tokio_util::io::StreamReader;
 use wire::server::{ApiError, Body, ndjson, ndjson_results, receiver_stream};
@@ -38,6 +39,7 @@ type StreamResult = Result<Response, ApiError>;
 pub fn routes() -> Router<ApiState> {
     Router::new()
         .route(path::IMAGES, get(list))
+        .route(&format!("{}:copies", path::IMAGES), get(copies))
         .route(&format!("{}:import", path::IMAGES), post(import).layer(DefaultBodyLimit::disable()))
         .route(&format!("{}:load", path::IMAGES), post(load).layer(DefaultBodyLimit::disable()))
         .route(&format!("{}:build", path::IMAGES), post(build).layer(DefaultBodyLimit::disable()))
@@ -64,6 +66,10 @@ fn reader(body: HttpBody) -> impl AsyncRead + Send + Unpin + 'static {
 
 async fn list(State(images): State<Images>, InScope(scope): InScope) -> Json<Vec<WithMetadata<ImageRecord>>> {
     Json(images.list(scope))
+}
+
+async fn copies(State(images): State<Images>, InScope(scope): InScope) -> Json<BTreeMap<String, u32>> {
+    Json(images.count_copies(scope))
 }
 
 async fn show(State(images): State<Images>, Named(name): Named<String>) -> JsonResult<WithMetadata<ImageRecord>> {

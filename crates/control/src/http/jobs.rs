@@ -39,6 +39,9 @@ pub struct InstancesQuery {
     /// List only this slot and those before it.
     #[serde(default)]
     last_slot: Option<u32>,
+    /// In a list of jobs, include only those with a schedule.
+    #[serde(default)]
+    scheduled: bool,
 }
 
 impl InstancesQuery {
@@ -97,6 +100,7 @@ async fn list(
     let scope = actor.scope;
     let all = move |cached: &CachedState| {
         let jobs = scope.entries(&cached.state.jobs).map(|(_, job)| job).filter(|job| job.run.is_none());
+        let jobs = jobs.filter(|job| !instances.scheduled || job.schedule.is_some());
         jobs.map(|job| (job.name.to_string(), job.name.clone())).collect()
     };
     Ok(list_response(&cluster, query, all, move |cached, name| redacted_view(&actor, &cached.state, name, listed)))

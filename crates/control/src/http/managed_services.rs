@@ -8,7 +8,7 @@ use super::{
 use admit::Actor;
 use api::{
     Name,
-    network::request_chain::{Chain, ChainQuery},
+    network::request_chain::{Chain, ChainHistory, ChainQuery},
     path,
     resource::{Kind, frontend::https::CertificateView},
 };
@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 pub fn routes() -> Router<ApiState> {
     Router::new()
         .route(&format!("{}/{{name}}", path::CHAINS), get(chain))
+        .route(&format!("{}/{{name}}/history", path::CHAINS), get(history))
         .route(path::CERTIFICATES, get(certificates))
         .route(&format!("{}/{{name}}/passwords", path::resources(Kind::Db)), post(passwords))
 }
@@ -34,6 +35,15 @@ async fn chain(
     Query(query): Query<ChainQuery>,
 ) -> JsonResult<Chain> {
     Ok(Json(managed.chain_of(scope, &name, query.host.as_deref()).await?))
+}
+
+async fn history(
+    State(managed): State<ManagedServices>,
+    InScope(scope): InScope,
+    Named(name): Named<Name>,
+    Query(query): Query<ChainQuery>,
+) -> JsonResult<ChainHistory> {
+    Ok(Json(managed.history_of(scope, &name, query.host.as_deref()).await?))
 }
 
 async fn certificates(State(managed): State<ManagedServices>, InScope(scope): InScope) -> Json<Vec<CertificateView>> {

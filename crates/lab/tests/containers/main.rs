@@ -11,3 +11,4 @@ mod streams;
 mod system;
 mod template;
 mod terminal;
+mod top;

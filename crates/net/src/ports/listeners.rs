@@ -79,7 +79,7 @@ fn parse_table(list: &str, protocol: Protocol, waiting: &str) -> Vec<Listener> {
         let inode = words.get(9)?.parse().ok()?;
         (words.get(3) == Some(&waiting) && accepts_ipv4(address)).then_some(())?;
         let port = u16::from_str_radix(port, 16).ok()?;
-        // The web console's port on 127.0.0.1 is never forwarded, so it does not conflict with a published port.
+        // A published port takes precedence over the web console on 127.0.0.1, because earlier releases allowed it.
         let is_console = (port, protocol) == (console::PORT, Protocol::Tcp)
             && u32::from_str_radix(address, 16).map(u32::to_ne_bytes) == Ok([127, 0, 0, 1]);
         (!is_console).then_some(Listener { port, protocol, inode })

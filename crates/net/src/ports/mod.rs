@@ -65,7 +65,7 @@ impl driver::Ports for ServerPorts {
 
 fn reserve_port(port: u16, protocol: Protocol) -> Result<OwnedFd> {
     let failed = |source: nix::Error| Error::kernel(format!("keep port {port}"), source);
-    // A reservation would keep the web console from listening on loopback, where its port is never forwarded.
+    // A reservation would keep the web console from listening on loopback.
     if port == DNS || (port, protocol) == (api::cluster::console::PORT, Protocol::Tcp) {
         return Err(failed(nix::Error::EADDRINUSE));
     }

@@ -34,7 +34,12 @@ pub fn ports_in_use(state: &ClusterState, wanted: &[PublishedPort], reach: PortS
 
 /// Returns a load balancer, job or container that publishes the port of the replicated store on any server.
 pub fn store_port_publisher(state: &ClusterState) -> Option<Name> {
-    let (port, index) = (PortRange::new(STORE_PORT, 1, Protocol::Tcp), state.index());
+    port_publisher(state, STORE_PORT)
+}
+
+/// Returns a load balancer, job or container that publishes a TCP port on any server.
+pub fn port_publisher(state: &ClusterState, port: u16) -> Option<Name> {
+    let (port, index) = (PortRange::new(port, 1, Protocol::Tcp), state.index());
     let balancer = state.forwards.iter().find(|(_, own)| own.route.vip.is_none() && own.route.ports().overlap(port).is_some());
     let workload = claimants(state, &index).find(|owner| overlapping(owner.template(), port).is_some());
     balancer.map(|(name, _)| name.clone()).or_else(|| workload.map(|owner| owner.name.clone()))

@@ -98,7 +98,7 @@ pub(super) fn frontends_of(record: &Record) -> Vec<Frontend<'_>> {
 
 /// Returns the instances that run a record's HAProxy or Nginx. Those of its floating IP are in the host's network, and are left
 /// out.
-pub(super) fn proxy_instances<'a>(state: &'a ClusterState, record: &Record) -> Vec<&'a Placement> {
+pub fn proxy_instances<'a>(state: &'a ClusterState, record: &Record) -> Vec<&'a Placement> {
     let is_proxy = |template: &PodTemplate| template.network != NetworkMode::Host;
     let mut all = Vec::new();
     for (name, _) in state.owners.iter().filter(|(_, (kind, owner))| *kind == record.spec.kind() && *owner == record.name) {

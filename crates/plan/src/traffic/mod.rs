@@ -6,6 +6,6 @@ mod frontends;
 mod holders;
 
 pub use counters::{CountingProxy, RequestCounter, Tally, counting_proxies, is_counted};
-pub use frontends::{check_rule, sleep_obstacle};
+pub use frontends::{check_rule, proxy_instances, sleep_obstacle};
 pub(crate) use holders::assigned_holders;
 pub use holders::waiting;

@@ -4,6 +4,7 @@ use super::{Images, stage_image};
 use admit::Actor;
 use api::{
     ClusterState, Error, Result,
+    cluster::server::Liveness,
     image::{ImageRecord, normalise},
     object::{ObjectKind, ObjectRef, WithMetadata},
     project::{ProjectId, ProjectScope, local_name},
@@ -20,6 +21,19 @@ impl Images {
             return state.images.values().map(|record| with_metadata(&state, record)).collect();
         };
         by_local_name(&state, project).into_values().map(|record| with_metadata(&state, record)).collect()
+    }
+
+    /// Returns the number of live servers that hold each image of a scope, by digest.
+    pub fn count_copies(&self, scope: ProjectScope) -> BTreeMap<String, u32> {
+        let state = self.cluster.state();
+        let mut counts: BTreeMap<String, u32> = self.list(scope).iter().map(|image| (image.digest.clone(), 0)).collect();
+        let live = state.reports.iter().filter(|(server, _)| state.liveness(server) == Liveness::Alive);
+        for digest in live.flat_map(|(_, report)| &report.images) {
+            if let Some(count) = counts.get_mut(digest) {
+                *count += 1;
+            }
+        }
+        counts
     }
 
     /// Returns the image that a name or digest refers to.

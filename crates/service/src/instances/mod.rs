@@ -4,6 +4,7 @@
 mod entry;
 mod job_logs;
 mod network_check;
+mod ranking;
 mod stats;
 
 pub use entry::{Entry, Instance, Log, authorise_command};
@@ -49,11 +50,12 @@ impl Destination {
 pub struct Instances {
     cluster: Cluster,
     agents: Agents,
+    reading: Arc<tokio::sync::Mutex<ranking::Reading>>,
 }
 
 impl Instances {
     pub fn new(cluster: &Cluster, agents: &Agents) -> Self {
-        Self { cluster: cluster.clone(), agents: agents.clone() }
+        Self { cluster: cluster.clone(), agents: agents.clone(), reading: Arc::default() }
     }
 
     /// Returns where an action on an instance is served, such as `diff`.

@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How many agents are asked at once. Thousands of simultaneous TLS handshakes would time out.
 const MAX_CONCURRENT_CALLS: usize = 128;
+/// The most instances that a request to an agent names. For more, the agent returns all of its instances.
+const MAX_NAMED: usize = 64;
 
 /// The usage of each instance, by server.
 type UsageByServer = BTreeMap<Name, BTreeMap<InstanceId, InstanceUse>>;
@@ -29,12 +31,24 @@ impl Instances {
         };
         let placements: Vec<_> = selection.placements(&state).filter(asked).collect();
         let servers = placements.iter().map(|(_, placement)| &placement.server).collect();
-        let answers = self.fetch_usage(&state, servers, since).await;
+        let ids: Vec<_> = placements.iter().map(|(_, placement)| placement.id).collect();
+        let answers = self.fetch_usage(&state, servers, since, &ids).await;
         rows(&state, &placements, answers, Timestamp(base::env::now_millis()))
     }
 
-    async fn fetch_usage(&self, state: &ClusterState, servers: BTreeSet<&Name>, since: Option<Timestamp>) -> UsageByServer {
-        let path = since.map_or_else(|| path::STATS.to_owned(), |since| format!("{}?since={}", path::STATS, since.0));
+    /// Asks the agents about at least the instances `ids`, or about all if it is empty.
+    pub(super) async fn fetch_usage(
+        &self,
+        state: &ClusterState,
+        servers: BTreeSet<&Name>,
+        since: Option<Timestamp>,
+        ids: &[InstanceId],
+    ) -> UsageByServer {
+        let mut path = since.map_or_else(|| path::STATS.to_owned(), |since| format!("{}?since={}", path::STATS, since.0));
+        if (1..=MAX_NAMED).contains(&ids.len()) {
+            path.push_str(if since.is_some() { "&ids=" } else { "?ids=" });
+            path.push_str(&Vec::from_iter(ids.iter().map(|id| id.0.to_string())).join(","));
+        }
         let alive = servers.into_iter().filter(|name| state.liveness(name) == Liveness::Alive);
         let asked = alive.map(|server| async {
             let agent = self.agents.of(state, server).ok()?;

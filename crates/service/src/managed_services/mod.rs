@@ -2,6 +2,7 @@
 
 pub mod certificates;
 mod checks;
+mod history;
 
 use crate::{agents::Agents, view};
 use api::{
@@ -9,23 +10,32 @@ use api::{
     cluster::server::Liveness,
     network::{
         connectivity::{ATTEMPTS_MAX, ConnectivityProbe, Outcome, ProbeKind},
-        request_chain::{self, Chain, Status},
+        request_chain::{self, Chain, ChainHistory, Status},
+        request_counters::{self, CounterQuery, CounterReadings, CounterSource},
     },
     path,
     plan::Placement,
     project::ProjectScope,
-    resource::{Record, frontend::https::CertificateView},
+    resource::{Record, Spec, frontend::https::CertificateView, lb::Engine},
     stream::ExecRequest,
 };
-use cluster::Cluster;
+use base::sync::IgnorePoison as _;
+use cluster::{Cluster, clock};
 use futures_util::future::join_all;
 use plan::{ChainBuilder, ProbeResults};
-use std::{collections::BTreeMap, net::SocketAddrV4, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::SocketAddrV4,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::time::timeout;
 use wire::{Upgraded, framing::exec::CommandExit};
 
 /// The timeout for a container's status query.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for reading a proxy's request counters.
+const COUNTER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for a configuration check, and for probes.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// The exit code with which a script rejects a configuration (`EX_CONFIG` of sysexits.h).
@@ -41,11 +51,12 @@ pub fn placement<'a>(state: &'a ClusterState, name: &Name) -> Result<&'a Placeme
 pub struct ManagedServices {
     cluster: Cluster,
     agents: Agents,
+    histories: Arc<Mutex<history::Histories>>,
 }
 
 impl ManagedServices {
     pub fn new(cluster: &Cluster, agents: &Agents) -> Self {
-        Self { cluster: cluster.clone(), agents: agents.clone() }
+        Self { cluster: cluster.clone(), agents: agents.clone(), histories: Arc::default() }
     }
 
     /// Lists the certificates of sites, load balancers and databases.
@@ -74,11 +85,44 @@ impl ManagedServices {
 
     /// Like [`Self::chain`], for the managed service with this name.
     pub async fn chain_of(&self, scope: ProjectScope, name: &Name, host: Option<&str>) -> Result<Chain> {
-        let absent = || Error::not_found(format!("no load balancer, web server, database or floating IP {name}"));
-        let stored = admit::sites::resolve(&self.cluster.state(), scope, name.clone());
-        let record = admit::sites::restricted(self.cluster.state().records.managed(&stored).ok_or_else(absent)?, scope);
+        let record = self.find_record(scope, name)?;
         self.cluster.wait_for_reports().await;
         Ok(self.chain(&self.cluster.state(), &record, host).await)
+    }
+
+    fn find_record(&self, scope: ProjectScope, name: &Name) -> Result<Arc<Record>> {
+        let absent = || Error::not_found(format!("no load balancer, web server, database or floating IP {name}"));
+        let stored = admit::sites::resolve(&self.cluster.state(), scope, name.clone());
+        Ok(admit::sites::restricted(self.cluster.state().records.managed(&stored).ok_or_else(absent)?, scope))
+    }
+
+    /// Returns a service's latest chain and recent traffic. Clients that ask at about the same time share one probe.
+    pub async fn history_of(&self, scope: ProjectScope, name: &Name, host: Option<&str>) -> Result<ChainHistory> {
+        let record = self.find_record(scope, name)?;
+        let subject = history::Subject { scope, name: name.clone(), created: record.created, host: host.map(str::to_owned) };
+        let shared = self.histories.lock().ignore_poison().of(subject);
+        let mut recorder = shared.lock().await;
+        if recorder.is_due(clock::now()) {
+            let chain = self.chain_of(scope, name, host).await?;
+            let counters = self.read_counters(&record).await;
+            recorder.record(chain, counters, clock::now());
+        }
+        Ok(recorder.history.clone())
+    }
+
+    /// Reads the request counters of an HAProxy load balancer. Instances that do not answer are left out.
+    async fn read_counters(&self, record: &Record) -> CounterReadings {
+        let (state, mut all) = (self.cluster.state(), CounterReadings::new());
+        if !matches!(&record.spec, Spec::Lb(lb) if lb.engine == Engine::Haproxy) {
+            return all;
+        }
+        for proxy in plan::traffic::proxy_instances(&state, record) {
+            let Ok(agent) = self.agents.of(&state, &proxy.server) else { continue };
+            let query = CounterQuery::from([(proxy.id, CounterSource::Haproxy)]);
+            let read = timeout(COUNTER_TIMEOUT, agent.post::<_, CounterReadings>(request_counters::PATH, &query)).await;
+            all.extend(read.ok().and_then(Result::ok).unwrap_or_default());
+        }
+        all
     }
 
     /// Probes a managed service, and returns the state of each hop that a request to it passes through.

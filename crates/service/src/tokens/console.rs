@@ -26,6 +26,12 @@ impl Tokens {
     /// Creates a sign-in code with at most the caller's rights. `bearer` is the API token that it presented, if any.
     pub async fn create_code(&self, actor: &Actor, bearer: Option<&Bearer>, read_only: bool) -> Result<ConsoleCode> {
         refuse_session(&self.cluster.cached(), actor)?;
+        let port = api::cluster::console::PORT;
+        if plan::port_publisher(&self.cluster.state(), port).is_some() {
+            let error =
+                Error::conflict(format!("a workload publishes the console's port {port}, and would receive the sign-in link"));
+            return Err(error.hint("publish it on another port"));
+        }
         let grant = session_grant(&self.cluster.state(), actor, bearer, read_only)?;
         let (address, code) = (crate::agents::manager_address(&self.cluster, self.port)?.ip(), secret());
         let stored = self.cluster.transact(actor, false, |txn| {

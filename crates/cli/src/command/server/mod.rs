@@ -134,7 +134,8 @@ pub struct SetSubnetArgs {
     pub change: DryRunArgs,
 }
 
-fn state(server: &ServerView) -> String {
+/// Returns the state that lists show for a server.
+pub fn state(server: &ServerView) -> String {
     match server.liveness {
         Liveness::Alive if server.spec.draining => "draining",
         Liveness::Alive if server.spec.cordoned => "cordoned",

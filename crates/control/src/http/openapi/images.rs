@@ -22,6 +22,8 @@ pub const OPERATIONS: &[Operation] = &[
         .request_body::<OutdatedRequest>()
         .json_response::<Vec<ImageUse>>(),
     get("/v1/images", "list_images", "List images").json_response::<Vec<WithMetadata<ImageRecord>>>(),
+    get("/v1/images:copies", "count_image_copies", "Count the servers that hold each image, by digest")
+        .json_response::<std::collections::BTreeMap<String, u32>>(),
     get("/v1/images/{name}", "show_image", "Show an image").json_response::<WithMetadata<ImageRecord>>(),
     delete("/v1/images/{name}", "delete_image", "Delete an image").query::<DryRun>().json_response::<ChangeSummary>(),
     post("/v1/images/{name}/tag", "tag_image", "Give an image another name")

@@ -21,7 +21,7 @@ use api::{
     network::{
         connectivity::{PathCheckQuery, PathCheckView},
         mesh::RotateRequest,
-        request_chain::{Chain, ChainQuery},
+        request_chain::{Chain, ChainHistory, ChainQuery},
     },
     object::WithMetadata,
     resource::{
@@ -150,6 +150,9 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/chains/{name}", "show_chain", "Probe a managed service, from its address to its backends")
         .query::<ChainQuery>()
         .json_response::<Chain>(),
+    get("/v1/chains/{name}/history", "show_chain_history", "Sample a managed service, and show its recent traffic")
+        .query::<ChainQuery>()
+        .json_response::<ChainHistory>(),
     get("/v1/certificates", "list_certificates", "List the certificates of sites and load balancers")
         .json_response::<Vec<CertificateView>>(),
     post("/v1/dbs/{name}/passwords", "take_passwords", "Show generated passwords, each once")

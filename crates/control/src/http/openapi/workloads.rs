@@ -19,6 +19,7 @@ use api::{
     view::{
         ChangeSummary, CloneRequest, CommitRequest, ContainerDetail, ContainerRequest, ContainerView, JobCreated, JobRequest,
         JobView, LimitsRequest, RunRequest, RunView, ScaleRequest, SizeView, SnapshotRequest, StatsView, UpgradeRequest,
+        overview::{Overview, OverviewQuery, RankingQuery, UsageRanking},
     },
     volume::request::ContainerSchedule,
 };
@@ -127,6 +128,12 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/stats", "stats", "Show the current and recent resource usage of every instance")
         .query::<StatsQuery>()
         .json_response::<Vec<StatsView>>(),
+    get("/v1/stats:ranking", "rank_usage", "List the instances that use the most of a resource")
+        .query::<RankingQuery>()
+        .json_response::<UsageRanking>(),
+    get("/v1/overview", "overview", "Summarise the problems, servers and instances")
+        .query::<OverviewQuery>()
+        .json_response::<Overview>(),
     get("/v1/jobs", "list_jobs", "List jobs, without their runs").list_response::<JobView>().more_query::<InstancesQuery>(),
     post("/v1/jobs", "create_job", "Create a job").request_body::<JobRequest>().json_response::<JobCreated>(),
     get("/v1/jobs/{name}", "show_job", "Show a job").watch_response::<JobView>().more_query::<InstancesQuery>(),

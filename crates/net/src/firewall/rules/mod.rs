@@ -393,14 +393,14 @@ impl TableConfig {
     }
 
     /// Renders the DNAT chains `arrive` and `depart`. They forward published ports to pods, except for queries to the DNS server
-    /// on the bridge. Packets that other machines send to 127.0.0.1 are not forwarded, nor are those to the web console there.
+    /// on the bridge. Packets that other machines send to 127.0.0.1 are not forwarded.
     fn dnat_chains(&self) -> String {
-        let (gateway, console) = (&self.gateway, api::cluster::console::PORT);
         let to_routes = format!(
-            "ip daddr {gateway} meta l4proto {{ tcp, udp }} th dport 53 accept
+            "ip daddr {} meta l4proto {{ tcp, udp }} th dport 53 accept
     ip daddr . meta l4proto . th dport vmap @vips
     meta nfproto ipv4 fib daddr type local meta l4proto . th dport vmap @routes
-    jump ranges"
+    jump ranges",
+            self.gateway
         );
         format!(
             "  chain arrive {{
@@ -410,9 +410,9 @@ impl TableConfig {
   }}
   chain depart {{
     type nat hook output priority -100; policy accept;
-    ip daddr 127.0.0.1 tcp dport {console} accept
     {to_routes}
-  }}\n"
+  }}
+"
         )
     }
 
