@@ -64,6 +64,8 @@ pub struct Lifecycle {
     pub non_root: bool,
     /// Whether the data in [`ContainerRun::volumes`] is discarded when a job's instance is removed.
     pub temporary_volumes: bool,
+    /// Whether each start begins with an empty writable layer.
+    pub temporary_root: bool,
 }
 
 /// One container of a pod.

@@ -204,9 +204,11 @@ pub fn storage_for(state: &ClusterState, name: &str, size: Bytes) -> Storage {
         let size = volume.storage.size.map(|own| if size > own { size.max(settings::RESIZE_MIN) } else { own });
         return Storage { size, ..volume.storage.clone() };
     }
+    // The request names no owner, so every user may write to the volume.
+    let plain = Storage { mode: Some(0o777), ..Storage::default() };
     match state.projects.get(ProjectId::of(name)).and_then(|project| project.settings.quota.storage) {
-        Some(_) => Storage { driver: api::volume::Driver::Btrfs, size: Some(size.max(SIZE_MIN)), ..Storage::default() },
-        None => Storage::default(),
+        Some(_) => Storage { driver: api::volume::Driver::Btrfs, size: Some(size.max(SIZE_MIN)), ..plain },
+        None => plain,
     }
 }
 

@@ -32,6 +32,7 @@ pub fn configure(run: &mut PodRun, told: Desired<'_>) -> Result<(), DriverError>
             wait_for_all: told.template.wait_for_all,
             non_root: template.non_root,
             temporary_volumes: template.temporary_volumes,
+            temporary_root: template.temporary_root,
         };
         if let Some(group) = template.group {
             container.user = format!("{}:{group}", container.user.split(':').next().unwrap_or_default());

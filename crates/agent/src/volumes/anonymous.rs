@@ -21,7 +21,7 @@ use driver::{
     DriverError,
     runtime::{ContainerRun, MountRun, PodRun},
 };
-use std::path::Path;
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 /// Returns the mounts of a container's anonymous volumes. A standalone container and a run have none, because they keep that
 /// data in their writable layer.
@@ -43,7 +43,8 @@ pub(super) fn create(ctx: &AgentContext, id: InstanceId, container: &ContainerRu
     for (at, mount) in all.iter().enumerate().filter(|(_, mount)| !ctx.volumes.join(&mount.source).exists()) {
         let fill = |new: &Path| {
             if mount.no_copy {
-                return Ok(());
+                // No directory of the image gives a slot mount its owner, so every user may write to it.
+                return fs::set_permissions(new, fs::Permissions::from_mode(0o777)).map_err(super::retryable);
             }
             if ctx.drivers.inspect.writable_layer(id, Some(&container.name))?.is_some() {
                 return copy_from_pod(ctx, PodContainer { id, name: &container.name }, &mount.target, new);

@@ -27,6 +27,10 @@ pub struct TaskRules {
     /// Keeps the ended instances of a failed task or of a run, with their logs, until it is deleted. Default: for one minute.
     #[serde(skip_serializing_if = "is_default")]
     pub keep_instances: bool,
+    /// The pause before an instance's first retry. It doubles with each further one, up to ten minutes. Default: from 250 ms up to
+    /// 30 seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retry_pause: Option<Span>,
 }
 
 impl TaskRules {
@@ -144,5 +148,11 @@ impl super::JobSpec {
     /// Whether the job is a task that keeps its ended instances until it is deleted.
     pub fn keeps_ended_instances(&self) -> bool {
         self.task.as_ref().is_some_and(|task| task.keep_instances)
+    }
+
+    /// Returns the pause after this many failures of a slot, if the job is a task that sets its own.
+    pub fn retry_pause(&self, failures: u32) -> Option<Span> {
+        let first = self.task.as_ref()?.retry_pause?;
+        Some(Span(first.0.saturating_mul(2u64.saturating_pow(failures.saturating_sub(1)))).min(Span::seconds(600)))
     }
 }

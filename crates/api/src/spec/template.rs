@@ -289,6 +289,9 @@ pub struct ContainerTemplate {
     /// Removes the anonymous volumes together with a job's instance, so that they do not tie it to a server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub temporary_volumes: bool,
+    /// Discards an application container's changes to its root file system at each start.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub temporary_root: bool,
     /// Replaces the user's primary group.
     #[serde(default, skip_serializing_if = "is_default")]
     pub group: Option<u32>,
@@ -345,6 +348,7 @@ impl ContainerTemplate {
             scratch_mounts: Vec::new(),
             slot_mounts: Vec::new(),
             temporary_volumes: false,
+            temporary_root: false,
             group: None,
             non_root: false,
             sidecar: false,

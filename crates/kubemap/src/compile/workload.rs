@@ -101,6 +101,7 @@ fn set_task(spec: &Value, definition: &mut JobDefinition) {
         deadline: seconds(&spec["activeDeadlineSeconds"]).map(|deadline| deadline.max(Span(1))),
         parallelism: Some(parallelism.max(1)),
         keep_instances: true,
+        retry_pause: Some(Span::seconds(10)),
     });
     if spec["completionMode"] == "Indexed" {
         let index = Variable::Fact { name: "JOB_COMPLETION_INDEX".to_owned(), fact: InstanceFact::Ordinal };

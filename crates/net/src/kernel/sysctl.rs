@@ -16,7 +16,8 @@ pub fn read(name: &str) -> Result<u8> {
 
 /// Sets a sysctl to `value`. Returns whether that changed it.
 pub fn ensure(name: &str, value: u8) -> Result<bool> {
-    if read(name)? == value {
+    let text = fs::read_to_string(path(name)).map_err(|e| Error::kernel(format!("read setting {name}"), e))?;
+    if text.trim().parse::<u8>() == Ok(value) {
         return Ok(false);
     }
     fs::write(path(name), value.to_string()).map_err(|e| Error::kernel(format!("set {name} to {value}"), e))?;

@@ -125,8 +125,8 @@ fn explain_waiting_slot(view: &ClusterView<'_>, job @ Job { spec, plan }: Job<'_
         .collect();
     facts.extend(rollout_fact(spec, plan));
     let failures = plan.failures.iter().find(|failures| failures.slot == slot);
-    if let Some(failures) = failures.filter(|failures| view.now < job::retry_at(failures)) {
-        let next = job::retry_at(failures).since(view.now);
+    if let Some(failures) = failures.filter(|failures| view.now < job::retry_at(spec, failures)) {
+        let next = job::retry_at(spec, failures).since(view.now);
         let answer = format!("{display} is waiting: it failed {}, next try in {next}", times(failures.count));
         facts.extend(last_failure(plan));
         return Explanation { answer, facts, fix: Some(format!("roost logs {display}")) };

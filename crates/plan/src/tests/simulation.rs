@@ -267,6 +267,7 @@ impl World {
             parallelism: options.number("together"),
             total_retries: options.number("total"),
             keep_instances: options.get("keep").is_some(),
+            retry_pause: None,
         });
         let spec = JobSpec {
             count: words[1].parse().unwrap(),

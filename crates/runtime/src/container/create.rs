@@ -128,6 +128,11 @@ impl ContainerSetup<'_> {
         let space = self.idmap_namespace()?;
         let userns = space.as_ref().map(OwnedFd::as_fd);
         let root = paths.root();
+        if container.lifecycle.temporary_root {
+            for directory in [paths.upper(), paths.work()].iter().filter(|directory| directory.exists()) {
+                fs::remove_dir_all(directory).map_err(|e| Error::io("remove", directory, e))?;
+            }
+        }
         Rootfs { layers: &container.layers, paths: &paths, userns }.mount(&root)?;
         let directory = sys::open_directory(&root)?;
         let user = user::lookup(directory.as_fd(), &container.user, &container.rights.groups)?;

@@ -132,9 +132,9 @@ fn null_streams() -> Result<Vec<OwnedFd>> {
 
 /// Creates pipes for the standard streams. Returns the command's ends (stdin, stdout, stderr) and the agent's ends.
 fn pipes(stdin: bool) -> Result<(Vec<OwnedFd>, Streams)> {
-    let (input, mut typed) = sys::pipe().map(|(r, w)| (r, Some(w)))?;
-    let (out, out_in) = sys::pipe()?;
-    let (err, err_in) = sys::pipe()?;
+    let (input, mut typed) = sys::stream_pipe().map(|(r, w)| (r, Some(w)))?;
+    let (out, out_in) = sys::stream_pipe()?;
+    let (err, err_in) = sys::stream_pipe()?;
     if !stdin {
         typed = None;
     }

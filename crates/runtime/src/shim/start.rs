@@ -274,10 +274,10 @@ fn create_streams(container: &ContainerRun) -> Result<(Streams, ShimStreams)> {
         let streams = Streams { input: open_null()?, output: open_null()?, error: open_null()?, terminal: Some(theirs.into()) };
         return Ok((streams, ShimStreams { outputs: Vec::new(), input: Input::default(), terminal_socket: Some(ours) }));
     }
-    let (output, output_in) = sys::pipe()?;
-    let (error, error_in) = sys::pipe()?;
+    let (output, output_in) = sys::stream_pipe()?;
+    let (error, error_in) = sys::stream_pipe()?;
     let (input, from) = if container.stdin && app {
-        let (from, to) = sys::pipe()?;
+        let (from, to) = sys::stream_pipe()?;
         (Input::new(to, false), from)
     } else {
         (Input::default(), open_null()?)

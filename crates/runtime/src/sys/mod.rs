@@ -174,6 +174,15 @@ pub fn pipe() -> Result<(OwnedFd, OwnedFd)> {
     nix::unistd::pipe2(OFlag::O_CLOEXEC).map_err(|e| Error::call("make a pipe", e))
 }
 
+/// Creates a pipe for a program's standard stream. The program can reopen it as any user, as through `/dev/stdout`. Other
+/// processes can reach it only if they may trace one that holds it (proc(5)).
+pub fn stream_pipe() -> Result<(OwnedFd, OwnedFd)> {
+    let (reader, writer) = pipe()?;
+    let mode = nix::sys::stat::Mode::from_bits_truncate(0o666);
+    nix::sys::stat::fchmod(&reader, mode).map_err(|e| Error::call("set the mode of a pipe", e))?;
+    Ok((reader, writer))
+}
+
 pub fn set_nonblocking(fd: &OwnedFd) {
     // SAFETY: the calls take only integers. A failure is ignored, because a pipe is read only after `poll` reports data.
     unsafe {

@@ -53,7 +53,7 @@ names! {
         command by check_text, env by check_text, on_change by check_text, health by check_text,
         hooks by check_text, probes by check_text;
         expand_command, name, kind, user, workdir, volumes, folders, limits, image_health,
-        scratch_mounts, slot_mounts, temporary_volumes, group, non_root, sidecar,
+        scratch_mounts, slot_mounts, temporary_volumes, temporary_root, group, non_root, sidecar,
         image_pace, init_container, after, restart, restarts_max, user_namespace, read_only, terminal, stdin,
         foreground, identity, rights, tuning, logging, system
     }

@@ -20,6 +20,7 @@ impl PodTemplate {
 fn is_extended(container: &ContainerTemplate) -> bool {
     container.expand_command
         || container.temporary_volumes
+        || container.temporary_root
         || container.non_root
         || container.sidecar
         || container.group.is_some()

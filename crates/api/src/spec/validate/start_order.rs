@@ -23,7 +23,8 @@ pub fn validate(template: &PodTemplate) -> Vec<String> {
 /// Returns an error message if a container that must run to completion has a setting that only suits a long-running one.
 fn validate_run_to_completion(template: &PodTemplate, container: &ContainerTemplate) -> Option<String> {
     let (name, init) = (&container.name, container.init_container);
-    let probed = container.health.is_some() || container.probes.all().next().is_some();
+    let checked = container.health.as_ref().is_some_and(|check| check.probe != crate::spec::Probe::Off);
+    let probed = checked || container.probes.all().next().is_some();
     let wrong = [
         (container.kind == ContainerKind::System, "is a whole system, which does not end by itself"),
         (probed, "has health checks or probes"),

@@ -216,6 +216,7 @@ impl SettingArgs {
             parallelism: *parallelism,
             total_retries: None,
             keep_instances: false,
+            retry_pause: None,
         }))
     }
 

@@ -125,6 +125,7 @@ pub(super) fn apply_lifetime(entry: Entry, lifetime: Lifetime, job: &mut JobDefi
             parallelism: None,
             total_retries: None,
             keep_instances: false,
+            retry_pause: None,
         });
         (main.restart, main.on_change) = (Restart::No, OnChange::Nothing);
         return;

@@ -35,6 +35,7 @@ pub(super) fn compile(pod: &mut Pod<'_>, source: &Value, at: &str) -> Result<Con
         terminal: flag(&source["tty"]),
         stdin: flag(&source["stdin"]),
         temporary_volumes: true,
+        temporary_root: true,
         ..ContainerTemplate::new(name, image)
     };
     container.tuning.stop_signal = given(&source["lifecycle"]["stopSignal"]);

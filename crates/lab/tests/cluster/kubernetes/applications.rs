@@ -43,3 +43,9 @@ fn agents_on_all_servers_register_with_a_collector() {
 fn jobs_fill_a_store_and_a_cron_job_reports_on_it() {
     check(&Cluster::up(3, conda_tools()), "applications/pipeline.txt");
 }
+
+#[test]
+#[ignore = "long: waits for restarts, and needs kubectl from conda-forge"]
+fn pods_run_without_root_and_restart_with_the_files_of_their_image() {
+    check(&Cluster::up(2, conda_tools()), "applications/restarts.txt");
+}

@@ -123,7 +123,7 @@ impl Pod {
             grace: container.and_then(|container| container.grace),
             checks: offers.checks.clone(),
             keeps_files: self.keeps_files,
-            once: job.is_some_and(|job| job.is_task_at(placement.revision)),
+            once: job.is_some_and(|job| job.is_task_at(placement.revision)) && !spec.template_of(placement)?.restart_in_place,
             run_of: job.and_then(|job| Some(job.run.as_ref()?.job.clone())),
             withdrawn: self.withdrawn,
         };

@@ -239,7 +239,7 @@ impl<'a> Draft<'a> {
     /// Removes the placements of instances that no longer exist, which frees their capacity and addresses.
     fn remove_gone(&mut self, view: &ClusterView<'_>) {
         let failures: HashMap<u32, Timestamp> =
-            self.plan.failures.iter().map(|failures| (failures.slot, retry_at(failures))).collect();
+            self.plan.failures.iter().map(|failures| (failures.slot, retry_at(self.spec, failures))).collect();
         let unconfirmed = self.unconfirmed_stops(view);
         let former = &mut self.failed_servers;
         let mut wake = None;
@@ -327,11 +327,11 @@ impl<'a> Draft<'a> {
         let mut kept = Vec::new();
         for mut need in std::mem::take(&mut self.needs) {
             match pauses.get(&need.slot).filter(|_| matches!(need.cause, Cause::New | Cause::Unhealthy)) {
-                Some(failures) if view.now < retry_at(failures) => {
-                    self.wake_at(retry_at(failures));
+                Some(failures) if view.now < retry_at(self.spec, failures) => {
+                    self.wake_at(retry_at(self.spec, failures));
                     self.slots.paused += 1;
                     if need.cause == Cause::New {
-                        self.plan.waiting.push(backoff_status(failures));
+                        self.plan.waiting.push(backoff_status(self.spec, failures));
                     }
                 }
                 Some(_) if need.cause == Cause::New => {
@@ -382,12 +382,14 @@ impl<'a> Draft<'a> {
 }
 
 /// When a slot that failed may be tried again.
-pub(crate) fn retry_at(failures: &SlotFailures) -> Timestamp {
-    failures.last.after(retry_delay(failures.count))
+pub(crate) fn retry_at(spec: &JobSpec, failures: &SlotFailures) -> Timestamp {
+    failures.last.after(spec.retry_pause(failures.count).unwrap_or_else(|| retry_delay(failures.count)))
 }
 
-pub(crate) fn backoff_status(failures: &SlotFailures) -> Waiting {
-    Waiting { slot: failures.slot, reasons: WaitReason::BackOff(failures.count).into(), after: None, paused: true }
+pub(crate) fn backoff_status(spec: &JobSpec, failures: &SlotFailures) -> Waiting {
+    let own = spec.retry_pause(failures.count).map(|pause| format!("failed: tried again after a pause of {pause}"));
+    let reason = own.map_or(WaitReason::BackOff(failures.count), WaitReason::Text);
+    Waiting { slot: failures.slot, reasons: reason.into(), after: None, paused: true }
 }
 
 /// Whether the job needs no change, so that planning can skip it. It is safe to return `false` when in doubt, because

@@ -369,8 +369,8 @@ impl Placer<'_, '_> {
         }
         draft.count_failure(need.slot, self.view.now);
         if let Some(failures) = failures_of(&draft.plan, need.slot).cloned() {
-            draft.plan.waiting.push(backoff_status(&failures));
-            draft.wake_at(super::retry_at(&failures));
+            draft.plan.waiting.push(backoff_status(draft.spec, &failures));
+            draft.wake_at(super::retry_at(draft.spec, &failures));
         }
     }
 

@@ -1,7 +1,8 @@
 //! Plans tasks: jobs whose instances each run once, with retries, a deadline and a limit on how many run at a time.
 //!
-//! An agent never starts a task's program again, so every further attempt is a new instance that is decided here. A task has no
-//! rolling upgrade and no rollback. A new revision stops the old instances, and starts when they are gone.
+//! Without `restart_in_place`, an agent never starts a task's program again, so every further attempt is a new instance that is
+//! decided here. A task has no rolling upgrade and no rollback. A new revision stops the old instances, and starts when they are
+//! gone.
 
 use super::{Cause, Draft, Groups, Need, slot::eviction_reason};
 use crate::{
