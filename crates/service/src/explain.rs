@@ -2,7 +2,12 @@
 
 use crate::{autoscale::Autoscalers, volumes::Volumes};
 use admit::{Actor, Verb};
-use api::{Result, Target, view::Explanation};
+use api::{
+    ClusterState, Name, Result, Target,
+    project::ProjectScope,
+    resource::{Kind, Manifest},
+    view::Explanation,
+};
 use cluster::{Cluster, clock};
 
 /// Combines the planner's explanation with what the manager knows about storage and load.
@@ -22,11 +27,25 @@ impl Explainer {
         let state = self.cluster.state();
         // Any other target is a server, a share or a pool, which are the whole cluster's.
         let is_workload = state.containers.contains_key(&target.name) || state.jobs.contains_key(&target.name);
+        let wait = manifest_wait(&state, &target.name);
+        if let Some(cause) = wait.filter(|_| !is_workload && !state.servers.contains_key(&target.name)) {
+            let answer = format!("{} has not been created, because its manifest waits", target.name);
+            return Ok(Explanation { answer, facts: vec![cause.to_owned()], fix: Some("see: roost manifest list".to_owned()) });
+        }
         if !is_workload && actor.may(Verb::Inspect).is_err() {
             return Err(admit::target::no_container(&state, target));
         }
         let explanation = plan::storage::shared::explain(&state, target, plan::why(&state, target, clock::now()))?;
-        let explanation = self.autoscalers.explain(&state, target, explanation);
+        let mut explanation = self.autoscalers.explain(&state, target, explanation);
+        explanation.facts.extend(wait.filter(|_| is_workload).map(|cause| format!("a change of its manifest waits: {cause}")));
         Ok(self.volumes.add_problems(&state, target, explanation))
     }
+}
+
+/// Returns why the manifest that defines a job waits.
+fn manifest_wait<'a>(state: &'a ClusterState, job: &Name) -> Option<&'a str> {
+    state.records.in_scope(Kind::Manifest, ProjectScope::One(job.project())).find_map(|record| {
+        let wait = Manifest::of(record)?.waiting.as_ref()?;
+        (wait.job.as_ref()?.0 == *job).then_some(wait.message.as_str())
+    })
 }

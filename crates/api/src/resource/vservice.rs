@@ -15,6 +15,8 @@ use std::{collections::BTreeSet, net::Ipv4Addr, ops::RangeInclusive};
 pub const DOMAIN: &str = "cluster.local";
 /// The label by which a selector matches an instance's name.
 pub const INSTANCE_LABEL: &str = "statefulset.kubernetes.io/pod-name";
+/// The label by which a selector matches the name of an instance's job.
+pub const JOB_LABEL: &str = "roost/job";
 /// The range of node ports. It ends below Linux's ephemeral ports.
 pub const NODE_PORTS: RangeInclusive<u16> = 30_000..=32_767;
 /// The maximum number of ports of one service, each of which is a firewall chain on every server.

@@ -7,7 +7,7 @@ use crate::{
 };
 use api::{
     Error, Result, Span,
-    cluster::access::{ApiAddress, ApiGrant, Link},
+    cluster::access::{ApiAddress, ApiGrant, Link, Role},
     path, project,
     view::{Token, Whoami},
 };
@@ -44,6 +44,7 @@ pub async fn run(client: &Client, args: KubeconfigArgs, global: &Global) -> Resu
     }
     let context = connect::selected_context(global)?.as_ref().map(contexts::link).transpose()?.flatten();
     let caller: Whoami = client.get(path::WHOAMI).await?;
+    let namespace = if client.project().is_some() { namespace } else { own_project(&caller) };
     // The project selects only the namespace, and does not limit the token.
     let request = json!({"valid": args.valid, "api": own_grant(&caller)});
     let token: Token = client.in_project(None).post(path::TOKENS, &request).await?;
@@ -53,6 +54,12 @@ pub async fn run(client: &Client, args: KubeconfigArgs, global: &Global) -> Resu
     output::print(&configuration(&caller, &link, address, namespace))?;
     message::note(&format!("token {}   expires {}   it has your rights in all projects", token.id, token.expires));
     Ok(())
+}
+
+/// Returns `default`, unless the caller has roles only in other projects.
+fn own_project(caller: &Whoami) -> &str {
+    let is_excluded = caller.role == Role::User && !caller.projects.contains_key(project::DEFAULT);
+    caller.projects.keys().next().filter(|_| is_excluded).map_or(project::DEFAULT, String::as_str)
 }
 
 fn own_grant(caller: &Whoami) -> ApiGrant {

@@ -1,6 +1,7 @@
 //! The documents of workloads without a manifest: Roost's own jobs and containers, and the runs of a CronJob. Those of Roost's
 //! own omit variables and commands, which can hold secrets.
 
+use api::resource::vservice::JOB_LABEL;
 use api::spec::{ContainerTemplate, JobSpec, Overlap, PodTemplate, Restart};
 use api::{Bytes, Cpu};
 use kubeobject::{Kind, quantity};
@@ -8,9 +9,6 @@ use serde_json::{Value, json};
 
 use super::document::{Item, fingerprint, set, without_nulls};
 use super::workload::Workload;
-
-/// The label by which one of Roost's own jobs selects its pods.
-const JOB_LABEL: &str = "roost/job";
 
 /// The label by which a Job selects its pods.
 pub(super) const JOB_NAME_LABEL: &str = "batch.kubernetes.io/job-name";

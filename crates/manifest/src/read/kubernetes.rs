@@ -63,6 +63,10 @@ fn json_documents(text: &str) -> Option<String> {
 impl Manifests {
     /// Adds an object, or the items of a list.
     pub fn add(&mut self, node: &Node) -> Result<()> {
+        if node.get("kind").is_none() && node.get("name").is_some() && node.get("version").is_some() {
+            let error = node.position(&["apiVersion"]).error("Roost does not render a Helm chart");
+            return Err(error.hint("use helm install, or pipe the output of helm template into this command"));
+        }
         let kind = required(node, &["kind"])?;
         let Some((item_kind, items)) = kind.strip_suffix("List").zip(node.get("items")) else { return self.add_object(node) };
         if !matches!(items.value, yaml::Value::List(_) | yaml::Value::Null) {

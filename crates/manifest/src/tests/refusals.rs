@@ -61,6 +61,7 @@ fn mistakes_in_the_structure_are_refused() {
         (&["networks: {a: }", "# A comment.\n"], "b.yaml:1:1: the file is empty"),
         (&["stack: a\njobs:\n"], "the files of stack a define no objects"),
         (&["secrets: {a: {env: UNSET}}"], "a.yaml:1:15: the environment variable \"UNSET\" is not set"),
+        (&["apiVersion: v2\nname: site\nversion: 0.1.0"], "a.yaml:1:1: Roost does not render a Helm chart"),
         (&["apiVersion: v1\nkind: Pod"], "a.yaml:1:1: this Kubernetes manifest has no metadata.name"),
     ];
     for (texts, expected) in table {

@@ -56,6 +56,16 @@ async fn import(all: &Services, name: &str, digest: &str) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn why_names_the_missing_image_of_a_new_or_changed_manifest() {
+    let all = Services::sample().await;
+    for image in ["absent", "web", "absent"] {
+        apply(&all, Kind::Deployment, deployment(image, "a")).await.unwrap();
+        let facts = all.explainer().why(&ROOT, &"shop".parse().unwrap()).unwrap().facts;
+        assert_eq!(facts.iter().any(|fact| fact.contains("absent")), image == "absent", "{facts:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_returning_template_is_renumbered_and_an_unchanged_one_writes_nothing() {
     let all = Services::sample().await;
     for argument in ["a", "b", "a"] {

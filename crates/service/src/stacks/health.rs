@@ -200,6 +200,10 @@ fn of_job(job: &JobView, has_new_revision: bool) -> Status {
             if let Some(unhealthy) = wanted.find(|one| !is_upgrading && one.health == Some(Health::Unhealthy)) {
                 return Status::Failed(unhealthy.failure());
             }
+            // Such an instance fails the upgrade only at its deadline.
+            let is_crashing = spec.template.restart_in_place
+                && job.instances.iter().any(|one| one.revision == spec.revision && one.state == InstanceState::BackOff);
+            let text = if is_crashing { format!("{text}, and crashing (see: roost logs {})", spec.name) } else { text };
             let waits = [allowance(&spec.template), spec.update.monitor_time(&spec.template), spec.update.interval];
             Status::Pending(text, Some(Span(waits.into_iter().map(|wait| wait.0).fold(0, u64::saturating_add))))
         }

@@ -6,7 +6,10 @@ use api::{
     ClusterState, Name,
     network::policies::{FEATURE, PolicyFilter, ResolvedPolicy, SelectedPod},
     project::{ProjectId, ProjectScope},
-    resource::{Kind, Policy, Spec, vservice::INSTANCE_LABEL},
+    resource::{
+        Kind, Policy, Spec,
+        vservice::{INSTANCE_LABEL, JOB_LABEL},
+    },
     spec::PodTemplate,
 };
 use resolve::{Direction, Instance, ProjectLabels, Resolver, project_labels};
@@ -90,7 +93,7 @@ fn candidates<'a>(
     template: &'a PodTemplate,
 ) -> impl Iterator<Item = (&'a Name, &'a Policy)> {
     Policy::in_scope(&state.records, ProjectScope::One(workload.project())).filter(move |(_, spec)| {
-        let mut required = spec.selector.0.iter().filter(|one| one.key != INSTANCE_LABEL);
+        let mut required = spec.selector.0.iter().filter(|one| one.key != INSTANCE_LABEL && one.key != JOB_LABEL);
         required.all(|one| one.accepts(template.labels.get(&one.key).map(String::as_str)))
             && resolve::has_own_addresses(template)
             && !state.owners.contains_key(workload)

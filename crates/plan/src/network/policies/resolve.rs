@@ -1,6 +1,9 @@
 //! Turns the labels and port names of one policy into addresses and numbers.
 
-use crate::{network::vservices::instance_name, workload::Workload};
+use crate::{
+    network::vservices::{instance_name, label},
+    workload::Workload,
+};
 use api::{
     ClusterState,
     network::policies::{Permit, PermittedPorts, ResolvedPolicy},
@@ -68,7 +71,7 @@ impl Instance<'_> {
     pub fn matches(&self, selector: &LabelSelector) -> bool {
         selector.0.iter().all(|requirement| match requirement.key.as_str() {
             INSTANCE_LABEL => requirement.accepts(Some(&instance_name(self.owner, self.template, self.placement))),
-            key => requirement.accepts(self.template.labels.get(key).map(String::as_str)),
+            key => requirement.accepts(label(self.owner, self.template, key)),
         })
     }
 

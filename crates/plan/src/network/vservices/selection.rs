@@ -8,13 +8,13 @@ use api::{
     ClusterState, Name, Timestamp,
     plan::{Owner, Placement, Wanted},
     project::{ProjectId, ProjectScope},
-    resource::{Vservice, vservice::INSTANCE_LABEL},
+    resource::{
+        Vservice,
+        vservice::{INSTANCE_LABEL, JOB_LABEL},
+    },
     spec::{NetworkMode, PodTemplate},
 };
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr},
-};
+use std::net::{IpAddr, Ipv4Addr};
 
 /// An instance that a virtual service selects, and that is meant to run.
 #[derive(Clone, Debug)]
@@ -55,18 +55,18 @@ pub(super) fn candidates<'a>(state: &'a ClusterState, project: ProjectId, spec: 
 /// because a resource decides itself where it can be reached.
 pub(super) fn may_select(state: &ClusterState, spec: &Vservice, owner: Owner<'_>) -> bool {
     let has_labels = match owner {
-        Owner::Job(name) => state.jobs.get(name).is_some_and(|job| templates(job).any(|own| selects(spec, &own.labels, None))),
-        Owner::Container(name) => state.containers.get(name).is_some_and(|own| selects(spec, &own.template.labels, None)),
+        Owner::Job(name) => state.jobs.get(name).is_some_and(|job| templates(job).any(|own| selects(spec, owner, own, None))),
+        Owner::Container(name) => state.containers.get(name).is_some_and(|own| selects(spec, owner, &own.template, None)),
     };
     has_labels && !state.owners.contains_key(owner.name())
 }
 
 /// Whether a service selects an instance. Without a name, the requirements on the name count as met.
-fn selects(spec: &Vservice, labels: &BTreeMap<String, String>, name: Option<&str>) -> bool {
+fn selects(spec: &Vservice, owner: Owner<'_>, template: &PodTemplate, name: Option<&str>) -> bool {
     let Some(selector) = spec.selector.as_ref().filter(|_| spec.alias.is_none()) else { return false };
     selector.0.iter().all(|requirement| match requirement.key.as_str() {
         INSTANCE_LABEL => name.is_none() || requirement.accepts(name),
-        key => requirement.accepts(labels.get(key).map(String::as_str)),
+        key => requirement.accepts(label(owner, template, key)),
     })
 }
 
@@ -77,7 +77,7 @@ pub(super) fn endpoints_of<'a>(view: &ClusterView<'a>, spec: &Vservice, owner: O
         let template: &'a PodTemplate = workload.template_of(placement)?.as_ref();
         let (name, observed) = (instance_name(owner, template, placement), view.observe(placement));
         let is_gone = matches!(observed, ObservedState::NoServer | ObservedState::Lost | ObservedState::Completed);
-        if is_gone || !selects(spec, &template.labels, Some(&name)) {
+        if is_gone || !selects(spec, owner, template, Some(&name)) {
             return None;
         }
         let address = match (template.network, view.server(&placement.server)?.spec.address) {
@@ -93,6 +93,14 @@ pub(super) fn endpoints_of<'a>(view: &ClusterView<'a>, spec: &Vservice, owner: O
     let mut all: Vec<_> = running.filter_map(endpoint).collect();
     all.sort_by_key(|one| (one.placement.slot, one.ready, one.placement.id));
     all
+}
+
+/// Returns a label of a workload's instances, as selectors see it.
+pub(crate) fn label<'a>(owner: Owner<'a>, template: &'a PodTemplate, key: &str) -> Option<&'a str> {
+    match owner {
+        Owner::Job(job) if key == JOB_LABEL => Some(job.local()),
+        _ => template.labels.get(key).map(String::as_str),
+    }
 }
 
 pub(crate) fn instance_name(owner: Owner<'_>, template: &PodTemplate, placement: &Placement) -> String {

@@ -236,7 +236,7 @@ fn a_kubeconfig_has_a_new_token_with_the_callers_rights() {
     with_users(|lab| {
         let link: Link = ok(lab, "token create --user owner --role viewer --link").stdout.parse().unwrap();
         lab.laptop("context add --name own").stdin(link.reveal()).run().assert_code(0);
-        let remote = lab.laptop("--context own kubeconfig --project shop").run().stdout;
+        let remote = lab.laptop("--context own kubeconfig").run().stdout;
         let secrets = |token: &str| {
             let client = Client::from_link(Link { token: token.to_owned(), ..link.clone() }).unwrap();
             send(&client, "GET", "/api/v1/secrets", &Value::Null).0
