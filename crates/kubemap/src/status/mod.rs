@@ -6,6 +6,7 @@ mod cluster;
 mod controllers;
 mod document;
 mod load;
+mod marks;
 mod native;
 mod network;
 mod pod_object;
@@ -25,8 +26,10 @@ use serde_json::{Value, json};
 
 pub use document::{Item, time};
 pub use load::with_load;
+pub use marks::{RetainedClaim, count_pod_deletion};
 pub use pods::{PodRef, find_pod, pod_name};
 pub use snapshot::Snapshot;
+pub use storage::claims_to_retain;
 pub use stored::current;
 pub use terminating::Terminating;
 

@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use api::object::Uid;
+use api::object::{ObjectRef, Uid};
 use api::plan::{Owner, Placement, WaitReasons, Wanted, WorkloadId};
 use api::report::InstanceReport;
 use api::spec::{PodTemplate, instance_uid};
 use api::{ClusterState, Name};
 use kubeobject::Kind;
 
+use super::marks::pod_deletions;
 use super::snapshot::Snapshot;
 use super::workload::Workload;
 
@@ -22,6 +23,9 @@ const MAX_WAITING_PODS: usize = 100;
 pub struct PodRef {
     /// The job or container, by its stored name.
     pub workload: WorkloadId,
+    /// The workload's own manifest, or else its job or container.
+    pub declaration: ObjectRef,
+    pub slot: u32,
     pub placement: Option<Placement>,
     pub containers: Vec<Name>,
     /// The stored name of a bare Pod's manifest.
@@ -38,6 +42,8 @@ pub(super) struct Pod<'a> {
     pub report: Option<&'a InstanceReport>,
     /// Why the planner has not placed the pod.
     pub reasons: Option<&'a WaitReasons>,
+    /// How often the slot's unplaced pod has been deleted.
+    deletions: u64,
 }
 
 impl<'a> Pod<'a> {
@@ -48,7 +54,7 @@ impl<'a> Pod<'a> {
             _ => pod_name(state, workload.id.owner(), placement),
         };
         let (slot, hash, report) = (placement.slot, workload.hash_at(placement.revision), state.report_of(placement));
-        Self { workload: Rc::clone(workload), name, slot, hash, placement: Some(placement), report, reasons: None }
+        Self { workload: Rc::clone(workload), name, slot, hash, placement: Some(placement), report, reasons: None, deletions: 0 }
     }
 
     /// A name that is made from an instance's id is not known before the placement, so such a pod has a provisional one.
@@ -61,14 +67,15 @@ impl<'a> Pod<'a> {
             Kind::Deployment => format!("{own}-{hash}-pending{slot}"),
             _ => format!("{own}-pending{slot}"),
         };
-        Self { workload: Rc::clone(workload), name, slot, hash: hash.to_owned(), placement: None, report: None, reasons: None }
+        let (workload, hash) = (Rc::clone(workload), hash.to_owned());
+        Self { workload, name, slot, hash, placement: None, report: None, reasons: None, deletions: 0 }
     }
 
     pub fn uid(&self) -> Uid {
         match self.placement {
             _ if self.workload.kind == Kind::Pod => self.workload.identity.uid,
             Some(placement) => instance_uid(&self.name, placement.id),
-            None => self.workload.identity.uid.derive(&self.name, 0),
+            None => self.workload.identity.uid.derive(&self.name, self.deletions),
         }
     }
 
@@ -119,6 +126,12 @@ pub(super) fn of<'a>(workload: &Workload<'a>) -> Vec<Pod<'a>> {
     if pods.is_empty() && has_known_name {
         pods.push(Pod::unplaced(&workload, 1, &workload.hash));
     }
+    if pods.last().is_some_and(|pod| pod.placement.is_none()) {
+        let counts = workload.snapshot.metadata(&workload.declaration()).map(pod_deletions).unwrap_or_default();
+        for pod in &mut pods {
+            pod.deletions = counts.get(&pod.slot).copied().unwrap_or_default();
+        }
+    }
     pods
 }
 
@@ -158,6 +171,8 @@ pub fn find_pod(snapshot: Snapshot<'_>, name: &str) -> Option<PodRef> {
     let containers = pod.template().into_iter().flat_map(|template| &template.containers);
     Some(PodRef {
         workload: pod.workload.id.clone(),
+        declaration: pod.workload.declaration(),
+        slot: pod.slot,
         placement: pod.placement.cloned(),
         containers: containers.map(|container| container.name.clone()).collect(),
         manifest: pod.workload.stored.filter(|one| one.kind == Kind::Pod).map(|one| one.record.name.clone()),

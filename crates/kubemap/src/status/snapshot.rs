@@ -8,6 +8,7 @@ use kubeobject::Kind;
 use serde_json::Value;
 
 use super::document::{Identity, fingerprint};
+use super::marks::RetainedClaim;
 use crate::names;
 
 /// The cluster state as one namespace sees it at one time.
@@ -55,8 +56,9 @@ impl<'a> Stored<'a> {
         if self.kind == Kind::Namespace {
             return snapshot.namespace_identity(self.manifest.name());
         }
-        let created = self.record.created;
-        let uid = snapshot.uid(&ObjectRef::new(resource::Kind::Manifest, &self.record.name), created);
+        let (object, created) = (ObjectRef::new(resource::Kind::Manifest, &self.record.name), self.record.created);
+        let retained = if self.kind == Kind::PersistentVolumeClaim { RetainedClaim::of(snapshot.state, &object) } else { None };
+        let (uid, created) = retained.map_or_else(|| (snapshot.uid(&object, created), created), |one| (one.uid, one.created));
         Identity { kind: self.kind, name: self.manifest.name().to_owned(), uid, created }
     }
 }

@@ -7,7 +7,8 @@ use api::project::{self, ProjectId};
 use kubeobject::Kind;
 use serde_json::{Value, json};
 
-use super::document::{CLASS, Identity, Item, entries, set, text};
+use super::document::{CLASS, Identity, Item, entries, set, text, without_nulls};
+use super::marks::RetainedClaim;
 use super::pods;
 use super::snapshot::Snapshot;
 use super::workload::Workload;
@@ -35,28 +36,48 @@ pub(super) fn claim_name(workload: &Workload<'_>, template: &Value, slot: u32) -
     format!("{}-{}-{}", text(&template["metadata"]["name"]), workload.identity.name, slot.saturating_sub(1))
 }
 
-/// Returns the claims of the StatefulSets' slots that have a pod or data.
+/// Returns the claims of the StatefulSets' slots that have a pod or data, except those that are stored.
 pub(super) fn template_claims(snapshot: Snapshot<'_>) -> Vec<Value> {
     let mut claims = Vec::new();
     for workload in snapshot.manifests(Kind::StatefulSet).filter_map(|stored| Workload::of_manifest(snapshot, stored)) {
-        let homes = workload.plan().into_iter().flat_map(|planned| &planned.homes).map(|home| home.slot);
-        let slots: BTreeSet<u32> = pods::of(&workload).iter().map(|pod| pod.slot).chain(homes).collect();
-        for template in entries(&workload.spec()["volumeClaimTemplates"]) {
-            claims.extend(slots.iter().map(|slot| template_claim(&workload, template, *slot)));
+        for (_, mut claim) in slot_claims(&workload, pods::of(&workload).iter().map(|pod| pod.slot).collect()) {
+            let status = bound(&claim["spec"]);
+            set(&mut claim, &["status"], status);
+            bind(&mut claim);
+            claims.push(claim);
         }
     }
     claims
 }
 
-fn template_claim(workload: &Workload<'_>, template: &Value, slot: u32) -> Value {
+/// Returns the claims to store when the StatefulSet with this name is deleted: those of the slots that may have data.
+pub fn claims_to_retain(snapshot: Snapshot<'_>, name: &str) -> Vec<(RetainedClaim, Value)> {
+    let stored = snapshot.manifest(Kind::StatefulSet, name);
+    let Some(workload) = stored.and_then(|stored| Workload::of_manifest(snapshot, stored)) else { return Vec::new() };
+    let placed = pods::of(&workload).iter().filter(|pod| pod.placement.is_some()).map(|pod| pod.slot).collect();
+    let claims = slot_claims(&workload, placed).into_iter();
+    claims.map(|(identity, claim)| (RetainedClaim { uid: identity.uid, created: identity.created }, claim)).collect()
+}
+
+/// Returns the claims of these slots and of those with data, without a status. Leaves out the claims that are stored.
+fn slot_claims(workload: &Workload<'_>, mut slots: BTreeSet<u32>) -> Vec<(Identity, Value)> {
+    slots.extend(workload.plan().into_iter().flat_map(|planned| &planned.homes).map(|home| home.slot));
+    let mut claims = Vec::new();
+    for template in entries(&workload.spec()["volumeClaimTemplates"]) {
+        claims.extend(slots.iter().map(|slot| template_claim(workload, template, *slot)));
+    }
+    claims.retain(|(identity, _)| workload.snapshot.manifest(identity.kind, &identity.name).is_none());
+    claims
+}
+
+fn template_claim(workload: &Workload<'_>, template: &Value, slot: u32) -> (Identity, Value) {
     let identity = workload.identity.child(Kind::PersistentVolumeClaim, claim_name(workload, template, slot));
-    let mut claim = identity.object(workload.snapshot.namespace, template.clone());
+    let given = without_nulls(json!({"metadata": template["metadata"], "spec": template["spec"]}));
+    let mut claim = identity.object(workload.snapshot.namespace, given);
     for (key, value) in workload.spec()["selector"]["matchLabels"].as_object().into_iter().flatten() {
         set(&mut claim, &["metadata", "labels", key.as_str()], value.clone());
     }
-    set(&mut claim, &["status"], bound(&template["spec"]));
-    bind(&mut claim);
-    claim
+    (identity, claim)
 }
 
 /// Returns a volume for each claim of the cluster. All projects share this list, so a volume does not name its claim.

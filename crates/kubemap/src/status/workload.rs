@@ -81,6 +81,15 @@ impl<'a> Workload<'a> {
         Self { snapshot, kind, identity, id, stored: None, job: None, container: Some(container), parent: None, hash }
     }
 
+    /// Returns the object that declares the workload: its own manifest, or else its job or container.
+    pub fn declaration(&self) -> ObjectRef {
+        match self.stored.filter(|one| one.kind == self.kind) {
+            Some(stored) => ObjectRef::new(resource::Kind::Manifest, &stored.record.name),
+            None if self.container.is_some() => ObjectRef::new(ObjectKind::Container, self.id.name()),
+            None => ObjectRef::new(ObjectKind::Job, self.id.name()),
+        }
+    }
+
     /// Returns the manifest's spec, or null.
     pub fn spec(&self) -> &'a Value {
         self.stored.map_or(&Value::Null, Stored::spec)

@@ -12,8 +12,10 @@ use serde_json::Value;
 
 /// The annotation in which kubectl repeats the object that it has applied.
 pub(super) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+/// The annotation in which kapp does the same.
+pub(super) const KAPP_ORIGINAL: &str = "kapp.k14s.io/original";
 /// The annotations in which clients repeat an object, or the command line that changed it.
-const REPEATING: [&str; 3] = [LAST_APPLIED, "kubernetes.io/change-cause", "kapp.k14s.io/original"];
+const REPEATING: [&str; 3] = [LAST_APPLIED, "kubernetes.io/change-cause", KAPP_ORIGINAL];
 
 impl Manifests {
     /// Returns the projects in the actor's scope in which it may now read a kind, each with its namespace and the actor's rights

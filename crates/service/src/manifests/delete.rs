@@ -43,9 +43,16 @@ impl Manifests {
         if id.kind == Kind::PersistentVolumeClaim {
             self.cluster.wait_for_reports().await;
             let state = self.cluster.state();
-            if let Some(volume) = slot_volume(&state, &id).filter(|_| id.stored(&state).is_none()) {
+            if let Some(volume) = slot_volume(&state, &id).filter(|_| id.stored(&state).is_none() || id.is_retained(&state)) {
                 check_uid(&state, &id, &deletion.options)?;
-                return Box::pin(self.delete_slot_volume(actor, &volume, dry_run)).await.map_err(failure);
+                if id.is_retained(&state) {
+                    // The preconditions must hold before the data is deleted.
+                    self.transact(actor, true, |txn| self.stage_deletion(txn, &id, &deletion.options)).await?;
+                }
+                Box::pin(self.delete_slot_volume(actor, &volume, dry_run)).await.map_err(failure)?;
+                if !id.is_retained(&self.cluster.state()) {
+                    return Ok(());
+                }
             }
         }
         self.transact(actor, dry_run, |txn| self.stage_deletion(txn, &id, &deletion.options)).await.map(drop)
@@ -62,7 +69,22 @@ impl Manifests {
         if let Some(job) = own_job(&state, id).filter(|_| orphans && id.kind != Kind::Pod) {
             stage_orphan(txn, &job).map_err(failure)?;
         }
-        self.stage_remove(txn, &id.record).map_err(failure)
+        self.stage_remove(txn, &id.record).map_err(failure)?;
+        if id.kind == Kind::StatefulSet { self.stage_retention(txn, &state, id).map_err(failure) } else { Ok(()) }
+    }
+
+    /// Stores the claims that were derived from a StatefulSet in the state `before` its deletion.
+    fn stage_retention(&self, txn: &mut Transaction, before: &ClusterState, id: &ManifestId) -> Result<()> {
+        if before.projects.get(id.project()).is_some_and(|project| project.deleting) {
+            return Ok(());
+        }
+        for (retained, document) in status::claims_to_retain(id.snapshot(before), &id.name) {
+            let name = document["metadata"]["name"].as_str().unwrap_or_default();
+            let claim = ManifestId::new(id.project(), Kind::PersistentVolumeClaim, name)?;
+            claim.stage(txn, self.stored_form(document, None)?)?;
+            txn.edit_metadata(&claim.object(), |metadata| retained.mark(metadata))?;
+        }
+        Ok(())
     }
 
     /// Stages the deletion of the manifest with this stored name, and of its objects. A claim's volume keeps the deleted manifest as
@@ -101,7 +123,8 @@ impl Manifests {
         }
         let stopped = self.cluster.wait_for(|cached| (!is_unmounting(&cached.state, name)).then_some(()));
         timeout(STOP_TIMEOUT, stopped).await.map_err(|_| Error::conflict("the pod of this claim is still stopping"))?;
-        for view in admit::volume::views_named(&state, name) {
+        let views = admit::volume::views_named(&self.cluster.state(), name);
+        for view in views {
             self.volumes.remove(actor, Selector { name: view.name, server: view.server }, false).await?;
         }
         Ok(())
@@ -151,7 +174,9 @@ fn stage_pod(txn: &mut Transaction, id: &ManifestId) -> Result<(), Failure> {
     let why = match (&pod.workload, &pod.placement) {
         (WorkloadId::Job(job), Some(_)) if !state.jobs.contains_key(job) => return Ok(()),
         (WorkloadId::Job(job), Some(placement)) => return jobs::stage_replacement(txn, job, placement.id).map_err(failure),
-        (WorkloadId::Job(_), None) => "is on no node, so there is nothing to replace: change or delete its workload instead",
+        (WorkloadId::Job(_), None) => {
+            return txn.edit_metadata(&pod.declaration, |own| status::count_pod_deletion(own, pod.slot)).map_err(failure);
+        }
         (WorkloadId::Container(_), _) => "is one of Roost's own containers: delete it with Roost's commands",
     };
     Err(Failure::about(Reason::Forbidden, id.kind, &id.name, why))
@@ -176,6 +201,8 @@ fn slot_volume(state: &ClusterState, id: &ManifestId) -> Option<String> {
     both.match_indices('-').find_map(|(at, _)| {
         let job = ManifestId::new(id.project(), Kind::StatefulSet, &both[at + 1..]).ok()?.job().ok()?;
         let volume = Slot { job: job.as_str(), number }.volume(names::object(&both[..at]).ok()?.as_str());
-        (!admit::volume::views_named(state, &volume).is_empty()).then_some(volume)
+        // The server of a pod that has just started may not have reported the volume yet.
+        let is_expected = id.is_retained(state) && is_unmounting(state, &volume);
+        (is_expected || !admit::volume::views_named(state, &volume).is_empty()).then_some(volume)
     })
 }

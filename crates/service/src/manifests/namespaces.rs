@@ -15,6 +15,8 @@ use kubeobject::{
     write::{Change, Write, Written},
 };
 
+const POD_SECURITY: &str = "pod-security.kubernetes.io/enforce";
+
 impl Manifests {
     pub(super) async fn write_namespace(&self, actor: &Actor, write: Write, dry_run: bool) -> Result<Outcome> {
         self.transact(actor, dry_run, |txn| stage_namespace(txn, &write)).await.map(|(outcome, _)| outcome)
@@ -41,9 +43,12 @@ fn stage_namespace(txn: &mut Transaction, write: &Write) -> Result<Outcome> {
     }
     let current = shown(txn, Kind::Namespace, name).ok();
     let created = current.is_none();
-    let Written { document, warnings } = requested(txn, write, name, current)?;
+    let Written { document, mut warnings } = requested(txn, write, name, current)?;
     projects::stage_record(txn, &Name::parse("project", name).map_err(failure)?).map_err(failure)?;
     let changes = metadata_changes(&shown(txn, Kind::Namespace, name)?, &document);
+    if changes.labels.get(POD_SECURITY).is_some_and(Option::is_some) {
+        warnings.push(format!("the label {POD_SECURITY} has no effect: Roost does not enforce the Pod Security Standards"));
+    }
     stage_patch(txn, &reference(Kind::Namespace, name), &changes).map_err(failure)?;
     Ok(Outcome { document: shown(txn, Kind::Namespace, name)?, warnings, created })
 }

@@ -93,7 +93,14 @@ impl Objects {
     fn dependency(&self, state: &ClusterState) -> Option<String> {
         let compiled = &self.compiled;
         for (kind, name) in &compiled.needs {
-            match ManifestId::new(self.id.project(), *kind, name).ok().and_then(|id| id.manifest(state)) {
+            let id = ManifestId::new(self.id.project(), *kind, name).ok();
+            if id.as_ref().is_some_and(|id| id.is_retained(state)) {
+                return Some(format!(
+                    "{} {name:?} can be mounted only through the claim template of its StatefulSet",
+                    kind.as_str()
+                ));
+            }
+            match id.and_then(|id| id.manifest(state)) {
                 None => return Some(format!("{} {name:?} not found", kind.as_str())),
                 Some(needed) if needed.waiting.is_some() => return Some(format!("{} {name:?} is not ready", kind.as_str())),
                 Some(_) => {}

@@ -1,6 +1,10 @@
 //! Finds the record of a Kubernetes object, and converts between the stored document and the one that clients see.
 
-use super::{Manifests, access::LAST_APPLIED, errors::failure};
+use super::{
+    Manifests,
+    access::{KAPP_ORIGINAL, LAST_APPLIED},
+    errors::failure,
+};
 use admit::{Actor, Verb, secret_values::decrypt_secret};
 use api::{
     ClusterState, Error, Name, Result,
@@ -62,6 +66,11 @@ impl ManifestId {
 
     pub fn manifest<'a>(&self, state: &'a ClusterState) -> Option<&'a Manifest> {
         Manifest::of(self.stored(state)?)
+    }
+
+    /// Whether this is a claim that a deleted StatefulSet has left. It has the volume of a slot instead of its own.
+    pub fn is_retained(&self, state: &ClusterState) -> bool {
+        self.kind == Kind::PersistentVolumeClaim && status::RetainedClaim::of(state, &self.object()).is_some()
     }
 
     pub fn snapshot<'a>(&self, state: &'a ClusterState) -> Snapshot<'a> {
@@ -134,6 +143,7 @@ impl Manifests {
         let part = self.confidential(manifest)?;
         set(document, &["data"], part["data"].clone());
         set(document, &["metadata", "annotations", LAST_APPLIED], part["applied"].clone());
+        set(document, &["metadata", "annotations", KAPP_ORIGINAL], part["original"].clone());
         Ok(())
     }
 
@@ -157,7 +167,8 @@ impl Manifests {
         let mut confidential = None;
         if Kind::of(&document) == Some(Kind::Secret) {
             let (data, applied) = (take(&mut document, "", "data"), take(&mut document, "/metadata/annotations", LAST_APPLIED));
-            let part = json!({"data": data, "applied": applied});
+            let original = take(&mut document, "/metadata/annotations", KAPP_ORIGINAL);
+            let part = json!({"data": data, "applied": applied, "original": original});
             let sealed = keyring::current_key(&self.cluster)?.seal(STANDARD.encode(part.to_string()).as_bytes());
             confidential = Some(Secret { value: None, sealed: Some(sealed.into()) });
         }

@@ -133,7 +133,7 @@ impl Pending {
 
     /// Returns the caller that began the wait, with the rights that it has now.
     fn writer(&self, state: &ClusterState) -> Result<Actor> {
-        let actor: Actor = serde_json::from_value(pending.wait.actor.clone().unwrap_or_default())
+        let actor: Actor = serde_json::from_value(self.wait.actor.clone().unwrap_or_default())
             .map_err(|_| Error::failed("the manifest does not record its writer").hint("change it, or create it again"))?;
         // An operator begins a wait by scaling.
         let verb = if actor.may(Verb::Deploy).is_ok() { Verb::Deploy } else { Verb::Operate };

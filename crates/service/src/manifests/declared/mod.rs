@@ -5,7 +5,7 @@ mod stage;
 pub(crate) use super::staging::Staging;
 
 use super::{
-    access::LAST_APPLIED,
+    access::{KAPP_ORIGINAL, LAST_APPLIED},
     delete::own_job,
     errors::api_error,
     pull::login_in,
@@ -106,7 +106,7 @@ fn remove_maintained(document: &mut Value) {
     for key in ["uid", "creationTimestamp", "resourceVersion", "generation", "managedFields"] {
         take(document, "/metadata", key);
     }
-    for key in [LAST_APPLIED, REVISION] {
+    for key in [LAST_APPLIED, KAPP_ORIGINAL, REVISION] {
         take(document, "/metadata/annotations", key);
     }
     if document["metadata"]["annotations"] == json!({}) {
