@@ -52,6 +52,15 @@ async fn dispatch(Api { services, cache }: Api, request: Request) -> Result<Resp
         (Some("eviction"), "create") => write::evict(&call, name, read_body(request).await?).await,
         (Some("scale"), "get") => scale::get(&cache, &call, name).await,
         (Some("scale"), "update" | "patch") => scale::update(&cache, &call, name, read_change(request).await?).await,
+        (None, _) if matches!(kind, Kind::ResourceQuota | Kind::LimitRange) => {
+            let remedy = "set the quotas and default limits of the project (see: roost project --help)";
+            Err(Failure::new(Reason::MethodNotAllowed, format!("{} are read-only in Roost: {remedy}", target.resource.plural)))
+        }
+        (None, _) => {
+            let verbs = discovery::verbs(target.resource).join(", ");
+            let message = format!("Roost does not support {verb} for the kind {}, only {verbs}", kind.as_str());
+            Err(Failure::new(Reason::MethodNotAllowed, message))
+        }
         _ => Err(reply::not_allowed()),
     }
 }

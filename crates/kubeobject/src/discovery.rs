@@ -19,6 +19,10 @@ pub fn document(path: &str) -> Option<Value> {
             let groups: Vec<_> = distinct(Resource::all().map(Resource::group)).into_iter().filter_map(group).collect();
             Some(json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}))
         }
+        // kubectl reads this list before it validates a kind that it cannot patch. An error would hide the kind's name.
+        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions" => Some(json!({
+            "kind": "CustomResourceDefinitionList", "apiVersion": "apiextensions.k8s.io/v1", "metadata": {}, "items": [],
+        })),
         path => resource_list(path).or_else(|| group(path.strip_prefix("/apis/")?)),
     }
 }
@@ -138,6 +142,12 @@ mod tests {
         for path in ["/apis/v1", "/apis/apps/v9", "/api/v1/pods", "/"] {
             assert_eq!(document(path), None, "{path}");
         }
+    }
+
+    #[test]
+    fn custom_resource_definitions_are_an_empty_list_that_is_not_announced() {
+        assert_eq!(document("/apis/apiextensions.k8s.io/v1/customresourcedefinitions").unwrap()["items"], json!([]));
+        assert_eq!(document("/apis/apiextensions.k8s.io/v1"), None);
     }
 
     #[test]

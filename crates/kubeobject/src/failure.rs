@@ -100,7 +100,10 @@ impl Failure {
         let mut details = json!({});
         if let Some((kind, name)) = &self.object {
             let word = if self.reason == Reason::Invalid { kind.as_str() } else { kind.preferred().plural };
-            details = json!({"name": name, "group": kind.preferred().group(), "kind": word});
+            details = json!({"name": name, "kind": word});
+            if !kind.preferred().group().is_empty() {
+                details["group"] = json!(kind.preferred().group());
+            }
         }
         if !self.causes.is_empty() {
             details["causes"] = json!(self.causes);

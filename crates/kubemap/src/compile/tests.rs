@@ -147,3 +147,10 @@ fn data_becomes_a_bundle_except_in_release_records() {
         assert_eq!(named(Kind::Secret, name, json!({"data": {"a": "eA=="}})).unwrap().resources.len(), count);
     }
 }
+
+#[test]
+fn init_containers_and_sidecars_pass_roosts_validation() {
+    let early = json!([{"name": "load", "image": "load"}, {"name": "proxy", "image": "proxy", "restartPolicy": "Always"}]);
+    let job = deployment(json!({}), json!({"initContainers": early}));
+    assert_eq!(api::spec::validate::pod(&job.template).join("; "), "");
+}

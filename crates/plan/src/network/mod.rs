@@ -11,7 +11,7 @@ pub(crate) mod lan;
 pub(crate) mod lease;
 pub(crate) mod mesh;
 pub mod policies;
-pub(crate) mod port_ranges;
+pub mod port_ranges;
 pub(crate) mod published_ports;
 pub(crate) mod routes;
 pub(crate) mod services;

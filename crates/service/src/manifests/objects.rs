@@ -41,7 +41,11 @@ impl Objects {
         let mut compiled = compile::compile(&Input { kind: id.kind, name: &id.name, namespace, document })?;
         qualify(&mut compiled, NameAction::Qualify(id.project())).map_err(failure)?;
         if let Some(job) = &mut compiled.job {
+            compiled.warnings.extend(omit_forbidden_ports(state, job));
             compiled.warnings.extend(keep_instances(state, id.kind, job));
+        }
+        if id.is_retained(state) {
+            compiled.volume = None;
         }
         if let Some(volume) = &mut compiled.volume {
             volume.storage = admit::volume::storage_for(state, &volume.name, volume.storage.size.unwrap_or_default());
@@ -119,6 +123,17 @@ fn qualify(compiled: &mut Compiled, action: NameAction) -> Result<()> {
         spec.visit_names(action)?;
     }
     compiled.volume.visit_names(action)
+}
+
+/// Leaves out the host ports that the job's project may not publish, and returns a warning for each.
+fn omit_forbidden_ports(state: &ClusterState, job: &mut CompiledJob) -> Vec<String> {
+    let (project, mut warnings) = (job.name.project(), Vec::new());
+    job.definition.template.publish.retain(|port| {
+        let Some((_, reason)) = plan::network::port_ranges::obstacle(state, project, port.host_ports()) else { return true };
+        warnings.push(format!("hostPort {} has no effect, because it is {reason}", port.host));
+        false
+    });
+    warnings
 }
 
 /// Whether two templates were compiled from the same pod template.
@@ -215,4 +230,23 @@ pub(super) fn stage_pruning(txn: &mut Transaction, id: &ManifestId, kept: &[Obje
         txn.remove(record)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::project::ProjectId;
+
+    #[test]
+    fn a_host_port_outside_the_projects_ranges_is_left_out_with_a_warning() {
+        let container = json!({"name": "app", "image": "app:1", "ports": [{"containerPort": 80, "hostPort": 80}]});
+        let pod = json!({"metadata": {"name": "web", "namespace": "shop"}, "spec": {"containers": [container]}});
+        for project in [ProjectId::DEFAULT, ProjectId::from_random([1, 2, 3])] {
+            let id = ManifestId::new(project, Kind::Pod, "web").unwrap();
+            let compiled = Objects::compile(&ClusterState::default(), &id, &pod).unwrap().compiled;
+            let is_warned = compiled.warnings.iter().any(|warning| warning.starts_with("hostPort 80 has no effect"));
+            let is_published = !compiled.job.unwrap().definition.template.publish.is_empty();
+            assert_eq!((is_published, is_warned), (project.is_default(), !project.is_default()));
+        }
+    }
 }
