@@ -207,3 +207,29 @@ async fn a_claim_does_not_take_over_a_volume_that_a_mount_has_created() {
     std::sync::Arc::make_mut(state.reports.get_mut("s2").unwrap()).usage.volumes.insert("shop".to_owned());
     assert!(objects.obstacle(&state, true).unwrap().message().contains("belongs to no claim"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_copy_that_kapp_keeps_of_a_secret_is_sealed() {
+    let all = Services::sample().await;
+    cluster::keyring::ensure_initialised(&all.cluster).await.unwrap();
+    let annotations = json!({"kapp.k14s.io/original": "hidden"});
+    let outcome = apply(&all, Kind::Secret, json!({"metadata": {"annotations": annotations}})).await.unwrap();
+    assert_eq!(outcome.document["metadata"]["annotations"], annotations);
+    assert!(!stored(&all, Kind::Secret).document.to_string().contains("hidden"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleting_an_unplaced_pod_changes_only_its_uid() {
+    let (all, kind, mut body) = (Services::sample().await, Kind::Pod, deployment("absent", "a"));
+    body["spec"]["replicas"] = json!(2);
+    body["spec"]["serviceName"] = json!("shop");
+    apply(&all, Kind::StatefulSet, body).await.unwrap();
+    let pods = ["shop-0", "shop-1"].map(|name| ManifestId::new(ProjectId::DEFAULT, kind, name).unwrap());
+    let uids = || pods.each_ref().map(|pod| pod.rendered(&all.cluster.state()).unwrap()["metadata"]["uid"].clone());
+    for _ in 0..2 {
+        let before = uids();
+        all.manifests.delete(&ROOT, Deletion { kind, name: "shop-0".to_owned(), options: Value::Null }, false).await.unwrap();
+        assert_ne!(uids()[0], before[0]);
+        assert_eq!(uids()[1], before[1]);
+    }
+}

@@ -11,7 +11,7 @@ use api::{
     plan::{Owner, Placement},
     project::{DEFAULT, ProjectId},
     resource::{
-        Kind, Manifest, Policy, Spec,
+        Policy,
         policy::{PROJECT_LABEL, PolicyPeer, PolicyPort, PolicyRange, PolicyRule},
         vservice::{INSTANCE_LABEL, TargetPort},
     },
@@ -25,16 +25,11 @@ use std::{
 
 pub(super) type ProjectLabels = BTreeMap<ProjectId, BTreeMap<String, String>>;
 
-/// Returns the labels of every project: its own, those of its Kubernetes namespace, and its name.
+/// Returns the labels of every project: its own and its name.
 pub(super) fn project_labels(state: &ClusterState) -> ProjectLabels {
     let labels = |name: &str| {
         let metadata = state.metadata.get(&ObjectRef::new(ObjectKind::Project, name).path());
         let mut all = metadata.map(|own| own.labels.clone()).unwrap_or_default();
-        let record = Manifest::record_name("Namespace", name).ok().and_then(|stored| state.records.get(Kind::Manifest, &stored));
-        if let Some(Spec::Manifest(namespace)) = record.map(|record| &record.spec) {
-            let given = namespace.document["metadata"]["labels"].as_object().into_iter().flatten();
-            all.extend(given.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))));
-        }
         all.insert(PROJECT_LABEL.to_owned(), name.to_owned());
         all
     };
