@@ -1,0 +1,112 @@
+//! Tests of the web console in Chromium. Each prepares a sandbox and runs a script from `scenarios`, which needs no compiling.
+
+use lab::{Lab, TestCommand, binary};
+use std::{path::Path, process::Command, time::Duration};
+
+const TIMEOUT: Duration = Duration::from_secs(900);
+
+/// Runs a scenario in an empty network namespace. There the browser reaches only the forwarded console, and sees no containers'
+/// interfaces come and go, which would make it abort its requests.
+fn run(lab: &Lab, scenario: &str) {
+    let (source, packages) = (Path::new(env!("CARGO_MANIFEST_DIR")), Path::new(env!("CARGO_TARGET_TMPDIR")).join("browser"));
+    let mut install = Command::new(source.join("../../.ci/browser/install"));
+    install.arg(&packages);
+    TestCommand::new(install).run().assert_code(0);
+    let mut node = Command::new("unshare");
+    node.args(["--net", "sh", "-c", "ip link set lo up && exec node \"$0\""])
+        .arg(source.join(format!("tests/cluster/console/scenarios/{scenario}.mjs")))
+        .current_dir(lab.files())
+        .env("NODE_PATH", packages.join("node_modules"))
+        .env("ROOST", binary())
+        .env("SANDBOX", lab.name())
+        .env("MANAGER_PID", lab.roost_process("s1", "manager").unwrap().pid.to_string());
+    let node = TestCommand::new(node).env("ROOST_SOCKET", &lab.socket("s1").display().to_string());
+    eprintln!("{}", node.timeout(TIMEOUT).run().assert_code(0).text());
+}
+
+fn with_apps(servers: u16, apps: &[&str]) -> Lab {
+    let lab = Lab::with_tiny(servers);
+    for app in apps {
+        lab.import_app_image(app);
+    }
+    lab
+}
+
+#[test]
+fn a_link_signs_in_once_and_a_job_is_scaled() {
+    run(&Lab::with_tiny(3), "sign_in");
+}
+
+#[test]
+#[ignore = "long: waits for an election"]
+fn a_page_stays_live_when_the_leader_is_killed() {
+    let lab = Lab::up_with(3, &["--managers", "3"]);
+    lab.import("tiny", lab::RootFs::tiny());
+    run(&lab, "leader");
+}
+
+#[test]
+#[ignore = "long: waits for replacements"]
+fn a_lost_server_is_shown_and_announced_once() {
+    run(&Lab::with_tiny(3), "lost_server");
+}
+
+#[test]
+#[ignore = "long: waits for a rollback"]
+fn a_failed_upgrade_is_explained() {
+    run(&Lab::with_tiny(1), "rollback");
+}
+
+#[test]
+#[ignore = "long: follows 200,000 lines"]
+fn logs_keep_their_position_and_are_searched_whole() {
+    run(&Lab::with_tiny(1), "logs");
+}
+
+#[test]
+#[ignore = "long: idles for 90 s"]
+fn a_terminal_works_behind_a_proxy() {
+    run(&Lab::with_tiny(1), "terminal");
+}
+
+#[test]
+#[ignore = "long: opens every page"]
+fn untrusted_text_stays_text_and_other_sites_are_refused() {
+    run(&Lab::with_tiny(1), "untrusted");
+}
+
+#[test]
+#[ignore = "long: checks every page in both themes"]
+fn pages_are_accessible() {
+    run(&with_apps(3, &["nginx", "haproxy", "postgresql"]), "accessibility");
+}
+
+#[test]
+#[ignore = "long: restarts the manager"]
+fn a_page_reconnects_and_keeps_typed_text() {
+    run(&Lab::with_tiny(1), "restart");
+}
+
+#[test]
+#[ignore = "long: previews every action"]
+fn previews_change_nothing_and_agree_with_their_commands() {
+    run(&with_apps(3, &["nginx", "haproxy", "postgresql"]), "commands");
+}
+
+#[test]
+#[ignore = "long: builds Nginx from packages"]
+fn a_newcomer_needs_only_the_console() {
+    run(&with_apps(1, &["nginx"]), "newcomer");
+}
+
+#[test]
+#[ignore = "long: opens every page"]
+fn a_viewer_only_reads_their_own_project() {
+    run(&Lab::with_tiny(1), "viewer");
+}
+
+#[test]
+#[ignore = "long: saves screenshots of every page in ROOST_SCREENSHOTS"]
+fn tour() {
+    run(&with_apps(3, &["nginx", "haproxy", "postgresql"]), "tour");
+}

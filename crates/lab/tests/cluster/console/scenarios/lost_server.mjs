@@ -1,0 +1,17 @@
+// The overview shows a lost server and its replaced instances, and announces the loss once.
+import assert from "node:assert/strict";
+import { scenario } from "../support/browser.mjs";
+import { addWeb, sandbox, stopwatch } from "../support/cluster.mjs";
+
+await addWeb(6);
+await scenario(async (tab) => {
+  await tab.signIn();
+  await tab.live();
+  const announcements = await tab.record("#announcer"), sinceKill = stopwatch();
+  await sandbox("kill", "s3");
+  await tab.sees("lost", ".tile:last-child .badge");
+  sinceKill("the loss is shown");
+  await tab.counts(6, ".tile:not(:last-child) .mark.good");
+  sinceKill("the replacements are shown");
+  assert.deepEqual(await announcements(), ["Overview: 1 server is lost"]);
+});

@@ -1,0 +1,48 @@
+// Fills a cluster of three servers with an example for each screen.
+import { writeFileSync } from "node:fs";
+import { resolve } from "node:path";
+import { SERVE, addWeb, roost } from "./cluster.mjs";
+
+export const PASSPHRASE = "a passphrase for the examples";
+
+/** Returns a Compose file whose service runs a script and then serves /www. */
+export const compose = (script) => `services:
+  front:
+    image: tiny
+    command: ["/bin/sh", "-c", "${script}; exec ${SERVE.join(" ")}"]
+    restart: always
+    stop_grace_period: 1s
+    expose: ["80"]
+    volumes: ["media:/srv"]
+    healthcheck: {test: ["CMD", "/bin/wget", "-qO-", "http://127.0.0.1/"], interval: 1s}
+volumes:
+  media: {name: media}
+`;
+
+export async function addExamples() {
+  writeFileSync("passphrase.txt", PASSPHRASE);
+  await addWeb(6);
+  for (const version of [1, 2]) {
+    writeFileSync("stack.yaml", compose(`echo version ${version}`));
+    await roost("apply -f stack.yaml --stack shop");
+  }
+  const serve = `--stop-timeout 0 -- ${SERVE.join(" ")}`;
+  for (const line of [
+    "job upgrade web --env RELEASE=2.4.1 --memory 128M --monitor 0",
+    `job add tiny 4 --name api --cpus 0.25 --memory 256M --health-http 80/ ${serve}`,
+    "autoscale add api --min 4 --max 12 --cpu 60%",
+    "job add tiny 1 --name invoices --schedule @monthly -- /bin/echo sent",
+    "job run invoices",
+    "volume add uploads --server s1",
+    `run -d --name wiki --server s1 --label team=docs --stop-timeout 0 -v uploads:/srv tiny ${SERVE.join(" ")}`,
+    "exec wiki -- /bin/touch /srv/logo.png",
+    "volume snapshot uploads before-upgrade",
+    `backup add volume/uploads --to ${resolve("backups")} --passphrase-file passphrase.txt`,
+    "user add alice",
+    "user grant alice deployer",
+    "webserver add s1 --name edge",
+    "site add edge www.example.org job:web:80 --self-signed",
+    "lb add haproxy s2 -n gateway -b job:api:80",
+    "db add postgresql s3 shop orders --name orders",
+  ]) await roost(line);
+}
