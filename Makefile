@@ -32,13 +32,16 @@ KUBE_TOOLS := $(abspath $(or $(ROOST_KUBE_TOOLS),$(KUBE_PREFIX)/bin))
 STEP := .ci/step
 
 .DEFAULT_GOAL := help
-.PHONY: help packages vm kube-tools build test test-long sim audit conformance fuzz demo bench deb install uninstall fmt clean
+.PHONY: help packages browser vm kube-tools build test test-long sim audit conformance fuzz demo screenshot bench deb install uninstall fmt clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 packages: ## Install the missing packages from packages.txt
 	@.ci/packages packages.txt
+
+browser: packages ## Install the npm packages that drive Chromium in tests
+	@.ci/browser/install $(TARGET_DIR)/tmp/browser
 
 vm: packages ## Fetch the parts of the virtual machine that some tests run in
 	@.ci/vm $(TARGET_DIR)/vm
@@ -58,11 +61,11 @@ build: ## Build the static release binary
 
 # Clippy acts as the compiler, so linting needs no separate pass. Running `cargo clippy` after a build would check every
 # dependency again. Clippy skips optimisations, so the release build uses plain rustc.
-test sim demo conformance: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/.ci/lint
+test sim demo screenshot conformance: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/.ci/lint
 
 # The cheapest checks run first. One build produces both the tests and the binary that the black-box tests run, so that nothing is
 # compiled twice with different features.
-test: packages vm ## Check everything: formatting, tidy, script linters, clippy, unit tests, black-box tests
+test: packages browser vm ## Check everything: formatting, tidy, script linters, clippy, unit tests, black-box tests
 	@$(STEP) "formatting" cargo fmt --all --check
 	@$(STEP) "tidy" cargo xtask tidy
 	@$(STEP) "script linters" .ci/lint-scripts $(TARGET_DIR)/ruff
@@ -74,7 +77,7 @@ test: packages vm ## Check everything: formatting, tidy, script linters, clippy,
 	fi
 
 # The tests run the static release binary, because only that one shows whether Roost depends on the libraries of its host.
-test-long: packages vm kube-tools build ## Run the long tests that make test skips (ONLY=name selects tests; ALL=1 adds the long forms of the others)
+test-long: packages browser vm kube-tools build ## Run the long tests that make test skips (ONLY=name selects tests; ALL=1 adds the long forms of the others)
 	@cargo nextest --version >/dev/null 2>&1 || { echo "make test-long needs cargo-nextest: cargo install --locked cargo-nextest" >&2 && exit 1; }
 	@RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/.ci/lint ROOST_BIN=$(abspath $(RELEASE)) ROOST_LONG=1 ROOST_KUBE_TOOLS=$(KUBE_TOOLS) \
 		$(STEP) "long tests" cargo nextest run $(LOCKED) --workspace --test-threads $(TESTS) \
@@ -106,6 +109,11 @@ demo: packages ## Demonstrate Roost's main use on a sandbox of three servers, th
 	cargo build $(LOCKED) --workspace --bins
 	@ROOST=$(DEBUG) demo/run.sh
 
+screenshot: browser ## Save screenshots of the web console in target/screenshots, and regenerate docs/console.png
+	cargo build $(LOCKED) --workspace --bins --tests
+	ROOST_SCREENSHOTS=$(abspath $(TARGET_DIR))/screenshots cargo test $(LOCKED) --workspace --test cluster -- --ignored --exact console::tour
+	cp $(TARGET_DIR)/screenshots/overview-light.png docs/console.png
+
 bench: packages kube-tools build ## Benchmark the planner, Compose files, user-space WireGuard, service discovery, networks and load balancers, and compare Roost with similar systems
 	@.ci/packages bench/packages.txt
 	cargo bench $(LOCKED) --package roost-plan
@@ -118,6 +126,7 @@ bench: packages kube-tools build ## Benchmark the planner, Compose files, user-s
 	cargo build --release $(LOCKED) --package roost-hollow
 	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow bench/scale.sh
 	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow ROOST_KUBE_TOOLS=$(KUBE_TOOLS) bench/kubeapi.sh
+	@ROOST=$(RELEASE) HOLLOW=$(TARGET_DIR)/release/roost-hollow BROWSER_PACKAGES=$(TARGET_DIR)/tmp/browser bench/console.sh
 	@ROOST=$(RELEASE) bench/discovery.sh
 	@ROOST=$(RELEASE) bench/dns.sh
 	@ROOST=$(RELEASE) bench/network.sh

@@ -219,3 +219,4 @@ upgrade
 lose_leader
 remove_all
 printf '\nall done in %s s\n' "$(since "$began")"
+printf '\nTo open the web console on a new sandbox, run this and follow the link:\n  %q sandbox up && %q ui\n' "$ROOST" "$ROOST"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# hollow.sh <part> <argument…>: runs one part of scale.sh or kubeapi.sh on a new cluster of hollow servers.
+# hollow.sh <part> <argument…>: runs one part of scale.sh, kubeapi.sh or console.sh on a new cluster of hollow servers.
 set -euo pipefail
 # shellcheck source=bench/common.sh
 source "$(dirname "$0")/../common.sh"
@@ -243,6 +243,17 @@ large() {
     if ((PAUSE > 0)); then pause_manager; fi
     if ((${RESTART:-0})); then restart_manager "$1"; fi
     if ((LOSE > 0)); then lose_servers "$1"; fi
+}
+
+footprint() {
+    start_cluster 2
+    sleep 3
+    echo "$ROOST: $(($(stat -c %s "$ROOST") / 1024)) KiB; its idle manager uses $(calc 1 "$(memory VmRSS "$manager") / 1024") MiB"
+}
+
+console() {
+    start_cluster "$(servers_for "${INSTANCES:?}")"
+    SANDBOX='' MANAGER_PID=$manager TMPDIR=$work node "$(dirname "$0")/../console/measure.mjs"
 }
 
 kubeapi() {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 mod certificate;
+mod console;
 mod crash;
 mod disk;
 mod heal;
