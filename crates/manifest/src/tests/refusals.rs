@@ -45,7 +45,7 @@ fn mistakes_in_a_job_are_refused_with_their_position() {
 
 #[test]
 fn mistakes_in_the_structure_are_refused() {
-    let table: [(&[&str], &str); 13] = [
+    let table: [(&[&str], &str); 14] = [
         (&["job: {}"], "a.yaml:1:1: the file has the unknown key \"job\" | did you mean jobs?"),
         (&["- a"], "a.yaml:1:1: the file must be a mapping"),
         (&["jobs: [a]"], "a.yaml:1:1: jobs must be a mapping"),
