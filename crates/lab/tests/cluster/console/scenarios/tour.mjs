@@ -32,6 +32,8 @@ await scenario(async (tab) => {
   // The first links lead to the failing job. These pages have more to show.
   for (const path of ["/job?name=web", "/container?name=web/1", "/logs?name=web", "/terminal?name=web/1", "/"]) {
     await tab.open(path);
+    // The notice is absent while a new instance starts.
+    if (path === "/") await tab.sees("pause", ".notice");
     await save(tab, path);
   }
 });
