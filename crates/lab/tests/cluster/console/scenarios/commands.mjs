@@ -18,10 +18,11 @@ const CASES = {
   ...each("container", "wiki", "stop restart freeze unfreeze delete"),
   ...each("container", "spare", "start"),
   ...each("container", "spare&snapshot=first", "restore"),
-  ...each("server", "s2", "drain cordon undrain uncordon add"),
+  ...each("server", "s2", "drain cordon undrain uncordon"),
   ...each("backup", "uploads", "run prove delete"),
   ...each("volume", "uploads&server=s1&snapshot=before-upgrade", "restore delete"),
   ...each("user", "alice&role=deployer", "revoke delete"),
+  "server-add": { both: /creates? a (join )?token/i },
   "job-add": { name: "new", image: "tiny", count: 2, command: "/bin/sh -c 'sleep 999'" },
   "job-scale?name=web": { count: 8 },
   "job-upgrade?name=web": { memory: "64M" },
@@ -36,12 +37,12 @@ const CASES = {
   "webserver-delete?name=edge": {},
   "site-add": { host: "api.example.org", backend: "job:api:80" },
   "site-delete?name=www.example.org&webserver=edge": {},
-  "balancer-delete?name=gateway": {},
+  "balancer-delete?name=entry": {},
   "app-install?app=nginx": { both: /nginx/i },
   "image-delete?name=unused": {},
   "image-prune": { both: /\S/ },
   "volume-add": { name: "new", server: "s1" },
-  "volume-snapshot?name=uploads&server=s1": { snapshot: "second" },
+  "volume-snapshot?name=uploads&server=s1": { snapshot: "second", both: /takes? (the )?snapshot (uploads@)?second/i },
   "backup-add": { subject: "volume/media", to: resolve("backups"), passphrase: PASSPHRASE, repeated: PASSPHRASE },
   "backup-restore?name=uploads": { as: "copy" },
   "backup-replace?name=uploads": { path: "logo.png" },
@@ -79,7 +80,7 @@ async function compare(tab, both) {
 
 await addExamples();
 for (const name of ["idle", "slow", "held"]) await roost(`job add tiny 1 --name ${name} --health-http 80/ --stop-timeout 0 --`, ...SERVE);
-for (const name of ["slow", "held"]) await roost(`job upgrade ${name} --detach --healthy-deadline 30m --deadline 1h -- /bin/sleep 9999`);
+for (const name of ["slow", "held"]) await roost(`job upgrade ${name} --detach --healthy-deadline 30m -- /bin/sleep 9999`);
 for (const line of ["job stop idle", "run --name spare tiny /bin/true", "snapshot add spare first", "image tag tiny unused"]) {
   await roost(line);
 }
@@ -87,10 +88,11 @@ await until("a rollout to pause", () => roost("job pause held").then(() => true)
 writeFileSync("stack.yaml", FILE);
 await scenario(async (tab) => {
   await tab.signIn();
+  let latest = await changes();
   await checkEach(Object.keys(CASES), async (action) => {
-    const { both, ...fields } = CASES[action], before = await changes();
+    const { both, ...fields } = CASES[action], before = latest;
     await tab.open(`/do/${action}`);
     await tab.fill(fields);
-    await compare(tab, both).finally(async () => assert.deepEqual(await changes(), before));
+    await compare(tab, both).finally(async () => assert.deepEqual((latest = await changes()), before));
   });
 });

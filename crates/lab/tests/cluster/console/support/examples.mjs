@@ -42,7 +42,7 @@ export async function addExamples() {
     "user grant alice deployer",
     "webserver add s1 --name edge",
     "site add edge www.example.org job:web:80 --self-signed",
-    "lb add haproxy s2 -n gateway -b job:api:80",
+    "lb add haproxy s2 -n entry -b job:api:80",
     "db add postgresql s3 shop orders --name orders",
   ]) await roost(line);
 }
