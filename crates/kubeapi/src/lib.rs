@@ -3,6 +3,7 @@
 mod cache;
 mod call;
 mod observed;
+mod pod_row;
 mod present;
 mod read;
 mod reply;

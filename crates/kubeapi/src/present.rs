@@ -6,6 +6,7 @@ use service::manifests::{needs_redaction, redact};
 
 use crate::Call;
 use crate::cache::{Found, set_version};
+use crate::pod_row::Reader;
 
 /// The form of a response. Tables and metadata have their own API version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +88,7 @@ impl Presenter {
             Form::Object => convert::from_preferred(self.call.target.resource, object),
             Form::Metadata(version) => only_metadata(version, object),
             Form::Table(version) => {
-                let cells = table::cells(self.kind(), &object, (cluster::clock::now().0 / 1000).cast_signed());
+                let cells = table::cells(self.kind(), &object, now_seconds());
                 let included = match self.call.parameter("includeObject") {
                     Some("None") => Value::Null,
                     Some("Object") => convert::from_preferred(self.call.target.resource, object),
@@ -122,6 +123,15 @@ impl Presenter {
             out.extend_from_slice(&found.entry.json);
             return Ok(());
         }
+        if let Form::Table(version) = self.form
+            && self.kind() == Kind::Pod
+            && matches!(self.call.parameter("includeObject"), None | Some("Metadata"))
+        {
+            let reader = Reader { version, now_seconds: now_seconds(), needs_redaction: needs_redaction(&found.source.actor) };
+            if found.entry.pod_row.write(&found.entry.json, reader, out) {
+                return Ok(());
+            }
+        }
         append(&self.item(self.permitted(found)?), out)
     }
 
@@ -144,6 +154,10 @@ impl Presenter {
     }
 }
 
+fn now_seconds() -> i64 {
+    (cluster::clock::now().0 / 1000).cast_signed()
+}
+
 fn only_metadata(version: &str, mut object: Value) -> Value {
     let metadata = object.get_mut("metadata").map(Value::take).unwrap_or_default();
     Value::from_iter([("apiVersion", json!(version)), ("kind", json!("PartialObjectMetadata")), ("metadata", metadata)])
@@ -156,6 +170,31 @@ fn append(value: &Value, out: &mut Vec<u8>) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cache::Entry;
+
+    #[test]
+    fn a_kept_row_is_identical_and_is_never_used_for_a_redacted_reader() {
+        let time = "1970-01-01T00:01:00Z";
+        for restarts in [0, 2] {
+            let container = json!({"ready": true, "restartCount": restarts, "lastState": {"terminated": {"finishedAt": time}}});
+            let annotations = json!({"kubernetes.io/change-cause": "\"hunter2\"\né"});
+            let mut pod = json!({
+                "kind": "Pod", "metadata": {"name": "web", "creationTimestamp": time, "annotations": annotations},
+                "spec": {"containers": [{"name": "main"}], "nodeName": "one"},
+                "status": {"phase": "Running", "podIP": "10.0.0.2", "containerStatuses": [container]},
+            });
+            let entry = Entry::new(Kind::Pod, &mut pod, 7);
+            for (version, now) in [("meta.k8s.io/v1", 61), ("meta.k8s.io/v1beta1", 900_000), ("meta.k8s.io/v1", 0)] {
+                let row = json!({"cells": table::cells(Kind::Pod, &pod, now), "object": only_metadata(version, entry.object())});
+                for is_redacted in [true, false] {
+                    let reader = Reader { version, now_seconds: now, needs_redaction: is_redacted };
+                    let (mut out, is_kept) = (Vec::new(), restarts == 0 && !is_redacted);
+                    assert_eq!(entry.pod_row.write(&entry.json, reader, &mut out), is_kept);
+                    assert_eq!(String::from_utf8(out).unwrap(), if is_kept { row.to_string() } else { String::new() });
+                }
+            }
+        }
+    }
 
     #[test]
     fn a_media_range_selects_the_form() {

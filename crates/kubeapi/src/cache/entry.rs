@@ -3,6 +3,8 @@
 use kubeobject::Kind;
 use serde_json::Value;
 
+use crate::pod_row::PodRow;
+
 pub struct Entry {
     pub name: Box<str>,
     pub uid: Box<str>,
@@ -11,6 +13,7 @@ pub struct Entry {
     pub json: Box<[u8]>,
     pub labels: Pairs,
     pub fields: Pairs,
+    pub pod_row: PodRow,
 }
 
 impl Entry {
@@ -26,6 +29,7 @@ impl Entry {
             json: serde_json::to_vec(object).unwrap_or_default().as_slice().into(),
             labels: Pairs::new(labels.map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()))),
             fields: Pairs::new(selectable_fields(kind).map(|key| (key, field(object, key))).filter(|pair| !pair.1.is_empty())),
+            pod_row: PodRow::default(),
         }
     }
 
