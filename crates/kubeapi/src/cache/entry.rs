@@ -1,9 +1,15 @@
 //! One version of an object: its JSON text, and what selectors read.
 
+use std::borrow::Cow;
+
 use kubeobject::Kind;
 use serde_json::Value;
 
 use crate::pod_row::PodRow;
+
+/// The initial sizes of the buffers for an object and for pairs, in bytes. A typical pod fits, so they rarely grow.
+const JSON_BYTES: usize = 4096;
+const PAIRS_BYTES: usize = 512;
 
 pub struct Entry {
     pub name: Box<str>,
@@ -21,12 +27,16 @@ impl Entry {
         set_version(object, version);
         let (object, metadata) = (&*object, &object["metadata"]);
         let labels = metadata["labels"].as_object().into_iter().flatten();
+        let mut json = Vec::<u8>::with_capacity(JSON_BYTES);
+        if serde_json::to_writer(&mut json, object).is_err() {
+            json.clear();
+        }
         Self {
             name: metadata["name"].as_str().unwrap_or_default().into(),
             uid: metadata["uid"].as_str().unwrap_or_default().into(),
             version,
             // Copying avoids the gaps that shrinking each buffer would leave in the heap.
-            json: serde_json::to_vec(object).unwrap_or_default().as_slice().into(),
+            json: json.as_slice().into(),
             labels: Pairs::new(labels.map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()))),
             fields: Pairs::new(selectable_fields(kind).map(|key| (key, field(object, key))).filter(|pair| !pair.1.is_empty())),
             pod_row: PodRow::default(),
@@ -43,7 +53,7 @@ pub struct Pairs(Box<str>);
 
 impl Pairs {
     fn new<'a>(pairs: impl Iterator<Item = (&'a str, impl AsRef<str>)>) -> Self {
-        let mut text = String::new();
+        let mut text = String::with_capacity(PAIRS_BYTES);
         for (key, value) in pairs {
             text.extend([key, "\0", value.as_ref(), "\0"]);
         }
@@ -99,7 +109,7 @@ pub fn selectable_fields(kind: Kind) -> impl Iterator<Item = &'static str> {
     ["metadata.name", "metadata.namespace"].into_iter().chain(own.iter().copied())
 }
 
-fn field(object: &Value, key: &str) -> String {
+fn field<'a>(object: &'a Value, key: &str) -> Cow<'a, str> {
     let (path, default) = match key {
         "source" => ("source.component", ""),
         "status.successful" => ("status.succeeded", "0"),
@@ -108,8 +118,26 @@ fn field(object: &Value, key: &str) -> String {
         _ => (key, ""),
     };
     match path.split('.').fold(object, |value, part| &value[part]) {
-        Value::Null => default.to_owned(),
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
+        Value::Null => Cow::Borrowed(default),
+        Value::String(text) => Cow::Borrowed(text.as_str()),
+        other => Cow::Owned(other.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn an_entry_of_any_size_has_the_exact_text_and_fields() {
+        for name in ["a".to_owned(), "a".repeat(JSON_BYTES)] {
+            let mut job = json!({"metadata": {"name": name}, "status": {"succeeded": 2}});
+            let entry = Entry::new(Kind::Job, &mut job, 7);
+            assert_eq!(entry.json.to_vec(), serde_json::to_vec(&job).unwrap());
+            let fields = ["metadata.name", "metadata.namespace", "status.successful"].map(|key| entry.fields.get(key));
+            assert_eq!(fields, [Some(name.as_str()), None, Some("2")]);
+        }
+        assert_eq!(field(&Value::Null, "spec.hostNetwork"), "false");
     }
 }
