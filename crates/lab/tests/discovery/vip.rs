@@ -93,10 +93,10 @@ fn a_vservice_has_a_name_and_a_node_port_and_loses_no_request_in_an_upgrade() {
     add_web_and_client(lab, &["--label", "app=web"]);
     assert_eq!(count_responses(lab, "http://web.default.svc.cluster.local/", 8).len(), 4);
     assert_eq!(lab.dig("s2", "web-1.web.default.svc.cluster.local"), lab.dig("s2", "web-1.web.internal"));
-    assert!(lab.fails(&["run", "-d", "-p", "30000:80", "tiny", "/bin/true"], 4).stderr.contains("vservice web"));
+    assert!(lab.fails(&["run", "-d", "-p", "32767:80", "tiny", "/bin/true"], 4).stderr.contains("vservice web"));
     ok("scalejob web 2");
     let client = lab.container_netns("s1", &["/bin/sleep", "600"]);
-    let requests = Requests::start(&client, vec![([10, 0, 0, 1], 80).into(), (lab.address("s2"), 30_000).into()]);
+    let requests = Requests::start(&client, vec![([10, 0, 0, 1], 80).into(), (lab.address("s2"), 32_767).into()]);
     ok("job upgrade web --env VERSION=2 --monitor 0");
     requests.stop().assert_none_lost(10);
     ok("vservice delete web");

@@ -88,7 +88,8 @@ impl<'a> HostPorts<'a> {
             port.node_port = kept.filter(|kept| self.take(*kept, port.protocol));
         }
         for port in ports.iter_mut().filter(|port| port.node_port.is_none()) {
-            let mut candidates = NODE_PORTS;
+            // Users who name a node port mostly choose a low one, so those are allocated last.
+            let mut candidates = NODE_PORTS.rev();
             let free = candidates.find(|candidate| self.take(*candidate, port.protocol));
             port.node_port = Some(free.ok_or_else(|| Error::conflict("no node port from 30000 to 32767 is left"))?);
         }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// Returns a cluster in which the jobs `web` and `canary` have the label `app=web` and different ports named `http`.
 fn cluster() -> World {
-    let mut world = world("server s1 8G 4\nserver s2 8G 4\njob web 2 port=30000\njob canary 1\njob other 1 port=8080");
+    let mut world = world("server s1 8G 4\nserver s2 8G 4\njob web 2 port=32767\njob canary 1\njob other 1 port=8080");
     for (job, port) in [("web", 81), ("canary", 82)] {
         let template = Arc::make_mut(&mut Arc::make_mut(world.state.jobs.get_mut(job).unwrap()).template);
         template.labels.insert("app".to_owned(), "web".to_owned());
@@ -36,14 +36,14 @@ fn a_service_takes_only_free_ports_and_keeps_them() {
     let world = &mut cluster();
     let ports = |spec: &Vservice| spec.host_ports().map(|port| port.first).collect::<Vec<_>>();
     let first = store(world, "web", json!({"expose": "servers", "ports": [{"port": 80}]}));
-    assert_eq!(ports(&first), [30_001, 80]);
+    assert_eq!(ports(&first), [32_766, 80]);
     let second = store(world, "web", json!({"expose": "servers", "ports": [{"port": 8080}, {"port": 80}]}));
-    assert_eq!((second.address, ports(&second)), (first.address, vec![30_002, 30_001, 80]));
+    assert_eq!((second.address, ports(&second)), (first.address, vec![32_765, 32_766, 80]));
     assert_eq!(store(world, "web", json!(second)), second);
     let other = store(world, "api", json!({"expose": "servers", "ports": [{"port": 80}]}));
     assert!(other.address != first.address && ports(&other) == [30_003]);
     assert!(put(world, "vservice", "api", json!({"address": first.address, "ports": [{"port": 80}]})).is_err());
-    assert!(put(world, "vservice", "api", json!({"expose": "servers", "ports": [{"port": 80, "node_port": 30_001}]})).is_err());
+    assert!(put(world, "vservice", "api", json!({"expose": "servers", "ports": [{"port": 80, "node_port": 32_766}]})).is_err());
 }
 
 #[test]
