@@ -51,6 +51,9 @@ async fn resources(cx: &Context, path: &str, titles: &[&str]) -> Result<Table> {
     let row = |view: &RecordView| {
         let (name, spec) = (view.record.name.as_str(), &view.record.spec);
         let title = Text::link(name, cx.href("/object", &[("kind", spec.kind().as_str()), ("name", name)]));
+        // Every project lists the default network, but only the default project has its metadata.
+        let is_foreign = name == api::resource::network::DEFAULT && cx.project != api::project::DEFAULT;
+        let title = if is_foreign && matches!(spec, Spec::Network(_)) { Text::plain(name) } else { title };
         match spec {
             Spec::Network(own) => Some(vec![title, Text::plain(own.kind), Text::optional(own.subnet)]),
             Spec::Vservice(own) => Some(vec![title, Text::optional(own.address), Text::optional(own.alias.as_ref())]),
