@@ -41,7 +41,7 @@ fn a_service_takes_only_free_ports_and_keeps_them() {
     assert_eq!((second.address, ports(&second)), (first.address, vec![32_765, 32_766, 80]));
     assert_eq!(store(world, "web", json!(second)), second);
     let other = store(world, "api", json!({"expose": "servers", "ports": [{"port": 80}]}));
-    assert!(other.address != first.address && ports(&other) == [30_003]);
+    assert!(other.address != first.address && ports(&other) == [32_764]);
     assert!(put(world, "vservice", "api", json!({"address": first.address, "ports": [{"port": 80}]})).is_err());
     assert!(put(world, "vservice", "api", json!({"expose": "servers", "ports": [{"port": 80, "node_port": 32_766}]})).is_err());
 }
