@@ -41,7 +41,7 @@ pub fn plot(chart: &Chart) -> Plot<'_> {
 
 /// Returns a round number above the value.
 fn axis_top(value: f64) -> f64 {
-    let value = value.max(0.01);
+    let value = if value > 0.0 { value.max(0.01) } else { 1.0 };
     let step = 10_f64.powf(value.log10().floor());
     ((value / step).floor() + 1.0) * step
 }

@@ -2,6 +2,7 @@
 
 use super::{autoscaling, forms, job_actions as actions, parts, revisions, usage};
 use crate::context::{Context, search_field, segment};
+use crate::screens::data::parts::time;
 use api::{
     Result,
     plan::RolloutState,
@@ -44,16 +45,14 @@ fn first_cells(cx: &Context, job: &JobView) -> Vec<Text> {
 }
 
 fn healthy(job: &JobView) -> Text {
-    Text::Plain(format!("{} of {}", job.running, job.wanted()))
+    Text::optional(job.spec.schedule.is_none().then(|| format!("{} of {}", job.running, job.wanted())))
 }
 
 /// Returns a job's schedule, and the time of its next run.
 fn timing(job: &JobView) -> [Text; 2] {
     let schedule = job.spec.schedule.as_ref().map(|own| format!("{} ({})", own.cron, own.zone()));
-    [
-        Text::optional(schedule),
-        Text::optional(job.spec.timetable.as_ref().and_then(|times| times.next).filter(|_| !job.spec.stopped)),
-    ]
+    let next = job.spec.timetable.as_ref().and_then(|times| times.next).filter(|_| !job.spec.stopped);
+    [Text::optional(schedule), next.map_or_else(|| Text::optional(next), time)]
 }
 
 fn list_page(cx: &Context, title: &str, table: Table, add: Option<Button>) -> Page {
