@@ -21,10 +21,13 @@ pub const SPECS: &[(&str, &str)] = &[
     ("dbs", r#"{"engine": "mysql", "server": "s1", "image": {"name": "tiny"}, "replication": SECRET}"#),
     ("endpoints", r#"{"server": "s1", "address": "10.0.1.200", "image": {"name": "tiny"}}"#),
     ("lbs", r#"{"servers": ["s1"], "image": {"name": "tiny"}, "port": 80}"#),
+    ("manifests", r#"{"document": {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "theirs"}}}"#),
     ("networks", "{}"),
+    ("policies", r#"{"selector": [{"key": "app", "values": ["theirs"]}], "ingress": []}"#),
     ("rules", r#"{"action": "allow", "from": "default", "to": "theirs"}"#),
     ("secrets", "SECRET"),
     ("stacks", r#"{"objects": [{"kind": "config", "name": "part", "spec": {"text": "hunter2"}}]}"#),
+    ("vservices", r#"{"ports": [{"port": 80}]}"#),
     ("webhooks", r#"{"url": "http://127.0.0.1:9/in", "secret": SIGNING, "events": ["server"]}"#),
     ("webservers", r#"{"server": "s1", "image": {"name": "tiny"}}"#),
 ];
@@ -68,6 +71,7 @@ pub fn name_in(collection: &str) -> &'static str {
         "dbs" => "db",
         "endpoints" => "dns",
         "lbs" | "chains" => "lb",
+        "manifests" => "serviceaccount-theirs",
         "webservers" => "front",
         _ => "theirs",
     }
