@@ -77,6 +77,7 @@ fn the_creation_and_deletion_of_each_resource_is_recorded_once() {
             assert_eq!(own.iter().map(|record| record.method.as_str()).collect::<Vec<_>>(), ["PUT", "DELETE"], "{route}");
             let object = match *collection {
                 "stacks" => "operation ".to_owned(),
+                "policies" => format!("policy {}", name_in(collection)),
                 _ => format!("{} {}", collection.trim_end_matches('s'), name_in(collection)),
             };
             assert!(own.iter().all(|record| record.objects.iter().any(|one| one.starts_with(&object))), "{own:?}");
