@@ -169,8 +169,14 @@ impl Pod {
     pub fn start_pending(&mut self, task: &ShimTask, listener: BorrowedFd<'_>) -> Result<(), StartFailure> {
         while let Some(index) = self.next_to_start(task) {
             // Join the namespaces of a running container, because they cannot be reached through one that has exited.
-            let leader = self.containers.iter().find(|container| container.exit_code.is_none()).map(|container| container.main);
-            let container = start_container(&ContainerSetup { task, index, leader }, listener).map_err(|refusal| {
+            let running = self.containers.iter().filter(|container| container.exit_code.is_none());
+            let leader = running.map(|container| container.main).find(|pid| !has_left_namespaces(*pid));
+            let started = start_container(&ContainerSetup { task, index, leader }, listener);
+            if started.is_err() && leader.is_some_and(has_left_namespaces) {
+                // That container exited during the start, so the next attempt chooses another one or none.
+                continue;
+            }
+            let container = started.map_err(|refusal| {
                 let name = &task.pod.containers[index].name;
                 StartFailure { message: format!("container {name} could not be started: {}", refusal.message), ..refusal }
             })?;
@@ -184,6 +190,11 @@ impl Pod {
         let mut all = task.pod.containers.iter();
         all.position(|one| self.find(&one.name).is_none() && self.unmet_dependency(task, one).is_none())
     }
+}
+
+/// Whether a process has exited, even if it has not been reaped yet.
+fn has_left_namespaces(pid: i32) -> bool {
+    std::fs::read_link(format!("/proc/{pid}/ns/ipc")).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
 }
 
 /// The result from the process that creates a container. That process sends nothing if it has executed `lxc-start`.

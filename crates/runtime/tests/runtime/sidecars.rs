@@ -33,6 +33,17 @@ fn any_failure_fails_a_pod_that_waits_for_all() {
 }
 
 #[test]
+fn a_container_starts_although_the_previous_one_exits_meanwhile() {
+    let bed = &TestBed::app();
+    for millis in (0..40).step_by(2) {
+        let mut pod = bed.pod(&format!("sleep 0.{millis:03}"));
+        pod.containers.push(bed.container("second", "exit 3"));
+        pod.containers.iter_mut().for_each(|container| container.lifecycle.wait_for_all = true);
+        assert_eq!(bed.run(&pod).0, Some(3), "after {millis} ms");
+    }
+}
+
+#[test]
 fn root_is_refused_on_request() {
     let bed = &TestBed::app();
     let mut pod = bed.pod("true");
