@@ -154,7 +154,7 @@ fn queries_are_the_fields_of_what_handlers_read() {
     assert_eq!(query("/v1/containers/{target}/kill", "post"), names("signal"));
     assert_eq!(query("/v1/images:import", "post"), names("name! server"));
     assert_eq!(query("/v1/images:build", "post"), names("server"));
-    assert_eq!(query("/v1/events", "get"), names("follow after"));
+    assert_eq!(query("/v1/events", "get"), names("follow after before kind name q tail"));
     // An optional query parameter is a plain integer, not "integer or null".
     let tail = &document["paths"]["/v1/containers/{target}/logs"]["get"]["parameters"];
     let tail = tail.as_array().unwrap().iter().find(|parameter| parameter["name"] == "tail").unwrap();

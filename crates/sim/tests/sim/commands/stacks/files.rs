@@ -337,7 +337,7 @@ fn the_export_of_every_kind_gives_the_same_export_on_an_empty_cluster() {
         .filter(|kind| !Kind::SHARED.contains(kind) && **kind != Kind::Manifest)
         .map(|kind| ObjectKind::from(*kind));
     for kind in resources.chain([ObjectKind::Job, ObjectKind::Container, ObjectKind::Volume]) {
-        assert!(first.lines().any(|line| line == format!("{kind}s:")), "no {kind} in:\n{first}");
+        assert!(first.lines().any(|line| line == format!("{kind}s:").replace("policys", "policies")), "no {kind} in:\n{first}");
     }
     assert_eq!(on_new_cluster(first.clone()), first);
 }
