@@ -60,7 +60,8 @@ pub struct Stack {
     pub name: Name,
     /// Whether the name is only that of the directory.
     pub is_name_implied: bool,
-    /// The objects that name no namespace, ordered by kind and name. There is at least one object or namespace.
+    /// The objects for the selected project, ordered by kind and name. Kubernetes objects that name a namespace are in
+    /// `namespaces` instead. At least one of the two fields has an entry.
     pub objects: Vec<StackObject>,
     /// The namespaces of Kubernetes manifests, in the order of the files.
     pub namespaces: Vec<Namespace>,

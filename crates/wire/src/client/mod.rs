@@ -215,7 +215,7 @@ impl Client {
         notices.stale_age.filter(|_| !notices.ignores_stale)
     }
 
-    /// Like [`Self::stale_age`], for the responses since the last call, including ignored ones.
+    /// Like [`Self::stale_age`], for the responses since the last call. [`Self::ignore_stale_answers`] does not affect it.
     pub fn take_stale_age(&self) -> Option<Duration> {
         self.pool.notices().stale_age.take()
     }
