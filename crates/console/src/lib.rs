@@ -6,3 +6,8 @@ mod screens;
 mod server;
 
 pub use server::router;
+
+/// Returns the method and path of each action, for the test that compares them with the API's operations.
+pub fn action_routes() -> impl Iterator<Item = &'static str> {
+    screens::actions().map(|action| action.route)
+}

@@ -28,6 +28,7 @@ use wire::server::{ApiError, Body, ndjson, receiver_stream};
 const INSTALL: &str = "/v1/apps/{name}/install";
 
 pub const OPERATIONS: &[Operation] = &[post(INSTALL, "install_app", "Start to install an app, and return the operation")
+    .query::<DryRun>()
     .request_body::<GetRequest>()
     .json_response::<ChangeSummary>()];
 
@@ -89,21 +90,23 @@ async fn get_image(
 }
 
 async fn get(
-    State(apps): State<Apps>,
-    Extension(actor): Extension<Actor>,
+    Acting { subject: apps, actor }: Acting<Apps>,
     Named(name): Named<Name>,
-    Body(request): Body<GetRequest>,
+    Query(query): Query<DryRun>,
+    Body(mut request): Body<GetRequest>,
 ) -> Result<Response, ApiError> {
+    request.dry_run |= query.dry_run;
     let InstallStream { operation, lines } = apps.stream_install(&actor, &name, request).await?;
     Ok((AppendHeaders(operation.map(|id| (api::operation::HEADER, id))), ndjson(receiver_stream(lines))).into_response())
 }
 
 async fn install(
-    State(apps): State<Apps>,
-    Extension(actor): Extension<Actor>,
+    Acting { subject: apps, actor }: Acting<Apps>,
     Named(name): Named<Name>,
-    Body(request): Body<GetRequest>,
+    Query(query): Query<DryRun>,
+    Body(mut request): Body<GetRequest>,
 ) -> JsonResult<ChangeSummary> {
+    request.dry_run |= query.dry_run;
     Ok(Json(apps.install(&actor, &name, request).await?))
 }
 

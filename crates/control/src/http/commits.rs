@@ -45,16 +45,20 @@ fn accepted_response(accepted: Accepted) -> Response {
 async fn commit(
     Acting { subject: commits, actor }: Acting<Commits>,
     NamedTarget(target): NamedTarget,
-    NamedBody(request): NamedBody<CommitRequest>,
+    Query(query): Query<DryRun>,
+    NamedBody(mut request): NamedBody<CommitRequest>,
 ) -> Result<Response, ApiError> {
+    request.dry_run |= query.dry_run;
     Ok(accepted_response(commits.commit(&actor, &target, &request)?))
 }
 
 async fn clone(
     Acting { subject: commits, actor }: Acting<Commits>,
     NamedTarget(target): NamedTarget,
-    NamedBody(request): NamedBody<CloneRequest>,
+    Query(query): Query<DryRun>,
+    NamedBody(mut request): NamedBody<CloneRequest>,
 ) -> Result<Response, ApiError> {
+    request.dry_run |= query.dry_run;
     Ok(accepted_response(commits.clone_container(&actor, &target, request).await?))
 }
 
@@ -65,8 +69,10 @@ async fn list(State(commits): State<Commits>, NamedTarget(target): NamedTarget) 
 async fn add(
     Acting { subject: commits, actor }: Acting<Commits>,
     NamedTarget(target): NamedTarget,
-    NamedBody(request): NamedBody<SnapshotRequest>,
+    Query(query): Query<DryRun>,
+    NamedBody(mut request): NamedBody<SnapshotRequest>,
 ) -> Result<Response, ApiError> {
+    request.dry_run |= query.dry_run;
     Ok(accepted_response(commits.start_snapshot(&actor, &target, &request)?))
 }
 

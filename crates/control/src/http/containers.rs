@@ -98,8 +98,10 @@ async fn detail(
 
 async fn create(
     Acting { subject: containers, actor }: Acting<Containers>,
-    NamedBody(request): NamedBody<ContainerRequest>,
+    Query(query): Query<DryRun>,
+    NamedBody(mut request): NamedBody<ContainerRequest>,
 ) -> JsonResult<ChangeSummary> {
+    request.dry_run |= query.dry_run;
     Ok(Json(containers.create(&actor, &request).await?))
 }
 

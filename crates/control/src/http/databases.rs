@@ -3,6 +3,7 @@
 use super::{
     Acting, ApiState, JsonResult,
     openapi::operation::{Operation, post},
+    query::DryRun,
     scoped::Named,
 };
 use admit::Actor;
@@ -38,6 +39,7 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<PromoteQuery>()
         .json_response::<ChangeSummary>(),
     post(UPGRADE, "upgrade_db", "Start to upgrade a database instance to another image")
+        .query::<DryRun>()
         .request_body::<UpgradeRequest>()
         .json_response::<ChangeSummary>(),
     post(DUMP, "dump_db", "Stream a dump of one database; the connection is aborted if the dump fails")
@@ -48,6 +50,7 @@ pub const OPERATIONS: &[Operation] = &[
         .takes_bytes()
         .lines::<OperationView>(),
     post(GRANT, "grant_db", "Give a user all privileges on a database, and create both if they do not exist")
+        .query::<DryRun>()
         .request_body::<GrantRequest>()
         .json_response::<ChangeSummary>(),
     post(DROP, "drop_db", "Start to delete one database of an instance, with its data")
@@ -103,11 +106,12 @@ struct UpgradeRequest {
 }
 
 async fn upgrade(
-    State(databases): State<Databases>,
-    Extension(actor): Extension<Actor>,
+    Acting { subject: databases, actor }: Acting<Databases>,
     Named(name): Named<Name>,
-    Body(request): Body<UpgradeRequest>,
+    Query(query): Query<DryRun>,
+    Body(mut request): Body<UpgradeRequest>,
 ) -> JsonResult<ChangeSummary> {
+    request.dry_run |= query.dry_run;
     Ok(Json(databases.upgrade(&actor, &name, &request.image, request.dry_run).await?))
 }
 
@@ -149,8 +153,10 @@ async fn restore(
 async fn grant(
     Acting { subject: databases, actor }: Acting<Databases>,
     Named(name): Named<Name>,
-    Body(request): Body<GrantRequest>,
+    Query(query): Query<DryRun>,
+    Body(mut request): Body<GrantRequest>,
 ) -> JsonResult<ChangeSummary> {
+    request.dry_run |= query.dry_run;
     Ok(Json(databases.grant(&actor, &name, &request).await?))
 }
 

@@ -83,8 +83,10 @@ async fn list_runs(Acting { subject: jobs, .. }: Acting<Jobs>, Named(name): Name
 async fn start_run(
     Acting { subject: jobs, actor }: Acting<Jobs>,
     Named(name): Named<Name>,
-    Body(request): Body<RunRequest>,
+    Query(query): Query<DryRun>,
+    Body(mut request): Body<RunRequest>,
 ) -> JsonResult<JobCreated> {
+    request.dry_run |= query.dry_run;
     Ok(Json(jobs.start_run(&actor, &name, &request).await?))
 }
 
@@ -122,24 +124,30 @@ async fn show(
 
 async fn create(
     Acting { subject: jobs, actor }: Acting<Jobs>,
-    NamedBody(request): NamedBody<JobRequest>,
+    Query(query): Query<DryRun>,
+    NamedBody(mut request): NamedBody<JobRequest>,
 ) -> JsonResult<JobCreated> {
+    request.dry_run |= query.dry_run;
     Ok(Json(jobs.create(&actor, &request).await?))
 }
 
 async fn scale(
     Acting { subject: jobs, actor }: Acting<Jobs>,
     Named(name): Named<Name>,
-    NamedBody(request): NamedBody<ScaleRequest>,
+    Query(query): Query<DryRun>,
+    NamedBody(mut request): NamedBody<ScaleRequest>,
 ) -> JsonResult<ChangeSummary> {
+    request.dry_run |= query.dry_run;
     Ok(Json(jobs.scale(&actor, &name, &request).await?))
 }
 
 async fn upgrade(
     Acting { subject: jobs, actor }: Acting<Jobs>,
     Named(name): Named<Name>,
-    NamedBody(request): NamedBody<UpgradeRequest>,
+    Query(query): Query<DryRun>,
+    NamedBody(mut request): NamedBody<UpgradeRequest>,
 ) -> JsonResult<ChangeSummary> {
+    request.dry_run |= query.dry_run;
     Ok(Json(jobs.upgrade(&actor, &name, request).await?))
 }
 

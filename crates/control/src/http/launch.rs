@@ -3,15 +3,17 @@
 use super::{
     Acting, ApiState, JsonResult,
     openapi::operation::{Operation, post},
+    query::DryRun,
     scoped::NamedBody,
 };
-use api::view::{LaunchRequest, LaunchResponse};
-use axum::{Json, Router, routing};
+use api::view::{LaunchRequest, LaunchResponse, LaunchWorkload};
+use axum::{Json, Router, extract::Query, routing};
 use service::launch::Launch;
 
 /// The OpenAPI operations of these routes.
 pub const OPERATIONS: &[Operation] =
     &[post(LaunchRequest::PATH, "launch", "Create or upgrade a workload, and fetch its images first")
+        .query::<DryRun>()
         .request_body::<LaunchRequest>()
         .json_response::<LaunchResponse>()];
 
@@ -21,7 +23,13 @@ pub fn routes() -> Router<ApiState> {
 
 async fn launch(
     Acting { subject, actor }: Acting<Launch>,
-    NamedBody(request): NamedBody<LaunchRequest>,
+    Query(query): Query<DryRun>,
+    NamedBody(mut request): NamedBody<LaunchRequest>,
 ) -> JsonResult<LaunchResponse> {
+    match &mut request.workload {
+        LaunchWorkload::Container(container) => container.dry_run |= query.dry_run,
+        LaunchWorkload::Job(job) => job.dry_run |= query.dry_run,
+        LaunchWorkload::Upgrade { request: upgrade, .. } => upgrade.dry_run |= query.dry_run,
+    }
     Ok(Json(subject.launch(&actor, request).await?))
 }

@@ -19,6 +19,7 @@ mod deprecated;
 mod diagnostics;
 mod discovery;
 mod drill;
+mod dry_run;
 mod events;
 mod fleets;
 pub mod forwarded;
@@ -170,6 +171,7 @@ fn router(api: ApiState) -> Router {
         .fallback(unknown_route)
         .layer(middleware::from_fn(rejections_to_json))
         .layer(middleware::from_fn_with_state(kubernetes::Adapter::new(&api), kubernetes::serve))
+        .layer(middleware::from_fn(dry_run::refuse_unsupported))
         .layer(middleware::from_fn(local_names::rewrite))
         .layer(middleware::from_fn_with_state(Arc::clone(&recorder), recording::proceed))
         .layer(middleware::from_fn_with_state(api.clone(), auth::authorise))

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// The query parameter for a dry run, on routes whose request body has no such field.
+/// The query parameter for a dry run. If the request body has such a field too, either of them asks for one.
 #[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
 #[schemars(rename = "Trying")]
 pub struct DryRun {

@@ -1,7 +1,7 @@
 //! The routes that move and copy containers.
 
 use super::{
-    ApiState, JsonResult,
+    Acting, ApiState, JsonResult,
     query::DryRun,
     scoped::{InScope, NamedBody, NamedTarget},
     watch::{WatchQuery, watch},
@@ -30,11 +30,12 @@ pub fn routes() -> Router<ApiState> {
 }
 
 async fn start(
-    State(transfers): State<Transfers>,
-    Extension(actor): Extension<Actor>,
+    Acting { subject: transfers, actor }: Acting<Transfers>,
     NamedTarget(target): NamedTarget,
-    NamedBody(request): NamedBody<TransferRequest>,
+    Query(query): Query<DryRun>,
+    NamedBody(mut request): NamedBody<TransferRequest>,
 ) -> JsonResult<TransferAccepted> {
+    request.dry_run |= query.dry_run;
     Ok(Json(transfers.begin(&actor, &target, request).await?))
 }
 

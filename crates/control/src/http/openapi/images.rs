@@ -19,6 +19,7 @@ use service::registry::RegistryChange;
 
 pub const OPERATIONS: &[Operation] = &[
     post("/v1/images:outdated", "outdated_images", "Compare the images in use with their tags")
+        .read_only()
         .request_body::<OutdatedRequest>()
         .json_response::<Vec<ImageUse>>(),
     get("/v1/images", "list_images", "List images").json_response::<Vec<WithMetadata<ImageRecord>>>(),
@@ -48,6 +49,7 @@ pub const OPERATIONS: &[Operation] = &[
         .lines::<ImageProgress>(),
     post("/v1/images:pull", "pull_image", "Pull from a registry").request_body::<PullRequest>().lines::<ImageProgress>(),
     post("/v1/images:tags", "list_tags", "List an image's tags in its registry")
+        .read_only()
         .request_body::<PullRequest>()
         .json_response::<Vec<String>>(),
     post("/v1/images:bootstrap", "bootstrap_image", "Create a base image from a distribution's packages")
@@ -66,6 +68,7 @@ pub const OPERATIONS: &[Operation] = &[
         .request_body::<RegistryChange>()
         .json_response::<ChangeSummary>(),
     post("/v1/registry/login", "try_login", "Test a login at an external registry")
+        .read_only()
         .request_body::<LoginRequest>()
         .json_response::<()>(),
 ];

@@ -59,6 +59,11 @@ fn operations() -> impl Iterator<Item = &'static Operation> {
 
 /// Returns the id of the operation that matches a request.
 pub fn operation_id(method: &str, path: &str) -> Option<&'static str> {
+    find(method, path).map(|one| one.id)
+}
+
+/// Returns the operation that matches a request.
+pub fn find(method: &str, path: &str) -> Option<&'static Operation> {
     let fits = |pattern: &str| {
         let mut parts = path.split('/');
         pattern.split('/').all(|own| parts.next().is_some_and(|part| own == part || own.starts_with('{')))
@@ -66,7 +71,7 @@ pub fn operation_id(method: &str, path: &str) -> Option<&'static str> {
     };
     // Comparing the first characters of the path rules out nearly every operation cheaply.
     let mut near = operations().filter(|one| one.path.get(..7) == path.get(..7) && one.method.eq_ignore_ascii_case(method));
-    near.find(|one| fits(one.path)).map(|one| one.id)
+    near.find(|one| fits(one.path))
 }
 
 fn path_parameters() -> impl Iterator<Item = &'static PathParameter> {

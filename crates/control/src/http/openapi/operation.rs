@@ -1,6 +1,6 @@
 //! Defines one API operation and renders it as an OpenAPI Operation Object.
 
-use super::schemas::{Type, parameters};
+use super::schemas::{self, Type, parameters};
 use api::{path, stream};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
@@ -43,6 +43,7 @@ pub struct Operation {
     /// the query requests it.
     lines: Option<Type>,
     is_deprecated: bool,
+    is_read_only: bool,
 }
 
 const fn operation(method: &'static str, path: &'static str, id: &'static str, summary: &'static str) -> Operation {
@@ -57,6 +58,7 @@ const fn operation(method: &'static str, path: &'static str, id: &'static str, s
         answer: None,
         lines: None,
         is_deprecated: false,
+        is_read_only: false,
     }
 }
 
@@ -135,6 +137,19 @@ impl Operation {
     /// Marks an operation that new clients should not use.
     pub const fn deprecated(self) -> Self {
         Self { is_deprecated: true, ..self }
+    }
+
+    /// Marks a `POST` that changes nothing.
+    pub const fn read_only(self) -> Self {
+        Self { is_read_only: true, ..self }
+    }
+
+    /// Whether the operation is marked as read-only, or has `dry_run` among its query parameters.
+    pub fn accepts_dry_run(&self) -> bool {
+        let has_field = |query: &Type| {
+            (query.inline)(&mut schemas::generator()).get("properties").is_some_and(|fields| fields.get("dry_run").is_some())
+        };
+        self.is_read_only || self.query.iter().chain(&self.more_query).any(has_field)
     }
 
     /// Renders the OpenAPI Operation Object, given its path parameters and the schema of errors.

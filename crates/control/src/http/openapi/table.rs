@@ -81,6 +81,7 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/apps", "list_apps", "List installed apps, without their secrets").json_response::<Vec<WithMetadata<AppRecord>>>(),
     get("/v1/apps/{name}", "show_app", "Show an installed app, with its secrets").json_response::<WithMetadata<AppRecord>>(),
     post("/v1/apps/{name}/get", "get_app", "Install an app from the app store, with all its parts")
+        .query::<DryRun>()
         .request_body::<GetRequest>()
         .lines::<GetProgress>(),
     delete("/v1/apps/{name}/get", "give_up_app", "Cancel an app's installation and wait for its rollback").json_response::<()>(),

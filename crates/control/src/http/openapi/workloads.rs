@@ -29,6 +29,7 @@ pub const OPERATIONS: &[Operation] = &[
         .list_response::<ContainerView>()
         .more_query::<WorkloadQuery>(),
     post("/v1/containers", "create_container", "Create a container")
+        .query::<DryRun>()
         .request_body::<ContainerRequest>()
         .json_response::<ChangeSummary>(),
     get("/v1/containers/{target}", "show_container", "Show a container").watch_response::<ContainerView>(),
@@ -94,10 +95,12 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<ContainerQuery>()
         .json_response::<Vec<FileChange>>(),
     post("/v1/containers/{target}/commit", "commit_container", "Create an image from a container's current files")
+        .query::<DryRun>()
         .request_body::<CommitRequest>()
         .json_response::<ChangeSummary>()
         .lines::<ImageProgress>(),
     post("/v1/containers/{target}/clone", "clone_container", "Clone a container with its current files")
+        .query::<DryRun>()
         .request_body::<CloneRequest>()
         .json_response::<ChangeSummary>()
         .lines::<ImageProgress>(),
@@ -110,6 +113,7 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/containers/{target}/snapshots", "list_snapshots", "List a container's snapshots")
         .json_response::<Vec<WithMetadata<ImageRecord>>>(),
     post("/v1/containers/{target}/snapshots", "take_snapshot", "Take a snapshot of a container")
+        .query::<DryRun>()
         .request_body::<SnapshotRequest>()
         .json_response::<ChangeSummary>()
         .lines::<ImageProgress>(),
@@ -120,6 +124,7 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<DryRun>()
         .json_response::<ChangeSummary>(),
     post("/v1/containers/{target}/transfer", "transfer_container", "Start moving or copying a container to a server")
+        .query::<DryRun>()
         .request_body::<TransferRequest>()
         .json_response::<TransferAccepted>(),
     get("/v1/transfers", "list_transfers", "List moves and copies of containers").watch_response::<Vec<TransferView>>(),
@@ -135,11 +140,15 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<OverviewQuery>()
         .json_response::<Overview>(),
     get("/v1/jobs", "list_jobs", "List jobs, without their runs").list_response::<JobView>().more_query::<InstancesQuery>(),
-    post("/v1/jobs", "create_job", "Create a job").request_body::<JobRequest>().json_response::<JobCreated>(),
+    post("/v1/jobs", "create_job", "Create a job").query::<DryRun>().request_body::<JobRequest>().json_response::<JobCreated>(),
     get("/v1/jobs/{name}", "show_job", "Show a job").watch_response::<JobView>().more_query::<InstancesQuery>(),
     delete("/v1/jobs/{name}", "delete_job", "Delete a job").query::<DryRun>().json_response::<ChangeSummary>(),
-    post("/v1/jobs/{name}/scale", "scale_job", "Scale a job").request_body::<ScaleRequest>().json_response::<ChangeSummary>(),
+    post("/v1/jobs/{name}/scale", "scale_job", "Scale a job")
+        .query::<DryRun>()
+        .request_body::<ScaleRequest>()
+        .json_response::<ChangeSummary>(),
     post("/v1/jobs/{name}/upgrade", "upgrade_job", "Upgrade or roll back a job")
+        .query::<DryRun>()
         .request_body::<UpgradeRequest>()
         .json_response::<ChangeSummary>(),
     post("/v1/jobs/{name}/stop", "stop_job", "Stop a job's instances and its schedule")
@@ -153,6 +162,7 @@ pub const OPERATIONS: &[Operation] = &[
     post("/v1/jobs/{name}/resume", "resume_job", "Resume a job's rollout").query::<DryRun>().json_response::<ChangeSummary>(),
     get("/v1/jobs/{name}/runs", "list_job_runs", "List a job's runs").json_response::<Vec<RunView>>(),
     post("/v1/jobs/{name}/runs", "run_job", "Run one task with a job's settings")
+        .query::<DryRun>()
         .request_body::<RunRequest>()
         .json_response::<JobCreated>(),
     post("/v1/jobs/{name}/start-empty/{slot}", "start_empty", "Let an instance start on another server with empty volumes")

@@ -2,6 +2,7 @@
 
 mod access;
 mod compatibility;
+mod dry_run;
 mod responses;
 
 use super::{describe, operation::Operation};

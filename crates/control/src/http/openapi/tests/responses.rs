@@ -71,7 +71,7 @@ fn forbid_unknown_fields(schema: &mut Value) {
     alternatives.for_each(forbid_unknown_fields);
 }
 
-async fn send_request(router: &Router, method: &str, path: &str, body: &Value) -> (u16, Value) {
+pub(super) async fn send_request(router: &Router, method: &str, path: &str, body: &Value) -> (u16, Value) {
     let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
     let mut request = Request::builder().method(method).uri(path).body(body).unwrap();
     request.extensions_mut().insert(Principal::Root);
