@@ -16,7 +16,7 @@ use api::{
     },
     spec::{ImageRef, JobSpec},
 };
-use cluster::Transaction;
+use cluster::{CachedState, Transaction};
 use serde_json::json;
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -69,11 +69,21 @@ fn is_unrecorded(state: &ClusterState, volume: &str) -> bool {
     !state.volumes.contains_key(volume) && !admit::volume::views_named(state, volume).is_empty()
 }
 
+/// Whether a wait was begun with an API token that no longer exists.
+pub(super) fn is_revoked(cached: &CachedState, wait: &ManifestWait) -> bool {
+    let writer = wait.actor.clone().and_then(|actor| serde_json::from_value::<admit::Actor>(actor).ok());
+    let Some(admit::access::Caller::Token(id)) = writer.map(|actor| actor.caller) else { return false };
+    // The signed token of an instance is not stored, and its id is not part of a hash.
+    id.bytes().all(|byte| byte.is_ascii_hexdigit()) && !cached.api_tokens.keys().any(|hash| hash.starts_with(id.as_str()))
+}
+
 impl Objects {
-    /// Returns the wait to store. The `earlier` one of the same document is kept, unless it was refused to another caller.
+    /// Returns the wait to store. The `earlier` one of the same document is kept, unless it was refused to another caller
+    /// or its token is revoked.
     pub fn wait(&self, txn: &Transaction, obstacle: &Obstacle, earlier: Option<ManifestWait>) -> ManifestWait {
         let job = self.compiled.job.as_ref().map(|job| (job.name.clone(), Arc::new(job.definition.template.clone())));
         let new = ManifestWait { job, ..obstacle.wait(txn) };
+        let earlier = earlier.filter(|old| !is_revoked(&txn.cached(), old));
         earlier.filter(|old| old.cause != ManifestWaitCause::Refused || old.actor == new.actor).unwrap_or(new)
     }
 

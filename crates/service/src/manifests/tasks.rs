@@ -5,7 +5,7 @@ use super::{
     delete::own_job,
     errors::{api_error, failure},
     objects::Objects,
-    obstacle::Obstacle,
+    obstacle::{Obstacle, is_revoked},
     stored::ManifestId,
 };
 use crate::volumes::Selector;
@@ -23,7 +23,7 @@ use api::{
     },
     volume::Volume,
 };
-use cluster::Transaction;
+use cluster::{CachedState, Transaction};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -132,12 +132,15 @@ impl Pending {
     }
 
     /// Returns the caller that began the wait, with the rights that it has now.
-    fn writer(&self, state: &ClusterState) -> Result<Actor> {
+    fn writer(&self, cached: &CachedState) -> Result<Actor> {
+        if is_revoked(cached, &self.wait) {
+            return Err(Error::not_allowed("its writer's token no longer exists").hint("change it, or create it again"));
+        }
         let actor: Actor = serde_json::from_value(self.wait.actor.clone().unwrap_or_default())
             .map_err(|_| Error::failed("the manifest does not record its writer").hint("change it, or create it again"))?;
         // An operator begins a wait by scaling.
         let verb = if actor.may(Verb::Deploy).is_ok() { Verb::Deploy } else { Verb::Operate };
-        let current = actor.in_scope(state, actor.scope, cluster::clock::now()).ok().filter(|now| now.may(verb).is_ok());
+        let current = actor.in_scope(&cached.state, actor.scope, cluster::clock::now()).ok().filter(|now| now.may(verb).is_ok());
         current.ok_or_else(|| Error::not_allowed("its writer may no longer change it").hint("change it, or create it again"))
     }
 
@@ -190,7 +193,7 @@ impl Manifests {
     }
 
     async fn complete(&self, pending: &Pending) -> Result<()> {
-        let actor = pending.writer(&self.cluster.state())?;
+        let actor = pending.writer(&self.cluster.cached())?;
         let state = self.cluster.state();
         let Some(manifest) = pending.manifest(&state) else { return Ok(()) };
         let objects = Objects::compile(&state, &pending.id, &manifest.document).map_err(api_error)?;
@@ -212,7 +215,7 @@ impl Manifests {
         }
         let _blocker = self.images.block_pruning().await;
         // A pull can take minutes.
-        let actor = pending.writer(&self.cluster.state())?;
+        let actor = pending.writer(&self.cluster.cached())?;
         self.cluster.transact(&actor, false, |txn| self.stage_completion(txn, pending, volume.as_ref())).await.map(drop)
     }
 

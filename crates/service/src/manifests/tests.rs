@@ -186,6 +186,28 @@ async fn a_wait_does_not_outlast_the_role_of_its_writer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_wait_does_not_outlast_the_token_of_its_writer() {
+    for (revokes, applies_again) in [(false, false), (true, false), (true, true)] {
+        let (all, kind) = (Services::sample().await, Kind::Deployment);
+        let grant = serde_json::from_value(json!({"api": {"role": "admin"}})).unwrap();
+        let token = all.tokens.create(&ROOT, &grant).await.unwrap();
+        let writer = Actor::token(token.id.clone(), &token.api.as_ref().unwrap().grant);
+        let write = own_write(kind.preferred(), &id(kind), Change::Patch(PatchType::Apply, deployment("late:1", "a")));
+        all.manifests.write(&writer, write, false).await.unwrap();
+        if revokes {
+            all.tokens.revoke(&ROOT, &token.id, false).await.unwrap();
+        }
+        if applies_again {
+            apply(&all, kind, deployment("late:1", "a")).await.unwrap();
+        }
+        import(&all, "late:1", "sha256:11").await;
+        let refusal = all.manifests.run(&due(&all)[0]).await.err().map(|error| error.kind);
+        assert_eq!(refusal, (revokes && !applies_again).then_some(api::Kind::NotAllowed));
+        assert_eq!(all.cluster.state().jobs.contains_key("shop"), refusal.is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_deployer_supplies_nothing_to_a_waiting_privileged_workload() {
     let (all, kind, mut body) = (Services::sample().await, Kind::ConfigMap, deployment("late:1", "a"));
     let deployer = alice(&all, api::user::ProjectRole::Deployer).await;
