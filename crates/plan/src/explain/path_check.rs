@@ -4,7 +4,7 @@
 //! a firewall may drop pings to a server and still let its tunnel through.
 
 use crate::{
-    network::dns_names::address,
+    network::{dns_names::address, policies},
     resource::{self, db::clients::explain},
 };
 use api::{
@@ -15,7 +15,7 @@ use api::{
         dataplane::BGP_PORT,
         wireguard::PORT,
     },
-    plan::{Placement, Wanted},
+    plan::{Owner, Placement, Wanted},
     resource::{NetworkType, Rule, network::DEFAULT},
     spec::{NetworkMode, PodTemplate, Protocol},
 };
@@ -71,27 +71,47 @@ struct PathEnd<'a> {
     name: &'a Name,
     server: &'a ServerSpec,
     container: Option<&'a Placement>,
+    owner: Option<Owner<'a>>,
 }
 
 impl<'a> PathEnd<'a> {
     fn find(state: &'a ClusterState, target: &'a Target) -> Result<Self> {
         let name = &target.name;
         if let Some(server) = state.servers.get(name).filter(|_| target.slot.is_none() && target.server.is_none()) {
-            return Ok(Self { target, name, server, container: None });
+            return Ok(Self { target, name, server, container: None, owner: None });
         }
         // During a replacement a slot has two instances. Prefer the one that is ready.
-        let placed = explain::instances(state, target).map(|(_, placement)| placement);
-        let placement = placed.min_by_key(|placement| (placement.wanted != Wanted::Run, !state.is_ready(placement)));
-        let placement =
+        let placed = explain::instances(state, target);
+        let placement = placed.min_by_key(|(_, placement)| (placement.wanted != Wanted::Run, !state.is_ready(placement)));
+        let (owner, placement) =
             placement.ok_or_else(|| Error::not_found(format!("no server and no container {target} that is placed")))?;
         let server = state.servers.get(&placement.server);
         let server = server.ok_or_else(|| Error::not_found(format!("{name} is on {}, which is gone", placement.server)))?;
-        Ok(Self { target, name, server, container: Some(placement) })
+        Ok(Self { target, name, server, container: Some(placement), owner: Some(owner) })
     }
 
     fn paths_to(&self, state: &ClusterState, to: &PathEnd<'_>) -> Vec<PathCheck> {
         let servers = (self.server.name != to.server.name).then(|| between_servers(state, self.server, to.server));
-        servers.into_iter().chain(self.to_container(state, to)).collect()
+        servers.into_iter().chain(self.to_container(state, to).map(|check| self.name_policies(state, to, check))).collect()
+    }
+
+    /// Gives each probe that a policy drops that policy as its diagnosis. The probe still runs, because a server may not
+    /// enforce policies.
+    fn name_policies(&self, state: &ClusterState, to: &PathEnd<'_>, mut check: PathCheck) -> PathCheck {
+        let (Some(from), Some(to)) = (self.owner.zip(self.container), to.owner.zip(to.container)) else { return check };
+        let mut is_dropped = false;
+        for step in check.steps.iter_mut().filter(|step| step.hop == Hop::Container) {
+            if let Some(message) = policies::explain::refusal(state, from, to, &step.attempt.what) {
+                step.message = message;
+                step.hint = "see what the policies allow: roost policy list".to_owned();
+                is_dropped = true;
+            }
+        }
+        if is_dropped {
+            // The policy may also drop the probe of the network's link, which would then be reported instead.
+            check.steps.retain(|step| !matches!(step.hop, Hop::Udp | Hop::Route));
+        }
+        check
     }
 
     /// Returns the step that tests a WireGuard or BGP network's own link to the other server, by pinging that server's gateway

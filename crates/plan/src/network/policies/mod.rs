@@ -1,5 +1,6 @@
 //! Resolves policies to addresses, and selects those that a server needs.
 
+pub(crate) mod explain;
 mod resolve;
 
 use api::{

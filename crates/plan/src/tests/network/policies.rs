@@ -9,7 +9,10 @@ use crate::{
     },
 };
 use api::{
-    network::policies::Permit,
+    network::{
+        connectivity::{Outcome, PathCheckQuery},
+        policies::Permit,
+    },
     project::{InboundRule, Project, ProjectId, ProjectSettings},
     resource::{Kind, policy::PROJECT_LABEL, vservice::INSTANCE_LABEL},
     spec::{NamedPort, Protocol},
@@ -61,4 +64,25 @@ fn a_selected_instance_waits_for_a_server_that_enforces_policies() {
     put(world, "policy", "p", json!({"ingress": []})).unwrap();
     world.run("container a\nsettle");
     assert!(world.why("a").contains("enforce policies"));
+}
+
+#[test]
+fn the_network_check_names_the_policy_that_drops_its_probe() {
+    let some_ports = json!([{"ports": [{"port": 80}]}]);
+    for (policy, expected) in [
+        (json!({"ingress": []}), "the incoming connections of b are limited by policy p: a is not allowed"),
+        (json!({"egress": []}), "the outgoing connections of a are limited by policy p: b is not allowed"),
+        (json!({"ingress": some_ports}), "policy p: a is allowed only on ports"),
+        (json!({"ingress": [], "egress": some_ports}), "policy p: a is not allowed"),
+        (json!({"ingress": [{"peers": [{}]}]}), "do not arrive"),
+        (json!({"selector": [{"key": INSTANCE_LABEL, "values": ["a"]}], "ingress": []}), "do not arrive"),
+    ] {
+        let world = &mut world("server s1 8G 4\ncontainer a\ncontainer b");
+        put(world, "policy", "p", policy).unwrap();
+        world.run("settle");
+        let checks = crate::path_checks(&world.state, &PathCheckQuery { from: "a".parse().ok(), to: "b".parse().ok() }).unwrap();
+        let message = |outcome: Outcome| checks[0].diagnose(Some(vec![outcome; checks[0].probes().count()].as_slice())).message;
+        assert!(message(Outcome::Silent).unwrap().contains(expected), "{expected}");
+        assert_eq!(message(Outcome::Fine), None);
+    }
 }
