@@ -96,7 +96,8 @@ pub async fn run(client: &Client, args: ClusterUpgradeArgs) -> Result<u8> {
 fn require_none_skipped(servers: &std::collections::BTreeMap<Name, ServerProgress>) -> Result<()> {
     let skipped = servers.iter().filter(|(_, progress)| matches!(progress, ServerProgress::Skipped { .. }));
     let details: Vec<_> = skipped.map(|(name, progress)| format!("{name} was {}", describe(progress))).collect();
-    let error = Error::failed(format!("{} of {} servers did not get the binary", details.len(), servers.len()));
+    let error =
+        Error::failed(format!("{} of {} did not get the binary", details.len(), output::counted(servers.len(), "server")));
     if details.is_empty() { Ok(()) } else { Err(Error { details, ..error }) }
 }
 

@@ -333,11 +333,13 @@ async fn wait_until_gone(client: &Client, name: &Name, timeout: Span) -> Result<
                 remaining(Error::conflict(format!("fleet {name} is deleted, but {left} of its servers must stay"))).hint(hint)
             );
         } else if left > 0 && began.elapsed() >= timeout.duration() {
-            return Err(
-                remaining(Error::not_placed(format!("fleet {name} still has {left} machines after {timeout}"))).hint(hint)
-            );
+            return Err(remaining(Error::not_placed(format!(
+                "fleet {name} still has {} after {timeout}",
+                output::counted(left, "machine")
+            )))
+            .hint(hint));
         }
-        line.set(0, 1, &format!("{left} machines left"));
+        line.set(0, 1, &format!("{} left", output::counted(left, "machine")));
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     line.finish();

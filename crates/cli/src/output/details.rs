@@ -61,7 +61,7 @@ fn to_node(value: Value<'_>) -> Option<Node> {
         Value::Number(_) => integer(value).map(|number| Node::Text(number.to_string())),
         Value::Char(text) => Some(Node::Text(printable(&text.to_string()))),
         Value::String(text) => (!text.is_empty()).then(|| Node::Text(printable(&text))),
-        Value::Bytes(bytes) => Some(Node::Text(format!("{} bytes", bytes.len()))),
+        Value::Bytes(bytes) => Some(Node::Text(super::counted(bytes.len(), "byte"))),
         Value::Seq(items) | Value::Tuple(items) => list(items),
         Value::Map(entries) => fields(entries.into_iter().filter_map(|(key, value)| Some((inline(&to_node(key)?)?, value)))),
         Value::Struct(named) => structure(&named.name, named.data),
@@ -108,7 +108,7 @@ fn quantity(type_name: &str, value: &Value<'_>) -> Option<String> {
     let number = u64::try_from(integer(value.clone())?).ok()?;
     match type_name {
         "Bytes" => Some(Bytes(number).to_string()),
-        "Cpu" => Some(format!("{} cores", Cpu(u32::try_from(number).ok()?))),
+        "Cpu" => Some(super::counted(Cpu(u32::try_from(number).ok()?), "core")),
         "Span" => Some(exact_duration(number)),
         "Timestamp" => {
             let time = jiff::Timestamp::from_millisecond(i64::try_from(number).ok()?).ok();

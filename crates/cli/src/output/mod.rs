@@ -204,9 +204,20 @@ fn csv<T>(rows: &[T], columns: &[Column<T>]) -> String {
     std::iter::once(head.join(",")).chain(body).map(|line| line + "\n").collect()
 }
 
+/// Returns a number with a noun whose plural ends in `s`, such as `1 server` or `2 servers`.
+pub fn counted(number: impl std::fmt::Display, noun: &str) -> String {
+    let number = number.to_string();
+    format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_one_is_singular() {
+        assert_eq!([0.0, 1.0, 1.5, 11.0].map(|number| counted(number, "core")), ["0 cores", "1 core", "1.5 cores", "11 cores"]);
+    }
 
     #[derive(Serialize)]
     struct Row {

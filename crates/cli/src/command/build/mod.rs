@@ -168,7 +168,7 @@ pub async fn build(client: &Client, args: BuildArgs) -> Result<u8> {
     }
     if args.change.dry_run {
         let steps: usize = plan.stages.iter().map(|stage| 1 + stage.instructions.len()).sum();
-        return print_planned_action(&format!("build image {full} in {steps} steps"));
+        return print_planned_action(&format!("build image {full} in {}", crate::output::counted(steps, "step")));
     }
     ensure_base_systems(client, &plan, args.server.as_ref()).await?;
     if args.pull {

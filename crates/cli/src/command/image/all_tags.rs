@@ -24,7 +24,7 @@ pub async fn pull(client: &Client, args: PullArgs) -> Result<u8> {
     let request = PullRequest { server, insecure, login, ..PullRequest::new(&args.image) };
     let tags: Vec<String> = client.send(Method::POST, &format!("{}:tags", path::IMAGES), &request).await?;
     if args.change.dry_run {
-        return print_planned_action(&format!("pull {} images of {}", tags.len(), args.image));
+        return print_planned_action(&format!("pull {} of {}", output::counted(tags.len(), "image"), args.image));
     }
     for tag in tags {
         let one = PullRequest { image: format!("{}:{tag}", args.image), ..request.clone() };
@@ -48,7 +48,7 @@ pub async fn push(client: &Client, args: PushArgs) -> Result<u8> {
         return Err(Error::not_found(format!("no image {repository} of any tag in this cluster")).hint("see: roost image list"));
     }
     if args.change.dry_run {
-        return print_planned_action(&format!("push {} images of {repository} to {to}", all.len()));
+        return print_planned_action(&format!("push {} of {repository} to {to}", output::counted(all.len(), "image")));
     }
     let (insecure, login) = (args.registry.insecure, resolve_login(args.registry.user, to).await?);
     for image in all {

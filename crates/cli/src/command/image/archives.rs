@@ -157,7 +157,7 @@ pub async fn load(client: &Client, args: LoadArgs) -> Result<u8> {
         output::print(&format!("Loaded image: {}\n", image.name))?;
     }
     if !args.quiet {
-        message::done(&format!("{} images in {:.1} s", images.len(), took.as_secs_f32()));
+        message::done(&format!("{} in {:.1} s", output::counted(images.len(), "image"), took.as_secs_f32()));
     }
     let fits = |platform: &str| images.iter().try_for_each(|image| super::check_platform(image, platform));
     args.platform.as_deref().map_or(Ok(()), fits).map(|()| 0)

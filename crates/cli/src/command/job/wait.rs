@@ -155,7 +155,7 @@ fn count_lines<'a>(counts: impl Iterator<Item = (&'a str, usize)>, servers: usiz
     let line = |(server, count)| format!("{server}  {count} instance{}", if count == 1 { "" } else { "s" });
     let mut lines: Vec<String> = counts.take(MAX_LISTED).map(line).collect();
     if servers > lines.len() {
-        lines.push(format!("and {} more servers", servers - lines.len()));
+        lines.push(format!("and {}", crate::output::counted(servers - lines.len(), "more server")));
     }
     lines
 }

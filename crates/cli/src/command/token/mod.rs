@@ -95,7 +95,7 @@ pub async fn run(client: &Client, command: TokenCommand) -> Result<u8> {
             print_planned_action("create a token for the registry")
         }
         TokenCommand::Create(args) if args.change.dry_run => {
-            print_planned_action(&format!("create a token for {} servers", args.uses))
+            print_planned_action(&format!("create a token for {}", output::counted(args.uses, "server")))
         }
         TokenCommand::Create(args) => {
             let access = if args.push { Access::Push } else { Access::Pull };

@@ -32,8 +32,8 @@ fn describe(rule: &Autoscaler) -> String {
     let targets = [
         rule.cpu.map(|cpu| format!("{cpu}% CPU")),
         rule.memory.map(|memory| format!("{memory}% memory")),
-        rule.connections.map(|count| format!("{count} connections")),
-        rule.requests.map(|count| format!("{count} requests per second")),
+        rule.connections.map(|count| crate::output::counted(count, "connection")),
+        rule.requests.map(|count| format!("{} per second", crate::output::counted(count, "request"))),
     ];
     let targets: Vec<String> = targets.into_iter().flatten().collect();
     let aim = if targets.is_empty() { String::new() } else { format!(", each with at most {}", targets.join(" and ")) };
