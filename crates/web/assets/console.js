@@ -3,8 +3,9 @@
 /** @param {string} id */
 const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 
-/** @typedef {{ request: { abort: () => void }, text: string, response?: { status: number } }} Exchange */
-/** @typedef {{ ctx?: Exchange, data: string, status?: number }} Detail */
+/** @typedef {{ request: { abort: () => void }, text: string, response?: { status: number }, hx?: { redirect?: string } }} Exchange */
+/** @typedef {{ connection: { reader?: ReadableStreamDefaultReader }, message: { event: string }, cancelled: boolean }} Delivery */
+/** @typedef {{ ctx?: Exchange, data: string, status?: number } & Delivery} Detail */
 
 /**
  * Listens to an event of htmx or of the live stream.
@@ -77,8 +78,49 @@ function watchUpdates(source) {
   });
 }
 
+/** Returns whether an update could change text that is selected, or a link that is being clicked. */
+function isInUse() {
+  const selection = getSelection();
+  return [...document.querySelectorAll(".region")]
+    .some((region) => region.matches(":active") || (!selection?.isCollapsed && selection?.containsNode(region, true)));
+}
+
+/** Drops updates while the page is in use. It then closes the stream, because a new one sends every region. @param {HTMLElement} badge */
+function pauseWhileInUse(badge) {
+  let isPaused = false;
+  on(badge, "htmx:sse:before:message", async (delivery) => {
+    delivery.cancelled = !delivery.message.event && isInUse();
+    if (!delivery.cancelled || isPaused) return;
+    for (isPaused = true; isInUse(); await new Promise((resolve) => setTimeout(resolve, 200))) {
+      if (badge.textContent === "Live") Object.assign(badge, { textContent: "Paused", className: "badge warning" });
+      badge.title = "Updates wait while text is selected.";
+    }
+    isPaused = false;
+    badge.title = "";
+    delivery.connection.reader?.cancel();
+  });
+}
+
+/** Keeps a form from being sent twice, and asks before a long text that has not been sent is lost. @param {HTMLElement} form */
+function guardAction(form) {
+  let isEdited = false;
+  /** @param {boolean} disabled */
+  const disable = (disabled) => form.querySelectorAll("button").forEach((button) => (button.disabled = disabled));
+  form.addEventListener("input", ({ target }) => (isEdited ||= target instanceof HTMLTextAreaElement));
+  // htmx drops clicks only until the answer arrives, which can be before the second click or the next page.
+  form.querySelector("[value=run]")?.addEventListener("click", (event) => /** @type {UIEvent} */ (event).detail > 1 && event.preventDefault());
+  on(form, "htmx:after:request", ({ ctx }) => {
+    if (!ctx?.hx?.redirect) return;
+    isEdited = false;
+    disable(true);
+  });
+  addEventListener("pageshow", () => disable(false));
+  addEventListener("beforeunload", (event) => isEdited && event.preventDefault());
+}
+
 /** @param {HTMLElement} form */
 function watchAction(form) {
+  guardAction(form);
   const result = byId("result");
   /** @param {string} textContent */
   const fail = (textContent) => {
@@ -114,6 +156,7 @@ const connection = document.getElementById("connection");
 if (connection) {
   watchConnection(connection);
   watchUpdates(connection);
+  pauseWhileInUse(connection);
 }
 if (document.getElementById("action")) watchAction(byId("action"));
 
@@ -127,6 +170,9 @@ filters?.addEventListener("submit", (event) => {
   for (const [name, value] of new FormData(filters)) if (value) query.set(name, String(value));
   location.search = query.toString();
 });
+// After Back, the browser would restore what was typed for the next list.
+filters?.setAttribute("autocomplete", "off");
+addEventListener("pageshow", ({ persisted }) => persisted && filters?.reset());
 
 document.addEventListener("click", ({ target }) => {
   if (target instanceof Element && target.matches("[data-copy]")) copy(target);

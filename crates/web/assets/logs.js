@@ -6,13 +6,19 @@
 const MAX_LINES = 2000, MAX_CHARACTERS = 500_000;
 // A new connection starts OVERLAP_MS early, because servers deliver lines with different delays. SILENCE_MS is over two pings.
 const DRAW_MS = 200, RETRY_MS = 1000, OVERLAP_MS = 5000, SILENCE_MS = 50_000;
-const [view, status, warning, follow, wrap] = ["log", "log-status", "log-warning", "log-follow", "log-wrap"]
+// A stopped container may start again, so an ended log is read again after a pause that grows to MAX_RECHECK_MS.
+const END = "End of the log", MAX_RECHECK_MS = 10_000;
+// Terminal control sequences, as the server writes them.
+const SEQUENCE = /\\u\{1b\}\[[\d;:?]*[A-Za-z]/g, RETURN = /(\\u\{d\})+/g;
+const [view, status, warning, follow, wrap, plain] = ["log", "log-status", "log-warning", "log-follow", "log-wrap", "log-plain"]
   .map((id) => /** @type {HTMLInputElement} */ (document.getElementById(id)));
 /** @type {Entry[]} */
 const lines = [];
 /** @type {Positions} */
 const received = new Map();
 let undrawn = 0, characters = 0, latest = 0, drawnTop = 0, isPaused = false, connection = new AbortController();
+/** How often the log has ended since its last line. */
+let endings = 0;
 
 /** @param {HTMLElement} element @param {string} text */
 function say(element, text) {
@@ -26,6 +32,7 @@ function add(line, repeated) {
   repeated.delete(line.instance);
   received.set(line.instance, { at: line.at, count: last?.at === line.at ? last.count + 1 : 1 });
   latest = Math.max(latest, line.at);
+  endings = 0;
   undrawn++;
   lines.push(line);
   characters += line.text.length;
@@ -37,7 +44,7 @@ function row({ at, name, stderr, text }) {
   const element = document.createElement("div"), origin = document.createElement("span");
   origin.textContent = `${new Date(at).toISOString().slice(0, -1).replace("T", " ")} ${name && `${name} `}${stderr ? "stderr " : ""}`;
   if (stderr) element.className = "log-stderr";
-  element.append(origin, text);
+  element.append(origin, plain.checked ? text.replace(SEQUENCE, "").replace(RETURN, "\n") : text);
   return element;
 }
 
@@ -62,7 +69,7 @@ function draw() {
 
 /** Reads one connection. Returns the final status, or throws if another attempt may succeed. @param {() => void} onData */
 async function read(onData) {
-  const resume = latest ? `&resume=${new Date(latest - OVERLAP_MS).toISOString()}` : "";
+  const resume = latest ? `&resume=${new Date(latest - (endings ? 0 : OVERLAP_MS)).toISOString()}` : "";
   const response = await fetch(view.dataset.stream + resume, { signal: connection.signal, cache: "no-store" });
   if (!response.ok || !response.body) {
     const isText = response.headers.get("content-type")?.startsWith("text/plain");
@@ -70,18 +77,19 @@ async function read(onData) {
     if (response.status < 500 && response.status !== 429) return `The log cannot be read: ${reason}`;
     throw reason;
   }
-  say(status, "Connected");
+  if (!endings) say(status, "Connected");
   say(warning, "");
   const repeated = structuredClone(received), reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   for (let rest = "", chunk; !(chunk = await reader.read()).done; onData()) {
     const batches = (rest + chunk.value).split("\n");
     rest = batches.pop() ?? "";
     for (const entry of /** @type {Entry[]} */ (batches.flatMap((batch) => JSON.parse(batch)))) {
-      if (entry.kind === "end") return "End of the log";
+      if (entry.kind === "end") return END;
       if (entry.kind === "failure") throw entry.text;
       if (entry.kind === "line") add(entry, repeated);
       else say(warning, `Warning: ${entry.text}. ${warning.textContent}`.slice(0, 1000));
     }
+    if (!endings || batches.includes("[]")) say(status, "Connected");
   }
   throw new Error("the stream was closed");
 }
@@ -93,7 +101,9 @@ async function connect() {
   let heard = Date.now();
   const timer = setInterval(() => (document.hidden || Date.now() - heard > SILENCE_MS) && connection.abort(), RETRY_MS);
   try {
-    say(status, await read(() => (heard = Date.now())));
+    const outcome = await read(() => (heard = Date.now()));
+    say(status, outcome);
+    if (outcome === END && !new URLSearchParams(location.search).get("until")) setTimeout(connect, Math.min(++endings * RETRY_MS, MAX_RECHECK_MS));
   } catch (reason) {
     say(status, typeof reason === "string" ? `Reconnecting: ${reason}` : "Reconnecting…");
     setTimeout(connect, RETRY_MS);
@@ -108,6 +118,13 @@ wrap.addEventListener("change", () => {
   if (view.classList.toggle("log-wrapped", wrap.checked)) url.searchParams.set("wrap", "true");
   else url.searchParams.delete("wrap");
   history.replaceState(history.state, "", url);
+});
+plain.checked = localStorage.getItem("plain-logs") === "true";
+plain.addEventListener("change", () => {
+  localStorage.setItem("plain-logs", String(plain.checked));
+  view.replaceChildren(...lines.map(row));
+  undrawn = 0;
+  drawnTop = view.scrollTop;
 });
 follow.addEventListener("click", () => (isPaused = !isPaused));
 view.addEventListener("selectstart", () => (isPaused = true));

@@ -22,6 +22,10 @@ class Tab {
     this.page = page;
     const fault = (text) => faults.push(`${page.url()}: ${text}`);
     page.on("pageerror", fault);
+    page.on("dialog", (dialog) => {
+      if (dialog.type() !== "beforeunload") fault(`dialog: ${dialog.message()}`);
+      dialog.accept();
+    });
     page.on("console", (message) => {
       if (message.type() !== "error") return;
       const text = [message.text(), ...message.args().map((value) => value.remoteObject().description ?? "")].join(" ");
@@ -170,7 +174,7 @@ export async function scenario(steps) {
     await steps(await newTab());
   } catch (error) {
     faults.push(error);
-    for (const tab of tabs) faults.push(`--- ${tab.page.url()}\n${(await tab.text().catch(String)).slice(0, 4000)}`);
+    for (const tab of tabs.filter(({ page }) => !page.isClosed())) faults.push(`--- ${tab.page.url()}\n${(await tab.text().catch(String)).slice(0, 4000)}`);
   }
   const code = faults.length ? 1 : 0;
   for (const fault of new Set(faults)) console.error(fault);
