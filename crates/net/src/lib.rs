@@ -122,6 +122,8 @@ pub struct KernelNetwork {
     links: Mutex<BTreeMap<InstanceId, PodLink>>,
     /// Whether the store's port is closed to pods, according to the latest [`Dataplane`].
     closes_store_port: AtomicBool,
+    /// The same for the web console's port, which is open only while a workload publishes it.
+    closes_console_port: AtomicBool,
     /// Whether the filter of a pod on a physical LAN may have been loaded with other control ports than the current ones.
     has_stale_lan_filters: AtomicBool,
 }
@@ -169,6 +171,7 @@ impl KernelNetwork {
             state: Mutex::new(state),
             links: Mutex::default(),
             closes_store_port: AtomicBool::new(false),
+            closes_console_port: AtomicBool::new(true),
             has_stale_lan_filters: AtomicBool::new(false),
         })
     }
@@ -176,8 +179,12 @@ impl KernelNetwork {
     /// Reconciles the server's links, routes and firewall rules with the desired state `dataplane`, and returns what was changed.
     pub fn apply(&self, dataplane: &Dataplane) -> Result<Applied> {
         let mut state = self.state();
-        if self.closes_store_port.swap(dataplane.replicated_store, Ordering::SeqCst) != dataplane.replicated_store {
-            self.has_stale_lan_filters.store(true, Ordering::SeqCst);
+        let closes_console = !publishes_console_port(dataplane);
+        for (flag, closes) in [(&self.closes_store_port, dataplane.replicated_store), (&self.closes_console_port, closes_console)]
+        {
+            if flag.swap(closes, Ordering::SeqCst) != closes {
+                self.has_stale_lan_filters.store(true, Ordering::SeqCst);
+            }
         }
         let links = self.apply_links(&mut state, dataplane)?
             + self.apply_encrypted(&mut state, dataplane)
@@ -197,7 +204,8 @@ impl KernelNetwork {
     /// Returns the TCP ports that pods may not reach on any server at present.
     fn control_ports(&self) -> Vec<u16> {
         let store = self.closes_store_port.load(Ordering::SeqCst).then_some(api::path::STORE_PORT);
-        self.options.control_ports.iter().copied().chain(store).collect()
+        let console = self.closes_console_port.load(Ordering::SeqCst).then_some(api::cluster::console::PORT);
+        self.options.control_ports.iter().copied().chain(console).chain(store).collect()
     }
 
     /// Reloads the filters of the pods on a physical LAN. After a failure, the next call of [`Self::apply`] tries again.
@@ -375,4 +383,14 @@ impl driver::Network for KernelNetwork {
         let companions = self.close_encrypted().and(self.stop_bgp()).and(ipv6::clear(&self.netlink)).map(drop);
         Ok(pods.and(self.clear_build_networks()).and(links).and(companions).and(rules)?)
     }
+}
+
+/// Whether a workload receives the connections to the web console's port at the server's own addresses.
+fn publishes_console_port(dataplane: &Dataplane) -> bool {
+    let port = api::cluster::console::PORT;
+    dataplane.routes.iter().any(|route| {
+        (route.protocol, route.vip, route.address) == (api::spec::Protocol::Tcp, None, None)
+            && port.checked_sub(route.port).is_some_and(|offset| offset < route.count)
+            && !route.except.contains(&port)
+    })
 }

@@ -203,7 +203,7 @@ fn pods_do_not_reach_managers_and_agents_of_any_server() {
             net.ensure_pod(&pod(number, 2)).unwrap();
         });
         lab.server(number).inside(move || {
-            for port in [7443, 7444, 7447, 7500] {
+            for port in [7443, 7444, 7446, 7447, 7500] {
                 reply_with_peer(port, number);
             }
         });
@@ -215,7 +215,7 @@ fn pods_do_not_reach_managers_and_agents_of_any_server() {
         assert!(server.inside(|| connects(to, WAIT_TIMEOUT)));
     }
     for address in ["10.88.1.1", "10.200.0.1", "10.88.2.1", "10.88.2.0", "10.200.0.2", "127.0.0.1"] {
-        for port in [7443, 7444, 7447] {
+        for port in [7443, 7444, 7446, 7447] {
             assert!(
                 !server.pod(2, || connects(&format!("{address}:{port}"), CLOSED_PORT_TIMEOUT)),
                 "a pod reached {address}:{port}"
@@ -224,6 +224,14 @@ fn pods_do_not_reach_managers_and_agents_of_any_server() {
     }
     assert!(server.inside(|| connects("10.200.0.2:7443", WAIT_TIMEOUT)));
     assert!(lab.client().inside(|| connects("10.200.0.2:7443", WAIT_TIMEOUT)));
+    // A workload may publish the web console's port.
+    lab.server(2).pod(2, || reply_with_peer(80, 5));
+    for number in [1, 2] {
+        lab.server(number).network(move |net| {
+            net.ensure(&dataplane(number, 2, vec![route(TCP, 7446, &["10.88.2.2:80"])])).unwrap();
+        });
+    }
+    assert!(server.pod(2, || query(TCP, "10.200.0.2:7446")).starts_with("5 "));
 }
 
 #[test]
