@@ -3,7 +3,9 @@
 use super::ApiState;
 use admit::access::{self, Actor, Caller, Verb};
 use api::{
-    ClusterState, Error, Name, Result, Timestamp, path,
+    ClusterState, Error, Name, Result, Timestamp,
+    cluster::audit::AuditRecord,
+    path,
     project::{self, ProjectScope},
 };
 use axum::{
@@ -142,6 +144,12 @@ fn admit_instance(api: &ApiState, token: &str, request: &mut Request) -> Result<
 }
 
 fn admit_bearer(api: &ApiState, bearer: Bearer, request: &mut Request) -> Result<()> {
+    if let Some(owner) = bearer.session_owner()
+        && let Some(open) = cluster::audit::current_request()
+    {
+        let (actor, user) = (format!("console:{}", id(&bearer.hash)), Some(owner.to_owned()));
+        open.identified.get_or_init(|| AuditRecord { actor, user, ..open.received.clone() });
+    }
     let actor = admit_actor(&api.cluster.state(), &bearer.actor(), request)?;
     // A caller that revokes its own token or role must still receive the response.
     let revokes = matches!(request.method().as_str(), "PUT" | "DELETE")

@@ -21,6 +21,16 @@ use cluster::{
 const CODE_LIFETIME: Span = Span::seconds(60);
 /// The most sessions and codes that derive from one token, or from root.
 const SESSIONS_MAX: usize = 50;
+/// A session's description is this text and the caller who opened it.
+const DESCRIPTION: &str = "web console of ";
+
+impl Bearer {
+    /// Returns the user whose session this is, or else the caller who opened it, such as `root`. Other tokens return `None`.
+    pub fn session_owner(&self) -> Option<&str> {
+        let grant = &self.record.grant;
+        grant.user.as_deref().or_else(|| grant.description.strip_prefix(DESCRIPTION)).filter(|_| self.record.session.is_some())
+    }
+}
 
 impl Tokens {
     /// Creates a sign-in code with at most the caller's rights. `bearer` is the API token that it presented, if any.
@@ -150,7 +160,7 @@ fn session_grant(state: &ClusterState, actor: &Actor, bearer: Option<&Bearer>, r
         Role::User | Role::Project(_) => Role::Project(ProjectRole::Viewer),
         Role::Read | Role::Auditor => role,
     };
-    Ok(ApiGrant { role, user, description: format!("web console of {actor}"), repositories: Vec::new(), addresses: Vec::new() })
+    Ok(ApiGrant { role, user, description: format!("{DESCRIPTION}{actor}"), repositories: Vec::new(), addresses: Vec::new() })
 }
 
 /// Returns the session that the code with this hash stands for.
@@ -200,6 +210,7 @@ mod tests {
         let ends = first.record.session.as_ref().unwrap().ends;
         assert_eq!((&first.record.grant.role, first.record.used_at(ends).expires), (&Role::Read, ends));
         assert!(first.record.expires < ends);
+        assert_eq!(first.session_owner(), Some("root"));
         tokens.end_session(&first.actor(), Some(&first)).await.unwrap();
         assert!(tokens.authenticate(&secret).is_err());
     }
@@ -213,6 +224,7 @@ mod tests {
         let code = tokens.create_code(&source.actor(), Some(&source), false).await.unwrap().code;
         let secret = tokens.redeem_code(&code).await.unwrap().token;
         let session = tokens.authenticate(&secret).unwrap();
+        assert_eq!((source.session_owner(), session.session_owner()), (None, Some(format!("token:{}", created.id).as_str())));
         let actor = session.actor();
         assert!(tokens.create_code(&actor, Some(&session), false).await.is_err());
         assert!(tokens.create(&actor, &grant).await.is_err());
