@@ -4,7 +4,7 @@ use api::{
     Name,
     cluster::console::{PORT, SOCKET_NAME},
 };
-use axum::Router;
+use axum::{Router, extract::Request, middleware::map_request};
 use base::supervise::Scope;
 use cluster::CachedState;
 use std::{
@@ -13,7 +13,8 @@ use std::{
     time::Duration,
 };
 use tokio::{sync::watch, time::sleep};
-use wire::server::{self, Certificate, Listener};
+use tokio_util::sync::CancellationToken;
+use wire::server::{self, Breaker, Certificate, Listener};
 
 /// The shortest time between two looks at the settings.
 const SETTINGS_INTERVAL: Duration = Duration::from_millis(250);
@@ -47,8 +48,10 @@ impl ConsolePorts {
     async fn follow_settings(mut self, name: Name, router: Router) {
         loop {
             let (address, tasks) = (exposed_address(&(self.cached)(), &name), Tasks(Scope::new()));
+            let closed = CancellationToken::new();
+            let _close_on_drop = closed.clone().drop_guard();
             if let Some(address) = address {
-                let (router, certificate, own) = (router.clone(), self.certificate.clone(), tasks.0.clone());
+                let (router, certificate, own) = (ending_with(router.clone(), closed), self.certificate.clone(), tasks.0.clone());
                 tasks.0.job(async move { report(server::serve_browsers(router, bind(address).await, certificate, own).await) });
             }
             while exposed_address(&(self.cached)(), &name) == address {
@@ -70,6 +73,16 @@ impl Drop for Tasks {
     fn drop(&mut self) {
         self.0.stop();
     }
+}
+
+/// Aborts the router's connections when `closed` is cancelled. A terminal would otherwise outlive its listener.
+fn ending_with(router: Router, closed: CancellationToken) -> Router {
+    router.layer(map_request(move |request: Request| {
+        if let Some(breaker) = request.extensions().get::<Breaker>() {
+            breaker.arm(&closed);
+        }
+        std::future::ready(request)
+    }))
 }
 
 fn exposed_address(cached: &CachedState, name: &Name) -> Option<IpAddr> {

@@ -49,6 +49,15 @@ function useLink() {
   if (code && code !== "main") signIn({ code }).catch(report);
 }
 
+// A link from another site arrives without the cookie, but this page's own requests have it.
+async function resumeSession() {
+  const href = location.origin + location.pathname + location.search;
+  if (!(await fetch("/search", { method: "HEAD" })).ok) return;
+  // Another site must not start a shell or a download, or fill in a form, unnoticed.
+  if (!/^\/(do|stream|terminal)\b/.test(location.pathname)) return location.replace(href);
+  message.replaceChildren("You are signed in, and came from another site. ", Object.assign(document.createElement("a"), { href, text: "Continue" }));
+}
+
 token.form?.addEventListener("submit", (event) => {
   event.preventDefault();
   signIn({ token: token.value.trim() }).catch(report);
@@ -60,3 +69,4 @@ sso?.addEventListener("click", async () => {
 });
 addEventListener("hashchange", useLink);
 useLink();
+if (location.pathname !== "/sign-in") resumeSession().catch(report);
