@@ -24,7 +24,7 @@ fn press(terminal: &mut Terminal, keys: &str, text: &str) {
 #[track_caller]
 fn assert_restored(terminal: Terminal, code: i32) {
     let screen = emulate(&terminal.wait(code));
-    assert!(!screen.alternate_screen() && !screen.hide_cursor());
+    assert!(!screen.alternate_screen() && !screen.hide_cursor() && !screen.bracketed_paste());
 }
 
 #[test]
@@ -45,10 +45,29 @@ fn top_opens_a_shell_returns_and_restores_the_terminal() {
 
     let mut top = lab.command(&["top"]).on_terminal(WINDOW);
     press(&mut top, "", "q quit");
+    // No shell could continue this process, so the console leaves the screen and returns at once.
+    top.send_keys("\x1a");
+    lab::eventually(TIMEOUT, "the console returns", || top.screen().matches("\x1b[?1049h").count() == 2);
+    assert!(top.is_raw());
     top.signal(Signal::SIGTERM);
     assert_restored(top, 143);
 
     assert!(lab.command(&["top", "-n", "1"]).on_terminal(WINDOW).wait(0).contains("RECEIVED"));
     let piped = lab.ok(&["top"]).stdout;
     assert!(piped.matches("RECEIVED").count() == 1 && !piped.contains('\x1b'), "{piped}");
+}
+
+#[test]
+#[ignore = "long: starts 201 containers"]
+fn top_pages_a_large_project() {
+    let lab = Lab::with_tiny(2);
+    lab.ok(&["addjob", "tiny", "201", "--name", "web", "-s", "spread", "--", "/bin/sleep", "600"]);
+    let mut top = lab.command(&["top"]).on_terminal(WINDOW);
+    press(&mut top, "", "by CPU (page 1, n next)");
+    press(&mut top, "", "> web/");
+    press(&mut top, "oo", "by name (page 1, n next)");
+    press(&mut top, "n", "> web/51");
+    press(&mut top, "/running web/201\r", "> web/201");
+    top.send_keys("q");
+    assert_restored(top, 0);
 }

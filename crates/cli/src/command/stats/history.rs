@@ -50,7 +50,7 @@ impl Range {
 
 /// Formats thousandths of a core as a percentage.
 #[allow(clippy::cast_precision_loss, reason = "core counts are far too small to lose precision")]
-fn percent(milli: u64) -> String {
+pub fn percent(milli: u64) -> String {
     format!("{:.1}%", milli as f64 / 10.0)
 }
 

@@ -3,6 +3,8 @@
 mod history;
 mod select;
 
+pub use history::percent;
+
 use crate::{
     output::{self, Column, ListArgs, column, go_template::Template, or_dash, wide},
     parser::time::TimeArg,

@@ -42,12 +42,32 @@ impl Pane {
     }
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum Order {
     #[default]
     Cpu,
     Memory,
     Name,
+}
+
+/// The containers that the user wants to see.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Query {
+    pub filter: String,
+    pub order: Order,
+    /// The page of a large project, counted from 0.
+    pub page: usize,
+}
+
+/// Describes rows that are one page of a longer list.
+#[derive(Default)]
+pub struct Paging {
+    pub page: usize,
+    pub has_next: bool,
+    /// The order in which the manager listed the rows.
+    pub order: Order,
+    /// The words of the filter that apply only to this page.
+    pub local_words: Vec<String>,
 }
 
 #[derive(Default)]
@@ -83,6 +103,8 @@ pub struct Snapshot {
     pub title: String,
     pub rights: Rights,
     pub warning: Option<String>,
+    /// Present if the containers are only one page.
+    pub paging: Option<Paging>,
     /// The rows of each [`Pane`].
     pub rows: [Vec<Row>; 3],
 }
@@ -94,8 +116,9 @@ pub struct List {
     pub shown: Vec<usize>,
     pub cursor: usize,
     pub filter: String,
-    /// The key of the row that the user has moved to. The cursor follows it when the order changes.
-    pub chosen: Option<String>,
+    pub paging: Option<Paging>,
+    /// The key and name of the row that the user has moved to or acted on. The cursor follows that row, or its replacement.
+    pub chosen: Option<(String, String)>,
 }
 
 impl List {
@@ -103,7 +126,18 @@ impl List {
         self.rows.get(*self.shown.get(position)?)
     }
 
+    /// Returns the row under the cursor, unless it has only taken the position of the chosen one.
+    pub fn selected(&self) -> Option<&Row> {
+        self.row(self.cursor).filter(|row| self.chosen.as_ref().is_none_or(|(_, name)| row.name == *name))
+    }
+
+    pub fn choose(&mut self, position: usize) {
+        self.cursor = position.min(self.shown.len().saturating_sub(1));
+        self.chosen = self.row(self.cursor).map(|row| (row.key.clone(), row.name.clone()));
+    }
+
     pub fn arrange(&mut self, order: Order) {
+        let order = self.paging.as_ref().map_or(order, |paging| paging.order);
         let (rows, filter) = (&self.rows, self.filter.to_lowercase());
         self.shown = (0..rows.len()).filter(|at| filter.split_whitespace().all(|word| rows[*at].search.contains(word))).collect();
         self.shown.sort_by_key(|at| match order {
@@ -111,7 +145,10 @@ impl List {
             Order::Memory => Reverse(rows[*at].memory),
             Order::Name => Reverse(0),
         });
-        let found = self.shown.iter().position(|at| Some(&rows[*at].key) == self.chosen.as_ref());
+        let found = self.chosen.as_ref().and_then(|(key, name)| {
+            let same = self.shown.iter().position(|at| rows[*at].key == *key);
+            same.or_else(|| self.shown.iter().position(|at| rows[*at].name == *name))
+        });
         self.cursor = found.unwrap_or(self.cursor).min(self.shown.len().saturating_sub(1));
     }
 }

@@ -2,6 +2,7 @@
 
 mod feed;
 mod lists;
+mod paging;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -15,12 +16,13 @@ use crate::{
 };
 use api::{Error, Name, Result, project};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use state::{Effect, Input, State};
+use lists::Query;
+use state::{Effect, Input, Key, State};
 use std::{io, pin::pin, process::Stdio, time::Duration};
 use tokio::{
     process::Command,
     signal::unix::{SignalKind, signal},
-    sync::mpsc,
+    sync::{mpsc, watch},
 };
 use wire::client::Client;
 
@@ -33,13 +35,14 @@ pub async fn run(client: &Client, global: &Global) -> Result<u8> {
     client.ignore_stale_answers();
     let launcher = Launcher { client, context: connect::selected_context(global)? };
     let (mut feed, mut state) = (feed::Feed::default(), State { flags: global_flags(global), ..State::default() });
-    state.update(Input::Snapshot(feed.fetch(client).await?));
+    state.update(Input::Snapshot(feed.fetch(client, &Query::default()).await?));
     let mut interrupt = Interrupt::listen()?;
     let (sender, updates) = mpsc::channel(1);
+    let (query, wanted) = watch::channel(state.query());
     tokio::select! {
         number = interrupt.next() => Ok(u8::try_from(128 + number).unwrap_or(1)),
-        () = feed.follow(client, sender) => Ok(0),
-        ended = interact(state, &launcher, updates) => {
+        () = feed.follow(client, sender, wanted) => Ok(0),
+        ended = interact(state, &launcher, updates, &query) => {
             ended.map(|()| 0).map_err(|error| Error::failed(format!("cannot use the terminal: {error}")))
         }
     }
@@ -54,12 +57,19 @@ fn global_flags(global: &Global) -> Vec<String> {
     valued.into_iter().flatten().flatten().chain(global.all_projects.then(|| "--all-projects".to_owned())).collect()
 }
 
-async fn interact(mut state: State, launcher: &Launcher<'_>, mut updates: mpsc::Receiver<Input>) -> io::Result<()> {
+async fn interact(
+    mut state: State,
+    launcher: &Launcher<'_>,
+    mut updates: mpsc::Receiver<Input>,
+    query: &watch::Sender<Query>,
+) -> io::Result<()> {
     let has_colour = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    let mut suspended = signal(SignalKind::from_raw(nix::libc::SIGTSTP))?;
     let (mut resized, mut tty) = (signal(SignalKind::window_change())?, tty::Tty::open()?);
     let mut page = pin!(feed::page(launcher.client, None, Duration::ZERO));
     let mut actions = FuturesUnordered::new();
     loop {
+        query.send_if_modified(|sent| std::mem::replace(sent, state.query()) != *sent);
         let (columns, rows) = terminal::size();
         state.update(Input::Height(rows));
         tty.show(view::draw(&state, columns, has_colour))?;
@@ -71,18 +81,23 @@ async fn interact(mut state: State, launcher: &Launcher<'_>, mut updates: mpsc::
                 page.set(feed::page(launcher.client, state.source(), PAGE_INTERVAL));
                 vec![lines]
             }
+            _ = suspended.recv() => vec![Input::Key(Key::Suspend)],
             _ = resized.recv() => Vec::new(),
         };
         for input in inputs {
             match state.update(input) {
                 None => {}
                 Some(Effect::Quit) => return Ok(()),
+                Some(Effect::Suspend) => {
+                    tty.suspend()?;
+                    break;
+                }
                 Some(Effect::Load) => page.set(feed::page(launcher.client, state.source(), Duration::ZERO)),
                 Some(Effect::Run(words)) => actions.push(launcher.run(words, false)),
                 Some(Effect::Shell(words)) => {
                     tty.leave(&view::as_text(&state.command))?;
                     state.update(launcher.run(words, true).await);
-                    tty.enter()?;
+                    tty.resume()?;
                     // The remaining keys were typed for the shell.
                     break;
                 }

@@ -1,9 +1,11 @@
 //! The console's state and its reducer. Does no I/O.
 
-use super::lists::{List, Order, Pane, Rights, Snapshot};
+use super::lists::{List, Order, Pane, Query, Rights, Snapshot};
 
 /// The lines around the lists or a page: the header, the command, the notice and the keys.
 const FRAME_LINES: u16 = 4;
+/// The lines above the rows of a list: its title and its headings.
+pub const HEADING_LINES: usize = 2;
 /// How many columns a page scrolls sideways at once.
 const SIDE_STEP: usize = 20;
 /// Starts bash, or sh in an image without it.
@@ -12,6 +14,8 @@ const SHELL: &str = "command -v bash >/dev/null && exec bash; exec /bin/sh";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Key {
     Char(char),
+    /// A character of pasted text, which is never a command.
+    Pasted(char),
     Enter,
     Escape,
     Tab,
@@ -25,6 +29,7 @@ pub enum Key {
     Home,
     End,
     Interrupt,
+    Suspend,
 }
 
 pub enum Input {
@@ -44,6 +49,7 @@ pub enum Input {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Effect {
     Quit,
+    Suspend,
     /// [`State::source`] has changed.
     Load,
     /// Run the command with these arguments in the background.
@@ -116,6 +122,8 @@ pub struct State {
     pub lists: [List; 3],
     pub focus: Pane,
     pub order: Order,
+    /// The wanted page of containers, counted from 0.
+    pub page: usize,
     pub mode: Mode,
     /// The command line of the current or last action.
     pub command: String,
@@ -130,6 +138,7 @@ impl State {
             (Input::Height(height), _) => self.height = height,
             (Input::Snapshot(snapshot), _) => {
                 (self.title, self.rights, self.warning) = (snapshot.title, snapshot.rights, snapshot.warning);
+                self.lists[Pane::Containers as usize].paging = snapshot.paging;
                 for (list, rows) in self.lists.iter_mut().zip(snapshot.rows) {
                     list.rows = rows;
                     list.arrange(self.order);
@@ -153,6 +162,10 @@ impl State {
         if let Mode::Page(page) = &self.mode { page.source.clone() } else { None }
     }
 
+    pub fn query(&self) -> Query {
+        Query { filter: self.lists[Pane::Containers as usize].filter.clone(), order: self.order, page: self.page }
+    }
+
     pub const fn list(&self) -> &List {
         &self.lists[self.focus as usize]
     }
@@ -163,7 +176,8 @@ impl State {
 
     /// Returns the number of lines of a pane, including its title and headings. The focused pane gets what the others leave.
     pub fn pane_height(&self, pane: Pane) -> usize {
-        let small = |list: &List| (list.rows.len().max(1) + 2).min(self.body_height() / 4);
+        let quarter = self.body_height() / 4;
+        let small = |list: &List| if quarter > HEADING_LINES { (list.rows.len().max(1) + HEADING_LINES).min(quarter) } else { 0 };
         let spare = self.body_height() - self.lists.iter().map(small).sum::<usize>();
         small(&self.lists[pane as usize]) + if pane == self.focus { spare } else { 0 }
     }
@@ -179,7 +193,7 @@ impl State {
 
     /// Returns what the key of an action would act on, if it can be used now.
     pub fn target(&self, key: char) -> Option<&str> {
-        let row = self.list().row(self.list().cursor).filter(|_| self.permits(key))?;
+        let row = self.list().selected().filter(|_| self.permits(key) && self.body_height() > 0)?;
         match (self.focus, key) {
             (Pane::Containers, 'l' | 'e') | (Pane::Servers, 'd') => Some(&row.name),
             (Pane::Containers, 's') => row.job.as_deref(),
@@ -188,6 +202,12 @@ impl State {
     }
 
     fn press(&mut self, key: Key) -> Option<Effect> {
+        let key = match (key, &self.mode) {
+            (Key::Suspend, _) => return Some(Effect::Suspend),
+            (Key::Pasted(text), Mode::Filter | Mode::Scale { .. }) => Key::Char(text),
+            (Key::Pasted(_), _) => return None,
+            _ => key,
+        };
         match (std::mem::take(&mut self.mode), key) {
             (_, Key::Interrupt) => return Some(Effect::Quit),
             (Mode::Lists, _) => return self.press_in_lists(key),
@@ -217,18 +237,39 @@ impl State {
             Key::Char('o') => {
                 self.order = [Order::Memory, Order::Name, Order::Cpu][self.order as usize];
                 self.lists[Pane::Containers as usize].arrange(self.order);
+                self.turn_to(0);
+            }
+            Key::Char(letter @ ('n' | 'p')) => {
+                let paging = self.list().paging.as_ref()?;
+                let page = if letter == 'n' { paging.has_next.then_some(paging.page + 1) } else { paging.page.checked_sub(1) };
+                self.turn_to(page?);
             }
             _ => {
-                let page = self.pane_height(self.focus).saturating_sub(2);
+                let page = self.pane_height(self.focus).saturating_sub(HEADING_LINES).max(1);
                 let list = &mut self.lists[self.focus as usize];
-                list.cursor = moved(list.cursor, key, page).min(list.shown.len().saturating_sub(1));
-                list.chosen = list.row(list.cursor).map(|row| row.key.clone());
+                list.choose(moved(list.cursor, key, page));
             }
         }
         None
     }
 
+    fn turn_to(&mut self, page: usize) {
+        self.page = page;
+        let list = &mut self.lists[Pane::Containers as usize];
+        if list.paging.is_some() {
+            (list.cursor, list.chosen) = (0, None);
+        }
+    }
+
+    fn keep_selection(&mut self) {
+        let list = &mut self.lists[self.focus as usize];
+        list.choose(list.cursor);
+    }
+
     fn edit_filter(&mut self, key: Key) {
+        if self.focus == Pane::Containers {
+            self.page = 0;
+        }
         let list = &mut self.lists[self.focus as usize];
         match key {
             Key::Char(typed) => list.filter.push(typed),
@@ -258,6 +299,7 @@ impl State {
 
     fn act(&mut self, key: char) -> Option<Effect> {
         let name = self.target(key)?.to_owned();
+        self.keep_selection();
         match key {
             'l' => {
                 self.announce(&["logs", "-f", &name]);
@@ -275,8 +317,9 @@ impl State {
     }
 
     fn open_details(&mut self) -> Option<Effect> {
-        let row = self.list().row(self.list().cursor)?;
+        let row = self.list().selected()?;
         let (name, fixed) = (row.name.clone(), row.details(self.focus));
+        self.keep_selection();
         let source = if self.focus == Pane::Events {
             self.announce(&["events", "-o", "wide"]);
             None

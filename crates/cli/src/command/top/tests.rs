@@ -1,8 +1,9 @@
 //! Tests of the console's reducer and screens.
 
 use super::{
-    lists::{Rights, Row, Snapshot},
-    state::{Effect, Input, Source, State},
+    lists::{Order, Paging, Query, Rights, Row, Snapshot},
+    paging::requests,
+    state::{Effect, Input, Key, Source, State},
     tty, view,
 };
 use api::{cluster::access::Role, user::ProjectRole};
@@ -25,7 +26,7 @@ fn snapshot(instances: u64) -> Snapshot {
         std::iter::once(failed).chain((1..=instances).map(instance)).collect(),
         vec![row("2026-01-31T08:00:00Z|server s2|lost: no sign for 1.8 s|system:planner")],
     ];
-    Snapshot { title: "Roost   cluster home".to_owned(), rights: Rights::Administer, warning: None, rows }
+    Snapshot { title: "Roost   cluster home".to_owned(), rights: Rights::Administer, warning: None, paging: None, rows }
 }
 
 fn console(snapshot: Snapshot) -> State {
@@ -35,7 +36,7 @@ fn console(snapshot: Snapshot) -> State {
 }
 
 fn press(state: &mut State, keys: &str) -> Vec<Effect> {
-    tty::decode(keys).into_iter().filter_map(|key| state.update(Input::Key(key))).collect()
+    tty::Decoder::default().decode(keys).into_iter().filter_map(|key| state.update(Input::Key(key))).collect()
 }
 
 fn screen(state: &State, width: u16) -> String {
@@ -160,4 +161,73 @@ fn escapes_appear_as_text() {
     press(&mut state, "ql");
     state.update(Input::Page(Ok(vec![raw.to_owned()])));
     assert_shows(&state, shown);
+}
+
+#[test]
+fn pasted_text_only_fills_a_prompt() {
+    let mut state = console(snapshot(3));
+    assert!(press(&mut state, "\t\t\x1b[200~ready\r\x1b[201~d\x1b[200~y\x1b[201~n").is_empty());
+    assert!(press(&mut state, "\ts\x1b[200~12\r\x1b[201~").is_empty());
+    assert_shows(&state, "--detach web 12");
+    press(&mut state, "\x1b/\x1b[200~web\rs1\x1b[201~");
+    assert_eq!(state.query().filter, "web s1");
+}
+
+#[test]
+fn a_paste_may_span_reads() {
+    let text = "\x1b[200~d\x1b[201~q";
+    for at in 2..text.len() {
+        let (mut decoder, (first, second)) = (tty::Decoder::default(), text.split_at(at));
+        assert_eq!([decoder.decode(first), decoder.decode(second)].concat(), [Key::Pasted('d'), Key::Char('q')]);
+    }
+}
+
+#[test]
+fn suspending_keeps_the_prompt() {
+    let mut state = console(snapshot(3));
+    assert_eq!(press(&mut state, "s4\x1a"), [Effect::Suspend]);
+    assert_shows(&state, "4_");
+}
+
+#[test]
+fn the_selection_never_passes_to_another_name() {
+    let (mut state, mut replaced) = (console(snapshot(3)), snapshot(5));
+    press(&mut state, "lq");
+    replaced.rows[1][3].key = "new".to_owned();
+    state.update(Input::Snapshot(replaced));
+    assert_shows(&state, "> web/3");
+    state.update(Input::Snapshot(snapshot(2)));
+    assert!(press(&mut state, "el\r").is_empty() && !screen(&state, 80).contains("> web"));
+    press(&mut state, "g");
+    assert_eq!(state.target('e'), Some("web/2"));
+}
+
+#[test]
+fn the_target_of_an_action_is_visible_at_any_height() {
+    for height in 0..20 {
+        let state = State { height, ..console(snapshot(3)) };
+        assert_eq!(screen(&state, 40).contains("> web/3"), height > 4);
+        assert_eq!(state.target('e').is_some(), height > 4);
+    }
+}
+
+#[test]
+fn a_new_filter_or_order_starts_at_the_first_page() {
+    for (keys, has_next, page) in [("n", true, 3), ("n", false, 2), ("p", true, 1), ("o", true, 0), ("/w", true, 0)] {
+        let paging = Some(Paging { page: 2, has_next, ..Paging::default() });
+        let mut state = State { page: 2, ..console(Snapshot { paging, ..snapshot(3) }) };
+        assert_shows(&state, "(page 3, ");
+        press(&mut state, keys);
+        assert_eq!(state.query().page, page, "{keys}");
+    }
+}
+
+#[test]
+fn the_manager_filters_and_sorts_a_page() {
+    let of = |filter: &str| requests(&Query { filter: filter.to_owned(), order: Order::Memory, page: 2 }, &["s1"]);
+    assert_eq!(of("Web").ranking.unwrap(), "/v1/stats:ranking?by=memory&q=web&offset=100");
+    assert!(["web/7", "failed", "s1"].into_iter().all(|filter| of(filter).ranking.is_none()));
+    let all = of("tier=front not ready s1 web/7");
+    assert_eq!(all.list, "/v1/containers?limit=51&q=web%2F7&offset=100&state=not%20ready&server=s1");
+    assert_eq!(all.local_words, ["tier=front"]);
 }

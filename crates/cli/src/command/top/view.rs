@@ -2,7 +2,7 @@
 
 use super::{
     lists::{Pane, Row},
-    state::{Mode, State},
+    state::{HEADING_LINES, Mode, State},
 };
 use ratatui::{
     buffer::Buffer,
@@ -19,15 +19,17 @@ const ACTIONS: [(char, &str, &str); 4] = [
     ('d', "drain", "Drain the server"),
 ];
 /// The keys that every role has.
-const HELP: [(&str, &str); 9] = [
+const HELP: [(&str, &str); 11] = [
     ("Tab", "Go to the next list"),
     ("Up Down k j", "Move by a line"),
     ("PgUp PgDn", "Move by a page"),
     ("Home End g G", "Go to the start or the end"),
+    ("n p", "Load the next or previous containers of a large project"),
     ("/", "Filter the list by its columns and labels"),
     ("o", "Order containers by CPU, memory or name"),
     ("Enter", "Show details"),
     ("Esc", "Go back, or clear the filter"),
+    ("Ctrl-Z", "Suspend"),
     ("q Ctrl-C", "Quit"),
 ];
 /// The style of ordinary text.
@@ -130,28 +132,31 @@ pub fn draw(state: &State, width: u16, has_colour: bool) -> Buffer {
 
 fn draw_pane(canvas: &mut Canvas, state: &State, pane: Pane) {
     let (list, height) = (&state.lists[pane as usize], state.pane_height(pane));
-    let (end, count, is_focused) = (canvas.next_line + height, height.saturating_sub(2), pane == state.focus);
+    let (end, has_headings, is_focused) = (canvas.next_line + height, height > HEADING_LINES, pane == state.focus);
+    let count = if has_headings { height - HEADING_LINES } else { height };
     if count > 0 {
         let (first, full) = (list.cursor - list.cursor % count, canvas.width());
         let rows: Vec<&Row> = (first..first + count).map_while(|position| list.row(position)).collect();
         let style = if is_focused { BOLD.fg(Color::Cyan) } else { PLAIN };
-        canvas.line(&format!("─ {} {}", title(state, pane), "─".repeat(full)), style);
         let headings: Vec<String> = pane.headings().iter().map(|heading| (*heading).to_owned()).collect();
         let width = |(at, heading): (usize, &String)| {
             let widest = rows.iter().filter_map(|row| row.cells.get(at)).map(|cell| width_of(cell)).max().unwrap_or(0);
             widest.min(if matches!(heading.as_str(), "MESSAGE" | "PROBLEMS") { full } else { full / 3 }).max(heading.len())
         };
         let widths: Vec<usize> = headings.iter().enumerate().map(width).collect();
-        canvas.cells(&headings, &widths, BOLD);
+        if has_headings {
+            canvas.line(&format!("─ {} {}", title(state, pane), "─".repeat(full)), style);
+            canvas.cells(&headings, &widths, BOLD);
+        }
         for (offset, row) in rows.iter().enumerate() {
             let mut style = if row.has_problem { PLAIN.fg(Color::Red) } else { PLAIN };
-            if is_focused && first + offset == list.cursor {
+            if is_focused && first + offset == list.cursor && list.selected().is_some() {
                 style = style.add_modifier(Modifier::REVERSED);
                 canvas.put(0..full, &format!(">{}", " ".repeat(full)), style);
             }
             canvas.cells(&row.cells, &widths, style);
         }
-        match (rows.is_empty(), list.rows.is_empty()) {
+        match (rows.is_empty(), list.filter.is_empty()) {
             (false, _) => {}
             (true, false) => canvas.line("  Nothing matches. Esc clears the filter.", PLAIN),
             (true, true) => canvas.line("  There are none yet.", PLAIN),
@@ -162,11 +167,22 @@ fn draw_pane(canvas: &mut Canvas, state: &State, pane: Pane) {
 
 fn title(state: &State, pane: Pane) -> String {
     let list = &state.lists[pane as usize];
+    let order = list.paging.as_ref().map_or(state.order, |paging| paging.order);
     let name = match pane {
         Pane::Servers => "Servers",
-        Pane::Containers => ["Containers by CPU", "Containers by memory", "Containers by name"][state.order as usize],
+        Pane::Containers => ["Containers by CPU", "Containers by memory", "Containers by name"][order as usize],
         Pane::Events => "Events",
     };
+    if let Some(paging) = &list.paging {
+        let parts = [
+            Some(format!("page {}", paging.page + 1)),
+            paging.has_next.then(|| "n next".to_owned()),
+            (paging.page > 0).then(|| "p previous".to_owned()),
+            (!paging.local_words.is_empty()).then(|| format!("{} on this page only", paging.local_words.join(" "))),
+            (!list.filter.is_empty()).then(|| format!("/{}", list.filter)),
+        ];
+        return format!("{name} ({})", Vec::from_iter(parts.into_iter().flatten()).join(", "));
+    }
     let filter = if list.filter.is_empty() { String::new() } else { format!(" of {}, /{}", list.rows.len(), list.filter) };
     format!("{name} ({}{filter})", list.shown.len())
 }
