@@ -3,13 +3,13 @@
 use crate::{explain::Explainer, view};
 use admit::Actor;
 use api::{
-    ClusterState, Name, Target,
+    ClusterState, Name, Span, Target, Timestamp,
     cluster::server::Liveness,
     plan::{JobPlan, Owner, Placement, RolloutState, Wanted},
     report::{InstanceReport, Report},
     spec::{JobSpec, Power},
     view::{
-        InstanceState,
+        Explanation, InstanceState,
         overview::{
             InstanceSummary, Overview, OverviewQuery, PAGE_ROWS, ServerOverview, WorkloadProblem, WorkloadProblemKind as Problem,
         },
@@ -20,7 +20,10 @@ use std::collections::HashMap;
 /// The most problems that are explained. An explanation may try a placement.
 const MAX_PROBLEMS: usize = 6;
 /// The most facts in an explanation, which can otherwise have one for each server.
-const MAX_FACTS: usize = 6;
+const MAX_FACTS: usize = 4;
+const MAX_LOG_LINES: usize = 5;
+/// How long an instance must run after a failure to count as recovered.
+const RECOVERY: Span = Span::seconds(10);
 /// The most instances that are named. The servers get equal shares.
 const MAX_LISTED: usize = 400;
 
@@ -34,9 +37,22 @@ struct Tally<'a> {
     first: [Vec<(Owner<'a>, &'a Placement, InstanceState)>; 3],
 }
 
+/// What is expected of an instance.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Expectation {
+    Run,
+    /// Its slot has failed recently.
+    Recover,
+    /// It was stopped or frozen, or its task has ended.
+    Idle,
+}
+
 struct Survey<'a> {
     servers: HashMap<&'a Name, Tally<'a>>,
     listed_per_server: usize,
+    /// The number of instances that should be running.
+    expected: usize,
+    now: Timestamp,
 }
 
 impl<'a> Survey<'a> {
@@ -47,19 +63,29 @@ impl<'a> Survey<'a> {
         };
         let count = state.servers.len().max(1);
         let listed_per_server = if is_brief || count > PAGE_ROWS { 0 } else { MAX_LISTED / count };
-        Self { servers: state.servers.keys().map(tally).collect(), listed_per_server }
+        Self { servers: state.servers.keys().map(tally).collect(), listed_per_server, expected: 0, now: cluster::clock::now() }
     }
 
     /// Counts an instance, and returns its problem.
-    fn count(&mut self, owner: Owner<'a>, placement: &'a Placement) -> Option<Problem> {
+    fn count(&mut self, owner: Owner<'a>, placement: &'a Placement, expectation: Expectation) -> Option<Problem> {
         let tally = self.servers.get_mut(&placement.server)?;
         let report = tally.report.and_then(|report| report.instances.get(&placement.id));
-        let is_wanted = placement.wanted == Wanted::Run;
+        let is_wanted = placement.wanted == Wanted::Run
+            && expectation != Expectation::Idle
+            && !report.is_some_and(InstanceReport::has_completed);
+        let is_retry = expectation == Expectation::Recover || report.is_some_and(follows_crash);
+        let has_recovered =
+            report.is_some_and(|report| report.is_ready() && report.started.is_none_or(|at| self.now.since(at) >= RECOVERY));
+        self.expected += usize::from(is_wanted);
         let (group, state, problem) = match view::instance_state(tally.liveness, placement.wanted, report) {
             state @ (InstanceState::Unhealthy | InstanceState::BackOff | InstanceState::Failed) if is_wanted => {
                 (0, state, Some(Problem::Failing))
             }
             InstanceState::Unknown if is_wanted => (1, InstanceState::Unknown, Some(Problem::Unplaced)),
+            InstanceState::Exited if is_wanted => (0, InstanceState::Failed, Some(Problem::Failing)),
+            _ if is_wanted && is_retry && !has_recovered => (0, InstanceState::BackOff, Some(Problem::Failing)),
+            _ if placement.wanted == Wanted::Stop && expectation == Expectation::Recover => (0, InstanceState::Failed, None),
+            InstanceState::Running if !is_wanted => (1, InstanceState::Stopping, None),
             InstanceState::Running if report.is_some_and(InstanceReport::is_ready) => (2, InstanceState::Running, None),
             InstanceState::Running => (1, InstanceState::Starting, None),
             state => (1, state, None),
@@ -75,22 +101,83 @@ impl<'a> Survey<'a> {
     fn count_all(&mut self, state: &'a ClusterState, actor: &Actor) -> Vec<(Problem, &'a Name)> {
         let mut problems = Vec::new();
         for (name, plan) in actor.scope.entries(&state.job_plans) {
-            let worst = plan.placements.iter().filter_map(|one| self.count(Owner::Job(name), one)).min();
+            let worst =
+                plan.placements.iter().filter_map(|one| self.count(Owner::Job(name), one, expectation(plan, one.slot))).min();
+            self.expected += plan.waiting.iter().filter(|slot| slot.paused).count();
             if let Some(spec) = state.jobs.get(name).filter(|spec| spec.run.is_none() && !spec.stopped) {
                 problems.extend(worst.into_iter().chain(plan_problem(spec, plan)).min().map(|problem| (problem, name)));
             }
         }
         for (name, plan) in actor.scope.entries(&state.container_plans) {
+            let is_on = state.containers.get(name).is_some_and(|spec| spec.power == Power::On);
             let problem = match &plan.placement {
-                Some(one) => self.count(Owner::Container(name), one),
+                Some(one) => self.count(Owner::Container(name), one, if is_on { Expectation::Run } else { Expectation::Idle }),
                 None => (!plan.waiting.is_empty()).then_some(Problem::Unplaced),
             };
             let problem = problem.filter(|_| state.containers.get(name).is_some_and(|spec| spec.power != Power::Off));
             problems.extend(problem.map(|problem| (problem, name)));
         }
-        problems.sort();
         problems
     }
+}
+
+fn expectation(plan: &JobPlan, slot: u32) -> Expectation {
+    let failures = plan.failures.binary_search_by_key(&slot, |failures| failures.slot).ok().map(|at| &plan.failures[at]);
+    // Failures before an upgrade, and the one that caused a rollback, are those of another revision.
+    let is_current = failures.is_some_and(|failures| {
+        plan.rollout.as_ref().is_none_or(|rollout| {
+            let is_undone = matches!(rollout.state, RolloutState::RollingBack | RolloutState::RolledBack);
+            failures.last >= rollout.started && (failures.count > 1 || !is_undone)
+        })
+    });
+    if plan.task.as_ref().is_some_and(|task| task.ended.is_some()) {
+        Expectation::Idle
+    } else if is_current {
+        Expectation::Recover
+    } else {
+        Expectation::Run
+    }
+}
+
+/// Whether the latest run or the one before it crashed soon after its start.
+fn follows_crash(report: &InstanceReport) -> bool {
+    report.last_crash.as_ref().is_some_and(|crash| {
+        [report.started, report.previous_start].into_iter().flatten().any(|at| at <= crash.at && crash.at.since(at) < RECOVERY)
+    })
+}
+
+/// Returns the jobs whose latest finished run failed, with that run and its failure.
+fn failed_runs<'a>(state: &'a ClusterState, actor: &Actor) -> HashMap<&'a Name, (&'a Name, &'a str)> {
+    let mut latest = HashMap::new();
+    for (name, spec) in actor.scope.entries(&state.jobs) {
+        let Some(run) = spec.run.as_ref().filter(|run| state.jobs.get(&run.job).is_some_and(|job| !job.stopped)) else {
+            continue;
+        };
+        if let Some(task) = state.job_plans.get(name).and_then(|plan| plan.task.as_ref()).filter(|task| task.ended.is_some()) {
+            let this = (run.at, name, task.failure.as_deref());
+            let known = latest.entry(&run.job).or_insert(this);
+            *known = this.max(*known);
+        }
+    }
+    latest.into_iter().filter_map(|(job, (_, run, failure))| Some((job, (run, failure?)))).collect()
+}
+
+fn explain_run(job: &Name, run: &Name, failure: &str) -> Explanation {
+    let facts =
+        failure.lines().enumerate().map(|(at, line)| if at == 0 { format!("{run}: {line}") } else { format!("  {line}") });
+    Explanation { answer: format!("The latest run of {job} failed"), facts: facts.collect(), fix: None }
+}
+
+/// Keeps the first facts and the last log lines, which are indented. `output` is the log of a failing instance.
+fn abridge(facts: Vec<String>, output: &[String]) -> Vec<String> {
+    let (mut log, mut facts): (Vec<_>, Vec<_>) =
+        facts.into_iter().filter(|fact| !output.contains(fact)).partition(|fact| fact.starts_with("  "));
+    if log.is_empty() {
+        log.extend(output.iter().map(|line| format!("  {line}")));
+    }
+    facts.truncate(MAX_FACTS);
+    facts.extend_from_slice(&log[log.len().saturating_sub(MAX_LOG_LINES)..]);
+    facts
 }
 
 fn plan_problem(spec: &JobSpec, plan: &JobPlan) -> Option<Problem> {
@@ -109,10 +196,20 @@ fn plan_problem(spec: &JobSpec, plan: &JobPlan) -> Option<Problem> {
 /// Summarises the caller's project.
 pub fn summarise(state: &ClusterState, explainer: &Explainer, actor: &Actor, query: &OverviewQuery) -> Overview {
     let mut survey = Survey::new(state, query.brief);
-    let problems = survey.count_all(state, actor);
+    let (mut problems, mut runs) = (survey.count_all(state, actor), failed_runs(state, actor));
+    for (_, name) in &problems {
+        runs.remove(name);
+    }
+    problems.extend(runs.keys().map(|name| (Problem::Failing, *name)));
+    problems.sort();
     let explained = problems.iter().take(if query.brief { 0 } else { MAX_PROBLEMS }).filter_map(|&(kind, name)| {
-        let mut why = explainer.why(actor, &Target { server: None, name: name.clone(), slot: None }).ok()?;
-        why.facts.truncate(MAX_FACTS);
+        let mut why = match runs.get(name) {
+            Some((run, failure)) => explain_run(name, run, failure),
+            None => explainer.why(actor, &Target { server: None, name: name.clone(), slot: None }).ok()?,
+        };
+        let lone = state.container_plans.get(name).and_then(|plan| plan.placement.as_ref());
+        let report = lone.and_then(|one| state.reports.get(&one.server)?.instances.get(&one.id));
+        why.facts = abridge(why.facts, report.map(|report| report.last_lines.as_slice()).unwrap_or_default());
         let job = state.jobs.get(name);
         let can_roll_back = job.is_some_and(|job| job.history.iter().any(|past| !past.failed));
         Some(WorkloadProblem { name: name.clone(), is_job: job.is_some(), can_roll_back, kind, why })
@@ -133,7 +230,7 @@ pub fn summarise(state: &ClusterState, explainer: &Explainer, actor: &Actor, que
     });
     Overview {
         jobs: actor.scope.entries(&state.jobs).filter(|(_, job)| job.run.is_none()).count(),
-        instances: survey.servers.values().flat_map(|tally| tally.counts).sum(),
+        instances: survey.expected,
         healthy: survey.servers.values().map(|tally| tally.counts[2]).sum(),
         problem_count: problems.len(),
         problems: explained.collect(),
@@ -149,6 +246,26 @@ mod tests {
     use crate::Services;
     use api::project::{ProjectId, ProjectScope};
     use std::sync::Arc;
+
+    #[test]
+    fn the_last_log_lines_outlast_many_facts() {
+        let output = ["no host".to_owned()];
+        let facts = ["no host", "a", "b", "c", "d", "e"].map(str::to_owned).into();
+        assert_eq!(abridge(facts, &output), ["a", "b", "c", "d", "  no host"]);
+    }
+
+    #[tokio::test]
+    async fn a_retry_is_a_problem_and_an_idle_instance_is_not_expected() {
+        let mut state = ClusterState::clone(&Services::sample().await.cluster.state());
+        state.reports = Default::default();
+        let (owner, one) = state.placements().next().unwrap();
+        let failures = vec![api::plan::SlotFailures { slot: 1, count: 1, last: Timestamp(1) }];
+        let (plan, mut survey) = (JobPlan { failures, ..JobPlan::default() }, Survey::new(&state, false));
+        assert_eq!(survey.count(owner, one, expectation(&plan, 1)), Some(Problem::Failing));
+        assert_eq!(survey.count(owner, one, expectation(&plan, 2)), None);
+        assert_eq!(survey.count(owner, one, Expectation::Idle), None);
+        assert_eq!(survey.expected, 2);
+    }
 
     #[tokio::test]
     async fn a_large_job_is_counted_but_not_listed_and_only_in_its_project() {

@@ -45,6 +45,25 @@ impl Destination {
     }
 }
 
+type Placed<'a> = (Owner<'a>, &'a Placement);
+
+/// Resolves a target. If its instance does not run, one that still runs in the same slot takes its place.
+fn resolve_running<'a>(state: &'a api::ClusterState, target: &'a Target) -> Result<Placed<'a>> {
+    let (owner, preferred) = resolve(state, target)?;
+    let plan = state.job_plans.get(&target.name).filter(|_| matches!(owner, Owner::Job(_)));
+    let runs = |one: &Placement| {
+        target.server.as_ref().is_none_or(|server| one.server == *server)
+            && state.liveness(&one.server) != Liveness::Lost
+            && state.report_of(one).is_some_and(|report| report.phase == api::report::Phase::Running)
+    };
+    Ok((owner, plan.map_or(preferred, |plan| running_in_slot(preferred, &plan.placements, &runs))))
+}
+
+fn running_in_slot<'a>(preferred: &'a Placement, all: &'a [Placement], runs: &dyn Fn(&Placement) -> bool) -> &'a Placement {
+    let mut candidates = std::iter::once(preferred).chain(all);
+    candidates.find(|one| one.slot == preferred.slot && one.wanted != api::plan::Wanted::Stop && runs(one)).unwrap_or(preferred)
+}
+
 /// The running instances of containers and jobs.
 #[derive(Clone)]
 pub struct Instances {
@@ -62,11 +81,13 @@ impl Instances {
     pub fn locate(&self, target: &Target, action: &str) -> Result<Destination> {
         let state = self.cluster.state();
         let (owner, placement) = resolve(&state, target)?;
-        let template = running_template(&state, owner, placement);
-        Ok(Destination {
-            template,
-            ..Destination::new(check_reachable(&state, target, &placement.server)?, placement.id, action)
-        })
+        Self::destination(&state, target, (owner, placement), action)
+    }
+
+    fn destination(state: &api::ClusterState, target: &Target, instance: Placed<'_>, action: &str) -> Result<Destination> {
+        let (owner, placement) = instance;
+        let template = running_template(state, owner, placement);
+        Ok(Destination { template, ..Destination::new(check_reachable(state, target, &placement.server)?, placement.id, action) })
     }
 
     /// Checks that the caller may enter an instance or copy its files, which gives it all the rights of the instance.
@@ -90,7 +111,10 @@ impl Instances {
                 Err(Error::conflict(format!("container {target} is frozen"))
                     .hint(format!("unfreeze it: roost unfreeze {target}")))
             }
-            _ => self.locate(target, action),
+            _ => {
+                let state = self.cluster.state();
+                Self::destination(&state, target, resolve_running(&state, target)?, action)
+            }
         }
     }
 
@@ -188,4 +212,20 @@ fn check_reachable<'a>(state: &ClusterState, target: &Target, server: &'a Name) 
         return Err(Error::unreachable(format!("server {server} does not answer, and {target} is on it")));
     }
     Ok(server)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::plan::Wanted;
+
+    #[tokio::test]
+    async fn exec_prefers_a_running_instance_of_the_slot_that_is_not_being_stopped() {
+        let state = crate::Services::sample().await.cluster.state();
+        let one = state.placements().next().unwrap().1;
+        let all = [(1, 1, Wanted::Run), (2, 2, Wanted::Run), (3, 1, Wanted::Stop), (4, 1, Wanted::Drain)]
+            .map(|(id, slot, wanted)| Placement { id: InstanceId(id), slot, wanted, ..one.clone() });
+        assert_eq!(running_in_slot(&all[0], &all, &|one| one.id.0 > 1).id.0, 4);
+        assert_eq!(running_in_slot(&all[0], &all, &|_| true).id.0, 1);
+    }
 }

@@ -17,7 +17,16 @@ fn rollout_state(job: &JobView) -> Option<RolloutState> {
     job.rollout.as_ref().filter(|rollout| rollout.to == job.spec.revision).map(|rollout| rollout.state)
 }
 
-fn status(job: &JobView) -> (Tone, &'static str) {
+/// Whether instances fail, or have not yet recovered from a failure.
+fn is_failing(job: &JobView, now: api::Timestamp) -> bool {
+    // The new instances of an upgrade may be the remedy.
+    let is_unproven = job.instances.iter().any(|one| parts::is_new(one, now) && (one.restarts > 0 || job.rollout.is_none()));
+    job.waiting.iter().any(|slot| slot.paused)
+        || job.instances.iter().any(|one| one.wanted == Some(api::plan::Wanted::Run) && parts::tone(one.state) == Tone::Bad)
+        || (job.last_failure.is_some() && (is_unproven || job.running + job.completed < job.wanted()))
+}
+
+fn status(job: &JobView, now: api::Timestamp) -> (Tone, &'static str) {
     match rollout_state(job) {
         _ if job.task_status.as_ref().is_some_and(|task| task.failure.is_some()) => (Tone::Bad, "failed"),
         _ if job.spec.stopped => (Tone::Neutral, "stopped"),
@@ -28,6 +37,7 @@ fn status(job: &JobView) -> (Tone, &'static str) {
         Some(RolloutState::Running) => (Tone::Busy, "upgrading"),
         Some(RolloutState::RollingBack) => (Tone::Warning, "rolling back"),
         Some(RolloutState::RolledBack) => (Tone::Warning, "rolled back"),
+        _ if is_failing(job, now) => (Tone::Bad, "failing"),
         _ if job.totals.as_ref().map_or(job.waiting.len(), |totals| totals.waiting) > 0 => (Tone::Warning, "waiting"),
         _ if job.completed > 0 && job.completed == job.spec.count => (Tone::Good, "completed"),
         _ if !job.spec.is_task() && job.running + job.completed < job.spec.count => (Tone::Busy, "not ready"),
@@ -36,7 +46,7 @@ fn status(job: &JobView) -> (Tone, &'static str) {
 }
 
 fn first_cells(cx: &Context, job: &JobView) -> Vec<Text> {
-    let (tone, state) = status(job);
+    let (tone, state) = status(job, cx.now);
     vec![
         parts::link(cx, "/job", job.spec.name.as_str()),
         Text::status(tone, state),
@@ -84,12 +94,17 @@ pub async fn schedules(cx: &Context) -> Result<Page> {
 pub async fn show(cx: &Context) -> Result<Page> {
     let path = forms::subject_path(cx, "job")?;
     let job: JobView = cx.get(&format!("{path}?brief=true")).await?;
-    let (name, (tone, state)) = (job.spec.name.as_str(), status(&job));
+    let (name, (tone, state)) = (job.spec.name.as_str(), status(&job, cx.now));
     let mut page = Page { status: Some((tone, state.to_owned())), buttons: buttons(cx, &job), ..Page::new(name) };
     page.parents.push(Link::new("Jobs", cx.href("/jobs", &[])));
     let mut problems = failures(cx, &job);
-    if tone == Tone::Bad || job.hold.is_some() || !job.waiting.is_empty() {
-        problems.extend(parts::why(cx, Tone::Warning, name).await);
+    if (tone == Tone::Bad && problems.is_empty()) || job.hold.is_some() || job.waiting.iter().any(|slot| !slot.paused) {
+        let why = parts::why(cx, if tone == Tone::Bad { tone } else { Tone::Warning }, name).await;
+        // The explanation includes the last failure.
+        if why.is_some() && job.last_failure.is_some() {
+            problems.clear();
+        }
+        problems.extend(why);
     }
     page.add("Problems", problems);
     page.add("Rollout", rollout(&job));
@@ -137,8 +152,11 @@ fn buttons(cx: &Context, job: &JobView) -> Vec<Button> {
 fn failures(cx: &Context, job: &JobView) -> Vec<Block> {
     let failing = job.instances.iter().filter(|one| parts::tone(one.state) == Tone::Bad).take(MAX_FAILURES);
     let mut blocks: Vec<_> = failing.map(|one| parts::failure(cx, one)).collect();
-    if let Some(failure) = job.last_failure.as_ref().filter(|_| blocks.is_empty() && job.running + job.completed < job.wanted()) {
-        blocks.push(Block::Notice(Notice { code: failure.clone(), ..parts::notice(Tone::Bad, "The last failure", &[]) }));
+    if let Some(failure) = job.last_failure.as_ref().filter(|_| blocks.is_empty() && is_failing(job, cx.now)) {
+        let (message, log) = failure.split_once('\n').unwrap_or((failure.as_str(), ""));
+        let buttons = Vec::from_iter(parts::logs_button(cx, job.spec.name.as_str()));
+        let notice = parts::notice(Tone::Bad, "The last failure", &[message.to_owned()]);
+        blocks.push(Block::Notice(Notice { code: log.to_owned(), buttons, ..notice }));
     }
     blocks
 }

@@ -1,5 +1,6 @@
 //! The overview, and the screens of jobs, containers, servers, schedules and autoscaling.
 
+mod alerts;
 mod autoscaling;
 mod container_actions;
 mod containers;

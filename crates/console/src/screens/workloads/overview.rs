@@ -1,6 +1,6 @@
 //! The first page: the problems with their remedies, then the map of servers and instances.
 
-use super::{container_actions, job_actions, parts, servers};
+use super::{alerts, container_actions, job_actions, parts, servers};
 use crate::action::Action;
 use crate::context::Context;
 use api::{
@@ -14,7 +14,8 @@ const MAX_SERVER_PROBLEMS: usize = 4;
 
 pub async fn show(cx: &Context) -> Result<Page> {
     let mut overview: Overview = cx.get("/v1/overview").await?;
-    let mut page = Page { status: Some(servers::cluster_status(&overview)), ..Page::new("Overview") };
+    let mut page = Page::new("Overview");
+    let alerts = Box::pin(alerts::all(cx)).await;
     if cx.may("PUT /v1/stacks/x") {
         page.buttons.push(Button {
             text: "Deploy a file".to_owned(),
@@ -31,6 +32,9 @@ pub async fn show(cx: &Context) -> Result<Page> {
             overview.problem_count
         )));
     }
+    let is_serious = overview.problem_count > 0 || alerts.iter().any(|alert| alert.tone == Tone::Bad);
+    problems.extend(alerts.into_iter().map(Block::Notice));
+    page.status = status(&overview, is_serious, problems.len());
     page.add("Problems", problems);
     let mut summary = vec![Block::Figures(parts::labelled(vec![
         ("Servers", Text::link(overview.server_count, cx.href("/servers", &[]))),
@@ -38,7 +42,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
         ("Healthy instances", Text::link(format!("{} of {}", overview.healthy, overview.instances), cx.href("/containers", &[]))),
         ("Workloads with problems", Text::plain(overview.problem_count)),
     ]))];
-    if overview.jobs + overview.instances + overview.problem_count == 0 {
+    if overview.jobs + overview.instances + overview.problem_count == 0 && overview.servers.iter().all(|one| one.instances == 0) {
         let lines = ["Deploy a Compose file, or create a job from an image.".to_owned()];
         summary.push(Block::Empty(Notice {
             buttons: std::mem::take(&mut page.buttons),
@@ -60,11 +64,22 @@ pub async fn show(cx: &Context) -> Result<Page> {
     Ok(page)
 }
 
+/// Warnings alone give no status, because they often precede the loss of a server, which is announced once.
+fn status(overview: &Overview, is_serious: bool, problems: usize) -> Option<(Tone, String)> {
+    if overview.lost_servers > 0 {
+        Some(servers::cluster_status(overview))
+    } else if is_serious {
+        Some((Tone::Bad, "Needs attention".to_owned()))
+    } else {
+        (problems == 0).then(|| (Tone::Good, "No problems found".to_owned()))
+    }
+}
+
 fn problem(cx: &Context, problem: &WorkloadProblem) -> Block {
     let name = problem.name.as_str();
     let (tone, actions): (Tone, Vec<&Action>) = match (problem.kind, problem.is_job) {
         (Kind::Failing, true) if problem.can_roll_back => (Tone::Bad, vec![&job_actions::ROLLBACK, &job_actions::UPGRADE]),
-        (Kind::Failing, true) => (Tone::Bad, vec![&job_actions::UPGRADE, &job_actions::RESTART]),
+        (Kind::Failing, true) => (Tone::Bad, vec![&job_actions::UPGRADE]),
         (Kind::Failing, false) => (Tone::Bad, vec![&container_actions::RESTART]),
         (Kind::Unplaced, true) => (Tone::Warning, vec![&job_actions::SCALE, &servers::ADD]),
         (Kind::Unplaced, false) => (Tone::Warning, vec![&container_actions::LIMITS, &servers::ADD]),
@@ -73,8 +88,8 @@ fn problem(cx: &Context, problem: &WorkloadProblem) -> Block {
     };
     let mut query = vec![("name", name)];
     query.extend(problem.why.fix.as_deref().and_then(suggested_per_server).map(|most| ("per-server", most)));
-    let mut buttons: Vec<_> = actions.iter().filter_map(|action| action.button(cx, &query)).collect();
-    buttons.extend(parts::logs_button(cx, name).filter(|_| problem.kind == Kind::Failing));
+    let mut buttons = Vec::from_iter(parts::logs_button(cx, name).filter(|_| problem.kind == Kind::Failing));
+    buttons.extend(actions.iter().filter_map(|action| action.button(cx, &query)));
     buttons.push(parts::page_button(cx, "Details", if problem.is_job { "/job" } else { "/container" }, name));
     Block::Notice(Notice { buttons, ..parts::explanation(tone, &problem.why) })
 }
@@ -82,4 +97,15 @@ fn problem(cx: &Context, problem: &WorkloadProblem) -> Block {
 /// Returns the limit per server that a remedy suggests, to fill in the form.
 fn suggested_per_server(fix: &str) -> Option<&str> {
     fix.split_once("--per-server ")?.1.split(|c: char| !c.is_ascii_digit()).next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_status_is_good_only_without_problems() {
+        let tone = |is_serious, problems| status(&Overview::default(), is_serious, problems).map(|(tone, _)| tone);
+        assert_eq!([tone(false, 0), tone(false, 1), tone(true, 1)], [Some(Tone::Good), None, Some(Tone::Bad)]);
+    }
 }

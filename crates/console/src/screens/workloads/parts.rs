@@ -56,8 +56,24 @@ pub fn notice(tone: Tone, title: &str, lines: &[String]) -> Notice {
     }
 }
 
+/// Shows the indented facts, which are log lines, as code. Without any, the remedy is the code.
 pub fn explanation(tone: Tone, why: &Explanation) -> Notice {
-    Notice { code: why.fix.clone().unwrap_or_default(), ..notice(tone, &why.answer, &why.facts) }
+    let facts = Vec::from_iter(why.facts.iter().filter(|fact| !fact.starts_with("  ")).cloned());
+    let mut log = Vec::from_iter(why.facts.iter().filter_map(|fact| fact.strip_prefix("  ")).map(shorten));
+    log.dedup();
+    let mut notice = notice(tone, &why.answer, &facts);
+    if log.is_empty() {
+        notice.code = why.fix.clone().unwrap_or_default();
+    } else {
+        notice.code = log[log.len().saturating_sub(MAX_LINES)..].join("\n");
+        notice.lines.extend(why.fix.clone());
+    }
+    notice
+}
+
+/// Whether an instance started too recently to count as recovered from a failure.
+pub fn is_new(view: &ContainerView, now: api::Timestamp) -> bool {
+    view.state == InstanceState::Running && view.started.is_some_and(|at| now.since(at) < api::Span::seconds(10))
 }
 
 /// Explains the state of a job or container, if the API can.
@@ -193,4 +209,17 @@ pub fn template_facts(template: &PodTemplate) -> Vec<(&'static str, Text)> {
         ("CPU limit", Text::optional(cpu)),
         ("Labels", labels(&template.labels)),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_lines_are_code_and_are_not_repeated() {
+        let facts = ["failed last: web/1", "  no host", "  no host"].map(str::to_owned).into();
+        let notice = explanation(Tone::Bad, &Explanation { answer: String::new(), facts, fix: None });
+        assert_eq!(notice.lines, ["failed last: web/1"]);
+        assert_eq!(notice.code, "no host");
+    }
 }

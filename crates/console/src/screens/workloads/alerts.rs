@@ -1,0 +1,184 @@
+//! The overview's problems of managers, databases, certificates, backups and operations.
+
+use super::parts;
+use crate::context::{Context, segment};
+use api::{
+    Span, Timestamp,
+    backup::{self, BackupView},
+    network::request_chain::Chain,
+    operation::{OperationState, OperationView},
+    resource::{RecordView, Spec, frontend::https::CertificateView},
+};
+use base::sync::IgnorePoison as _;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::{collections::BTreeSet, time::Duration};
+use web::{Button, Notice, Tone};
+
+/// How long an open page reuses its alerts, however often the cluster changes.
+const REUSE: Span = Span::seconds(5);
+/// How long a page waits for one response, so that a silent server does not delay the rest.
+const TIMEOUT: Duration = Duration::from_millis(500);
+const MAX_PER_KIND: usize = 3;
+/// The most databases whose replication is checked, because each needs calls to agents.
+const MAX_REPLICAS: usize = 8;
+const EXPIRY_WARNING: Span = Span::seconds(14 * 86_400);
+const OPERATION_AGE: Span = Span::seconds(3_600);
+
+/// Returns the alerts that the user may see.
+pub async fn all(cx: &Context) -> Vec<Notice> {
+    let known = cx.alerts.lock().ignore_poison().clone();
+    if let Some((_, alerts)) = known.filter(|(at, _)| cx.now.since(*at) < REUSE) {
+        return alerts;
+    }
+    let (managers, databases) = tokio::join!(managers(cx), databases(cx));
+    let mut alerts = Vec::new();
+    for mut kind in [managers, databases, certificates(cx).await, backups(cx).await, operations(cx).await] {
+        let more = kind.len().saturating_sub(MAX_PER_KIND);
+        kind.truncate(MAX_PER_KIND);
+        if let Some(last) = kind.last_mut().filter(|_| more > 0) {
+            last.lines.push(format!("Not shown: {more} more of this kind."));
+        }
+        alerts.extend(kind);
+    }
+    *cx.alerts.lock().ignore_poison() = Some((cx.now, alerts.clone()));
+    alerts
+}
+
+async fn read<T: DeserializeOwned>(cx: &Context, path: &str) -> Option<T> {
+    if !cx.may(path) {
+        return None;
+    }
+    tokio::time::timeout(TIMEOUT, cx.get(path)).await.ok()?.ok()
+}
+
+fn alert(tone: Tone, title: &str, detail: Option<String>, href: String) -> Notice {
+    let buttons = vec![Button { text: "Details".to_owned(), href, is_dangerous: false }];
+    Notice { buttons, ..parts::notice(tone, title, detail.as_slice()) }
+}
+
+async fn managers(cx: &Context) -> Vec<Notice> {
+    let status: Value = read(cx, "/v1/cluster/status").await.unwrap_or_default();
+    let down = status["members"].as_array().into_iter().flatten().filter_map(|member| {
+        let what = match member["state"].as_str()? {
+            "unreachable" => "is unreachable",
+            "no_quorum" => "has no quorum",
+            _ => return None,
+        };
+        let (name, role) = (member["server"].as_str()?, member["role"].as_str()?);
+        let detail = "Changes need a majority of the managers and witnesses.".to_owned();
+        Some(alert(Tone::Warning, &format!("The {role} on {name} {what}"), Some(detail), cx.href("/server", &[("name", name)])))
+    });
+    down.collect()
+}
+
+async fn databases(cx: &Context) -> Vec<Notice> {
+    let views: Vec<RecordView> = read(cx, "/v1/dbs?limit=200").await.unwrap_or_default();
+    let (mut alerts, mut checks) = (Vec::new(), Vec::new());
+    for view in &views {
+        if !matches!(&view.record.spec, Spec::Db(db) if !db.stopped && db.upgrades.active().is_none()) {
+            continue;
+        }
+        let name = view.record.name.as_str();
+        if let Some(at) = view.runs.iter().position(|run| !run.serves && parts::tone(run.state) != Tone::Busy) {
+            let (tone, part) = if at == 0 { (Tone::Bad, "primary") } else { (Tone::Warning, "replica") };
+            let title = format!("Database {name} has no working {part}");
+            alerts.push(alert(tone, &title, view.runs[at].message.clone(), cx.href("/database", &[("name", name)])));
+        } else if view.runs.len() > 1 && view.runs.iter().all(|run| run.serves) && checks.len() < MAX_REPLICAS {
+            checks.push(replication(cx, name));
+        }
+    }
+    let broken = futures_util::future::join_all(checks).await;
+    alerts.extend(broken.into_iter().flatten());
+    alerts
+}
+
+async fn replication(cx: &Context, name: &str) -> Option<Notice> {
+    let chain: Chain = read(cx, &format!("{}/{}", api::path::CHAINS, segment(name))).await?;
+    let fault = chain.links.iter().find_map(|link| Some(format!("{}: {}", link.name, link.fault.as_ref()?)))?;
+    Some(alert(Tone::Warning, &format!("Database {name} is degraded"), Some(fault), cx.href("/database", &[("name", name)])))
+}
+
+fn certificate_problem(view: &CertificateView, now: Timestamp) -> Option<(Tone, &'static str)> {
+    match view.expires {
+        Some(at) if at <= now => Some((Tone::Bad, "has expired")),
+        Some(_) if view.error.is_some() => Some((Tone::Warning, "could not be renewed")),
+        None if view.error.is_some() => Some((Tone::Bad, "could not be issued")),
+        Some(at) if view.renews.is_none() && at.since(now) < EXPIRY_WARNING => Some((Tone::Warning, "expires soon")),
+        _ => None,
+    }
+}
+
+async fn certificates(cx: &Context) -> Vec<Notice> {
+    let views: Vec<CertificateView> = read(cx, "/v1/certificates").await.unwrap_or_default();
+    let mut alerts = Vec::new();
+    for view in views {
+        let Some((tone, what)) = certificate_problem(&view, cx.now) else { continue };
+        let service = view.served_by.as_str();
+        let is_balancer =
+            alerts.len() < MAX_PER_KIND && read::<Value>(cx, &format!("/v1/lbs/{}", segment(service))).await.is_some();
+        let href = if is_balancer { cx.href("/balancer", &[("name", service)]) } else { cx.href("/sites", &[("q", &view.host)]) };
+        let detail = view.error.clone().or_else(|| view.expires.map(|at| format!("Valid until {at}.")));
+        alerts.push(alert(tone, &format!("The certificate of {} on {service} {what}", view.host), detail, href));
+    }
+    alerts
+}
+
+/// Whether a backup has missed a whole interval.
+fn is_overdue(saved: Option<Timestamp>, every: Span, now: Timestamp) -> bool {
+    saved.is_some_and(|at| at.after(every).after(every) < now)
+}
+
+async fn backups(cx: &Context) -> Vec<Notice> {
+    let views: Vec<BackupView> = read(cx, backup::STATUS).await.unwrap_or_default();
+    let alerts = views.iter().filter_map(|BackupView { name, status, every, next, .. }| {
+        let (tone, what, detail) = match status.failure() {
+            Some((word, error)) => (Tone::Bad, word.replace('-', " "), error.message.clone()),
+            None if next.is_some() && is_overdue(status.saved, *every, cx.now) => {
+                let age = parts::ago(cx, status.saved?);
+                (Tone::Warning, "overdue".to_owned(), format!("It runs every {every}, and last saved {age}."))
+            }
+            None => return None,
+        };
+        Some(alert(tone, &format!("Backup {name}: {what}"), Some(detail), cx.href("/backup", &[("name", name.as_str())])))
+    });
+    alerts.collect()
+}
+
+/// Lists the recent failures that no later operation on the same object has followed.
+async fn operations(cx: &Context) -> Vec<Notice> {
+    let views: Vec<OperationView> = read(cx, api::operation::PATH).await.unwrap_or_default();
+    let (mut seen, mut alerts) = (BTreeSet::new(), Vec::new());
+    for view in views.into_iter().rev() {
+        let is_recent = view.finished.is_some_and(|at| cx.now.since(at) < OPERATION_AGE);
+        if seen.insert(view.target) && is_recent && view.state == OperationState::Failed {
+            let (title, href) = (format!("Operation failed: {}", view.description), cx.href("/operation", &[("id", &view.id)]));
+            alerts.push(alert(Tone::Warning, &title, view.error.as_ref().map(|error| error.message.clone()), href));
+        }
+    }
+    alerts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_lived_certificate_is_a_problem_only_without_a_working_renewal() {
+        let problem = |renews: Option<u64>, error: Option<&str>, now| {
+            let (host, served_by, expires) = (String::new(), "front".parse().unwrap(), Some(Timestamp(9)));
+            let view =
+                CertificateView { host, served_by, expires, renews: renews.map(Timestamp), error: error.map(str::to_owned) };
+            certificate_problem(&view, Timestamp(now)).map(|(_, what)| what)
+        };
+        assert_eq!(problem(Some(5), None, 1), None);
+        assert_eq!(problem(None, None, 1), Some("expires soon"));
+        assert_eq!(problem(Some(5), Some("refused"), 1), Some("could not be renewed"));
+        assert_eq!(problem(Some(5), None, 9), Some("has expired"));
+    }
+
+    #[test]
+    fn a_backup_is_overdue_after_two_intervals() {
+        assert_eq!([1_500, 2_001].map(|now| is_overdue(Some(Timestamp(0)), Span::seconds(1), Timestamp(now))), [false, true]);
+    }
+}
