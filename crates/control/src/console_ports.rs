@@ -86,11 +86,11 @@ fn ending_with(router: Router, closed: CancellationToken) -> Router {
 }
 
 fn exposed_address(cached: &CachedState, name: &Name) -> Option<IpAddr> {
-    cached.state.servers.get(name).filter(|_| cached.console.exposed).map(|server| server.address)
+    cached.state.servers.get(name).filter(|_| cached.state.console.exposed).map(|server| server.address)
 }
 
 fn is_own_host(cached: &CachedState, name: &Name, host: &str) -> bool {
-    cached.console.host.as_deref() == Some(host)
+    cached.state.console.host.as_deref() == Some(host)
         || exposed_address(cached, name).is_some_and(|own| host.parse::<IpAddr>() == Ok(own))
 }
 

@@ -122,7 +122,7 @@ pub struct KernelNetwork {
     links: Mutex<BTreeMap<InstanceId, PodLink>>,
     /// Whether the store's port is closed to pods, according to the latest [`Dataplane`].
     closes_store_port: AtomicBool,
-    /// The same for the web console's port, which is open only while a workload publishes it.
+    /// The same for the web console's port.
     closes_console_port: AtomicBool,
     /// Whether the filter of a pod on a physical LAN may have been loaded with other control ports than the current ones.
     has_stale_lan_filters: AtomicBool,
@@ -171,7 +171,7 @@ impl KernelNetwork {
             state: Mutex::new(state),
             links: Mutex::default(),
             closes_store_port: AtomicBool::new(false),
-            closes_console_port: AtomicBool::new(true),
+            closes_console_port: AtomicBool::new(false),
             has_stale_lan_filters: AtomicBool::new(false),
         })
     }
@@ -179,7 +179,7 @@ impl KernelNetwork {
     /// Reconciles the server's links, routes and firewall rules with the desired state `dataplane`, and returns what was changed.
     pub fn apply(&self, dataplane: &Dataplane) -> Result<Applied> {
         let mut state = self.state();
-        let closes_console = !publishes_console_port(dataplane);
+        let closes_console = dataplane.exposed_console && !publishes_console_port(dataplane);
         for (flag, closes) in [(&self.closes_store_port, dataplane.replicated_store), (&self.closes_console_port, closes_console)]
         {
             if flag.swap(closes, Ordering::SeqCst) != closes {

@@ -199,7 +199,7 @@ fn pods_do_not_reach_managers_and_agents_of_any_server() {
     let lab = Lab::new(2);
     for number in [1, 2] {
         lab.server(number).network(move |net| {
-            net.ensure(&Dataplane { replicated_store: true, ..dataplane(number, 2, vec![]) }).unwrap();
+            net.ensure(&Dataplane { replicated_store: true, exposed_console: true, ..dataplane(number, 2, vec![]) }).unwrap();
             net.ensure_pod(&pod(number, 2)).unwrap();
         });
         lab.server(number).inside(move || {
@@ -224,11 +224,17 @@ fn pods_do_not_reach_managers_and_agents_of_any_server() {
     }
     assert!(server.inside(|| connects("10.200.0.2:7443", WAIT_TIMEOUT)));
     assert!(lab.client().inside(|| connects("10.200.0.2:7443", WAIT_TIMEOUT)));
-    // A workload may publish the web console's port.
+    // Another program may have the web console's port while the console is not exposed.
+    for number in [1, 2] {
+        lab.server(number).network(move |net| net.ensure(&dataplane(number, 2, vec![])).unwrap());
+    }
+    assert!(server.pod(2, || connects("10.200.0.2:7446", WAIT_TIMEOUT)));
+    // A workload may always publish it.
     lab.server(2).pod(2, || reply_with_peer(80, 5));
     for number in [1, 2] {
         lab.server(number).network(move |net| {
-            net.ensure(&dataplane(number, 2, vec![route(TCP, 7446, &["10.88.2.2:80"])])).unwrap();
+            net.ensure(&Dataplane { exposed_console: true, ..dataplane(number, 2, vec![route(TCP, 7446, &["10.88.2.2:80"])]) })
+                .unwrap();
         });
     }
     assert!(server.pod(2, || query(TCP, "10.200.0.2:7446")).starts_with("5 "));

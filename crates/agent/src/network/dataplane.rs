@@ -40,6 +40,7 @@ pub fn dataplane(assignment: &Assignment) -> Dataplane {
         projects: None,
         policies: Default::default(),
         replicated_store: network.replicated_store,
+        exposed_console: network.exposed_console,
     }
 }
 

@@ -56,6 +56,7 @@ pub fn assignment(generation: u64) -> Assignment {
         network: NetworkAssignment {
             policies: Default::default(),
             replicated_store: false,
+            exposed_console: false,
             number: 1,
             underlay: "192.0.2.1".parse().unwrap(),
             subnet: "10.70.1.0/24".parse().unwrap(),

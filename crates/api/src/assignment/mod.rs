@@ -199,6 +199,9 @@ pub struct NetworkAssignment {
     /// Whether the cluster has several managers or witnesses. The store's port is then closed to containers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replicated_store: bool,
+    /// Whether the managers serve the web console at their addresses. Its port is then closed to containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exposed_console: bool,
 }
 
 /// Another server in the cluster network.

@@ -47,6 +47,8 @@ pub struct ClusterState {
     pub servers: OrdMap<Name, Arc<ServerSpec>>,
     /// The requested managers and witnesses.
     pub membership: Arc<super::managers::Membership>,
+    /// Where the web console is served.
+    pub console: Arc<super::console::ConsoleSettings>,
     pub projects: crate::project::Projects,
     /// The users, groups and jobs that hold roles, by name.
     pub users: OrdMap<String, Arc<crate::user::User>>,

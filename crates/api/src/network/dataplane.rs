@@ -56,6 +56,9 @@ pub struct Dataplane {
     /// Whether the cluster has several managers or witnesses. The store's port is then closed to containers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replicated_store: bool,
+    /// Whether the managers serve the web console at their addresses. Its port is then closed to containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exposed_console: bool,
 }
 
 impl Dataplane {

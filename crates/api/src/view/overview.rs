@@ -25,7 +25,7 @@ pub struct OverviewQuery {
 pub struct Overview {
     /// The number of jobs, without their runs.
     pub jobs: usize,
-    /// The number of placed instances and containers.
+    /// The number of placed instances and containers that are meant to run.
     pub instances: usize,
     /// The number of those that run and pass their checks.
     pub healthy: usize,

@@ -38,8 +38,6 @@ pub struct CachedState {
     pub api_tokens: OrdMap<String, Arc<BearerRecord>>,
     /// The registry's settings, which determine the access allowed without a token.
     pub registry: RegistrySettings,
-    /// Where the web console is served.
-    pub console: api::cluster::console::ConsoleSettings,
     /// The most recently finished transfers, by id.
     pub ended_transfers: OrdMap<String, Arc<api::cluster::transfer::TransferView>>,
     /// The status of each backup, by name.
@@ -170,7 +168,7 @@ impl CachedState {
         } else if key == store_key::REGISTRY_SETTINGS {
             self.registry = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == store_key::CONSOLE {
-            self.console = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
+            s.console = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == store_key::KEYRING {
             s.keyring = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == store_key::MEMBERSHIP {

@@ -179,7 +179,7 @@ pub fn certificate(
         let managers = cached.state.membership.members.keys().chain([&name]);
         let address = managers.filter_map(|name| cached.state.servers.get(name)).map(|server| server.address.to_string());
         let own = [name.as_str(), "localhost", "127.0.0.1"].map(str::to_owned);
-        asked.into_iter().take(HOSTS_MAX).cloned().chain(address).chain(own).chain(cached.console.host.clone()).collect()
+        asked.into_iter().take(HOSTS_MAX).cloned().chain(address).chain(own).chain(cached.state.console.host.clone()).collect()
     })
 }
 

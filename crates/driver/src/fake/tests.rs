@@ -70,6 +70,7 @@ fn the_network_passes_the_suite() {
         projects: None,
         policies: Default::default(),
         replicated_store: false,
+        exposed_console: false,
         bridge,
         overlay: None,
         range: "10.70.0.0/16".parse().unwrap(),

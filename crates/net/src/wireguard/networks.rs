@@ -109,6 +109,7 @@ mod tests {
         Dataplane {
             policies: Default::default(),
             replicated_store: false,
+            exposed_console: false,
             fences: Default::default(),
             projects: None,
             bridge,

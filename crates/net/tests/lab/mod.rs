@@ -209,6 +209,7 @@ pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
         ipv6: None,
         policies: Default::default(),
         replicated_store: false,
+        exposed_console: false,
         fences: Default::default(),
         projects: None,
         bridge: Bridge { name: BRIDGE.into(), address: [10, 88, number as u8, 1].into(), subnet: subnet(number) },

@@ -66,7 +66,7 @@ impl Tokens {
         stored.await?;
         Ok(ConsoleCode {
             code,
-            settings: self.cluster.cached().console,
+            settings: self.cluster.state().console.as_ref().clone(),
             address,
             fingerprint: self.authority.issuer().fingerprint(),
         })
@@ -108,12 +108,12 @@ impl Tokens {
         actor.may(Verb::Administer)?;
         let host = patch.host.as_deref().filter(|host| !host.is_empty()).map(str::parse::<ApiAddress>).transpose()?;
         let changed = self.cluster.transact(actor, false, |txn| {
-            let mut settings = txn.cached().console;
+            let mut settings = txn.state().console.as_ref().clone();
             settings.exposed = patch.exposed.unwrap_or(settings.exposed);
             if patch.host.is_some() {
                 settings.host = host.as_ref().map(|address| address.host.clone());
             }
-            if settings == txn.cached().console {
+            if settings == *txn.state().console {
                 return Ok(());
             }
             txn.note("change the settings of the console");

@@ -37,6 +37,7 @@ patch_fields!(NetworkAssignment => NetworkPatch {
         kind: NetworkType,
         domain: String,
         replicated_store: bool,
+        exposed_console: bool,
     }
     patched { peers: Peers, mesh: Mesh, speaker: Option<BgpSpeaker>, projects: ProjectNetworks, policies: PolicyFilter }
     ignored {}

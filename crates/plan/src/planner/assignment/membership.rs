@@ -15,6 +15,7 @@ pub(super) struct Membership {
     peers: Arc<Vec<Peer>>,
     mesh: MeshMembers,
     replicated_store: bool,
+    exposed_console: bool,
     /// The managers, if there are several.
     pub managers: Arc<Vec<ManagerAddress>>,
 }
@@ -32,6 +33,7 @@ impl Membership {
             peers: Arc::new(peers.collect()),
             mesh: MeshMembers::new(view.state),
             replicated_store: view.state.membership.members.len() > 1,
+            exposed_console: view.state.console.exposed,
             managers: Arc::new(managers(view.state)),
         }
     }
@@ -54,6 +56,7 @@ impl Membership {
             projects: Default::default(),
             policies: Default::default(),
             replicated_store: self.replicated_store,
+            exposed_console: self.exposed_console,
         })
     }
 }

@@ -85,7 +85,8 @@ impl ClusterTables {
         let mut impact = Impact::between(&old, &new);
         // The relay of servers behind NAT is a manager that is not lost.
         let may_move_relay = new.membership.members.keys().any(|name| old.liveness(name) != new.liveness(name));
-        if let Some(fresh) = (!old.servers.ptr_eq(&new.servers) || old.membership != new.membership || may_move_relay)
+        let has_new_settings = old.membership != new.membership || old.console != new.console;
+        if let Some(fresh) = (!old.servers.ptr_eq(&new.servers) || has_new_settings || may_move_relay)
             .then(|| Membership::new(&view))
             .filter(|fresh| *fresh != self.membership)
         {
