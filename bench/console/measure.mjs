@@ -5,7 +5,7 @@ import { newTab, scenario } from "../../crates/lab/tests/cluster/console/support
 import { roost, until } from "../../crates/lab/tests/cluster/console/support/cluster.mjs";
 
 const { INSTANCES, MANAGER_PID, ROUNDS } = process.env;
-const PAGES = ["/", "/job?name=web", "/containers", "/servers"];
+const PAGES = ["/", "/job?name=web", "/jobs", "/containers", "/containers?state=running&q=web", "/containers?usage=cpu", "/container?name=web/1", "/servers"];
 const manager = (file) => readFileSync(`/proc/${MANAGER_PID}/${file}`, "utf8");
 const resident = () => (manager("status").match(/VmRSS:\s*(\d+)/)[1] / 1024).toFixed(1);
 const cpuMilliseconds = () => manager("stat").split(" ").slice(13, 15).reduce((sum, ticks) => sum + ticks * 10, 0);
@@ -46,7 +46,7 @@ async function underLoad(tab) {
   }
   await tab.open("/sign-in");
   // Hidden tabs hold no stream, so each has its own window.
-  for (const path of [...PAGES, ...PAGES]) {
+  for (const path of PAGES) {
     const next = await newTab();
     await next.signIn();
     await next.open(path);

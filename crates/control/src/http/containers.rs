@@ -53,6 +53,9 @@ pub struct WorkloadQuery {
     /// Names of standalone containers and jobs, separated by commas. Only these containers and these jobs' instances are listed.
     #[serde(default)]
     of: Option<String>,
+    /// Names of containers and instances, such as `web/1`, separated by commas. Only these are listed.
+    #[serde(default)]
+    names: Option<String>,
     /// Leave out the instances of jobs.
     #[serde(default)]
     standalone: bool,
@@ -74,7 +77,14 @@ async fn list(
     }
     let selection =
         Selection { standalone: workloads.standalone, ..Selection::of(scope, workloads.of.as_deref(), query.server.clone()) };
-    Ok(list_response(&cluster, query, move |cached| selection.list(&cached.state), |cached, one| one.view(&cached.state)))
+    let names = workloads.names.map(|names| Vec::from_iter(names.split(',').map(str::to_owned))).qualified(scope)?;
+    let names = names.map(std::collections::BTreeSet::<String>::from_iter);
+    let all = move |cached: &CachedState| {
+        let mut all = selection.list(&cached.state);
+        all.retain(|one| names.as_ref().is_none_or(|names| names.contains(&*one.name())));
+        all
+    };
+    Ok(list_response(&cluster, query, all, |cached, one| one.view(&cached.state)))
 }
 
 async fn show(

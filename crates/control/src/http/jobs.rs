@@ -105,7 +105,7 @@ async fn list(
         let jobs = jobs.filter(|job| !instances.scheduled || job.schedule.is_some());
         jobs.map(|job| (job.name.to_string(), job.name.clone())).collect()
     };
-    Ok(list_response(&cluster, query, all, move |cached, name| redacted_view(&actor, &cached.state, name, listed)))
+    Ok(list_response(&cluster, query, all, move |cached, (_, name)| redacted_view(&actor, &cached.state, name, listed)))
 }
 
 async fn show(

@@ -2,7 +2,7 @@
 
 use super::watch::watch_only;
 use api::{
-    Error, Name, Result,
+    ClusterState, Error, Name, Result,
     project::{ProjectId, local_name},
     view::{ContainerView, InstanceState, JobView},
 };
@@ -12,8 +12,11 @@ use futures_util::stream;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use service::updates::{Interest, Updates};
-use std::{collections::BTreeMap, time::Duration};
+use service::{
+    containers::ContainerRef,
+    updates::{Interest, Updates},
+};
+use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 use wire::server::{ApiError, json_array};
 
 /// The response header with the total number of rows, regardless of the limit.
@@ -55,61 +58,70 @@ pub struct ListQuery {
     pub sort: Option<String>,
 }
 
-/// A row of a list response, with the fields that filters and sorting use.
-pub trait Row: Serialize + PartialEq + Clone + Send + Sync + 'static {
-    /// The changes that may affect rows of this type.
-    const INTEREST: Interest = Interest::Everything;
-
-    /// Returns the name shown to users.
-    fn name(&self) -> &str;
-
-    /// Returns a key that is unique among the current rows.
-    fn key(&self) -> String {
-        self.name().to_owned()
-    }
+/// An item of a list, which can be filtered and sorted without building its row.
+pub trait Item: Send + 'static {
+    /// Returns the name of the item's row.
+    fn name(&self) -> Cow<'_, str>;
 
     /// Returns the row's state, if rows of this type have one.
-    fn state(&self) -> Option<InstanceState> {
+    fn state(&self, _: &ClusterState) -> Option<InstanceState> {
         None
     }
 
     /// Returns the row's server, if rows of this type have one.
-    fn server(&self) -> Option<&Name> {
+    fn server(&self, _: &ClusterState) -> Option<Name> {
         None
     }
+}
+
+impl<K: Send + 'static> Item for (String, K) {
+    fn name(&self) -> Cow<'_, str> {
+        self.0.as_str().into()
+    }
+}
+
+impl Item for ContainerRef {
+    fn name(&self) -> Cow<'_, str> {
+        self.name()
+    }
+
+    fn state(&self, cluster: &ClusterState) -> Option<InstanceState> {
+        self.state(cluster)
+    }
+
+    fn server(&self, cluster: &ClusterState) -> Option<Name> {
+        self.server(cluster)
+    }
+}
+
+/// A row of a list response.
+pub trait Row: Serialize + PartialEq + Clone + Send + Sync + 'static {
+    /// The changes that may affect rows of this type.
+    const INTEREST: Interest = Interest::Everything;
+
+    /// Returns a key that is unique among the current rows.
+    fn key(&self) -> String;
 }
 
 impl Row for ContainerView {
     const INTEREST: Interest = Interest::Instances;
 
-    fn name(&self) -> &str {
-        &self.name
-    }
-
     fn key(&self) -> String {
         self.id.map_or_else(|| self.name.clone(), |id| id.to_string())
-    }
-
-    fn state(&self) -> Option<InstanceState> {
-        Some(self.state)
-    }
-
-    fn server(&self) -> Option<&Name> {
-        self.server.as_ref()
     }
 }
 
 impl Row for JobView {
     const INTEREST: Interest = Interest::AllJobs;
 
-    fn name(&self) -> &str {
-        self.spec.name.as_str()
+    fn key(&self) -> String {
+        self.spec.name.as_str().to_owned()
     }
 }
 
 impl Row for api::resource::RecordView {
-    fn name(&self) -> &str {
-        self.record.name.as_str()
+    fn key(&self) -> String {
+        self.record.name.as_str().to_owned()
     }
 }
 
@@ -134,61 +146,45 @@ impl ListQuery {
         }
     }
 
-    fn matches_filters<T: Row>(&self, row: &T) -> bool {
-        let searched = |text: &str| if ProjectId::DEFAULT.owns(text) { local_name(row.name()) } else { row.name() };
-        self.q.as_deref().is_none_or(|text| searched(text).contains(text))
-            && self.state.is_none_or(|state| row.state() == Some(state))
-            && self.server.as_ref().is_none_or(|server| row.server() == Some(server))
+    fn matches_filters(&self, cluster: &ClusterState, item: &impl Item) -> bool {
+        let contains = |text: &str| {
+            let name = item.name();
+            if ProjectId::DEFAULT.owns(text) { local_name(&name).contains(text) } else { name.contains(text) }
+        };
+        self.q.as_deref().is_none_or(contains)
+            && (self.state.is_none() || item.state(cluster) == self.state)
+            && (self.server.is_none() || item.server(cluster) == self.server)
     }
 
-    fn filters_or_sorts(&self) -> bool {
-        self.q.is_some() || self.state.is_some() || self.server.is_some() || self.sort.is_some()
-    }
-
-    /// Returns the requested rows, and how many there would be without a limit. `all` must be sorted. Rows are built only as far
-    /// as needed.
-    fn page<K, T: Row, F>(&self, mut all: Vec<(String, K)>, row: F) -> (impl Iterator<Item = T> + use<K, T, F>, usize)
-    where
-        F: Fn(&K) -> Option<T>,
-    {
+    /// Returns the requested items, and how many there would be without an offset and a limit. `all` must be sorted by name.
+    fn page<K: Item>(&self, cluster: &ClusterState, mut all: Vec<K>) -> (impl Iterator<Item = K> + use<K>, usize) {
         if let Some(after) = &self.after {
             // In the list of one project, the client knows the names without their prefix.
-            let project =
-                all.first().map(|(name, _)| ProjectId::of(name)).filter(|one| all.iter().all(|(name, _)| one.owns(name)));
+            let project = all.first().map(|first| ProjectId::of(&first.name()));
+            let project = project.filter(|project| all.iter().all(|item| project.owns(&item.name())));
             let after = project.and_then(|project| project.qualify(after).ok()).unwrap_or_else(|| after.clone());
-            all.retain(|(name, _)| sort_key(name) > sort_key(&after));
+            all.retain(|item| sort_key(&item.name()) > sort_key(&after));
         }
-        // Without filters, the skipped rows need not be built.
-        let offset = self.offset.unwrap_or_default();
-        let skipped = if self.filters_or_sorts() { 0 } else { offset };
-        let (length, mut rows) = (all.len(), all.into_iter().skip(skipped).filter_map(move |(_, key)| row(&key)));
-        // Filtering and sorting use up `rows`, so only one half of the chain has any.
-        let selected = self.filters_or_sorts().then(|| self.filter_and_sort(&mut rows));
-        let total = selected.as_ref().map_or(length, Vec::len);
-        (selected.into_iter().flatten().skip(offset).chain(rows).take(self.limit.unwrap_or(usize::MAX)), total)
-    }
-
-    fn filter_and_sort<T: Row>(&self, rows: impl Iterator<Item = T>) -> Vec<T> {
-        let mut rows: Vec<T> = rows.filter(|row| self.matches_filters(row)).collect();
+        all.retain(|item| self.matches_filters(cluster, item));
         let by = self.sort.as_deref().unwrap_or_default();
         match by.trim_start_matches('-') {
-            "state" => rows.sort_by_key(|row| row.state().map(InstanceState::as_str)),
-            "server" => rows.sort_by(|one, other| one.server().cmp(&other.server())),
+            "state" => all.sort_by_cached_key(|item| item.state(cluster).map(InstanceState::as_str)),
+            "server" => all.sort_by_cached_key(|item| item.server(cluster)),
             _ => {}
         }
         if by.starts_with('-') {
-            rows.reverse();
+            all.reverse();
         }
-        rows
+        let total = all.len();
+        (all.into_iter().skip(self.offset.unwrap_or_default()).take(self.limit.unwrap_or(usize::MAX)), total)
     }
 }
 
-/// Responds to a list query, once or as a stream. `all` returns every item with its name, in order, and `row` builds the row for
-/// one item.
-pub fn list_response<K: Send + 'static, T: Row>(
+/// Responds to a list query, once or as a stream. `all` returns every item in order, and `row` builds the row for one item.
+pub fn list_response<K: Item, T: Row>(
     cluster: &Cluster,
     query: ListQuery,
-    all: impl Fn(&CachedState) -> Vec<(String, K)> + Send + 'static,
+    all: impl Fn(&CachedState) -> Vec<K> + Send + 'static,
     row: impl Fn(&CachedState, &K) -> Option<T> + Send + 'static,
 ) -> Response {
     if let Err(error) = query.check() {
@@ -196,11 +192,14 @@ pub fn list_response<K: Send + 'static, T: Row>(
     }
     if !query.watch {
         let cached = cluster.cached();
-        let (rows, total) = query.page(all(&cached), move |key| row(&cached, key));
+        let (items, total) = query.page(&cached.state, all(&cached));
+        let rows = items.filter_map(move |item| row(&cached, &item));
         return ([(TOTAL_HEADER, total.to_string())], json_array(rows)).into_response();
     }
     let changes = query.changes;
-    let look = move |cached: &CachedState| query.page(all(cached), |key| row(cached, key)).0.collect::<Vec<T>>();
+    let look = move |cached: &CachedState| {
+        query.page(&cached.state, all(cached)).0.filter_map(|item| row(cached, &item)).collect::<Vec<T>>()
+    };
     if changes { stream_changes(cluster, look) } else { watch_only(cluster, T::INTEREST, move |cached| Some(look(cached))) }
 }
 
@@ -268,14 +267,20 @@ mod tests {
     }
 
     impl Row for TestRow {
-        fn name(&self) -> &str {
-            self.name
+        fn key(&self) -> String {
+            self.name.to_owned()
         }
-        fn state(&self) -> Option<InstanceState> {
+    }
+
+    impl Item for TestRow {
+        fn name(&self) -> Cow<'_, str> {
+            self.name.into()
+        }
+        fn state(&self, _: &ClusterState) -> Option<InstanceState> {
             Some(self.state)
         }
-        fn server(&self) -> Option<&Name> {
-            self.server.as_ref()
+        fn server(&self, _: &ClusterState) -> Option<Name> {
+            self.server.clone()
         }
     }
 
@@ -283,7 +288,7 @@ mod tests {
         TestRow { name, state, server: Name::parse("server", server).ok() }
     }
 
-    fn page(query: &Value) -> (String, usize, usize) {
+    fn page(query: &Value) -> (String, usize) {
         let rows = [
             test_row("a", Running, "s2"),
             test_row("b", Exited, "s1"),
@@ -291,29 +296,26 @@ mod tests {
             test_row("cd", Running, "s2"),
         ];
         let query: ListQuery = serde_json::from_value(query.clone()).unwrap();
-        let made = std::cell::Cell::new(0);
-        let all = rows.iter().map(|row| (row.name.to_owned(), row.clone())).collect();
-        let (page, total) = query.page(all, |row| {
-            made.set(made.get() + 1);
-            Some(row.clone())
-        });
-        (page.map(|row| row.name).collect::<Vec<_>>().join(" "), total, made.get())
+        let (page, total) = query.page(&ClusterState::default(), rows.to_vec());
+        (page.map(|row| row.name).collect::<Vec<_>>().join(" "), total)
     }
 
     #[test]
-    fn a_page_matches_the_query_and_builds_only_needed_rows() {
-        let expect = |query: Value, names: &str, total: usize, made: usize| {
-            assert_eq!(page(&query), (names.to_owned(), total, made), "{query}");
+    fn a_page_matches_the_query() {
+        let expect = |query: Value, names: &str, total: usize| {
+            assert_eq!(page(&query), (names.to_owned(), total), "{query}");
         };
-        expect(serde_json::json!({}), "a b c cd", 4, 4);
-        expect(serde_json::json!({"limit": 2}), "a b", 4, 2);
-        expect(serde_json::json!({"limit": 2, "after": "b"}), "c cd", 2, 2);
-        expect(serde_json::json!({"limit": 1, "after": "bb"}), "c", 2, 1);
-        expect(serde_json::json!({"after": "cd"}), "", 0, 0);
-        expect(serde_json::json!({"q": "c", "limit": 1}), "c", 2, 4);
-        expect(serde_json::json!({"state": "running", "server": "s2"}), "a cd", 2, 4);
-        expect(serde_json::json!({"sort": "server"}), "b c a cd", 4, 4);
-        expect(serde_json::json!({"sort": "-name", "limit": 1}), "cd", 4, 4);
+        expect(serde_json::json!({}), "a b c cd", 4);
+        expect(serde_json::json!({"limit": 2}), "a b", 4);
+        expect(serde_json::json!({"limit": 2, "after": "b"}), "c cd", 2);
+        expect(serde_json::json!({"limit": 1, "after": "bb"}), "c", 2);
+        expect(serde_json::json!({"state": "running", "offset": 1, "limit": 1}), "c", 3);
+        expect(serde_json::json!({"sort": "state"}), "b a c cd", 4);
+        expect(serde_json::json!({"after": "cd"}), "", 0);
+        expect(serde_json::json!({"q": "c", "limit": 1}), "c", 2);
+        expect(serde_json::json!({"state": "running", "server": "s2"}), "a cd", 2);
+        expect(serde_json::json!({"sort": "server"}), "b c a cd", 4);
+        expect(serde_json::json!({"sort": "-name", "limit": 1}), "cd", 4);
     }
 
     #[test]

@@ -79,7 +79,7 @@ async fn list(
 ) -> Response {
     let scope = actor.scope;
     let all = move |cached: &CachedState| resources::all(&cached.state, kind, scope);
-    list_response(&cluster, query, all, move |cached, record| {
+    list_response(&cluster, query, all, move |cached, (_, record)| {
         Some(actor.redact_record(resources::view_in(&cached.state, record, scope)))
     })
 }

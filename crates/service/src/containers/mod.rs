@@ -8,7 +8,7 @@ mod selection;
 
 pub use lookup::{find_standalone, find_view, whole_job};
 pub use network::StaticAddress;
-pub use selection::Selection;
+pub use selection::{ContainerRef, Selection};
 
 use crate::{agents::Agents, instances::SIGKILL, view};
 use admit::Actor;

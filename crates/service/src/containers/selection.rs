@@ -5,16 +5,16 @@ use api::{
     ClusterState, Name,
     plan::{JobPlan, Owner, Placement},
     project::{ObjectNames as _, ProjectScope},
-    view::ContainerView,
+    view::{ContainerView, InstanceState},
 };
-use std::collections::BTreeSet;
+use std::{borrow::Cow, collections::BTreeSet};
 
 /// Identifies a container or instance, so that it can be listed without building its view.
 pub enum ContainerRef {
     /// A container that belongs to no job. It may have been deleted, and still be on its server.
     Standalone(Name),
-    /// An instance of a job, identified by its index in the placements of the job's plan.
-    Instance(Name, usize),
+    /// An instance of a job, with its slot and its index in the placements of the job's plan.
+    Instance(Name, u32, usize),
 }
 
 impl ContainerRef {
@@ -22,8 +22,34 @@ impl ContainerRef {
     pub fn view(&self, state: &ClusterState) -> Option<ContainerView> {
         match self {
             Self::Standalone(name) => view::standalone(state, name),
-            Self::Instance(job, at) => view::of_placement(state, Owner::Job(job), state.job_plans.get(job)?.placements.get(*at)?),
+            Self::Instance(job, ..) => view::of_placement(state, Owner::Job(job), self.job_placement(state)?),
         }
+    }
+
+    /// Returns the name that the view has.
+    pub fn name(&self) -> Cow<'_, str> {
+        match self {
+            Self::Standalone(name) => name.as_str().into(),
+            Self::Instance(job, slot, _) => format!("{job}/{slot}").into(),
+        }
+    }
+
+    /// Returns the state that the view has.
+    pub fn state(&self, state: &ClusterState) -> Option<InstanceState> {
+        match self.job_placement(state) {
+            Some(one) => Some(view::instance_state(state.liveness(&one.server), one.wanted, state.report_of(one))),
+            None => Some(self.view(state)?.state),
+        }
+    }
+
+    /// Returns the server that the view has.
+    pub fn server(&self, state: &ClusterState) -> Option<Name> {
+        self.job_placement(state).map(|one| one.server.clone()).or_else(|| self.view(state)?.server)
+    }
+
+    fn job_placement<'a>(&self, state: &'a ClusterState) -> Option<&'a Placement> {
+        let Self::Instance(job, _, at) = self else { return None };
+        state.job_plans.get(job)?.placements.get(*at)
     }
 }
 
@@ -61,13 +87,13 @@ impl Selection {
         self.server.as_ref().is_none_or(|server| placement.server == *server)
     }
 
-    /// Returns the selection with its names: standalone containers first, then each job's instances by slot.
-    pub fn list(&self, state: &ClusterState) -> Vec<(String, ContainerRef)> {
-        let lone = self.containers(state).into_iter().map(|name| (name.to_string(), ContainerRef::Standalone(name.clone())));
+    /// Returns the selection in order: standalone containers first, then each job's instances by slot.
+    pub fn list(&self, state: &ClusterState) -> Vec<ContainerRef> {
+        let lone = self.containers(state).into_iter().cloned().map(ContainerRef::Standalone);
         let instances = self.jobs(state).into_iter().flat_map(|(job, plan)| {
             let mut own: Vec<_> = plan.placements.iter().enumerate().filter(|(_, one)| self.is_on_server(one)).collect();
             own.sort_by_key(|(_, one)| (one.slot, one.id));
-            own.into_iter().map(move |(at, one)| (Owner::Job(job).instance_name(one), ContainerRef::Instance(job.clone(), at)))
+            own.into_iter().map(move |(at, one)| ContainerRef::Instance(job.clone(), one.slot, at))
         });
         lone.chain(instances).collect()
     }
@@ -100,12 +126,23 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test]
+    async fn a_reference_agrees_with_its_view() {
+        let state = cluster::sample::cluster().await.state();
+        let all = Selection::default().list(&state);
+        assert!(matches!(all[..], [ContainerRef::Standalone(_), .., ContainerRef::Instance(..)]));
+        for one in all {
+            let view = one.view(&state).unwrap();
+            assert_eq!((&*one.name(), one.state(&state), one.server(&state)), (&*view.name, Some(view.state), view.server));
+        }
+    }
+
+    #[tokio::test]
     async fn a_long_list_is_complete_and_its_parts_can_be_selected() {
         let (mut state, name) = (cluster::sample::cluster().await.state(), |text: &str| text.parse::<Name>().unwrap());
         let plan = Arc::make_mut(state.job_plans.get_mut("web").unwrap());
         let on = |slot: u32| Placement { slot, server: name(if slot == 7 { "s9" } else { "s1" }), ..plan.placements[0].clone() };
         plan.placements = (1..=50_001).map(on).collect();
-        let names = |selection: Selection| selection.list(&state).into_iter().map(|(name, _)| name).collect::<Vec<_>>();
+        let names = |selection: Selection| selection.list(&state).iter().map(|one| one.name().into_owned()).collect::<Vec<_>>();
         assert!(names(Selection::default()).contains(&"web/50001".to_owned()));
         let lone = names(Selection { standalone: true, ..Selection::default() });
         assert!(lone.iter().all(|name| !name.contains('/')));

@@ -35,7 +35,7 @@ impl Tally {
 pub(super) fn write_metrics(page: &mut Page, cluster: &ClusterState) {
     let mut all = Tally::new();
     let standalone = Selection { standalone: true, ..Selection::default() }.list(cluster);
-    for one in standalone.iter().filter_map(|(_, one)| one.view(cluster)) {
+    for one in standalone.iter().filter_map(|one| one.view(cluster)) {
         all.add(one.state, 1);
         one.id.filter(|_| one.phase.is_some()).into_iter().for_each(|id| restarts(page, id, &one.name, one.restarts));
     }
