@@ -10,6 +10,9 @@ use crate::context::Context;
 /// A function of a request that may call the API, such as `|cx| Box::pin(list(cx))`.
 pub type Handler<T> = for<'a> fn(&'a Context) -> BoxFuture<'a, Result<T>>;
 
+/// Describes the response of a dry run.
+pub type Preview = fn(&Context, &Value) -> Vec<Block>;
+
 /// A page at a fixed path. Query parameters name its subject.
 pub struct Screen {
     pub path: &'static str,
@@ -62,8 +65,8 @@ pub struct Change {
     pub command: Vec<String>,
     /// For a route without a dry run, what the preview shows instead. The preview then sends nothing.
     pub description: Option<String>,
-    /// Describes the response of a dry run. By default, the lines of its summary are shown.
-    pub preview: Option<fn(&Value) -> Vec<Block>>,
+    /// By default, a preview shows the lines of the response's summary.
+    pub preview: Option<Preview>,
     /// Shows the response, such as a password, instead of leaving the page.
     pub result: Option<fn(&Value) -> Vec<Block>>,
     /// The page to open afterwards. By default it is that of the operation in the response, or else [`Prompt::back`].
@@ -78,4 +81,19 @@ impl Change {
     pub fn new(method: &'static str, path: String, command: &[&str]) -> Self {
         Self { method, path, command: command.iter().map(|word| (*word).to_owned()).collect(), ..Self::default() }
     }
+
+    /// Returns the body for a dry run. An image that is yet to be built gets a name that the manager always accepts.
+    pub fn dry_run_body(&self) -> Value {
+        let mut body = self.body.clone();
+        if let Some(name) = body.pointer_mut("/image/name").filter(|_| !self.builds.is_empty()) {
+            *name = api::resource::ROOST_IMAGE.into();
+        }
+        body
+    }
+}
+
+/// What the browser does after an action or its preview.
+pub enum Outcome {
+    Show(Vec<Block>),
+    Open(String),
 }

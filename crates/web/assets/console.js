@@ -114,6 +114,12 @@ function guardAction(form) {
     isEdited = false;
     disable(true);
   });
+  // An answer that streams its progress names the next page in its last event.
+  on(form, "redirect", ({ data }) => {
+    isEdited = false;
+    disable(true);
+    location.assign(data);
+  });
   addEventListener("pageshow", () => disable(false));
   addEventListener("beforeunload", (event) => isEdited && event.preventDefault());
 }
@@ -130,6 +136,8 @@ function watchAction(form) {
   form.addEventListener("input", () => result.classList.add("outdated"));
   on(form, "htmx:finally:request", () => result.classList.remove("outdated"));
   on(form, "htmx:error", () => fail("The manager did not answer. Check whether the change was made before you try again."));
+  on(form, "htmx:sse:error", () => fail("The connection broke. Check whether the change was made before you try again."));
+  on(form, "htmx:sse:after:message", () => result.classList.remove("outdated"));
   on(form, "htmx:after:swap", ({ ctx }) => {
     const status = ctx?.response?.status ?? 0;
     if (!ctx || status < 400 || ctx.text.startsWith("<hx-partial")) result.focus();

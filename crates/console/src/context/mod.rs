@@ -2,6 +2,7 @@
 
 mod connection;
 
+pub use api::path::segment;
 pub use connection::{Connection, Reply};
 
 use admit::access::{self, Permit, Verb};
@@ -35,6 +36,8 @@ pub struct Context {
     /// The user's role in each project that they may see.
     pub roles: BTreeMap<String, Role>,
     pub posted: Parameters,
+    /// The overview's alerts, and when they were read.
+    pub alerts: Mutex<Option<(Timestamp, Vec<web::Notice>)>>,
     pub connection: Connection,
     query: Parameters,
     audited: Mutex<BTreeMap<String, (Timestamp, Reply)>>,
@@ -48,7 +51,18 @@ impl Context {
         let project = named.or(first).map_or(project::DEFAULT, String::as_str).to_owned();
         connection.project = Some(project.clone());
         let (path, now) = (path.to_owned(), Timestamp(base::env::now_millis()));
-        Self { path, project, whoami, now, roles, posted: Parameters::new(), connection, query, audited: Mutex::default() }
+        Self {
+            path,
+            project,
+            whoami,
+            now,
+            roles,
+            posted: Parameters::new(),
+            alerts: Mutex::default(),
+            connection,
+            query,
+            audited: Mutex::default(),
+        }
     }
 
     /// Prepares the next rendering of an open page.
@@ -72,6 +86,9 @@ impl Context {
 
     /// Returns the user's role in the project.
     pub fn role(&self) -> Result<&Role> {
+        if self.roles.is_empty() {
+            return Err(Error::not_allowed("you have no role in any project").hint("ask an administrator to grant you one"));
+        }
         self.roles.get(&self.project).ok_or_else(|| access::no_project(&self.project))
     }
 
@@ -204,11 +221,6 @@ pub fn append(url: &str, query: &[(&str, &str)]) -> String {
     query.iter().filter(|(_, value)| !value.is_empty()).fold(url.to_owned(), |url, (key, value)| {
         format!("{url}{}{}={}", if url.contains('?') { '&' } else { '?' }, segment(key), segment(value))
     })
-}
-
-/// Percent-encodes a value for a path or a query.
-pub fn segment(text: &str) -> String {
-    form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>().replace('+', "%20")
 }
 
 /// Returns the field for the parameter `q`.

@@ -6,7 +6,7 @@ mod deployments;
 pub mod streams;
 mod workloads;
 
-pub use deployments::build_images;
+pub use deployments::{BuildLog, build_images};
 
 use crate::{
     action::{Action, Screen},
@@ -88,6 +88,16 @@ pub fn navigation(cx: &Context) -> Vec<(String, Vec<Link>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_action_is_compared_with_its_command() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../lab/tests/cluster/console/scenarios/commands.mjs");
+        let scenario = std::fs::read_to_string(path).unwrap();
+        let cases: Vec<_> = scenario.lines().filter_map(|line| line.strip_prefix("  \"")?.split(['?', '"']).next()).collect();
+        for action in actions() {
+            assert!(cases.contains(&action.id), "add a case for {} to {path}", action.id);
+        }
+    }
 
     #[test]
     fn every_link_has_a_screen_and_every_action_its_own_id_and_a_route() {

@@ -1,9 +1,10 @@
 //! The steps that every action shares: its form, its command line, its preview and its execution.
 
-use super::{dry_run, pages};
+use super::{pages, progress};
 use crate::{
-    action::{Action, Change},
+    action::{Action, Change, Outcome},
     context::{Context, Reply, append},
+    screens::{BuildLog, build_images},
 };
 use api::{Error, Kind, Result};
 use axum::{
@@ -59,21 +60,38 @@ fn initial_value(field: &Field) -> String {
     }
 }
 
-pub async fn submit(cx: &Context, action: &Action, nonce: &str) -> Response {
-    if let Err(error) = check_right(cx, action) {
+pub async fn submit(cx: Context, action: &'static Action, nonce: &str) -> Response {
+    if let Err(error) = check_right(&cx, action) {
         return failure(nonce, "", &error);
     }
-    let change = (action.plan)(cx).await;
+    let change = (action.plan)(&cx).await;
     let command = change.as_ref().map(|change| command_line(&cx.project, &change.command)).unwrap_or_default();
-    let outcome = match (cx.posted.get("intent").map(String::as_str), change) {
-        (Some("preview"), Ok(change)) => preview(cx, &change).await.map(Outcome::Show),
-        (Some("run"), Ok(change)) => run(cx, action, change).await,
+    let intent = cx.posted.get("intent").cloned();
+    let outcome = match (intent.as_deref(), change) {
+        (Some("preview"), Ok(change)) => preview(&cx, &change).await.map(Outcome::Show),
+        (Some("run"), Ok(change)) if change.builds.is_empty() => run(&cx, action, change).await,
+        // A build can take minutes, so mistakes in the form are found first.
+        (Some("run"), Ok(change)) => {
+            let checked = preview(&cx, &change).await;
+            match checked {
+                Ok(_) => {
+                    let log = BuildLog::default();
+                    let work = Box::pin(build_and_run(cx, action, change, log.clone()));
+                    return progress::stream(work, log, nonce, command);
+                }
+                Err(refusal) => Err(refusal),
+            }
+        }
         (Some("preview" | "run"), Err(error)) => Err(error),
         _ => return Html(render::answer(nonce, &command, None)).into_response(),
     };
     match outcome {
         Ok(Outcome::Show(blocks)) => Html(render::answer(nonce, &command, Some(blocks.as_slice()))).into_response(),
         Ok(Outcome::Open(url)) => [("hx-redirect", url)].into_response(),
+        // A form holds the revision that it was opened with, so sending it again would fail again.
+        Err(error) if error.kind == Kind::Conflict && error.message.ends_with("was changed meanwhile") => {
+            failure(nonce, &command, &error.hint("copy your changes, and reload this page to get the current version"))
+        }
         Err(error) => failure(nonce, &command, &error),
     }
 }
@@ -84,9 +102,12 @@ pub fn failure(nonce: &str, command: &str, error: &Error) -> Response {
     (status, Html(render::answer(nonce, command, Some(&[Block::Notice(pages::notice(error))])))).into_response()
 }
 
-enum Outcome {
-    Show(Vec<Block>),
-    Open(String),
+/// Adds `dry_run=true` to a path. After a `#` it would be part of a fragment, which the manager never sees.
+fn dry_run_path(path: &str) -> Result<String> {
+    if path.contains('#') {
+        return Err(Error::usage("a name cannot contain #"));
+    }
+    Ok(append(path, &[("dry_run", "true")]))
 }
 
 async fn preview(cx: &Context, change: &Change) -> Result<Vec<Block>> {
@@ -95,12 +116,9 @@ async fn preview(cx: &Context, change: &Change) -> Result<Vec<Block>> {
     if let Some(description) = &change.description {
         return Ok(vec![heading(vec![description.clone()])]);
     }
-    if !dry_run::is_honoured(change.method, &change.path, &change.body) {
-        return Err(Error::usage("this action has no preview"));
-    }
-    let value = content(&cx.connection.send(change.method, &append(&change.path, &[("dry_run", "true")]), &change.body).await?)?;
+    let value = content(&cx.connection.send(change.method, &dry_run_path(&change.path)?, &change.dry_run_body()).await?)?;
     if let Some(describe) = change.preview {
-        return Ok([vec![heading(change.notes.clone())], describe(&value)].concat());
+        return Ok([vec![heading(change.notes.clone())], describe(cx, &value)].concat());
     }
     let mut lines: Vec<String> =
         value["summary"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
@@ -111,12 +129,16 @@ async fn preview(cx: &Context, change: &Change) -> Result<Vec<Block>> {
     Ok(vec![heading(lines)])
 }
 
+async fn build_and_run(cx: Context, action: &'static Action, change: Change, log: BuildLog) -> Result<Outcome> {
+    build_images(&cx, &change.builds, &log).await?;
+    run(&cx, action, change).await
+}
+
 async fn run(cx: &Context, action: &Action, change: Change) -> Result<Outcome> {
     let prompt = (action.prompt)(cx).await?;
     if let Some(name) = prompt.confirmation.filter(|name| cx.posted.get(CONFIRMATION).is_none_or(|typed| typed.trim() != name)) {
         return Err(Error::usage(format!("type {name} to confirm")));
     }
-    crate::screens::build_images(cx, &change.builds).await?;
     let reply = cx.connection.send(change.method, &change.path, &change.body).await?;
     let value = content(&reply)?;
     let own_id = value["id"].as_str().filter(|_| value["steps"].is_array());
@@ -156,6 +178,12 @@ fn quote(word: &str) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_preview_has_its_parameter_in_the_query() {
+        assert_eq!(dry_run_path("/v1/containers/a?force=true").unwrap(), "/v1/containers/a?force=true&dry_run=true");
+        assert!(dry_run_path("/v1/containers/a#").is_err());
+    }
 
     #[test]
     fn a_shell_reads_the_same_words() {

@@ -2,9 +2,9 @@
 
 mod actions;
 mod checks;
-mod dry_run;
 mod live;
 mod pages;
+mod progress;
 mod session;
 #[cfg(test)]
 mod tests;
@@ -86,7 +86,7 @@ async fn with_session(connection: Connection, path: &str, request: Request) -> R
         Some(action) if is_post => match form(request, api::spec::limits::REQUEST_BODY).await {
             Ok(posted) => {
                 cx.posted = posted;
-                actions::submit(&cx, action, &nonce).await
+                actions::submit(cx, action, &nonce).await
             }
             Err(error) => actions::failure(&nonce, "", &error),
         },

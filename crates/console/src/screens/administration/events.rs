@@ -7,7 +7,7 @@ use web::{Link, Page, Table, Text, Tone};
 
 use super::{ROWS, links};
 use crate::context::{Context, search_field};
-use crate::screens::data::parts::{choice, forwarded, line, note, table_or, time};
+use crate::screens::data::parts::{choice, forwarded, line, note, table_or, utc};
 
 pub async fn list(cx: &Context) -> Result<Page> {
     let mut path = format!("{}?tail={}&{}", api::path::EVENTS, ROWS + 1, forwarded(cx, &["q", "kind", "name"]));
@@ -39,8 +39,10 @@ fn row(cx: &Context, event: &Event) -> Vec<Text> {
         EventReason::Deleted | EventReason::Removed => Text::Plain(format!("{} {}", event.noun, event.name)),
         _ => links::link(cx, event.noun, &event.name),
     };
+    // This page always starts with the event, and continues with those before it.
+    let own_page = cx.href("/events", &[("page", (event.sequence + 1).to_string().as_str())]);
     vec![
-        time(event.at),
+        Text::link(utc(event.at), own_page),
         Text::Status(tone(&reason), reason),
         object,
         Text::plain(&event.message),

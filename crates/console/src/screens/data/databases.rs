@@ -8,10 +8,11 @@ use web::{Block, Field, Input, Notice, Page, Step, Table, Text, Tone};
 
 use super::backup_actions;
 use super::parts::{
-    buttons, detail_page, facts, joined, line, link_button, named_link, note, notice, prompt, ready, server_link, table_or, tabs,
+    buttons, detail_page, facts, joined, line, named_link, note, notice, prompt, ready, server_link, table_or, tabs,
 };
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, search_field, segment};
+use crate::screens::deployments::ADD_DATABASE;
 
 pub static GRANT: Action = Action {
     id: "database-grant",
@@ -108,15 +109,10 @@ pub async fn list(cx: &Context) -> Result<Page> {
             joined(&Vec::from_iter(db.databases.clone())),
         ]);
     }
-    let empty = Notice {
-        code: "roost db add postgresql s1 app shop".to_owned(),
-        buttons: vec![link_button("Open stacks", cx.href("/stacks", &[]))],
-        ..note(
-            "No databases yet",
-            "Declare PostgreSQL or MariaDB in a stack, or give a server, a user and a database to this command.",
-        )
-    };
-    let mut page = Page { filters: vec![search_field(cx)], ..Page::new("Databases") };
+    let mut page =
+        Page { filters: vec![search_field(cx)], buttons: buttons(cx, &[&ADD_DATABASE], &[]), ..Page::new("Databases") };
+    let purpose = "Roost runs PostgreSQL or MariaDB, with users, a replica and backups.";
+    let empty = Notice { buttons: page.buttons.clone(), ..note("No databases yet", purpose) };
     page.add("", table_or(cx, table, empty));
     Ok(page)
 }
@@ -197,8 +193,6 @@ fn grant(cx: &Context) -> Result<Change> {
     let (name, user, database) = (cx.required("name")?, cx.required("user")?, cx.required("database")?);
     Ok(Change {
         body: json!({ "user": user, "database": database }),
-        // This route ignores `dry_run` in the query.
-        description: Some(format!("Gives {user} all privileges on {database}, and creates both if they do not exist.")),
         ..Change::new("POST", path(name, "/grant"), &["db", "grant", name, user, database])
     })
 }

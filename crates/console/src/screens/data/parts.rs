@@ -76,8 +76,12 @@ pub fn joined(words: &[String]) -> Text {
 }
 
 /// Returns a time in UTC, to the second.
+pub fn utc(at: Timestamp) -> String {
+    at.to_string().replace('T', " ").chars().take(19).chain(" UTC".chars()).collect()
+}
+
 pub fn time(at: Timestamp) -> Text {
-    Text::Plain(at.to_string().replace('T', " ").chars().take(19).chain(" UTC".chars()).collect())
+    Text::Plain(utc(at))
 }
 
 pub fn facts(all: Vec<(&str, Text)>) -> Block {

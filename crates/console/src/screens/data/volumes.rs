@@ -200,8 +200,8 @@ fn snapshot(cx: &Context) -> Result<Change> {
     Ok(Change { body: json!({ "name": name, "expire": expire }), preview: Some(planned_snapshot), ..change })
 }
 
-fn planned_snapshot(response: &Value) -> Vec<Block> {
-    vec![Block::Paragraph(format!("Takes the snapshot {}.", response["name"].as_str().unwrap_or_default()))]
+fn planned_snapshot(cx: &Context, response: &Value) -> Vec<Block> {
+    vec![Block::Paragraph(format!("take snapshot {}@{}", cx.value("name"), response["name"].as_str().unwrap_or_default()))]
 }
 
 fn delete(cx: &Context) -> Result<Change> {

@@ -17,7 +17,7 @@ use api::{
 };
 use catalogue::{App, Setting, Source};
 use serde_json::{Value, json};
-use web::{Block, Field, Input, Link, Page, Table, Text, Tile, Tone};
+use web::{Block, Button, Field, Input, Link, Page, Table, Text, Tile, Tone};
 
 pub static INSTALL: Action = Action {
     id: "app-install",
@@ -54,7 +54,8 @@ pub async fn list(cx: &Context) -> Result<Page> {
         let row =
             |app: &AppRecord| vec![link(cx, "/app", app.name.as_str()), Text::plain(&app.app), Text::optional(app.url.as_ref())];
         let table = Table::new(&["Name", "App", "URL"], all.iter().map(row).collect());
-        page.add("", table_or(cx, table, empty("No apps are installed", "Choose one in the catalogue.", None)));
+        let open = Button { text: "Open the catalogue".to_owned(), href: cx.href("/apps", &[]), is_dangerous: false };
+        page.add("", table_or(cx, table, empty("No apps are installed", "Choose one in the catalogue.", Some(open))));
         return Ok(page);
     }
     let tile = |app: &App| Tile {
@@ -68,8 +69,13 @@ pub async fn list(cx: &Context) -> Result<Page> {
         None => builtin_apps()?.categories().into_iter().collect(),
     };
     for (title, apps) in groups {
-        let none =
-            || Block::Empty(empty("No app matches", "Try other words, or deploy the app's Compose file as a stack.", None));
+        let none = || {
+            Block::Empty(empty(
+                "No app matches",
+                "Try other words, or deploy the app's Compose file as a stack.",
+                super::deploy_button(cx),
+            ))
+        };
         page.add(title, vec![if apps.is_empty() { none() } else { Block::Tiles(apps.into_iter().map(tile).collect()) }]);
     }
     Ok(Page { is_static: true, ..page })
@@ -143,8 +149,7 @@ fn install_prompt(cx: &Context) -> Result<Prompt> {
 fn install(cx: &Context) -> Result<Change> {
     let app = builtin_apps()?.find(cx.required("app")?)?;
     let mut change = Change::new("POST", named(cx, "apps")? + "/install", &["get", &app.id, cx.value("name")]);
-    // This route takes `dry_run` from the body, and ignores the query.
-    let mut body = json!({"app": app.id, "https": cx.flag("https"), "settings": {}, "dry_run": cx.value("intent") != "run"});
+    let mut body = json!({"app": app.id, "https": cx.flag("https"), "settings": {}});
     for key in ["url", "server"] {
         if let Some(value) = given(cx, key) {
             body[key] = value.into();

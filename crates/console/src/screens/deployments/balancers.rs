@@ -1,6 +1,7 @@
 //! The list of load balancers, and one load balancer.
 
 use super::{
+    new_services::ADD_BALANCER,
     parts::{deletion, detail_page, empty, fact, joined, link, named, ports, prompt, ready, service_state},
     traffic::{self, backend_link},
 };
@@ -12,7 +13,7 @@ use api::{
     Error, Result,
     resource::{Backend, RecordView, Spec},
 };
-use web::{Block, Notice, Page, Table, Text};
+use web::{Block, Page, Table, Text};
 
 pub static DELETE: Action = Action {
     id: "balancer-delete",
@@ -26,9 +27,11 @@ pub static DELETE: Action = Action {
 pub async fn list(cx: &Context) -> Result<Page> {
     let (all, paging) = cx.list::<RecordView>("/v1/lbs").await?;
     let mut page = Page { filters: vec![search_field(cx)], ..Page::new("Load balancers") };
+    let add = ADD_BALANCER.button(cx, &[]);
+    page.buttons.extend(add.clone());
     if all.is_empty() {
-        let notice = empty("No load balancers found", "A load balancer spreads HTTP, TCP or UDP over instances.", None);
-        page.add("", vec![Block::Empty(Notice { code: "roost lb add haproxy s1 -b job:web:80 -p 80".to_owned(), ..notice })]);
+        let notice = empty("No load balancers found", "A load balancer spreads HTTP, TCP or UDP over instances.", add);
+        page.add("", vec![Block::Empty(notice)]);
         return Ok(page);
     }
     let row = |view: &RecordView| {

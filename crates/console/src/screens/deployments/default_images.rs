@@ -1,13 +1,39 @@
 //! The images that Roost builds from the catalogue for web servers, load balancers and databases.
 
-use crate::context::Context;
+use super::parts::{add_words, given};
+use crate::{action::Change, context::Context};
 use api::{
     Error, Result, cluster::app::GetProgress, image::ImageProgress, object::ObjectKind, resource::Kind, stack::StackObject,
 };
+use base::sync::IgnorePoison as _;
 use catalogue::{Catalogue, Packages};
 use manifest::DEFAULT_IMAGE_PREFIX;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, sync::LazyLock};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock, Mutex},
+};
+use web::{Field, Input};
+
+const LOG_LINES: usize = 12;
+
+/// The last lines of a build's output. Clones share them.
+#[derive(Clone, Default)]
+pub struct BuildLog(Arc<Mutex<Vec<String>>>);
+
+impl BuildLog {
+    pub fn add(&self, line: &str) {
+        let mut lines = self.0.lock().ignore_poison();
+        if lines.len() == LOG_LINES {
+            lines.remove(0);
+        }
+        lines.push(line.trim_end().to_owned());
+    }
+
+    pub fn text(&self) -> String {
+        self.0.lock().ignore_poison().join("\n")
+    }
+}
 
 /// Returns the built-in catalogue, which is parsed when it is first needed.
 pub fn builtin_apps() -> Result<&'static Catalogue> {
@@ -29,6 +55,21 @@ pub fn image_of(app: &str) -> Result<String> {
         packages.release = Packages::RELEASES.into_iter().find(|known| *known == release).ok_or_else(unknown)?;
     }
     Ok(packages.image(id))
+}
+
+pub fn field() -> Field {
+    Field::new("image", "Image in the cluster", Input::Line)
+        .help("Optional. By default Roost builds one, which takes a few minutes the first time.")
+}
+
+/// Returns the image that [`field`] names, or else that of the app, which the change then builds.
+pub fn choose(cx: &Context, change: &mut Change, app: &str) -> Result<Value> {
+    if let Some(image) = given(cx, "image") {
+        add_words(&mut change.command, &["--image", image]);
+        return Ok(json!({"name": image}));
+    }
+    change.builds.push(app.to_owned());
+    Ok(json!({"name": image_of(app)?}))
 }
 
 /// Gives the managed services that name no image their default one. Returns these images by app.
@@ -55,23 +96,40 @@ pub fn fill_in(objects: &mut [StackObject]) -> Result<BTreeMap<String, String>> 
 }
 
 /// Builds the images of these apps, unless the cluster has them.
-pub async fn build_images(cx: &Context, apps: &[String]) -> Result<()> {
+pub async fn build_images(cx: &Context, apps: &[String], log: &BuildLog) -> Result<()> {
     for app in apps {
         let (id, release) = split(app);
         let (client, request) = (cx.client(), json!({"app": id, "from": "packages", "release": release}));
         let mut lines = client.post_lines::<_, GetProgress>("/v1/images:app", &request).await?;
         let mut is_done = false;
         while let Some(line) = lines.next().await {
-            is_done = match line? {
+            match line? {
                 GetProgress::Failed(error) => return Err(error),
-                other => matches!(other, GetProgress::Image { progress: ImageProgress::Done { .. }, .. }),
-            };
+                GetProgress::Note(note) => log.add(&note),
+                GetProgress::Image { progress, .. } => {
+                    is_done = matches!(progress, ImageProgress::Done { .. });
+                    if let Some(text) = describe(progress) {
+                        log.add(&format!("{id}: {text}"));
+                    }
+                }
+                _ => {}
+            }
         }
         if !is_done {
             return Err(Error::unreachable(format!("the build of the image of {id} was interrupted")));
         }
     }
     Ok(())
+}
+
+fn describe(progress: ImageProgress) -> Option<String> {
+    match progress {
+        ImageProgress::Fetching { what, done, .. } => Some(format!("received {} of {what}", api::Bytes(done))),
+        ImageProgress::Working { message } | ImageProgress::Waiting { message } => Some(message),
+        ImageProgress::Step { number, of, text, .. } => Some(format!("step {number} of {of}: {text}")),
+        ImageProgress::Output { line, .. } => Some(line),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

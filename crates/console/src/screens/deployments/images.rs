@@ -1,6 +1,9 @@
 //! The cluster's images, their available updates, and their removal.
 
-use super::parts::{self, deletion, empty, link, prompt, ready, table_or};
+use super::{
+    parts::{self, deletion, empty, link, prompt, ready, table_or},
+    stack_actions::deploy_button,
+};
 use crate::{
     action::{Action, Change, Prompt},
     context::{Context, search_field},
@@ -11,16 +14,15 @@ use api::{
         ImageRecord,
         updates::{Freshness, ImageUse},
     },
-    view::Pruned,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
-use web::{Block, Field, Input, Notice, Page, Table, Text, Tone};
+use web::{Field, Input, Notice, Page, Table, Text, Tone};
 
 pub static PRUNE: Action = Action {
     id: "image-prune",
     label: "Prune",
-    route: "POST /v1/images:prune",
+    route: "POST /v1/prune",
     is_dangerous: true,
     prompt: |cx| ready(Ok(prune_prompt(cx))),
     plan: |cx| ready(Ok(prune(cx))),
@@ -43,7 +45,14 @@ pub async fn list(cx: &Context) -> Result<Page> {
         let mut uses: Vec<ImageUse> = cx.ask("/v1/images:outdated", &json!({"logins": {}})).await?;
         uses.sort_by_key(|one| !matches!(one.state, Freshness::Outdated));
         let table = Table::new(&["Used by", "Image", "State"], uses.iter().map(|one| update_row(cx, one)).collect());
-        page.add("", table_or(cx, table, empty("No image is in use", "Images in use are compared with their registries.", None)));
+        page.add(
+            "",
+            table_or(
+                cx,
+                table,
+                empty("No image is in use", "Images in use are compared with their registries.", deploy_button(cx)),
+            ),
+        );
         // Each update of the page would query the registries again.
         return Ok(Page { is_static: true, ..page });
     }
@@ -61,7 +70,8 @@ pub async fn list(cx: &Context) -> Result<Page> {
         ]
     };
     let table = Table::new(&["Name", "Digest", "Size", "Copies", "Age", "Actions"], all.iter().map(row).collect());
-    let notice = empty("No images yet", "An image is pulled when a stack or job first uses it, or by this command.", None);
+    let notice =
+        empty("No images yet", "An image is pulled when a stack or job first uses it, or by this command.", deploy_button(cx));
     page.add("", table_or(cx, table, Notice { code: "roost image pull nginx".to_owned(), ..notice }));
     Ok(page)
 }
@@ -87,14 +97,8 @@ fn prune_prompt(cx: &Context) -> Prompt {
 }
 
 fn prune(cx: &Context) -> Change {
-    let mut change = Change::new("POST", format!("/v1/images:prune?all={}", cx.flag("all")), &["image", "prune"]);
+    let mut change = Change::new("POST", api::prune::PATH.to_owned(), &["image", "prune"]);
     change.command.extend(cx.flag("all").then(|| "--all".to_owned()));
-    Change { preview: Some(show_pruned), ..change }
-}
-
-fn show_pruned(response: &Value) -> Vec<Block> {
-    vec![match serde_json::from_value::<Pruned>(response.clone()) {
-        Ok(Pruned { names, freed }) => Block::Paragraph(format!("Names to delete: {names}. Space to free: {freed}.")),
-        Err(_) => Block::Code(format!("{response:#}")),
-    }]
+    let images = if cx.flag("all") { "all" } else { "unnamed" };
+    Change { body: json!({"images": images}), ..change }
 }

@@ -5,6 +5,7 @@ mod balancers;
 mod default_images;
 mod images;
 mod network;
+mod new_services;
 mod parts;
 mod pasted;
 mod site_actions;
@@ -13,7 +14,9 @@ mod stack_actions;
 mod stacks;
 mod traffic;
 
-pub use default_images::build_images;
+pub use default_images::{BuildLog, build_images};
+pub use new_services::ADD_DATABASE;
+pub use stack_actions::deploy_button;
 
 use crate::action::{Action, Screen};
 
@@ -40,6 +43,8 @@ pub static ACTIONS: &[&Action] = &[
     &site_actions::DELETE_WEBSERVER,
     &site_actions::ADD,
     &site_actions::DELETE,
+    &ADD_DATABASE,
+    &new_services::ADD_BALANCER,
     &balancers::DELETE,
     &apps::INSTALL,
     &apps::PASSWORDS,

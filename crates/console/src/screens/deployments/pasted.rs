@@ -41,11 +41,12 @@ pub struct Loaded {
     pub notes: Vec<String>,
 }
 
-/// Parses lines of `NAME=value`. One pair of quotes around a value is removed.
+/// Parses lines of `NAME=value`, each with an optional `export`. One pair of quotes around a value is removed.
 pub fn variables(text: &str) -> Result<Variables> {
     check_length(text, "the list of variables")?;
-    let mut all = Variables::new();
+    let (text, mut all) = (text.trim_start_matches('\u{feff}'), Variables::new());
     for (index, line) in text.lines().map(str::trim).enumerate().filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
+        let line = line.strip_prefix("export ").map_or(line, str::trim_start);
         let pair = line.split_once('=').filter(|(name, _)| !name.is_empty() && !name.contains(char::is_whitespace));
         let (name, value) = pair.ok_or_else(|| Error::usage(format!("line {} of the variables is not NAME=value", index + 1)))?;
         let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
@@ -226,6 +227,13 @@ mod tests {
         assert!(pasted("secrets: {key: {env: TAG}}").parse().is_ok());
         assert_refused("secrets: {key: {env: PATH}}", "is not set");
         assert_eq!(variables("A=1\nsecret").unwrap_err().message, "line 2 of the variables is not NAME=value");
+    }
+
+    #[test]
+    fn variables_can_be_copied_from_a_file() {
+        for text in ["\u{feff}A=1\r\n", "export A=\"1\""] {
+            assert_eq!(variables(text).unwrap().get("A").unwrap(), "1");
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::{
 use api::{
     Error, Result,
     cluster::server::Liveness,
-    resource::{Acme, ROOST_IMAGE, RecordView, Secret, Site, Spec, Tls, Webserver, frontend::https::LETS_ENCRYPT},
+    resource::{Acme, RecordView, Secret, Site, Spec, Tls, Webserver, frontend::https::LETS_ENCRYPT},
     spec::validate,
     view::ServerView,
 };
@@ -60,16 +60,25 @@ pub static DELETE: Action = Action {
     plan: |cx| Box::pin(delete_site(cx)),
 };
 
-async fn webserver_prompt(cx: &Context) -> Result<Prompt> {
+/// Returns the field `server`, which proposes a server that takes containers.
+pub async fn server_field(cx: &Context) -> Result<Field> {
     let servers: Vec<ServerView> = cx.get("/v1/servers?limit=50").await?;
     let usable = servers.iter().find(|server| server.liveness == Liveness::Alive && server.spec.is_schedulable());
-    let image_help = "Optional. By default Roost builds one, which takes a few minutes the first time. Keep this page open.";
+    Ok(Field::new("server", "Server", Input::Line).value(usable.map_or("", |server| server.spec.name.as_str())).required())
+}
+
+pub fn port(cx: &Context, key: &str) -> Result<NonZeroU16> {
+    cx.required(key)?.trim().parse().map_err(|_| Error::usage("a port is a number from 1 to 65535"))
+}
+
+async fn webserver_prompt(cx: &Context) -> Result<Prompt> {
+    let server = server_field(cx).await?;
     let fields = vec![
         Field::new("name", "Name", Input::Line).value("nginx1").required(),
-        Field::new("server", "Server", Input::Line).value(usable.map_or("", |server| server.spec.name.as_str())).required(),
+        server,
         Field::new("http_port", "Port for HTTP", Input::Number).value("80").required(),
         Field::new("https_port", "Port for HTTPS", Input::Number).value("443").required(),
-        Field::new("image", "Nginx image in the cluster", Input::Line).help(image_help),
+        default_images::field(),
     ];
     let explanation = "A web server receives the requests for your host names, and passes them to jobs.".to_owned();
     Ok(Prompt { title: "Create a web server".to_owned(), explanation, fields, back: cx.href("/sites", &[]), confirmation: None })
@@ -80,23 +89,12 @@ fn add_webserver(cx: &Context) -> Result<Change> {
     let mut change = Change::new("PUT", path, &["webserver", "add", server, "--name", cx.value("name")]);
     let mut publish = Vec::new();
     for (key, container) in [("http_port", 80), ("https_port", 443)] {
-        let host: NonZeroU16 = cx.required(key)?.parse().map_err(|_| Error::usage("a port is a number from 1 to 65535"))?;
+        let host = port(cx, key)?;
         add_words(&mut change.command, &["--publish", &format!("{host}:{container}")]);
         publish.push(json!({"host": host, "container": container}));
     }
-    let image = match given(cx, "image") {
-        Some(image) => {
-            add_words(&mut change.command, &["--image", image]);
-            image.to_owned()
-        }
-        None if cx.value("intent") == "run" => {
-            change.builds.push(APP.to_owned());
-            default_images::image_of(APP)?
-        }
-        // A preview builds nothing, and the manager accepts this name without an image.
-        None => ROOST_IMAGE.to_owned(),
-    };
-    Ok(Change { body: json!({"server": server, "image": {"name": image}, "publish": publish}), ..change })
+    let image = default_images::choose(cx, &mut change, APP)?;
+    Ok(Change { body: json!({"server": server, "image": image, "publish": publish}), ..change })
 }
 
 async fn site_prompt(cx: &Context) -> Result<Prompt> {

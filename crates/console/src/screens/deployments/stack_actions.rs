@@ -2,7 +2,7 @@
 
 use super::{
     default_images,
-    parts::{add_words, confirmed, deletion, given, named, prompt, ready},
+    parts::{add_words, confirmed, deletion, given, named, prompt, ready, relabel},
     pasted::{self, FILE_NAME, Loaded, Pasted},
 };
 use crate::{
@@ -18,7 +18,7 @@ use api::{
 };
 use base::supervise::Scope;
 use serde_json::{Value, json};
-use web::{Block, Field, Input, Notice, Tone};
+use web::{Block, Button, Field, Input, Notice, Tone};
 
 pub static APPLY: Action = Action {
     id: "stack-apply",
@@ -44,7 +44,7 @@ pub static CONFIRM: Action = Action {
     route: "POST /v1/stacks/x/confirm",
     is_dangerous: false,
     prompt: |cx| ready(Ok(prompt(cx, "Confirm the change of", "A change that is not confirmed in time is undone.", "/stack"))),
-    plan: |cx| ready(confirm(cx)),
+    plan: |cx| Box::pin(confirm(cx)),
 };
 
 pub static DELETE: Action = Action {
@@ -64,6 +64,11 @@ pub static PURGE: Action = Action {
     prompt: |cx| ready(confirmed(cx, prompt(cx, "Delete stack", "The data of its volumes and databases is lost.", "/stack"))),
     plan: |cx| ready(delete(cx, true)),
 };
+
+/// Returns the next step for a list that deploying something would fill.
+pub fn deploy_button(cx: &Context) -> Option<Button> {
+    relabel(APPLY.button(cx, &[]), "Deploy a file")
+}
 
 async fn apply_prompt(cx: &Context) -> Result<Prompt> {
     let explanation = "The stack becomes equal to the file. If it does not become healthy, the change is undone.";
@@ -118,7 +123,7 @@ async fn apply(cx: &Context) -> Result<Change> {
     check_requirements(cx, &loaded).await?;
     (change.builds, request.building) = default_images::fill_in(&mut loaded.objects)?.into_iter().unzip();
     request.objects = loaded.objects;
-    Ok(Change { body: json!(request), notes: loaded.notes, preview: Some(show_plan), ..change })
+    Ok(Change { body: json!(request), notes: loaded.notes, preview: Some(|_, plan| show_plan(plan)), ..change })
 }
 
 /// Fails if something is missing that the stack uses but does not own. A missing volume would otherwise be created empty.
@@ -145,13 +150,17 @@ fn undo(cx: &Context) -> Result<Change> {
     let revision = revision(cx)?;
     let mut change = Change::new("POST", named(cx, "stacks")? + "/undo", &["stack", "undo", cx.value("name")]);
     change.command.extend(revision.map(|number| number.to_string()));
-    Ok(Change { body: json!({"revision": revision}), preview: Some(show_plan), ..change })
+    Ok(Change { body: json!({"revision": revision}), preview: Some(|_, plan| show_plan(plan)), ..change })
 }
 
-fn confirm(cx: &Context) -> Result<Change> {
+async fn confirm(cx: &Context) -> Result<Change> {
     let name = cx.value("name");
+    let stack = cx.get::<StackView>(&named(cx, "stacks")?).await?.stack;
+    if stack.confirm_by.is_none() {
+        return Err(Error::conflict(format!("no revision of stack {name} waits for a confirmation")));
+    }
     Ok(Change {
-        description: Some(format!("The current revision of stack {name} would be kept.")),
+        description: Some(format!("confirm revision {} of stack {name}", stack.revision)),
         next: Some(cx.href("/stack", &[("name", name)])),
         ..Change::new("POST", named(cx, "stacks")? + "/confirm", &["stack", "confirm", name])
     })
@@ -163,7 +172,7 @@ fn delete(cx: &Context, remove_data: bool) -> Result<Change> {
         change.path.push_str("?remove_data=true");
         add_words(&mut change.command, &["--remove-data"]);
     }
-    Ok(Change { preview: Some(show_plan), ..change })
+    Ok(Change { preview: Some(|_, plan| show_plan(plan)), ..change })
 }
 
 fn show_plan(response: &Value) -> Vec<Block> {

@@ -1,81 +1,167 @@
-// No preview changes anything, and the command beside it describes the same change in a dry run.
+// No preview changes anything, and the command beside it calls the same route and describes the same change in a dry run.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { scenario } from "../support/browser.mjs";
-import { SERVE, checkEach, execute, roost, until } from "../support/cluster.mjs";
+import { SERVE, checkEach, execute, json, roost, until } from "../support/cluster.mjs";
 import { PASSPHRASE, addExamples, compose } from "../support/examples.mjs";
 
 const FILE = compose("echo version 3");
-const each = (noun, name, verbs) => Object.fromEntries(verbs.split(" ").map((verb) => [`${noun}-${verb}?name=${name}`, {}]));
-/** The fields of each form. Where the console words the preview itself, `both` must match it and the command's output. */
+/** The fields of each form. A test in the crate `console` fails unless each action starts a line here or in `SECRETS`. */
 const CASES = {
-  ...each("job", "web", "restart stop rollback delete"),
-  ...each("job", "idle", "start"),
-  ...each("job", "slow", "pause"),
-  ...each("job", "held", "resume"),
-  ...each("job", "invoices", "run"),
-  ...each("container", "wiki", "stop restart freeze unfreeze delete"),
-  ...each("container", "spare", "start"),
-  ...each("container", "spare&snapshot=first", "restore"),
-  ...each("server", "s2", "drain cordon undrain uncordon"),
-  ...each("backup", "uploads", "run prove delete"),
-  ...each("volume", "uploads&server=s1&snapshot=before-upgrade", "restore delete"),
-  ...each("user", "alice&role=deployer", "revoke delete"),
-  "server-add": { both: /creates? a (join )?token/i },
+  "job-restart?name=web": {},
+  "job-stop?name=web": {},
+  "job-rollback?name=web": {},
+  "job-delete?name=web": {},
+  "job-start?name=idle": {},
+  "job-pause?name=slow": {},
+  "job-resume?name=held": {},
+  "job-run?name=invoices": {},
+  "container-stop?name=wiki": {},
+  "container-restart?name=wiki": {},
+  "container-freeze?name=wiki": {},
+  "container-unfreeze?name=wiki": {},
+  "container-delete?name=wiki": {},
+  "container-start?name=spare": {},
+  "container-restore?name=spare&snapshot=first": {},
+  "server-drain?name=s2": {},
+  "server-cordon?name=s2": {},
+  "server-uncordon?name=s2": {},
+  "backup-run?name=uploads": {},
+  "backup-prove?name=uploads": {},
+  "backup-delete?name=uploads": {},
+  "volume-restore?name=uploads&server=s1&snapshot=before-upgrade": {},
+  "volume-delete?name=uploads&server=s1&snapshot=before-upgrade": {},
+  "user-revoke?name=alice&role=deployer": {},
+  "user-delete?name=alice&role=deployer": {},
+  "server-add": {},
   "job-add": { name: "new", image: "tiny", count: 2, command: "/bin/sh -c 'sleep 999'" },
   "job-scale?name=web": { count: 8 },
   "job-upgrade?name=web": { memory: "64M" },
   "container-set?name=wiki": { memory: "64M" },
   "autoscaler-set?name=api": { max: 9 },
   "autoscaler-delete?name=api": {},
-  "stack-apply": { name: "shop", file: FILE, both: /version 3/ },
-  "stack-undo?name=shop": { both: /version 1/ },
-  "stack-delete?name=shop": { both: /front/ },
-  "stack-purge?name=shop": { both: /media/ },
+  "stack-apply": { name: "shop", file: FILE },
+  "stack-undo?name=shop": {},
+  "stack-delete?name=shop": {},
+  "stack-purge?name=shop": {},
   "webserver-add": { name: "second", server: "s3" },
   "webserver-delete?name=edge": {},
   "site-add": { host: "api.example.org", backend: "job:api:80" },
   "site-delete?name=www.example.org&webserver=edge": {},
   "balancer-delete?name=entry": {},
-  "app-install?app=nginx": { both: /nginx/i },
+  "app-install?app=nginx": {},
   "image-delete?name=unused": {},
-  "image-prune": { both: /\S/ },
+  "image-prune": {},
   "volume-add": { name: "new", server: "s1" },
-  "volume-snapshot?name=uploads&server=s1": { snapshot: "second", both: /takes? (the )?snapshot (uploads@)?second/i },
+  "volume-snapshot?name=uploads&server=s1": { snapshot: "second" },
   "backup-add": { subject: "volume/media", to: resolve("backups"), passphrase: PASSPHRASE, repeated: PASSPHRASE },
   "backup-restore?name=uploads": { as: "copy" },
   "backup-replace?name=uploads": { path: "logo.png" },
-  "database-grant?name=orders": { user: "reports", database: "reports", both: /orders|reports/ },
-  "database-password?name=orders&user=shop": {},
+  "database-grant?name=orders": { user: "reports", database: "reports" },
   "database-replica?name=orders": { server: "s2" },
   "user-add": { name: "bob" },
   "user-grant?name=alice": { role: "viewer" },
+  "database-add": { name: "new", server: "s1", user: "app", database: "app" },
+  "database-promote?name=standby": {},
+  "balancer-add": { name: "new", backends: "job:web:80, job:api:80", port: 8088 },
+  "stack-confirm?name=trial": {},
+  "app-delete?name=manual": {},
+  "operation-cancel?id=ROLLOUT": {},
+  // This is last, because the drain before it moves instances.
+  "server-undrain?name=s2": {},
 };
+/** These commands show passwords and have no dry run, so they are run after their form. Each has its expected success. */
+const SECRETS = {
+  "app-passwords?name=manual": true,
+  "database-password?name=orders&user=shop": false,
+};
+/** For an action that would otherwise change nothing, the commands to run before and after it. */
+const STATES = Object.fromEntries([
+  ["container-unfreeze?name=wiki", ["freeze wiki", "unfreeze wiki"]],
+  ["server-uncordon?name=s2", ["server cordon s2", "server uncordon s2"]],
+  ["server-undrain?name=s2", ["server drain s2 --detach", "server undrain s2"]],
+]);
+/** These forms are also sent, and must create the same definition as their command. */
+const CREATIONS = { "database-add": "db", "balancer-add": "lb" };
+/** `get` is `install` with a stream of progress. `launch` also fetches the image, which the command does before it adds the job. */
+const EQUIVALENT = { "/v1/apps/nginx/get": "/v1/apps/nginx/install", "/v1/launch": "/v1/jobs" };
+
+async function audit() {
+  const records = (await roost("audit -o json")).split("\n").map((line) => JSON.parse(line).record);
+  return records.filter(({ actor }) => !/^(system|server):/.test(actor));
+}
 
 /** Returns the last change that a user has committed, and the snapshots, which servers store themselves. */
 async function changes() {
-  const records = (await roost("audit -o json")).split("\n").map((line) => JSON.parse(line).record);
-  const last = records.findLast(({ actor, result }) => result === "committed" && !/^(system|server):/.test(actor));
+  const last = (await audit()).findLast(({ result }) => result === "committed");
   assert(last);
   return [last, await roost("volume snapshots uploads -q"), await roost("snapshot list spare -q")];
 }
 
+/** Returns the result of some work, and the routes that the audit log recorded meanwhile. */
+async function recorded(work, withReads = false) {
+  const began = Date.now(), result = await work();
+  const requests = (await audit()).filter(({ at, method }) => at >= began && method && (withReads || method !== "GET"));
+  return [result, new Set(requests.map(({ method, path }) => `${method} ${EQUIVALENT[path] ?? path}`))];
+}
+
 /** Runs a shown command as a shell reads it, with further flags. */
 const runWith = (command, flags) => execute("sh", ["-c", command.replace(/^roost/, '"$ROOST"').replace(/ -- |$/, ` ${flags}$&`)]);
+const lines = (text) => text.split("\n").map((line) => line.replace(/\s+/g, " ").trim()).filter(Boolean);
 
-async function compare(tab, both) {
-  const preview = await tab.preview(), command = await tab.text("#command");
-  const { code, output } = await runWith(command, "--dry-run");
-  if (output.includes("no flag --dry-run")) {
-    console.log(`only parsed, because it has no dry run: ${command}`);
-    return assert.match((await runWith(command, "--socket absent.sock")).output, /absent\.sock/, command);
-  }
-  const context = `${preview}\n$ ${command}\n${output}`;
-  assert([0, 2].includes(code) && !/^error:/m.test(output), context);
-  if (both) return assert(both.test(preview) && both.test(output), context);
-  if (preview.includes("nothing to change")) return assert.equal(code, 0, context);
-  for (const line of await tab.all("#result p")) assert(output.replace(/\s+/g, " ").includes(line), context);
+/** Rewrites the plan that a command prints as the diff that the console shows. The last line only counts the others. */
+const asDiff = (plan) => lines(plan).slice(0, -1).flatMap((line) => {
+  const [, path, before, after] = /^(\S+): (.*) -> (.*?)( \(causes the restart\))?$/.exec(line) ?? [];
+  if (path) return [`- ${path}: ${before}`, `+ ${path}: ${after}`];
+  const sign = { create: "+", change: "~", remove: "-" }[line.split(" ")[0]];
+  return sign ? `${sign} ${line}` : line.replace(/^keep (.*), which holds data.*/, "keep the data of $1");
+});
+
+async function compare(tab) {
+  const [preview, formRoutes] = await recorded(() => tab.preview()), command = await tab.text("#command");
+  const [{ code, stdout, output }, commandRoutes] = await recorded(() => runWith(command, "--dry-run"));
+  const context = `${preview}\n${[...formRoutes]}\n$ ${command}\n${output}${[...commandRoutes]}`;
+  assert.doesNotMatch(output, /^error:/m, context);
+  assert.equal(code, 2, context);
+  assert.deepEqual(formRoutes, commandRoutes, context);
+  const diff = lines(await tab.text("#result .diff")), shown = lines(await tab.text("#result p"));
+  if (diff.length) return assert.deepEqual(diff, asDiff(stdout), context);
+  // Commands print warnings on standard error, where they also give advice.
+  const printed = lines(stdout), isWarning = (line) => !printed.includes(line) && lines(output).includes(line);
+  assert(printed.length, context);
+  assert.deepEqual(shown.filter((line) => !isWarning(line)), printed, context);
+}
+
+async function compareSecret(tab, action) {
+  await tab.open(`/do/${action}`);
+  const before = await changes();
+  await tab.preview();
+  assert.deepEqual(await changes(), before);
+  const [, formRoutes] = await recorded(() => tab.page.click("[value=run]").then(() => tab.sees("Done", "#result")), true);
+  const [{ code, output }, commandRoutes] = await recorded(async () => runWith(await tab.text("#command"), ""), true);
+  assert(formRoutes.size);
+  assert.deepEqual(formRoutes, commandRoutes);
+  // A database's password is shown only once.
+  assert.equal(code === 0, SECRETS[action], output);
+}
+
+async function compareCreation(tab, action) {
+  const noun = CREATIONS[action], definition = async (name) => {
+    const { stdout } = await execute("curl", ["-sS", "--unix-socket", process.env.ROOST_SOCKET, `http://roost/v1/${noun}s/${name}`]);
+    const { spec } = JSON.parse(stdout, (key, value) => (["history", "certificate"].includes(key) ? undefined : value));
+    assert(spec, stdout);
+    return JSON.stringify(spec);
+  };
+  await tab.open(`/do/${action}`);
+  await tab.fill({ ...CASES[action], name: `new-${noun}` });
+  await tab.preview();
+  const command = await tab.text("#command");
+  await tab.submit();
+  await tab.sees(`new-${noun}`, "h1");
+  const { code, output } = await runWith(command.replace(`new-${noun}`, `twin-${noun}`).replaceAll("8088", "8089"), "");
+  assert.equal(code, 0, output);
+  assert.equal((await definition(`twin-${noun}`)).replaceAll(":8089", ":8088"), await definition(`new-${noun}`));
 }
 
 await addExamples();
@@ -86,13 +172,33 @@ for (const line of ["job stop idle", "run --name spare tiny /bin/true", "snapsho
 }
 await until("a rollout to pause", () => roost("job pause held").then(() => true));
 writeFileSync("stack.yaml", FILE);
+for (const count of [1, 2]) {
+  writeFileSync("trial.yaml", `jobs: {trial: {image: tiny, count: ${count}, command: [/bin/sleep, "9999"]}}`);
+  await roost(`apply -f trial.yaml --stack trial${count === 2 ? " --confirm-within 30m" : ""}`);
+}
+for (const line of [
+  "get nginx manual --from packages",
+  "rm --force manual",
+  "db add postgresql s1 app app --name standby --replica s3",
+  "db stop standby",
+]) await roost(line);
+const rollout = (await json("operation list")).find(({ target, state }) => target.name === "slow" && state === "running").id;
 await scenario(async (tab) => {
   await tab.signIn();
-  let latest = await changes();
   await checkEach(Object.keys(CASES), async (action) => {
-    const { both, ...fields } = CASES[action], before = latest;
-    await tab.open(`/do/${action}`);
-    await tab.fill(fields);
-    await compare(tab, both).finally(async () => assert.deepEqual((latest = await changes()), before));
+    const [prepare, undo] = STATES[action] ?? [];
+    if (prepare) await roost(prepare);
+    try {
+      const before = await changes();
+      await tab.open(`/do/${action.replace("ROLLOUT", rollout)}`);
+      await tab.fill(CASES[action]);
+      await compare(tab).finally(async () => assert.deepEqual(await changes(), before));
+    } finally {
+      if (undo) await roost(undo);
+    }
   });
+  await checkEach(Object.keys(SECRETS), (action) => compareSecret(tab, action));
+  await checkEach(Object.keys(CREATIONS), (action) => compareCreation(tab, action));
+  await roost("project add other");
+  await tab.open("/object?kind=network&name=default&project=other");
 });
