@@ -13,9 +13,12 @@ pub struct Plot<'a> {
     line: String,
     limit: Option<f64>,
     top: f64,
+    middle: f64,
     peak: f64,
     latest: Option<f64>,
-    span: String,
+    unit: String,
+    since: String,
+    until: String,
 }
 
 impl HtmlSafe for Plot<'_> {}
@@ -31,19 +34,22 @@ pub fn plot(chart: &Chart) -> Plot<'_> {
     let latest = points.last().map(|point| point.1);
     let mut line: Vec<_> = points.iter().map(|point| format!("{},{}", x(point.0), y(point.1))).collect();
     line.extend(latest.filter(|_| millis == 0).map(|value| format!("100,{}", y(value))));
-    let span = match millis / 1000 {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ 120..7200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3600),
-    };
-    Plot { chart, line: line.join(" "), limit: chart.limit.map(y), top, peak, latest, span }
+    let unit = if chart.unit.starts_with(char::is_alphabetic) { format!(" {}", chart.unit) } else { chart.unit.clone() };
+    let (since, until) = (if millis == 0 { String::new() } else { clock(start) }, clock(start + millis));
+    Plot { chart, line: line.join(" "), limit: chart.limit.map(y), top, middle: top / 2.0, peak, latest, unit, since, until }
 }
 
-/// Returns a round number above the value.
+/// Returns the time of day in UTC.
+fn clock(millis: u64) -> String {
+    let seconds = millis / 1000;
+    format!("{:02}:{:02}:{:02}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60)
+}
+
+/// Returns a round number that is at least the value. Its half is whole, so small variations of an idle workload stay flat.
 fn axis_top(value: f64) -> f64 {
-    let value = if value > 0.0 { value.max(0.01) } else { 1.0 };
-    let step = 10_f64.powf(value.log10().floor());
-    ((value / step).floor() + 1.0) * step
+    let half = (value / 2.0).max(1.0);
+    let step = 10_f64.powf(half.log10().floor()).round();
+    (half / step).ceil() * step * 2.0
 }
 
 fn figure(value: &f64) -> f64 {
@@ -66,4 +72,15 @@ pub fn segments(parts: &[(Tone, u32, String)]) -> Vec<(Tone, f64, f64)> {
         start += share;
     }
     segments
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn axes_have_whole_numbers_and_times_of_day() {
+        assert_eq!([0.0, 0.1, 3.0, 100.0, 128.0, 2049.0].map(axis_top), [2.0, 2.0, 4.0, 100.0, 140.0, 4000.0]);
+        assert_eq!([86_399_999, 90_061_000].map(clock), ["23:59:59", "01:01:01"]);
+    }
 }

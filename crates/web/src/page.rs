@@ -68,8 +68,10 @@ pub enum Block {
     Figures(Vec<(String, Text)>),
     Tiles(Vec<Tile>),
     Charts(Vec<Chart>),
-    /// A path, such as that from a URL to its instances, or the steps of an operation.
+    /// The steps of an operation or a check.
     Steps(Vec<Step>),
+    /// The stages from a URL to its instances, each with its title and its parallel steps.
+    Path(Vec<(String, Vec<Step>)>),
     /// The parts of a bar, each with its count and label.
     Progress(Vec<(Tone, u32, String)>),
     Code(String),

@@ -6,7 +6,7 @@ use askama::filters::HtmlSafe;
 use crate::chart::{percent, plot, segments};
 use crate::escape::{field_value, href};
 use crate::form::{Field, Input};
-use crate::page::{Block, Notice};
+use crate::page::{Block, Notice, Step};
 use crate::table::{Button, Link, Meter, Table, Text, Tone};
 
 /// Defines a template, and the function with which other templates insert it.
@@ -36,6 +36,7 @@ part!(FieldsHtml, "fields.html", fields: [Field], prefix: str);
 part!(LinkHtml, "link.html", link: Link);
 part!(MeterHtml, "meter.html", meter: Meter);
 part!(NoticeHtml, "notice.html", notice: Notice);
+part!(StepHtml, "step.html", step: Step);
 part!(TableHtml, "table.html", table: Table);
 part!(TextHtml, "text.html", text: Text);
 
@@ -60,6 +61,11 @@ fn diff_class(line: &str) -> &'static str {
 }
 
 impl TableHtml<'_> {
+    /// Returns the title of a column. Phones show it in each cell.
+    fn label(&self, column: usize) -> &str {
+        self.table.columns.get(column).map_or("", |column| column.title.as_str())
+    }
+
     fn is_numeric(&self, column: usize) -> bool {
         self.table.columns.get(column).is_some_and(|column| column.is_numeric)
     }

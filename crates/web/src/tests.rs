@@ -73,7 +73,8 @@ fn rollback(name: &str) -> Page {
     page.add("Usage", vec![Block::Tiles(vec![tile]), Block::Charts(vec![chart, single, Chart::default()])]);
     let step = |tone| Step { tone, title: name.into(), detail: "port 80".into(), href: Some("/site".into()) };
     let diff = Block::Diff(vec![format!("  job {name}"), "- count: 1".into(), "+ count: 2".into()]);
-    page.add("Changes", vec![Block::Steps(vec![step(Tone::Good), step(Tone::Bad)]), diff]);
+    let path = Block::Path(vec![(name.into(), vec![step(Tone::Good), step(Tone::Warning)])]);
+    page.add("Changes", vec![Block::Steps(vec![step(Tone::Good), step(Tone::Bad)]), path, diff]);
     page
 }
 

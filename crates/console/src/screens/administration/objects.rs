@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use api::Result;
 use api::object::{ObjectKind, ObjectList, ObjectMeta, PATH};
 use api::resource::{Kind, RecordView};
+use serde_json::Value;
 use web::{Block, Field, Input, Link, Notice, Page, Table, Text, Tile, Tone};
 
 use super::{ROWS, links};
@@ -35,6 +36,7 @@ fn list_link(cx: &Context, kind: ObjectKind) -> Link {
     let title = match kind {
         ObjectKind::Other(Kind::Vip) => "Floating IPs".to_owned(),
         ObjectKind::Other(Kind::Vservice) => "Virtual services".to_owned(),
+        ObjectKind::Other(Kind::Webserver) => "Web servers".to_owned(),
         ObjectKind::Other(kind) => capitalised(kind.plural()),
         _ => capitalised(kind.as_str()) + "s",
     };
@@ -100,19 +102,23 @@ pub async fn list(cx: &Context) -> Result<Page> {
 
 pub async fn show(cx: &Context) -> Result<Page> {
     let (kind, name) = (cx.required("kind")?.parse::<ObjectKind>()?, cx.required("name")?);
-    let object: ObjectMeta = cx.get(&format!("{PATH}/{kind}/{}", segment(name))).await?;
     let mut page = detail_page(cx, name, "All objects", "/objects");
     page.parents.push(list_link(cx, kind));
-    page.buttons.push(link_button("Events", cx.href("/events", &[("kind", kind.as_str()), ("name", name)])));
+    let is_shared = kind == ObjectKind::Other(Kind::Network) && name == api::resource::network::DEFAULT;
+    if is_shared && cx.project != api::project::DEFAULT {
+        // Its metadata and events belong to the default project.
+        page.add("", vec![Block::Paragraph("All projects share this network.".to_owned())]);
+    } else {
+        let object: ObjectMeta = cx.get(&format!("{PATH}/{kind}/{}", segment(name))).await?;
+        page.buttons.push(link_button("Events", cx.href("/events", &[("kind", kind.as_str()), ("name", name)])));
     let details = vec![
         ("Owner", owner(cx, &object)),
         ("Created", time(object.created)),
-        ("Generation", Text::plain(object.generation)),
         ("Labels", pairs(&object.labels)),
         ("Annotations", pairs(&object.annotations)),
-        ("UID", Text::code(object.uid)),
     ];
     page.add("Details", vec![facts(details)]);
+    }
     if let ObjectKind::Other(kind) = kind {
         // Each read of these kinds adds an entry to the audit log.
         page.is_static = matches!(kind, Kind::Secret | Kind::Config | Kind::Backup | Kind::Manifest);
@@ -142,9 +148,29 @@ fn add_record(cx: &Context, page: &mut Page, view: &RecordView) {
     }
     let spec = match view.record.spec.kind() {
         Kind::Secret => Block::Paragraph("A secret's value is never shown.".to_owned()),
-        _ => Block::Code(format!("{:#}", serde_json::json!(view.record.spec)["spec"])),
+        _ => Block::Code(outline(&serde_json::json!(view.record.spec)["spec"])),
     };
-    page.add("Spec", vec![spec]);
+    page.add("Settings", vec![spec]);
+}
+
+/// Returns a value as indented lines without quotes. Fields that are null are left out.
+fn outline(value: &Value) -> String {
+    let indented = |value: &Value| outline(value).replace('\n', "\n  ");
+    let mut lines = Vec::new();
+    match value {
+        Value::Object(fields) if !fields.is_empty() => {
+            for (key, field) in fields.iter().filter(|(_, field)| !field.is_null()) {
+                let text = indented(field);
+                let is_nested =
+                    text.contains('\n') || field.get(0).is_some() || field.as_object().is_some_and(|own| !own.is_empty());
+                lines.push(format!("{key}:{}{text}", if is_nested { "\n  " } else { " " }));
+            }
+        }
+        Value::Array(items) if !items.is_empty() => lines.extend(items.iter().map(|item| format!("- {}", indented(item)))),
+        Value::String(text) => lines.push(text.trim_end().to_owned()),
+        _ => lines.push(value.to_string()),
+    }
+    lines.join("\n")
 }
 
 pub async fn search(cx: &Context) -> Result<Page> {
@@ -163,4 +189,15 @@ pub async fn search(cx: &Context) -> Result<Page> {
     }
     page.add("", table_or(cx, table, note("Search by name", "Type part of the name of a job, a server or any other object.")));
     Ok(page)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_are_indented_and_keep_their_line_breaks() {
+        let spec = serde_json::json!({"a": [{"b": 1, "c": "x"}], "d": null, "e": "one\ntwo\n", "f": []});
+        assert_eq!(outline(&spec), "a:\n  - b: 1\n    c: x\ne:\n  one\n  two\nf: []");
+    }
 }

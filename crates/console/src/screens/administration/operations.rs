@@ -63,10 +63,9 @@ pub async fn list(cx: &Context) -> Result<Page> {
         choice(cx, "kind", "Kind", OperationKind::ALL.iter().map(|kind| kind.as_str()).collect()),
         line("target", "Subject").value(cx.value("target")),
     ];
-    page.add(
-        "",
-        table_or(cx, table, note("No operations found", "Apply a stack, upgrade a job or run a backup, and follow it here.")),
-    );
+    let mut empty = note("No operations found", "Apply a stack, upgrade a job or run a backup, and follow it here.");
+    empty.buttons.extend(crate::screens::deployments::deploy_button(cx));
+    page.add("", table_or(cx, table, empty));
     Ok(page)
 }
 
@@ -92,7 +91,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
         ("Started by", Text::plain(&view.actor)),
         ("Started", time(view.started)),
         ("Took", duration(&view)),
-        ("Id", Text::code(&view.id)),
+        ("ID", Text::code(&view.id)),
     ];
     page.add("Details", vec![facts(details)]);
     Ok(page)

@@ -2,6 +2,7 @@
 
 use super::parts::{self, empty, link, ports};
 use crate::context::{Context, search_field};
+use crate::screens::data::parts::server_link;
 use api::{
     Result,
     resource::{RecordView, Spec},
@@ -25,7 +26,7 @@ pub async fn list(cx: &Context) -> Result<Page> {
         ),
         _ => (addresses(cx).await?, "Each container gets a name and an address.", "roost run -d -p 8080:80 nginx"),
     };
-    let notice = Notice { code: command.to_owned(), ..empty("Nothing found", about, None) };
+    let notice = Notice { code: command.to_owned(), ..empty("Nothing found", about, super::deploy_button(cx)) };
     page.add("", vec![if table.rows.is_empty() { Block::Empty(notice) } else { Block::Table(table) }]);
     Ok(page)
 }
@@ -38,7 +39,7 @@ async fn addresses(cx: &Context) -> Result<Table> {
             link(cx, "/container", &one.name),
             Text::code(one.job.as_ref().map_or(one.name.as_str(), |job| job.as_str())),
             Text::Several(addresses.collect()),
-            Text::optional(one.server.as_ref()),
+            server_link(cx, one.server.as_ref()),
             ports(&one.publish),
         ]
     };
@@ -51,9 +52,6 @@ async fn resources(cx: &Context, path: &str, titles: &[&str]) -> Result<Table> {
     let row = |view: &RecordView| {
         let (name, spec) = (view.record.name.as_str(), &view.record.spec);
         let title = Text::link(name, cx.href("/object", &[("kind", spec.kind().as_str()), ("name", name)]));
-        // Every project lists the default network, but only the default project has its metadata.
-        let is_foreign = name == api::resource::network::DEFAULT && cx.project != api::project::DEFAULT;
-        let title = if is_foreign && matches!(spec, Spec::Network(_)) { Text::plain(name) } else { title };
         match spec {
             Spec::Network(own) => Some(vec![title, Text::plain(own.kind), Text::optional(own.subnet)]),
             Spec::Vservice(own) => Some(vec![title, Text::optional(own.address), Text::optional(own.alias.as_ref())]),

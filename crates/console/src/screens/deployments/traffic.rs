@@ -59,16 +59,18 @@ pub async fn add_sections(cx: &Context, page: &mut Page, service: &RecordView, h
     let (name, query) = (service.record.name.as_str(), host.map(|host| format!("?host={}", segment(host))).unwrap_or_default());
     let history: ChainHistory = cx.get(&format!("/v1/chains/{}/history{query}", segment(name))).await?;
     let path = steps(&history.chain.links, &|backend| backend_href(cx, backend));
-    let first =
-        |tone: Tone, word: &str| path.iter().find(|step| step.tone == tone).map(|step| (tone, format!("{word}: {}", step.title)));
+    let first = |tone: Tone, word: &str| {
+        let (stage, step) = path.iter().find(|(_, step)| step.tone == tone)?;
+        Some((tone, format!("{word}: {} {}", stage.to_lowercase(), step.title)))
+    };
     let fault = first(Tone::Bad, "failing").or_else(|| first(Tone::Warning, "degraded"));
     page.status = Some(fault.unwrap_or_else(|| (Tone::Good, "serving".to_owned())));
-    page.add("Path of a request", vec![Block::Steps(path)]);
+    page.add("Path of a request", vec![Block::Path(stages(path))]);
     let logged = logged_requests(cx, service).await;
     let counted = history.samples.iter().filter_map(|one| Some((one.at.0, one.requests_per_minute? as f64))).collect();
     let connections = history.samples.iter().filter_map(|one| Some((one.at.0, one.connections? as f64))).collect();
     let mut charts = vec![
-        Chart { title: "Requests".to_owned(), unit: "per minute".to_owned(), points: logged.unwrap_or(counted), limit: None },
+        Chart { title: "Requests".to_owned(), unit: "/min".to_owned(), points: logged.unwrap_or(counted), limit: None },
         Chart { title: "Open connections".to_owned(), points: connections, ..Chart::default() },
     ];
     charts.retain(|chart| !chart.points.is_empty());
@@ -79,8 +81,20 @@ pub async fn add_sections(cx: &Context, page: &mut Page, service: &RecordView, h
     Ok(())
 }
 
-/// Returns one step for each hop. The instances of a backend share one step.
-fn steps(hops: &[Hop], href: &dyn Fn(&str) -> Option<String>) -> Vec<Step> {
+/// Groups consecutive steps of one stage.
+fn stages(steps: Vec<(String, Step)>) -> Vec<(String, Vec<Step>)> {
+    let mut all: Vec<(String, Vec<Step>)> = Vec::new();
+    for (stage, step) in steps {
+        match all.last_mut() {
+            Some(last) if last.0 == stage => last.1.push(step),
+            _ => all.push((stage, vec![step])),
+        }
+    }
+    all
+}
+
+/// Returns the stage and the step of each hop. The instances of a backend share one step.
+fn steps(hops: &[Hop], href: &dyn Fn(&str) -> Option<String>) -> Vec<(String, Step)> {
     let mut all = Vec::new();
     for group in hops.chunk_by(|one, next| one.part == next.part && one.name == next.name) {
         let Some(shown) = group.iter().find(|hop| hop.fault.is_some()).or(group.first()) else { continue };
@@ -96,18 +110,18 @@ fn steps(hops: &[Hop], href: &dyn Fn(&str) -> Option<String>) -> Vec<Step> {
             (_, count) => (Tone::Warning, format!("{working} of {count} instances work; {own}")),
         };
         let href = href(&shown.name).filter(|_| shown.part == Part::Backend);
-        all.push(Step { tone, title: format!("{:?} {}", shown.part, shown.name), detail, href });
+        all.push((format!("{:?}", shown.part), Step { tone, title: shown.name.clone(), detail, href }));
     }
     if all.len() > STEPS_MAX {
         let (rest, mut count) = (all.split_off(STEPS_MAX / 2), 0);
-        for step in rest {
+        for (stage, step) in rest {
             if step.tone != Tone::Good && all.len() + 1 < STEPS_MAX {
-                all.push(step);
+                all.push((stage, step));
             } else {
                 count += 1;
             }
         }
-        all.push(Step { title: format!("{count} more"), ..Step::default() });
+        all.push(("Not shown".to_owned(), Step { title: format!("{count} more"), ..Step::default() }));
     }
     all
 }
@@ -155,9 +169,11 @@ mod tests {
         hops.push(broken("job:web"));
         hops.extend((0..100).map(|number| Hop::new(Part::Backend, number, "")));
         hops.push(broken("job:api"));
-        let all = steps(&hops, &|_| None);
+        let path = stages(steps(&hops, &|_| None));
+        assert_eq!(Vec::from_iter(path.iter().map(|stage| stage.0.as_str())), ["Backend", "Not shown"]);
+        let all = &path[0].1;
         assert_eq!((all[0].tone, all[0].detail.as_str()), (Tone::Warning, "999 of 1000 instances work; refused"));
-        assert!(all.len() <= STEPS_MAX && all.iter().any(|step| step.tone == Tone::Bad && step.title == "Backend job:api"));
+        assert!(all.len() < STEPS_MAX && all.iter().any(|step| step.tone == Tone::Bad && step.title == "job:api"));
     }
 
     #[test]

@@ -16,6 +16,28 @@ async function audit(tab) {
   assert(!found.length, found.join("\n"));
 }
 
+/** On a phone, the menu replaces the content until it is closed or one of its links is followed. */
+async function checkMenu(tab) {
+  const shows = async (isOpen) => {
+    assert.deepEqual(await tab.all("#menu", "ariaExpanded"), [String(isOpen)]);
+    assert.equal(await (await tab.page.$("#sidebar")).isVisible(), isOpen);
+    assert.equal(await (await tab.page.$("#main")).isVisible(), !isOpen);
+  };
+  await tab.page.setViewport(PHONE);
+  await tab.open("/jobs");
+  await shows(false);
+  await tab.tabTo("#menu");
+  for (const isOpen of [true, false, true]) {
+    await tab.page.keyboard.press("Enter");
+    await shows(isOpen);
+  }
+  await audit(tab);
+  await tab.tabTo('#sidebar [href^="/servers"]');
+  await tab.enter();
+  await tab.sees("Servers", "h1");
+  await shows(false);
+}
+
 await addExamples();
 await scenario(async (tab) => {
   const fits = () => until("no horizontal scrolling", async () => (await tab.all("html", "scrollWidth"))[0] <= PHONE.width, 3);
@@ -26,8 +48,11 @@ await scenario(async (tab) => {
     await audit(tab);
     await tab.page.setViewport(PHONE);
     await fits();
+    assert(await tab.page.$$eval(".table", (all) => all.every((one) => one.scrollWidth <= one.clientWidth)), "a table hides columns");
     if (path.startsWith("/do/")) await tab.tabTo("[value=run]");
   });
+
+  await checkMenu(tab);
 
   await tab.open("/job?name=web");
   await tab.tabTo('[href^="/do/job-scale"]');

@@ -1,4 +1,4 @@
-// Saves a screenshot of every page in the directory ROOST_SCREENSHOTS: light, dark and on a phone.
+// Saves a screenshot of every page in the directory ROOST_SCREENSHOTS: light, dark and on a phone, first of an empty cluster.
 import { mkdirSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { DESKTOP, PHONE, scenario } from "../support/browser.mjs";
@@ -7,8 +7,13 @@ import { addExamples } from "../support/examples.mjs";
 
 const directory = process.env.ROOST_SCREENSHOTS ?? "screenshots";
 const LAYOUTS = [["light", "light", DESKTOP], ["dark", "dark", DESKTOP], ["phone", "light", PHONE]];
+/** Pages that the crawl omits, or that it shows only for the failing job. */
+const EXAMPLES = [
+  "/", "/job?name=web", "/container?name=web/1", "/logs?name=web", "/terminal?name=web/1", "/containers?usage=cpu",
+  "/objects?kind=network", "/audit?verify=true", "/do/job-rollback?name=web",
+];
 
-async function save(tab, path) {
+async function save(tab, path, prefix = "") {
   const { pathname, searchParams } = new URL(path, tab.origin);
   const name = [...pathname.split("/"), searchParams.get("tab")].filter(Boolean).join("-") || "overview";
   if ((await tab.all("#connection")).length) await tab.live();
@@ -16,24 +21,32 @@ async function save(tab, path) {
   for (const [layout, theme, viewport] of LAYOUTS) {
     await tab.theme(theme);
     await tab.page.setViewport(viewport);
-    await tab.page.screenshot({ path: `${directory}/${name}-${layout}.png`, fullPage: true });
+    await tab.page.screenshot({ path: `${directory}/${prefix}${name}-${layout}.png`, fullPage: true });
   }
 }
 
 mkdirSync(directory, { recursive: true });
-await addExamples();
-await roost("job add tiny 1 --name mailer --detach -- /bin/sh -c", "echo SMTP_HOST is not set >&2; exit 1");
 await scenario(async (tab) => {
   await tab.open("/sign-in");
   await save(tab, "/sign-in");
   await tab.signIn();
+  for (const href of await tab.all("nav a", "href")) {
+    await tab.page.goto(href);
+    await save(tab, href, "empty-");
+  }
+  await addExamples();
+  await roost("job add tiny 1 --name mailer --detach -- /bin/sh -c", "echo SMTP_HOST is not set >&2; exit 1");
+  await tab.open("/");
   await tab.sees("mailer", ".notice");
   await tab.crawl((path) => save(tab, path));
-  // The first links lead to the failing job. These pages have more to show.
-  for (const path of ["/job?name=web", "/container?name=web/1", "/logs?name=web", "/terminal?name=web/1", "/"]) {
+  for (const path of EXAMPLES) {
     await tab.open(path);
-    // The notice is absent while a new instance starts.
-    if (path === "/") await tab.sees("pause", ".notice");
-    await save(tab, path);
+    await save(tab, path, "example-");
+  }
+  // A container outside a job has actions of its own.
+  await tab.open("/container?name=wiki");
+  for (const href of await tab.all('.title [href^="/do/"]', "href")) {
+    await tab.page.goto(href);
+    await save(tab, href);
   }
 });
