@@ -92,7 +92,7 @@ fn print_entry(entry: &AuditEntry, format: Format) -> Result<()> {
     }
     let (record, who) = (&entry.record, entry.record.user.as_ref().unwrap_or(&entry.record.actor));
     let (address, project) = (or_dash(record.address.as_ref()), or_dash(record.project.as_ref()));
-    let wide = if format == Format::Wide { format!("{:<18} {:<10} ", record.actor, record.verb) } else { String::new() };
+    let wide = if format == Format::Wide { format!("{:<20} {:<10} ", record.actor, record.verb) } else { String::new() };
     let request = format!("{:<9} {} {}", record.result.as_str(), record.method, record.path);
     let mut line = format!("{}  {:<12} {who:<18} {address:<15} {project:<10} {wide}{request}", record.at, name_of(entry));
     line.extend(record.status.map(|status| format!(" ({status})")));

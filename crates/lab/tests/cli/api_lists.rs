@@ -37,6 +37,7 @@ fn a_program_reads_pages_and_changes() {
     let expected: Vec<String> = std::iter::once("alone".to_owned()).chain((1..=12).map(|slot| format!("web/{slot}"))).collect();
     assert_eq!((all, page(&lab, "limit=1").1), (expected, 13));
     assert_eq!(page(&lab, "q=web&state=running&server=s2&limit=2").1, lab.instances_on("web", "s2").len());
+    assert_eq!(page(&lab, "names=web%2F1,alone,web%2F99").0, ["alone", "web/1"]);
     assert_eq!(page(&lab, "state=frozen"), (Vec::new(), 0));
     let refused = curl(&lab, &[], "state=nothing").run().assert_code(0).stdout;
     assert!(refused.contains("usage") && refused.contains("nothing") && refused.contains("frozen"), "{refused}");

@@ -111,13 +111,13 @@ pub async fn show(cx: &Context) -> Result<Page> {
     } else {
         let object: ObjectMeta = cx.get(&format!("{PATH}/{kind}/{}", segment(name))).await?;
         page.buttons.push(link_button("Events", cx.href("/events", &[("kind", kind.as_str()), ("name", name)])));
-    let details = vec![
-        ("Owner", owner(cx, &object)),
-        ("Created", time(object.created)),
-        ("Labels", pairs(&object.labels)),
-        ("Annotations", pairs(&object.annotations)),
-    ];
-    page.add("Details", vec![facts(details)]);
+        let details = vec![
+            ("Owner", owner(cx, &object)),
+            ("Created", time(object.created)),
+            ("Labels", pairs(&object.labels)),
+            ("Annotations", pairs(&object.annotations)),
+        ];
+        page.add("Details", vec![facts(details)]);
     }
     if let ObjectKind::Other(kind) = kind {
         // Each read of these kinds adds an entry to the audit log.

@@ -152,7 +152,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
 fn check(chain: Chain) -> Vec<Block> {
     let steps = chain.links.into_iter().map(|link| Step {
         tone: if link.fault.is_some() { Tone::Bad } else { Tone::Good },
-        title: link.name,
+        title: format!("{:?}: {}", link.part, link.name),
         detail: link.fault.unwrap_or(link.detail),
         href: None,
     });

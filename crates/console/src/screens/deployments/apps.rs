@@ -92,7 +92,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
     let mut blocks = vec![Block::Facts(vec![
         fact("App", Text::plain(&record.app)),
         fact("URL", Text::optional(record.url.as_ref())),
-        fact("Installed", Text::Plain(cx.age(record.got))),
+        fact("Installed", Text::Plain(cx.age(record.got) + " ago")),
     ])];
     blocks.extend(builtin_apps()?.get(&record.app).and_then(|app| app.notes.clone()).map(Block::Paragraph));
     page.add("", blocks);

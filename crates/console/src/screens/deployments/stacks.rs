@@ -24,7 +24,7 @@ pub async fn list(cx: &Context) -> Result<Page> {
             Text::Status(tone, state),
             Text::plain(view.stack.revision),
             Text::plain(view.objects.len()),
-            Text::optional(view.stack.history.last().map(|last| cx.age(last.applied))),
+            Text::optional(view.stack.history.last().map(|last| cx.age(last.applied) + " ago")),
         ]
     };
     let table = Table::new(&["Name", "State", "Revision", "Objects", "Changed"], all.iter().map(row).collect());

@@ -86,7 +86,9 @@ fn flatten(path: &str, value: &Value, found: &mut BTreeMap<String, String>) {
             items.iter().enumerate().for_each(|(at, item)| flatten(&format!("{path}[{at}]"), item, found));
         }
         _ => {
-            found.insert(path.trim_start_matches('.').to_owned(), value.to_string());
+            let size = value.as_u64().filter(|bytes| path.ends_with(".memory") && bytes.trailing_zeros() >= 20);
+            let text = size.map_or_else(|| value.to_string(), |bytes| format!("{}M", bytes >> 20));
+            found.insert(path.trim_start_matches('.').to_owned(), text);
         }
     }
 }
@@ -99,5 +101,6 @@ mod tests {
     fn only_changed_values_are_listed() {
         let (old, new) = (json!({"a": [{"b": 1, "c": 2}], "d": null}), json!({"a": [{"b": 1, "c": 3}], "d": [4, 5]}));
         assert_eq!(difference(&old, &new), ["- a[0].c: 2", "+ a[0].c: 3", "+ d: [4,5]"]);
+        assert_eq!(difference(&json!({"memory": 1000}), &json!({"memory": 134_217_728})), ["- memory: 1000", "+ memory: 128M"]);
     }
 }

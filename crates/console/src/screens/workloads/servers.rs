@@ -33,7 +33,7 @@ pub static ADD: Action = Action {
     prompt: |cx| {
         forms::ready(Ok(Prompt {
             title: "Add a server".to_owned(),
-            explanation: "Creates a join token, and shows the command to run on the new machine.".to_owned(),
+            explanation: "Creates a join token for 24 hours, and shows the command to run on the new machine.".to_owned(),
             fields: vec![
                 Field::new("worker", "Join as a worker", Input::Check).help("Root on a worker cannot administer the cluster."),
             ],
@@ -44,7 +44,7 @@ pub static ADD: Action = Action {
     plan: |cx| {
         let mut change = Change::new("POST", "/v1/tokens".to_owned(), &["token", "create"]);
         change.command.extend(cx.flag("worker").then(|| "--worker".to_owned()));
-        let description = Some("Creates a join token that is valid for 24 hours.".to_owned());
+        let description = Some("create a token for 1 server".to_owned());
         forms::ready(Ok(Change { body: json!({"worker": cx.flag("worker")}), description, result: Some(join_command), ..change }))
     },
 };
@@ -114,7 +114,9 @@ fn meters(server: &ServerView) -> [Meter; 2] {
             if server.liveness == Liveness::Alive { (share(amounts[0]), text) } else { (0.0, "unknown".to_owned()) };
         Meter { label: label.to_owned(), used, reserved: Some(share(amounts[1])), text }
     };
-    let cpu = format!("{:.1} of {} cores, {} reserved", f64::from(usage.cpu_milli) / 1000.0, facts.cpu, Cpu(server.reserved_cpu));
+    let cores = if facts.cpu == Cpu(1000) { "core" } else { "cores" };
+    let cpu =
+        format!("{:.1} of {} {cores}, {} reserved", f64::from(usage.cpu_milli) / 1000.0, facts.cpu, Cpu(server.reserved_cpu));
     let memory = format!("{} of {}, {} reserved", usage.memory, facts.memory, server.reserved_memory);
     [
         meter("CPU", [usage.cpu_milli, server.reserved_cpu, facts.cpu.0].map(u64::from), cpu),

@@ -8,13 +8,18 @@ const TIMEOUT: Duration = Duration::from_secs(900);
 /// Runs a scenario in an empty network namespace. There the browser reaches only the forwarded console, and sees no containers'
 /// interfaces come and go, which would make it abort its requests.
 fn run(lab: &Lab, scenario: &str) {
+    let mut isolated = Command::new("unshare");
+    isolated.args(["--net", "sh", "-c", "ip link set lo up && exec node \"$0\""]);
+    run_with(lab, scenario, isolated);
+}
+
+/// Runs a scenario by passing its path to `node`.
+fn run_with(lab: &Lab, scenario: &str, mut node: Command) {
     let (source, packages) = (Path::new(env!("CARGO_MANIFEST_DIR")), Path::new(env!("CARGO_TARGET_TMPDIR")).join("browser"));
     let mut install = Command::new(source.join("../../.ci/browser/install"));
     install.arg(&packages);
     TestCommand::new(install).run().assert_code(0);
-    let mut node = Command::new("unshare");
-    node.args(["--net", "sh", "-c", "ip link set lo up && exec node \"$0\""])
-        .arg(source.join(format!("tests/cluster/console/scenarios/{scenario}.mjs")))
+    node.arg(source.join(format!("tests/cluster/console/scenarios/{scenario}.mjs")))
         .current_dir(lab.files())
         .env("NODE_PATH", packages.join("node_modules"))
         .env("ROOST", binary())
@@ -22,6 +27,13 @@ fn run(lab: &Lab, scenario: &str) {
         .env("MANAGER_PID", lab.roost_process("s1", "manager").unwrap().pid.to_string());
     let node = TestCommand::new(node).env("ROOST_SOCKET", &lab.socket("s1").display().to_string());
     eprintln!("{}", node.timeout(TIMEOUT).run().assert_code(0).text());
+}
+
+/// Returns a sandbox whose scenario finds these Debian packages unpacked in `packages`.
+fn with_packages(servers: u16, packages: &[&str]) -> Lab {
+    let (root, lab) = (lab::unpack_debs("host", packages), Lab::with_tiny(servers));
+    std::os::unix::fs::symlink(root, lab.files().join("packages")).unwrap();
+    lab
 }
 
 fn with_apps(servers: u16, apps: &[&str]) -> Lab {
@@ -82,6 +94,18 @@ fn pages_are_accessible() {
 }
 
 #[test]
+#[ignore = "long: tries many situations"]
+fn pages_cope_with_everyday_use() {
+    run(&Lab::with_tiny(1), "everyday_pages");
+}
+
+#[test]
+#[ignore = "long: tries many situations"]
+fn logs_and_terminals_cope_with_everyday_use() {
+    run(&Lab::with_tiny(1), "everyday_streams");
+}
+
+#[test]
 #[ignore = "long: restarts the manager"]
 fn a_page_reconnects_and_keeps_typed_text() {
     run(&Lab::with_tiny(1), "restart");
@@ -109,4 +133,26 @@ fn a_viewer_only_reads_their_own_project() {
 #[ignore = "long: saves screenshots of every page in ROOST_SCREENSHOTS"]
 fn tour() {
     run(&with_apps(3, &["nginx", "haproxy", "postgresql"]), "tour");
+}
+
+#[test]
+#[ignore = "long: downloads certutil"]
+fn the_exposed_console_serves_other_machines_but_no_containers() {
+    let lab = with_packages(2, &["libnss3-tools"]);
+    let mut node = Command::new(binary());
+    node.args(["sandbox", "enter", "--name", lab.name(), lab::OUTSIDE, "--", "env", "-C"]).arg(lab.files());
+    node.arg(format!("ROOST_SOCKET={}", lab.socket("s1").display())).arg("node");
+    run_with(&lab, "exposed", node);
+}
+
+#[test]
+#[ignore = "long: fails hundreds of sign-ins"]
+fn sessions_begin_and_end_and_links_reach_their_pages() {
+    run(&Lab::with_tiny(1), "sessions");
+}
+
+#[test]
+#[ignore = "long: downloads Glewlwyd"]
+fn single_sign_on_leads_to_the_requested_page() {
+    run(&with_packages(1, &["dbconfig-no-thanks", "glewlwyd"]), "single_sign_on");
 }

@@ -44,7 +44,7 @@ await situations({
     }
     await tab.fill({ file: stack(3) });
     await tab.page.click("[value=run]");
-    await tab.sees("changed meanwhile", "#result");
+    await tab.sees(/changed meanwhile.*reload this page/is, "#result");
     assert.deepEqual(await tab.all("#field-file", "value"), [stack(3)]);
   },
 
