@@ -23,6 +23,7 @@ async function paint(tab, path) {
     await tab.open(path);
     loads.push(await until("the first paint", () => tab.page.evaluate(() => ({
       ms: Math.round(performance.getEntriesByName("first-contentful-paint")[0].startTime),
+      response: Math.round(performance.getEntriesByType("navigation").map((load) => load.responseStart - load.requestStart)[0]),
       kB: Math.round(performance.getEntries().reduce((sum, entry) => sum + (entry.encodedBodySize ?? 0), 0) / 1000),
     }))));
   }
@@ -32,8 +33,12 @@ async function paint(tab, path) {
 async function paintAll(tab, count) {
   await tab.open("/");
   await tab.sees(`${count} of ${count}`, ".figures");
+  // The first load of the usage table waits for every agent, which the median would hide.
+  const began = Date.now();
+  await tab.open("/containers?usage=cpu");
+  console.log(`the first load of the usage table with ${count} instances: ${Date.now() - began} ms`);
   const times = {};
-  for (const path of PAGES) times[path] = (await paint(tab, path)).ms;
+  for (const path of PAGES) times[path] = await paint(tab, path);
   return times;
 }
 
@@ -64,9 +69,10 @@ await scenario(async (tab) => {
   const few = await paintAll(tab, 100);
   await roost(`job scale web ${INSTANCES} --detach`);
   const many = await paintAll(tab, INSTANCES);
+  const times = ({ ms, response }) => `${ms} ms (response ${response})`;
   for (const path of PAGES) {
-    const ratio = (many[path] / few[path]).toFixed(2);
-    console.log(`${path}: ${few[path]} ms with 100 instances, ${many[path]} ms with ${INSTANCES}, ratio ${ratio}, wanted at most 2`);
+    const ratio = (many[path].ms / few[path].ms).toFixed(2);
+    console.log(`${path}: ${times(few[path])} with 100 instances, ${times(many[path])} with ${INSTANCES}, ratio ${ratio}, wanted at most 2`);
   }
 
   let isDone = false, steps = 0;

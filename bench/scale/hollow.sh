@@ -248,7 +248,8 @@ large() {
 footprint() {
     start_cluster 2
     sleep 3
-    echo "$ROOST: $(($(stat -c %s "$ROOST") / 1024)) KiB; its idle manager uses $(calc 1 "$(memory VmRSS "$manager") / 1024") MiB"
+    echo "$ROOST: $(($(stat -c %s "$ROOST") / 1024)) KiB; its idle manager uses $(calc 1 "$(memory VmRSS "$manager") / 1024") MiB," \
+        "of which $(calc 1 "$(memory RssAnon "$manager") / 1024") MiB are not the binary's pages"
 }
 
 console() {

@@ -69,7 +69,7 @@ fn running_in_slot<'a>(preferred: &'a Placement, all: &'a [Placement], runs: &dy
 pub struct Instances {
     cluster: Cluster,
     agents: Agents,
-    reading: Arc<tokio::sync::Mutex<ranking::Reading>>,
+    reading: Arc<ranking::SharedReading>,
 }
 
 impl Instances {

@@ -26,8 +26,11 @@ impl Instances {
     /// With `since`, the rows include the samples since that time.
     pub async fn stats(&self, selection: &Selection, names: Option<BTreeSet<&str>>, since: Option<Timestamp>) -> Vec<StatsView> {
         let state = self.cluster.state();
+        // Comparing the slot first avoids formatting the name of every instance of a large job.
+        let slots: BTreeSet<u32> = names.iter().flatten().filter_map(|name| name.rsplit_once('/')?.1.parse().ok()).collect();
         let asked = |(owner, placement): &(Owner<'_>, &Placement)| {
-            names.as_ref().is_none_or(|names| names.contains(owner.instance_name(placement).as_str()))
+            let may_match = matches!(owner, Owner::Container(_)) || slots.contains(&placement.slot);
+            names.as_ref().is_none_or(|names| may_match && names.contains(owner.instance_name(placement).as_str()))
         };
         let placements: Vec<_> = selection.placements(&state).filter(asked).collect();
         let servers = placements.iter().map(|(_, placement)| &placement.server).collect();
