@@ -3,37 +3,51 @@
 use super::parts;
 use crate::context::{Context, segment};
 use api::{
-    Span, Timestamp,
+    Error, Result, Span, Timestamp,
     backup::{self, BackupView},
     network::request_chain::Chain,
     operation::{OperationState, OperationView},
     resource::{RecordView, Spec, frontend::https::CertificateView},
 };
 use base::sync::IgnorePoison as _;
+use futures_util::future::{BoxFuture, join_all};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::{collections::BTreeSet, time::Duration};
+use tokio::time::{Instant, timeout_at};
 use web::{Button, Notice, Tone};
 
 /// How long an open page reuses its alerts, however often the cluster changes.
 const REUSE: Span = Span::seconds(5);
-/// How long a page waits for one response, so that a silent server does not delay the rest.
-const TIMEOUT: Duration = Duration::from_millis(500);
+/// How long the first rendering waits, so that a silent server does not delay the rest of the page.
+const FIRST_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long an update waits. The manager needs 1.5 s to find that another is unreachable.
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_DATABASES: usize = 200;
 const MAX_PER_KIND: usize = 3;
 /// The most databases whose replication is checked, because each needs calls to agents.
 const MAX_REPLICAS: usize = 8;
 const EXPIRY_WARNING: Span = Span::seconds(14 * 86_400);
 const OPERATION_AGE: Span = Span::seconds(3_600);
 
-/// Returns the alerts that the user may see.
+/// Returns the alerts that the user may see, and a neutral notice for whatever could not be checked.
 pub async fn all(cx: &Context) -> Vec<Notice> {
     let known = cx.alerts.lock().ignore_poison().clone();
+    let is_first = known.is_none();
     if let Some((_, alerts)) = known.filter(|(at, _)| cx.now.since(*at) < REUSE) {
         return alerts;
     }
-    let (managers, databases) = tokio::join!(managers(cx), databases(cx));
-    let mut alerts = Vec::new();
-    for mut kind in [managers, databases, certificates(cx).await, backups(cx).await, operations(cx).await] {
+    let deadline = base::env::timer() + if is_first { FIRST_TIMEOUT } else { UPDATE_TIMEOUT };
+    let sources: [BoxFuture<'_, Result<Vec<Notice>>>; 5] = [
+        Box::pin(managers(cx, deadline)),
+        Box::pin(databases(cx, deadline)),
+        Box::pin(certificates(cx, deadline)),
+        Box::pin(backups(cx, deadline)),
+        Box::pin(operations(cx, deadline)),
+    ];
+    let (results, mut alerts) = (join_all(sources).await, Vec::new());
+    for (what, result) in ["managers", "databases", "certificates", "backups", "operations"].into_iter().zip(results) {
+        let mut kind = result.unwrap_or_else(|error| vec![unchecked(what, &error.message)]);
         let more = kind.len().saturating_sub(MAX_PER_KIND);
         kind.truncate(MAX_PER_KIND);
         if let Some(last) = kind.last_mut().filter(|_| more > 0) {
@@ -41,15 +55,23 @@ pub async fn all(cx: &Context) -> Vec<Notice> {
         }
         alerts.extend(kind);
     }
-    *cx.alerts.lock().ignore_poison() = Some((cx.now, alerts.clone()));
+    // An incomplete first result expires at once.
+    let is_provisional = is_first && alerts.iter().any(|alert| alert.tone == Tone::Neutral);
+    let at = Timestamp(if is_provisional { 0 } else { base::env::now_millis() });
+    *cx.alerts.lock().ignore_poison() = Some((at, alerts.clone()));
     alerts
 }
 
-async fn read<T: DeserializeOwned>(cx: &Context, path: &str) -> Option<T> {
+/// Returns `None` if the user may not read the path. The audit log would record the refusal.
+async fn read<T: DeserializeOwned>(cx: &Context, path: &str, deadline: Instant) -> Result<Option<T>> {
     if !cx.may(path) {
-        return None;
+        return Ok(None);
     }
-    tokio::time::timeout(TIMEOUT, cx.get(path)).await.ok()?.ok()
+    timeout_at(deadline, cx.get::<T>(path)).await.map_err(|_| Error::unreachable("There is no answer yet."))?.map(Some)
+}
+
+fn unchecked(what: &str, reason: &str) -> Notice {
+    parts::notice(Tone::Neutral, &format!("Not checked: {what}"), &[reason.to_owned()])
 }
 
 fn alert(tone: Tone, title: &str, detail: Option<String>, href: String) -> Notice {
@@ -57,8 +79,8 @@ fn alert(tone: Tone, title: &str, detail: Option<String>, href: String) -> Notic
     Notice { buttons, ..parts::notice(tone, title, detail.as_slice()) }
 }
 
-async fn managers(cx: &Context) -> Vec<Notice> {
-    let status: Value = read(cx, "/v1/cluster/status").await.unwrap_or_default();
+async fn managers(cx: &Context, deadline: Instant) -> Result<Vec<Notice>> {
+    let status: Value = read(cx, api::path::CLUSTER_STATUS, deadline).await?.unwrap_or_default();
     let down = status["members"].as_array().into_iter().flatten().filter_map(|member| {
         let what = match member["state"].as_str()? {
             "unreachable" => "is unreachable",
@@ -69,11 +91,11 @@ async fn managers(cx: &Context) -> Vec<Notice> {
         let detail = "Changes need a majority of the managers and witnesses.".to_owned();
         Some(alert(Tone::Warning, &format!("The {role} on {name} {what}"), Some(detail), cx.href("/server", &[("name", name)])))
     });
-    down.collect()
+    Ok(down.collect())
 }
 
-async fn databases(cx: &Context) -> Vec<Notice> {
-    let views: Vec<RecordView> = read(cx, "/v1/dbs?limit=200").await.unwrap_or_default();
+async fn databases(cx: &Context, deadline: Instant) -> Result<Vec<Notice>> {
+    let views: Vec<RecordView> = read(cx, &format!("/v1/dbs?limit={}", MAX_DATABASES + 1), deadline).await?.unwrap_or_default();
     let (mut alerts, mut checks) = (Vec::new(), Vec::new());
     for view in &views {
         if !matches!(&view.record.spec, Spec::Db(db) if !db.stopped && db.upgrades.active().is_none()) {
@@ -84,17 +106,26 @@ async fn databases(cx: &Context) -> Vec<Notice> {
             let (tone, part) = if at == 0 { (Tone::Bad, "primary") } else { (Tone::Warning, "replica") };
             let title = format!("Database {name} has no working {part}");
             alerts.push(alert(tone, &title, view.runs[at].message.clone(), cx.href("/database", &[("name", name)])));
-        } else if view.runs.len() > 1 && view.runs.iter().all(|run| run.serves) && checks.len() < MAX_REPLICAS {
-            checks.push(replication(cx, name));
+        } else if view.runs.len() > 1 && view.runs.iter().all(|run| run.serves) {
+            checks.push(replication(cx, name, deadline));
         }
     }
-    let broken = futures_util::future::join_all(checks).await;
+    let is_partial = views.len() > MAX_DATABASES || checks.len() > MAX_REPLICAS;
+    checks.truncate(MAX_REPLICAS);
+    let broken = join_all(checks).await;
     alerts.extend(broken.into_iter().flatten());
-    alerts
+    if is_partial {
+        let reason = format!("This page checks {MAX_DATABASES} databases, and the replication of {MAX_REPLICAS}.");
+        alerts.push(unchecked("further databases", &reason));
+    }
+    Ok(alerts)
 }
 
-async fn replication(cx: &Context, name: &str) -> Option<Notice> {
-    let chain: Chain = read(cx, &format!("{}/{}", api::path::CHAINS, segment(name))).await?;
+async fn replication(cx: &Context, name: &str, deadline: Instant) -> Option<Notice> {
+    let chain = match read::<Chain>(cx, &format!("{}/{}", api::path::CHAINS, segment(name)), deadline).await {
+        Ok(chain) => chain?,
+        Err(error) => return Some(unchecked(&format!("the replication of {name}"), &error.message)),
+    };
     let fault = chain.links.iter().find_map(|link| Some(format!("{}: {}", link.name, link.fault.as_ref()?)))?;
     Some(alert(Tone::Warning, &format!("Database {name} is degraded"), Some(fault), cx.href("/database", &[("name", name)])))
 }
@@ -109,19 +140,19 @@ fn certificate_problem(view: &CertificateView, now: Timestamp) -> Option<(Tone, 
     }
 }
 
-async fn certificates(cx: &Context) -> Vec<Notice> {
-    let views: Vec<CertificateView> = read(cx, "/v1/certificates").await.unwrap_or_default();
+async fn certificates(cx: &Context, deadline: Instant) -> Result<Vec<Notice>> {
+    let views: Vec<CertificateView> = read(cx, "/v1/certificates", deadline).await?.unwrap_or_default();
     let mut alerts = Vec::new();
     for view in views {
         let Some((tone, what)) = certificate_problem(&view, cx.now) else { continue };
         let service = view.served_by.as_str();
-        let is_balancer =
-            alerts.len() < MAX_PER_KIND && read::<Value>(cx, &format!("/v1/lbs/{}", segment(service))).await.is_some();
+        let is_balancer = alerts.len() < MAX_PER_KIND
+            && read::<Value>(cx, &format!("/v1/lbs/{}", segment(service)), deadline).await.is_ok_and(|found| found.is_some());
         let href = if is_balancer { cx.href("/balancer", &[("name", service)]) } else { cx.href("/sites", &[("q", &view.host)]) };
         let detail = view.error.clone().or_else(|| view.expires.map(|at| format!("Valid until {at}.")));
         alerts.push(alert(tone, &format!("The certificate of {} on {service} {what}", view.host), detail, href));
     }
-    alerts
+    Ok(alerts)
 }
 
 /// Whether a backup has missed a whole interval.
@@ -129,8 +160,8 @@ fn is_overdue(saved: Option<Timestamp>, every: Span, now: Timestamp) -> bool {
     saved.is_some_and(|at| at.after(every).after(every) < now)
 }
 
-async fn backups(cx: &Context) -> Vec<Notice> {
-    let views: Vec<BackupView> = read(cx, backup::STATUS).await.unwrap_or_default();
+async fn backups(cx: &Context, deadline: Instant) -> Result<Vec<Notice>> {
+    let views: Vec<BackupView> = read(cx, backup::STATUS, deadline).await?.unwrap_or_default();
     let alerts = views.iter().filter_map(|BackupView { name, status, every, next, .. }| {
         let (tone, what, detail) = match status.failure() {
             Some((word, error)) => (Tone::Bad, word.replace('-', " "), error.message.clone()),
@@ -142,12 +173,12 @@ async fn backups(cx: &Context) -> Vec<Notice> {
         };
         Some(alert(tone, &format!("Backup {name}: {what}"), Some(detail), cx.href("/backup", &[("name", name.as_str())])))
     });
-    alerts.collect()
+    Ok(alerts.collect())
 }
 
 /// Lists the recent failures that no later operation on the same object has followed.
-async fn operations(cx: &Context) -> Vec<Notice> {
-    let views: Vec<OperationView> = read(cx, api::operation::PATH).await.unwrap_or_default();
+async fn operations(cx: &Context, deadline: Instant) -> Result<Vec<Notice>> {
+    let views: Vec<OperationView> = read(cx, api::operation::PATH, deadline).await?.unwrap_or_default();
     let (mut seen, mut alerts) = (BTreeSet::new(), Vec::new());
     for view in views.into_iter().rev() {
         let is_recent = view.finished.is_some_and(|at| cx.now.since(at) < OPERATION_AGE);
@@ -156,12 +187,31 @@ async fn operations(cx: &Context) -> Vec<Notice> {
             alerts.push(alert(Tone::Warning, &title, view.error.as_ref().map(|error| error.message.clone()), href));
         }
     }
-    alerts
+    Ok(alerts)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::context::{Connection, Parameters};
+    use axum::{Router, routing::get};
+    use serde_json::json;
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_and_failing_sources_are_named_and_an_update_waits_longer() {
+        let slow = get(|| async {
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            "[]"
+        });
+        let router = Router::new().route("/v1/dbs", slow.clone()).route("/v1/certificates", slow);
+        let router = router.route(api::operation::PATH, get(|| async { "[]" }));
+        let connection = Connection { router, token: None, project: None, address: None };
+        let session = json!({"whoami": {"cluster": "test", "role": "user", "authority": ""}, "roles": {"shop": "viewer"}});
+        let cx = Context::new(connection, serde_json::from_value(session).unwrap(), "/", Parameters::new());
+        let titles = |alerts: Vec<Notice>| Vec::from_iter(alerts.into_iter().map(|alert| alert.title));
+        assert_eq!(titles(all(&cx).await), ["Not checked: databases", "Not checked: certificates", "Not checked: backups"]);
+        assert_eq!(titles(all(&cx).await), ["Not checked: backups"]);
+    }
 
     #[test]
     fn a_short_lived_certificate_is_a_problem_only_without_a_working_renewal() {

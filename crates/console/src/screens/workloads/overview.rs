@@ -34,7 +34,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
     }
     let is_serious = overview.problem_count > 0 || alerts.iter().any(|alert| alert.tone == Tone::Bad);
     problems.extend(alerts.into_iter().map(Block::Notice));
-    page.status = status(&overview, is_serious, problems.len());
+    page.status = status(&overview, is_serious, problems.len(), cx.may(api::path::CLUSTER_STATUS));
     page.add("Problems", problems);
     let mut summary = vec![Block::Figures(parts::labelled(vec![
         ("Servers", Text::link(overview.server_count, cx.href("/servers", &[]))),
@@ -65,13 +65,14 @@ pub async fn show(cx: &Context) -> Result<Page> {
 }
 
 /// Warnings alone give no status, because they often precede the loss of a server, which is announced once.
-fn status(overview: &Overview, is_serious: bool, problems: usize) -> Option<(Tone, String)> {
+fn status(overview: &Overview, is_serious: bool, problems: usize, sees_managers: bool) -> Option<(Tone, String)> {
     if overview.lost_servers > 0 {
         Some(servers::cluster_status(overview))
     } else if is_serious {
         Some((Tone::Bad, "Needs attention".to_owned()))
     } else {
-        (problems == 0).then(|| (Tone::Good, "No problems found".to_owned()))
+        let text = if sees_managers { "No problems found" } else { "No problems found in this project" };
+        (problems == 0).then(|| (Tone::Good, text.to_owned()))
     }
 }
 
@@ -105,7 +106,8 @@ mod tests {
 
     #[test]
     fn the_status_is_good_only_without_problems() {
-        let tone = |is_serious, problems| status(&Overview::default(), is_serious, problems).map(|(tone, _)| tone);
+        let tone = |is_serious, problems| status(&Overview::default(), is_serious, problems, true).map(|(tone, _)| tone);
         assert_eq!([tone(false, 0), tone(false, 1), tone(true, 1)], [Some(Tone::Good), None, Some(Tone::Bad)]);
+        assert_eq!(status(&Overview::default(), false, 0, false).unwrap().1, "No problems found in this project");
     }
 }
