@@ -58,6 +58,24 @@ fn top_opens_a_shell_returns_and_restores_the_terminal() {
 }
 
 #[test]
+fn top_discards_keys_typed_for_a_shell_that_does_not_start() {
+    let lab = Lab::with_tiny(1);
+    lab.ok(&["run", "--name", "ended", "tiny", "/bin/echo"]);
+    let mut top = lab.command(&["top"]).on_terminal(WINDOW);
+    press(&mut top, "", "> ended");
+    // The shell cannot fail until the manager continues. Either `q` would quit: one is read with `e`, and one stays unread.
+    let manager = lab.roost_process("s1", "manager").unwrap();
+    manager.signal(Signal::SIGSTOP);
+    press(&mut top, "eq", "exec -it ended");
+    top.send_keys("q");
+    manager.signal(Signal::SIGCONT);
+    press(&mut top, "", "does not run");
+    press(&mut top, "o", "Containers by memory");
+    top.send_keys("q");
+    assert_restored(top, 0);
+}
+
+#[test]
 #[ignore = "long: starts 201 containers"]
 fn top_pages_a_large_project() {
     let lab = Lab::with_tiny(2);
