@@ -101,9 +101,10 @@ function pauseWhileInUse(badge) {
   });
 }
 
-/** Keeps a form from being sent twice, and asks before a long text that has not been sent is lost. @param {HTMLElement} form */
+/** Keeps a form from being sent twice, and asks before a long text or a waiting change is lost. @param {HTMLElement} form */
 function guardAction(form) {
   let isEdited = false;
+  let isBuilding = false;
   /** @param {boolean} disabled */
   const disable = (disabled) => form.querySelectorAll("button").forEach((button) => (button.disabled = disabled));
   form.addEventListener("input", ({ target }) => (isEdited ||= target instanceof HTMLTextAreaElement));
@@ -114,19 +115,42 @@ function guardAction(form) {
     isEdited = false;
     disable(true);
   });
+  on(form, "htmx:sse:after:connection", () => (isBuilding = true));
+  on(form, "htmx:sse:close", () => (isBuilding = false));
   // An answer that streams its progress names the next page in its last event.
   on(form, "redirect", ({ data }) => {
-    isEdited = false;
+    isEdited = isBuilding = false;
     disable(true);
     location.assign(data);
   });
   addEventListener("pageshow", () => disable(false));
-  addEventListener("beforeunload", (event) => isEdited && event.preventDefault());
+  addEventListener("beforeunload", (event) => (isEdited || isBuilding) && event.preventDefault());
+}
+
+/**
+ * Offers the file that this tab last sent for the stack, because the manager cannot export one that it has rolled back.
+ * @param {HTMLElement} form
+ * @param {HTMLTextAreaElement} file
+ */
+function keepSentFile(form, file) {
+  const query = new URLSearchParams(location.search);
+  const name = /** @type {HTMLInputElement | null} */ (document.getElementById("field-name"));
+  const stack = () => `${query.get("project") ?? "default"}/${name?.value ?? query.get("name")}`;
+  form.querySelector("[value=run]")?.addEventListener("click", () => sessionStorage.setItem("sent-file", JSON.stringify([stack(), file.value])));
+  const [owner, text] = JSON.parse(sessionStorage.getItem("sent-file") ?? "[]");
+  if (owner !== stack()) return;
+  const button = Object.assign(document.createElement("button"), { id: "sent-file", type: "button", textContent: "Use the file that you last sent" });
+  button.addEventListener("click", () => {
+    file.value = text;
+    file.dispatchEvent(new Event("input", { bubbles: true }));
+  });
+  file.parentElement?.appendChild(document.createElement("div")).append(button);
 }
 
 /** @param {HTMLElement} form */
 function watchAction(form) {
   guardAction(form);
+  let hasStreamed = false;
   const result = byId("result");
   /** @param {string} textContent */
   const fail = (textContent) => {
@@ -137,8 +161,17 @@ function watchAction(form) {
   on(form, "htmx:finally:request", () => result.classList.remove("outdated"));
   on(form, "htmx:error", () => fail("The manager did not answer. Check whether the change was made before you try again."));
   on(form, "htmx:sse:error", () => fail("The connection broke. Check whether the change was made before you try again."));
-  on(form, "htmx:sse:after:message", () => result.classList.remove("outdated"));
+  on(form, "htmx:sse:after:message", () => {
+    result.classList.remove("outdated");
+    hasStreamed = true;
+  });
+  on(form, "htmx:sse:close", () => {
+    hasStreamed = false;
+    result.focus();
+  });
   on(form, "htmx:after:swap", ({ ctx }) => {
+    // A stream moves the focus only when it begins and ends.
+    if (hasStreamed) return;
     const status = ctx?.response?.status ?? 0;
     if (!ctx || status < 400 || ctx.text.startsWith("<hx-partial")) result.focus();
     else if (ctx.text && !ctx.text.startsWith("<")) fail(ctx.text);
@@ -189,3 +222,6 @@ byId("menu").addEventListener("click", () => {
   byId("menu").setAttribute("aria-expanded", String(byId("sidebar").classList.toggle("open")));
 });
 byId("sign-out").addEventListener("click", () => fetch("/sign-out", { method: "POST" }).finally(() => location.assign("/")));
+
+const stackFile = document.getElementById("field-file");
+if (stackFile instanceof HTMLTextAreaElement) keepSentFile(byId("action"), stackFile);

@@ -70,3 +70,6 @@ sso?.addEventListener("click", async () => {
 addEventListener("hashchange", useLink);
 useLink();
 if (location.pathname !== "/sign-in") resumeSession().catch(report);
+
+// The next user of this tab must not get the previous one's stack file.
+sessionStorage.removeItem("sent-file");

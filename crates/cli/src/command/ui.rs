@@ -11,7 +11,7 @@ use clap::Args;
 use http::Method;
 use std::{
     io::{self, IsTerminal as _},
-    net::{Ipv4Addr, SocketAddr},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
 };
 use tokio::net::{TcpListener, UnixStream};
@@ -57,7 +57,10 @@ pub async fn run(client: &Client, args: UiArgs) -> Result<u8> {
     if let Some(socket) = socket.filter(|_| args.forward || (is_sandbox && io::stdout().is_terminal())) {
         return forward(&socket, &code).await;
     }
-    if settings.exposed {
+    if let Some(origin) = patch.host.as_deref().and_then(origin_with_port) {
+        print_link(&origin, &code)?;
+        message::note("only the name is stored, so pass --host again for another link with this port");
+    } else if settings.exposed {
         print_link(&format!("https://{}", SocketAddr::new(address, PORT)), &code)?;
         message::note(&format!("the cluster's CA signs the certificate, and has the SHA-256 fingerprint {fingerprint}"));
     } else if let Some(host) = settings.host {
@@ -70,6 +73,12 @@ pub async fn run(client: &Client, args: UiArgs) -> Result<u8> {
         });
     }
     Ok(0)
+}
+
+/// Returns the origin for a value of `--host` that has a port.
+fn origin_with_port(host: &str) -> Option<String> {
+    let has_port = host.contains(':') && host.parse::<Ipv6Addr>().is_err();
+    has_port.then(|| format!("https://{host}"))
 }
 
 fn print_link(origin: &str, code: &str) -> Result<()> {
@@ -94,5 +103,20 @@ async fn forward(socket: &Path, code: &str) -> Result<u8> {
                 let _ = tokio::io::copy_bidirectional(&mut browser, &mut console).await;
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_keeps_the_port_of_its_host() {
+        for host in ["console.example.org:8443", "192.0.2.1:8443", "[2001:db8::1]:8443"] {
+            assert_eq!(origin_with_port(host), Some(format!("https://{host}")));
+        }
+        for host in ["", "console.example.org", "2001:db8::1"] {
+            assert_eq!(origin_with_port(host), None);
+        }
     }
 }

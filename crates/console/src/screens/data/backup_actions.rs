@@ -168,7 +168,8 @@ fn ask_restore(cx: &Context, replace: bool) -> Result<Prompt> {
         let asked = ask(
             cx,
             "Restore in place from",
-            "The saved data replaces the present data. Changes since the restore point are lost.",
+            "The saved data replaces the present data. Changes since the restore point are lost. \
+             First stop whatever uses the data, unless you restore only a file or directory.",
         )?;
         return Ok(Prompt { fields, confirmation: Some(cx.value("name").to_owned()), ..asked });
     }

@@ -68,6 +68,18 @@ pub static PROMOTE: Action = Action {
     plan: |cx| ready(promote(cx)),
 };
 
+pub static DELETE: Action = Action {
+    id: "database-delete",
+    label: "Delete",
+    route: "DELETE /v1/dbs/x",
+    is_dangerous: true,
+    prompt: |cx| {
+        let explanation = "Its containers are removed. The data stays in its volume, and a new instance of this name reuses it.";
+        ready(ask(cx, "Delete database instance", explanation, Vec::new()))
+    },
+    plan: |cx| ready(delete(cx)),
+};
+
 fn path(name: &str, rest: &str) -> String {
     format!("/v1/dbs/{}{rest}", segment(name))
 }
@@ -127,6 +139,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
     page.buttons = buttons(cx, &[&GRANT, &REPLICA], &[("name", name)]);
     page.buttons.extend(backup_actions::ADD.button(cx, &[("subject", format!("db/{name}").as_str())]));
     page.buttons.extend(PROMOTE.button(cx, &[("name", name)]).filter(|_| db.replica.is_some()));
+    page.buttons.extend(DELETE.button(cx, &[("name", name)]));
     if cx.value("tab") == "check" {
         // The check runs programs in the containers, which is too costly for every update.
         page.is_static = true;
@@ -227,4 +240,9 @@ fn promote(cx: &Context) -> Result<Change> {
     let mut change = Change::new("POST", path(name, &format!("/promote?force={force}")), &["db", "promote", name]);
     change.command.extend(force.then(|| "--force".to_owned()));
     Ok(change)
+}
+
+fn delete(cx: &Context) -> Result<Change> {
+    let name = cx.required("name")?;
+    Ok(Change { next: Some(cx.href("/databases", &[])), ..Change::new("DELETE", path(name, ""), &["db", "delete", name]) })
 }

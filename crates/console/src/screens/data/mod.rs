@@ -22,6 +22,7 @@ pub static ACTIONS: &[&Action] = &[
     &databases::PASSWORD,
     &databases::REPLICA,
     &databases::PROMOTE,
+    &databases::DELETE,
     &volumes::ADD,
     &volumes::SNAPSHOT,
     &volumes::RESTORE,

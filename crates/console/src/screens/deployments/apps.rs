@@ -114,8 +114,20 @@ const fn is_secret(setting: &Setting) -> bool {
     setting.sensitive || matches!(setting.source, Source::Secret { .. })
 }
 
+/// Whether the default comes from the app's name, its URL or its other containers.
+fn is_derived(setting: &Setting) -> bool {
+    matches!(&setting.source, Source::Value(value) if value.to_string().contains("${"))
+}
+
+/// Returns the settings that the form offers. Derived ones without a description only connect the app's parts.
+fn offered(app: &App) -> Vec<(&str, &Setting)> {
+    let all = app.settings.iter().map(|(name, setting)| (name.as_str(), setting));
+    all.filter(|(_, setting)| setting.about.is_some() || !is_derived(setting)).collect()
+}
+
 fn setting_field(name: &str, setting: &Setting) -> Field {
     let default = match &setting.source {
+        Source::Value(_) if is_derived(setting) => Some("Set by Roost if empty".to_owned()),
         Source::Value(value) => Some(format!("Default: {value}")),
         Source::Secret { .. } => Some("Generated if empty".to_owned()),
         Source::Required | Source::Optional => None,
@@ -139,7 +151,7 @@ fn install_prompt(cx: &Context) -> Result<Prompt> {
         ]);
     }
     fields.push(Field::new("server", "Server", Input::Line).help("Default: chosen by Roost."));
-    let mut settings: Vec<Field> = app.settings.iter().map(|(name, setting)| setting_field(name, setting)).collect();
+    let mut settings: Vec<Field> = offered(app).into_iter().map(|(name, setting)| setting_field(name, setting)).collect();
     settings.sort_by_key(|field| !field.is_required);
     fields.extend(settings);
     let (title, back) = (format!("Install {}", app.title), cx.href("/apps", &[]));
@@ -161,7 +173,7 @@ fn install(cx: &Context) -> Result<Change> {
         body["acme"] = json!(acme(cx, &mut change.command)?);
     }
     let mut has_secrets = false;
-    for (name, setting) in &app.settings {
+    for (name, setting) in offered(app) {
         let key = format!("set_{name}");
         let value = cx.value(&key);
         if value.is_empty() {
@@ -200,4 +212,19 @@ fn password_table(record: &Value) -> Vec<Block> {
         return vec![Block::Paragraph("This app has no passwords.".to_owned())];
     }
     vec![Block::Table(Table::new(&["Container", "Setting", "Password"], rows))]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn forms_show_no_references_and_omit_the_connection_to_a_database() {
+        let apps = builtin_apps().unwrap();
+        for (name, setting) in apps.apps().flat_map(offered) {
+            assert!(!setting_field(name, setting).help.contains("${"), "{name}");
+        }
+        let names: Vec<&str> = offered(apps.get("wordpress").unwrap()).into_iter().map(|(name, _)| name).collect();
+        assert_eq!(names, ["WORDPRESS_TABLE_PREFIX"]);
+    }
 }

@@ -92,7 +92,7 @@ async fn apply_prompt(cx: &Context) -> Result<Prompt> {
             let objects: Vec<StackObject> = cx.get(&format!("{path}/export")).await?;
             let name = view.stack.name;
             let text = Scope::blocking(move || manifest::export(&objects, Some(&name))).await.map_err(Error::failed)??;
-            form.fields[1] = form.fields[1].clone().value(text).help("The stack as it is now. Edit it, or paste a new file.");
+            form.fields[1] = form.fields[1].clone().value(text).help("The current stack, as a Roost file. Edit or replace it.");
         }
     }
     Ok(Prompt { fields: form.fields, ..prompt(cx, "Edit stack", explanation, "/stack") })
