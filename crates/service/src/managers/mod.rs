@@ -81,7 +81,9 @@ impl Managers {
 
     /// Asks the members how they are doing.
     pub async fn status(&self) -> Result<ClusterStatus> {
-        let observed = self.observe().await?;
+        let (observed, unresponsive) = tokio::join!(self.observe(), self.unresponsive());
+        let mut observed = observed?;
+        observed.serving.retain(|name| !unresponsive.contains(name));
         let mut status = plan::managers::status(&self.cluster.state(), &observed);
         if let Some((step, error)) = &self.failures.lock().ignore_poison().step
             && status.pending.as_ref() == Some(step)
@@ -90,6 +92,26 @@ impl Managers {
         }
         status.rotation = self.describe_rotation();
         Ok(status)
+    }
+
+    /// Returns the other managers that leave a request unanswered. The kernel still accepts connections for a frozen process.
+    async fn unresponsive(&self) -> Vec<Name> {
+        let state = self.cluster.state();
+        let mut asked = Vec::new();
+        for name in state.membership.members.keys() {
+            if let Some(server) = state.servers.get(name)
+                && server.manager
+                && name != self.cluster.server()
+                && state.liveness(name) != Liveness::Lost
+                && let Ok(client) = self.agents.manager_client(server)
+            {
+                asked.push(async move {
+                    let answer = timeout(OBSERVE_TIMEOUT, client.get::<Leadership>(path::AGENT_LEADER)).await;
+                    answer.is_err().then(|| name.clone())
+                });
+            }
+        }
+        join_all(asked).await.into_iter().flatten().collect()
     }
 
     /// The members are listed before their servers are asked. A member that is listed as started was therefore set up before, and
