@@ -59,6 +59,7 @@ const CASES = {
   "backup-restore?name=uploads": { as: "copy" },
   "backup-replace?name=uploads": { path: "logo.png" },
   "database-grant?name=orders": { user: "reports", database: "reports" },
+  "database-delete?name=orders": {},
   "database-replica?name=orders": { server: "s2" },
   "user-add": { name: "bob" },
   "user-grant?name=alice": { role: "viewer" },
@@ -118,7 +119,14 @@ const asDiff = (plan) => lines(plan).slice(0, -1).flatMap((line) => {
   return sign ? `${sign} ${line}` : line.replace(/^keep (.*), which holds data.*/, "keep the data of $1");
 });
 
+/** A run is named after the second in which it is requested. Replaces such a time with NOW, unless it is before `began` or in the future. */
+const withNow = (line, began) => line.replace(/(\d{4})(\d\d)(\d\d)-(\d\d)(\d\d)(\d\d)$/, (text, year, month, day, hour, minute, second) => {
+  const at = Date.UTC(year, month - 1, day, hour, minute, second);
+  return at > began - 1000 && at <= Date.now() ? "NOW" : text;
+});
+
 async function compare(tab) {
+  const began = Date.now(), comparable = (line) => withNow(line, began);
   const [preview, formRoutes] = await recorded(() => tab.preview()), command = await tab.text("#command");
   const [{ code, stdout, output }, commandRoutes] = await recorded(() => runWith(command, "--dry-run"));
   const context = `${preview}\n${[...formRoutes]}\n$ ${command}\n${output}${[...commandRoutes]}`;
@@ -130,7 +138,7 @@ async function compare(tab) {
   // Commands print warnings on standard error, where they also give advice.
   const printed = lines(stdout), isWarning = (line) => !printed.includes(line) && lines(output).includes(line);
   assert(printed.length, context);
-  assert.deepEqual(shown.filter((line) => !isWarning(line)), printed, context);
+  assert.deepEqual(shown.filter((line) => !isWarning(line)).map(comparable), printed.map(comparable), context);
 }
 
 async function compareSecret(tab, action) {
