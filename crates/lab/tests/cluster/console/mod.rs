@@ -156,3 +156,17 @@ fn sessions_begin_and_end_and_links_reach_their_pages() {
 fn single_sign_on_leads_to_the_requested_page() {
     run(&with_packages(1, &["dbconfig-no-thanks", "glewlwyd"]), "single_sign_on");
 }
+
+#[test]
+#[ignore = "long: watches a crash loop, and waits for a scheduled run"]
+fn failures_stay_on_the_overview() {
+    let lab = Lab::up_with(3, &["--managers", "3"]);
+    lab.import("tiny", lab::RootFs::tiny());
+    run(&lab, "problems");
+}
+
+#[test]
+#[ignore = "long: waits for a rollback"]
+fn forms_lose_no_work_during_a_build_or_after_a_rollback() {
+    run(&Lab::with_tiny(1), "forms");
+}

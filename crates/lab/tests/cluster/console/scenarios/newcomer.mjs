@@ -50,6 +50,7 @@ await scenario(async (tab) => {
   await finish({ subject: "volume/media", to: resolve("backups"), passphrase: PASSPHRASE, repeated: PASSPHRASE }, "proven");
   await inShell("rm /srv/orders; cat /srv/orders", "No such file");
   await tab.follow("Backups", "media", "Restore in place");
+  await tab.sees("First stop whatever uses the data");
   await finish({ path: "orders", confirmation: "media" });
   await inShell("cat /srv/orders", "42 orders");
 });
