@@ -72,7 +72,8 @@ await situations({
     await tab.open("/do/container-restart?name=slow");
     await tab.page.click("[value=run]");
     await until("the signal", async () => (await roost("logs slow")).includes("stopping"));
-    await tab.page.close();
+    // Closing the whole window also ends a page that is navigating.
+    await tab.page.browserContext().close();
     await until("the start", async () => /stopping.*started/s.test(await roost("logs slow")));
   },
 

@@ -13,7 +13,7 @@ export function situations(all) {
     } catch (error) {
       throw new Error(`${error.message}\n${(await tab.text().catch(String)).slice(0, 1000)}`, { cause: error });
     } finally {
-      await tab.page.browserContext().close();
+      if (!tab.page.browserContext().closed) await tab.page.browserContext().close();
     }
   }));
 }
