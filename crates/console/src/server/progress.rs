@@ -18,7 +18,7 @@ struct Progress {
     log: BuildLog,
     nonce: String,
     command: String,
-    /// The output as the browser has it.
+    /// The build output that was last sent to the browser.
     shown: Option<String>,
 }
 

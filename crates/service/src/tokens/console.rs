@@ -21,11 +21,11 @@ use cluster::{
 const CODE_LIFETIME: Span = Span::seconds(60);
 /// The most sessions and codes that derive from one token, or from root.
 const SESSIONS_MAX: usize = 50;
-/// A session's description is this text and the caller who opened it.
+/// A session's description is this text and the caller that opened it.
 const DESCRIPTION: &str = "web console of ";
 
 impl Bearer {
-    /// Returns the user whose session this is, or else the caller who opened it, such as `root`. Other tokens return `None`.
+    /// Returns the user whose session this is, or else the caller that opened it, such as `root`. Other tokens return `None`.
     pub fn session_owner(&self) -> Option<&str> {
         let grant = &self.record.grant;
         grant.user.as_deref().or_else(|| grant.description.strip_prefix(DESCRIPTION)).filter(|_| self.record.session.is_some())

@@ -105,7 +105,7 @@ impl Feed {
         })
     }
 
-    /// Fetches one page by usage. If the ranking is late or has no rows, as for a job that does not run, the page is by name.
+    /// Fetches one page of containers, sorted by usage. If the usage request fails or has no rows, the page is sorted by name.
     async fn fetch_page(&mut self, client: &Client, query: &Query, servers: &[ServerView]) -> Result<(Vec<Row>, Paging)> {
         let servers = Vec::from_iter(servers.iter().map(|server| server.spec.name.as_str()));
         let Requests { ranking, list, local_words } = requests(query, &servers);

@@ -62,7 +62,7 @@ pub fn field() -> Field {
         .help("Optional. By default Roost builds one, which takes a few minutes the first time.")
 }
 
-/// Returns the image that [`field`] names, or else that of the app, which the change then builds.
+/// Returns the image that the form names. Without one, it returns the app's default image, and adds its build to the change.
 pub fn choose(cx: &Context, change: &mut Change, app: &str) -> Result<Value> {
     if let Some(image) = given(cx, "image") {
         add_words(&mut change.command, &["--image", image]);

@@ -56,7 +56,7 @@ pub fn notice(tone: Tone, title: &str, lines: &[String]) -> Notice {
     }
 }
 
-/// Shows the indented facts, which are log lines, as code. Without any, the remedy is the code.
+/// Turns an explanation into a notice. Its code block has the log lines (the indented facts), or else the suggested fix.
 pub fn explanation(tone: Tone, why: &Explanation) -> Notice {
     let facts = Vec::from_iter(why.facts.iter().filter(|fact| !fact.starts_with("  ")).cloned());
     let mut log = Vec::from_iter(why.facts.iter().filter_map(|fact| fact.strip_prefix("  ")).map(shorten));
