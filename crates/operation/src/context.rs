@@ -18,6 +18,16 @@ pub struct Context<D> {
     data: PhantomData<fn() -> D>,
 }
 
+/// Restores the name of whoever opened a console session, which is stored only in the view.
+fn with_opener(mut operation: Arc<StoredOperation>) -> Arc<StoredOperation> {
+    let shown = operation.actor.to_string();
+    if shown != operation.view.actor {
+        let own = Arc::make_mut(&mut operation);
+        own.actor.opened_by = Some(Arc::from(own.view.actor.as_str()));
+    }
+    operation
+}
+
 impl<D> Clone for Context<D> {
     fn clone(&self) -> Self {
         Self { operations: self.operations.clone(), started: Arc::clone(&self.started), data: PhantomData }
@@ -25,8 +35,8 @@ impl<D> Clone for Context<D> {
 }
 
 impl<D: Serialize + DeserializeOwned> Context<D> {
-    pub(crate) const fn new(operations: Operations, started: Arc<StoredOperation>) -> Self {
-        Self { operations, started, data: PhantomData }
+    pub(crate) fn new(operations: Operations, started: Arc<StoredOperation>) -> Self {
+        Self { operations, started: with_opener(started), data: PhantomData }
     }
 
     pub fn id(&self) -> &str {

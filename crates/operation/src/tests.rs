@@ -119,6 +119,17 @@ async fn steps_run_in_order_and_a_follower_sees_their_progress() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_steps_of_a_console_session_name_whoever_opened_it() {
+    let manager = Manager::new().await;
+    let id = manager.start(None, None).await;
+    let mut stored = cluster::operation_record::StoredOperation::clone(&manager.cluster.cached().operations[&id]);
+    let session = admit::access::Caller::Token("3fa9c1d207be".to_owned());
+    stored.actor = Actor::admin(session.clone());
+    let ctx = Context::<Data>::new(manager.operations.clone(), Arc::new(stored));
+    assert_eq!((ctx.actor().to_string().as_str(), &ctx.actor().caller), ("root", &session));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_failure_undoes_the_steps_in_reverse_and_reports_what_stays() {
     let manager = Manager::new().await;
     let view = manager.operations.wait(&manager.start(Some(Step::Second), Some(Step::Second)).await).await.unwrap();

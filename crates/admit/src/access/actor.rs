@@ -67,6 +67,9 @@ pub struct Actor {
     /// Whether the project lets its deployers run what has root on a server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) root_allowed: bool,
+    /// Whoever opened the console session that is calling, such as `root`. It is only shown, and gives no rights.
+    #[serde(skip)]
+    pub opened_by: Option<Arc<str>>,
     /// The request whose audit record the actor's transactions write, even after the response has begun.
     #[serde(skip)]
     pub request: Option<Arc<api::cluster::audit::OpenRequest>>,
@@ -81,6 +84,9 @@ impl fmt::Display for Actor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(user) = &self.user {
             return if api::user::is_person(user) { write!(f, "user:{user}") } else { f.write_str(user) };
+        }
+        if let Some(opener) = &self.opened_by {
+            return f.write_str(opener);
         }
         match &self.caller {
             Caller::Root => f.write_str("root"),
@@ -107,6 +113,7 @@ impl Actor {
             limit: None,
             audits: false,
             root_allowed: false,
+            opened_by: None,
             request: None,
         }
     }

@@ -216,6 +216,36 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_session_is_named_after_its_opener_and_remains_a_token() {
+        let tokens = Services::sample().await.tokens;
+        let code = tokens.create_code(&Actor::ROOT, None, false).await.unwrap().code;
+        let session = tokens.authenticate(&tokens.redeem_code(&code).await.unwrap().token).unwrap();
+        assert_eq!(session.actor().to_string(), "root");
+        let plain = Actor::token(cluster::token_record::id(&session.hash), &session.record.grant);
+        assert_eq!(serde_json::json!(session.actor()), serde_json::json!(plain));
+
+        let grant = serde_json::json!({"api": {"role": "admin", "description": "web console of root"}});
+        let grant: Grant = serde_json::from_value(grant).unwrap();
+        let created = tokens.create(&Actor::ROOT, &grant).await.unwrap();
+        let other = tokens.authenticate(created.token.as_deref().unwrap()).unwrap();
+        assert_eq!(other.actor().to_string(), format!("token:{}", created.id));
+    }
+
+    #[tokio::test]
+    async fn a_read_only_session_of_root_sees_several_projects_without_their_logs() {
+        let tokens = Services::sample().await.tokens;
+        let rights = || {
+            let grant = session_grant(&tokens.cluster.state(), &Actor::ROOT, None, true).unwrap();
+            let actor = Actor::token(String::new(), &grant);
+            (actor.sees_all_projects(), actor.may(Verb::Logs).is_ok())
+        };
+        assert_eq!(rights(), (false, true));
+        let project = serde_json::json!({"name": "shop", "id": 1, "created": 1});
+        tokens.cluster.transact(&Actor::ROOT, false, |txn| txn.put_at("project/shop", &project)).await.unwrap();
+        assert_eq!(rights(), (true, false));
+    }
+
+    #[tokio::test]
     async fn a_session_creates_only_join_tokens_and_ends_with_its_source() {
         let tokens = Services::sample().await.tokens;
         let grant: Grant = serde_json::from_value(serde_json::json!({"api": {"role": "admin"}})).unwrap();

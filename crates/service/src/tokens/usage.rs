@@ -42,7 +42,11 @@ pub struct Bearer {
 impl Bearer {
     /// Returns the identity and the permissions that the token gives.
     pub fn actor(&self) -> Actor {
-        Actor::token(cluster::token_record::id(&self.hash), &self.record.grant)
+        let mut actor = Actor::token(cluster::token_record::id(&self.hash), &self.record.grant);
+        if actor.user.is_none() {
+            actor.opened_by = self.session_owner().map(Arc::from);
+        }
+        actor
     }
 }
 
