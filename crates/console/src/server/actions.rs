@@ -40,7 +40,7 @@ async fn form_page(cx: &mut Context, action: &Action, nonce: &str) -> Result<Pag
     let href = cx.with(&boxes.map(|field| (field.name.as_str(), "")).chain([("nonce", nonce)]).collect::<Vec<_>>());
     prompt
         .fields
-        .extend(prompt.confirmation.map(|name| Field::new(CONFIRMATION, &format!("Type {name} to confirm"), Input::Line)));
+        .extend(prompt.confirmation.map(|name| Field::new(CONFIRMATION, &format!("Type \"{name}\" to confirm"), Input::Line)));
     let (submit, is_dangerous) = (action.label.to_owned(), action.is_dangerous);
     let mut blocks = vec![Block::Form(Form { href, fields: prompt.fields, submit, is_dangerous, cancel: prompt.back, command })];
     if !prompt.explanation.is_empty() {

@@ -28,7 +28,7 @@ macro_rules! describe {
 }
 api::resources!(describe);
 
-fn capitalised(text: &str) -> String {
+pub(super) fn capitalised(text: &str) -> String {
     text.chars().take(1).flat_map(char::to_uppercase).chain(text.chars().skip(1)).collect()
 }
 
@@ -55,8 +55,10 @@ fn index(cx: &Context) -> Page {
     let kinds = ObjectKind::all()
         .filter(|kind| *kind != ObjectKind::Cluster && links::screen(*kind).is_none() && links::may_list(cx, *kind));
     let tiles = kinds.map(|kind| Tile { title: list_link(cx, kind), note: purpose(kind), ..Tile::default() });
+    let mut tiles: Vec<Tile> = tiles.collect();
+    tiles.sort_unstable_by(|one, other| one.title.text.cmp(&other.title.text));
     let mut page = Page { is_static: true, ..Page::new("All objects") };
-    page.add("", vec![Block::Tiles(tiles.collect())]);
+    page.add("", vec![Block::Tiles(tiles)]);
     page
 }
 

@@ -5,7 +5,7 @@ use api::object::ObjectKind;
 use api::operation::{OperationKind, OperationProgress, OperationState, OperationView, PATH, StepState};
 use web::{Block, Meter, Notice, Page, Step, Table, Text, Tone};
 
-use super::links;
+use super::{links, objects::capitalised};
 use crate::action::{Action, Change};
 use crate::context::{Context, search_field, segment};
 use crate::screens::data::parts::{
@@ -72,7 +72,7 @@ pub async fn list(cx: &Context) -> Result<Page> {
 pub async fn show(cx: &Context) -> Result<Page> {
     let id = cx.required("id")?;
     let view: OperationView = cx.get(&path(id)).await?;
-    let (target, mut page) = (&view.target, detail_page(cx, &view.description, "Operations", "/operations"));
+    let (target, mut page) = (&view.target, detail_page(cx, &capitalised(&view.description), "Operations", "/operations"));
     page.status = Some((tone(view.state), view.state.as_str().to_owned()));
     page.buttons.extend(links::href(cx, target.kind, &target.name).map(|href| link_button(&format!("Open {target}"), href)));
     if matches!(target.kind, ObjectKind::Job | ObjectKind::Container) && cx.may("GET /v1/logs/x") {
@@ -128,7 +128,7 @@ fn steps(view: &OperationView) -> Vec<Step> {
             StepState::Undone => Tone::Warning,
         };
         let detail = if step.state == StepState::Pending && view.state.is_finished() { "not run" } else { step.state.as_str() };
-        Step { tone, title: step.name.clone(), detail: detail.to_owned(), href: None }
+        Step { tone, title: capitalised(&step.name.replace('_', " ")), detail: detail.to_owned(), href: None }
     });
     all.collect()
 }
@@ -156,10 +156,11 @@ mod tests {
         let view = serde_json::json!({
             "id": "1", "kind": "rollout", "target": { "kind": "job", "name": "web" }, "description": "upgrade web",
             "actor": "root", "state": "failed", "started": 0, "error": api::Error::failed("exited").detail("no such file"),
-            "steps": [{ "name": "start", "state": "failed" }, { "name": "finish", "state": "pending" }],
+            "steps": [{ "name": "start", "state": "failed" }, { "name": "clean_up", "state": "pending" }],
         });
         let view: OperationView = serde_json::from_value(view).unwrap();
         assert!(matches!(&outcome(&view)[..], [Block::Notice(one)] if one.tone == Tone::Bad && one.code == "no such file"));
         assert_eq!(Vec::from_iter(steps(&view).into_iter().map(|step| step.detail)), ["failed", "not run"]);
+        assert_eq!(Vec::from_iter(steps(&view).into_iter().map(|step| step.title)), ["Start", "Clean up"]);
     }
 }

@@ -10,7 +10,7 @@ use crate::screens::data::parts::{buttons, joined, line, note, prompt, ready, ta
 
 pub static ADD: Action = Action {
     id: "user-add",
-    label: "Add user",
+    label: "Add a user",
     route: "PUT /v1/users/x",
     is_dangerous: false,
     prompt: |cx| {
@@ -26,7 +26,7 @@ pub static ADD: Action = Action {
 
 pub static GRANT: Action = Action {
     id: "user-grant",
-    label: "Grant role",
+    label: "Grant a role",
     route: "PUT /v1/users/x/roles/x",
     is_dangerous: false,
     prompt: |cx| ready(Ok(ask_grant(cx))),

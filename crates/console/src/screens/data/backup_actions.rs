@@ -15,7 +15,7 @@ pub const PURPOSE: &str = "A backup saves data to an encrypted repository on a s
 
 pub static ADD: Action = Action {
     id: "backup-add",
-    label: "Create backup",
+    label: "Create a backup",
     route: "PUT /v1/backups/x",
     is_dangerous: false,
     prompt: |cx| ready(Ok(ask_add(cx))),

@@ -16,7 +16,7 @@ const PURPOSE: &str = "A volume keeps data when its containers are replaced.";
 
 pub static ADD: Action = Action {
     id: "volume-add",
-    label: "Create volume",
+    label: "Create a volume",
     route: "POST /v1/volumes",
     is_dangerous: false,
     prompt: |cx| {
@@ -32,7 +32,7 @@ pub static ADD: Action = Action {
 
 pub static SNAPSHOT: Action = Action {
     id: "volume-snapshot",
-    label: "Take snapshot",
+    label: "Take a snapshot",
     route: "POST /v1/volumes/x/snapshots",
     is_dangerous: false,
     prompt: |cx| {

@@ -18,7 +18,7 @@ const PASSWORD_LENGTH: usize = 24;
 
 pub static ADD_DATABASE: Action = Action {
     id: "database-add",
-    label: "Create database",
+    label: "Create a database",
     route: "PUT /v1/dbs/x",
     is_dangerous: false,
     prompt: |cx| Box::pin(database_prompt(cx)),
@@ -27,7 +27,7 @@ pub static ADD_DATABASE: Action = Action {
 
 pub static ADD_BALANCER: Action = Action {
     id: "balancer-add",
-    label: "Create load balancer",
+    label: "Create a load balancer",
     route: "PUT /v1/lbs/x",
     is_dangerous: false,
     prompt: |cx| ready(Ok(balancer_prompt(cx))),

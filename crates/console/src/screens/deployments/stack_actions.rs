@@ -61,7 +61,11 @@ pub static PURGE: Action = Action {
     label: "Delete with data",
     route: "DELETE /v1/stacks/x",
     is_dangerous: true,
-    prompt: |cx| ready(confirmed(cx, prompt(cx, "Delete stack", "The data of its volumes and databases is lost.", "/stack"))),
+    prompt: |cx| {
+        let mut form = prompt(cx, "Delete stack", "The data of its volumes and databases is lost.", "/stack");
+        form.title.push_str(" and its data");
+        ready(confirmed(cx, form))
+    },
     plan: |cx| ready(delete(cx, true)),
 };
 

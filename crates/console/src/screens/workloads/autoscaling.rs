@@ -11,7 +11,7 @@ use api::{
     },
 };
 use serde_json::json;
-use web::{Field, Input, Page, Table, Text, Tone};
+use web::{Button, Field, Input, Page, Table, Text, Tone};
 
 pub static SET: Action = Action {
     id: "autoscaler-set",
@@ -48,6 +48,7 @@ pub async fn list(cx: &Context) -> Result<Page> {
             .load
             .iter()
             .map(|load| Text::Plain(format!("{} {}{}", load.metric.as_str(), load.current, load.metric.unit())));
+        let edit = SET.button(cx, &[("name", name)]).map(|button| Button { text: "Edit".to_owned(), ..button });
         Some(vec![
             parts::link(cx, "/job", name),
             Text::Several(vec![Text::status(tone, status.state.as_str()), Text::Muted(status.message.clone())]),
@@ -55,7 +56,7 @@ pub async fn list(cx: &Context) -> Result<Page> {
             Text::Plain(format!("{} to {}", rule.min, rule.max)),
             Text::Several(load.collect()),
             Text::Plain(rule.describe_targets()),
-            Text::Buttons(parts::buttons(cx, name, &[&SET, &DELETE])),
+            Text::Buttons(edit.into_iter().chain(DELETE.button(cx, &[("name", name)])).collect()),
         ])
     });
     let table = cx.paged(Table::new(&["Job", "State", "Ready", "Range", "Load", "Target", "Actions"], rows.collect()));

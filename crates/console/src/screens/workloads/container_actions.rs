@@ -49,8 +49,8 @@ pub static DELETE: Action = Action {
 async fn limits(cx: &Context) -> Result<[(&'static str, &'static str, String); 3]> {
     let ContainerView { limits, .. } = cx.get(&forms::subject_path(cx, "container")?).await?;
     Ok([
-        ("memory", "Memory", forms::or_empty(limits.memory)),
-        ("cpu", "CPU cores", forms::or_empty(limits.cpu)),
+        ("memory", "Memory, such as 512M", forms::or_empty(limits.memory)),
+        ("cpu", "CPU cores, such as 0.5", forms::or_empty(limits.cpu)),
         ("pids", "Processes", forms::or_empty(limits.pids)),
     ])
 }
