@@ -7,7 +7,8 @@ use api::{
     backup::{self, BackupView},
     network::request_chain::Chain,
     operation::{OperationState, OperationView},
-    resource::{RecordView, Spec, frontend::https::CertificateView},
+    resource::{RecordView, ResourceContainer, Spec, frontend::https::CertificateView},
+    view::InstanceState,
 };
 use base::sync::IgnorePoison as _;
 use futures_util::future::{BoxFuture, join_all};
@@ -47,19 +48,27 @@ pub async fn all(cx: &Context) -> Vec<Notice> {
     ];
     let (results, mut alerts) = (join_all(sources).await, Vec::new());
     for (what, result) in ["managers", "databases", "certificates", "backups", "operations"].into_iter().zip(results) {
-        let mut kind = result.unwrap_or_else(|error| vec![unchecked(what, &error.message)]);
-        let more = kind.len().saturating_sub(MAX_PER_KIND);
-        kind.truncate(MAX_PER_KIND);
-        if let Some(last) = kind.last_mut().filter(|_| more > 0) {
-            last.lines.push(format!("Not shown: {more} more of this kind."));
-        }
-        alerts.extend(kind);
+        alerts.extend(most_serious(&result.unwrap_or_else(|error| vec![unchecked(what, &error.message)])));
     }
     // An incomplete first result expires at once.
     let is_provisional = is_first && alerts.iter().any(|alert| alert.tone == Tone::Neutral);
     let at = Timestamp(if is_provisional { 0 } else { base::env::now_millis() });
     *cx.alerts.lock().ignore_poison() = Some((at, alerts.clone()));
     alerts
+}
+
+/// Returns the alerts of one kind that the page has room for.
+fn most_serious(alerts: &[Notice]) -> Vec<Notice> {
+    let mut shown: Vec<Notice> = Vec::new();
+    for tone in [Tone::Bad, Tone::Warning, Tone::Busy, Tone::Neutral] {
+        let room = MAX_PER_KIND - shown.len();
+        shown.extend(alerts.iter().filter(|alert| alert.tone == tone).take(room).cloned());
+    }
+    let more = alerts.len() - shown.len();
+    if let Some(last) = shown.last_mut().filter(|_| more > 0) {
+        last.lines.push(format!("Not shown: {more} more of this kind."));
+    }
+    shown
 }
 
 /// Returns `None` if the user may not read the path. The audit log would record the refusal.
@@ -94,6 +103,17 @@ async fn managers(cx: &Context, deadline: Instant) -> Result<Vec<Notice>> {
     Ok(down.collect())
 }
 
+/// Describes the first container that does not serve. The primary comes first.
+fn database_problem(runs: &[ResourceContainer]) -> Option<(Tone, String, String)> {
+    let (at, run) = runs.iter().enumerate().find(|(_, run)| !run.serves && parts::tone(run.state) != Tone::Busy)?;
+    let (tone, part) = if at == 0 { (Tone::Bad, "primary") } else { (Tone::Warning, "replica") };
+    if run.state == InstanceState::Running {
+        return Some((Tone::Busy, format!("is starting its {part}"), "It has not passed its first check yet.".to_owned()));
+    }
+    let detail = run.message.clone().unwrap_or_else(|| format!("The state of {} is {}.", run.name, run.state));
+    Some((tone, format!("has no working {part}"), detail))
+}
+
 async fn databases(cx: &Context, deadline: Instant) -> Result<Vec<Notice>> {
     let views: Vec<RecordView> = read(cx, &format!("/v1/dbs?limit={}", MAX_DATABASES + 1), deadline).await?.unwrap_or_default();
     let (mut alerts, mut checks) = (Vec::new(), Vec::new());
@@ -102,10 +122,8 @@ async fn databases(cx: &Context, deadline: Instant) -> Result<Vec<Notice>> {
             continue;
         }
         let name = view.record.name.as_str();
-        if let Some(at) = view.runs.iter().position(|run| !run.serves && parts::tone(run.state) != Tone::Busy) {
-            let (tone, part) = if at == 0 { (Tone::Bad, "primary") } else { (Tone::Warning, "replica") };
-            let title = format!("Database {name} has no working {part}");
-            alerts.push(alert(tone, &title, view.runs[at].message.clone(), cx.href("/database", &[("name", name)])));
+        if let Some((tone, what, detail)) = database_problem(&view.runs) {
+            alerts.push(alert(tone, &format!("Database {name} {what}"), Some(detail), cx.href("/database", &[("name", name)])));
         } else if view.runs.len() > 1 && view.runs.iter().all(|run| run.serves) {
             checks.push(replication(cx, name, deadline));
         }
@@ -127,7 +145,8 @@ async fn replication(cx: &Context, name: &str, deadline: Instant) -> Option<Noti
         Err(error) => return Some(unchecked(&format!("the replication of {name}"), &error.message)),
     };
     let fault = chain.links.iter().find_map(|link| Some(format!("{}: {}", link.name, link.fault.as_ref()?)))?;
-    Some(alert(Tone::Warning, &format!("Database {name} is degraded"), Some(fault), cx.href("/database", &[("name", name)])))
+    let href = cx.href("/database", &[("name", name), ("tab", "check")]);
+    Some(alert(Tone::Warning, &format!("Database {name} is degraded"), Some(fault), href))
 }
 
 fn certificate_problem(view: &CertificateView, now: Timestamp) -> Option<(Tone, &'static str)> {
@@ -143,16 +162,28 @@ fn certificate_problem(view: &CertificateView, now: Timestamp) -> Option<(Tone, 
 async fn certificates(cx: &Context, deadline: Instant) -> Result<Vec<Notice>> {
     let views: Vec<CertificateView> = read(cx, "/v1/certificates", deadline).await?.unwrap_or_default();
     let mut alerts = Vec::new();
-    for view in views {
-        let Some((tone, what)) = certificate_problem(&view, cx.now) else { continue };
-        let service = view.served_by.as_str();
-        let is_balancer = alerts.len() < MAX_PER_KIND
-            && read::<Value>(cx, &format!("/v1/lbs/{}", segment(service)), deadline).await.is_ok_and(|found| found.is_some());
-        let href = if is_balancer { cx.href("/balancer", &[("name", service)]) } else { cx.href("/sites", &[("q", &view.host)]) };
-        let detail = view.error.clone().or_else(|| view.expires.map(|at| format!("Valid until {at}.")));
-        alerts.push(alert(tone, &format!("The certificate of {} on {service} {what}", view.host), detail, href));
+    // Only the alerts that are shown need a link, and those are the most serious.
+    for wanted in [Tone::Bad, Tone::Warning] {
+        for view in &views {
+            let Some((tone, what)) = certificate_problem(view, cx.now).filter(|(tone, _)| *tone == wanted) else { continue };
+            let href = if alerts.len() < MAX_PER_KIND { certificate_page(cx, view, deadline).await } else { String::new() };
+            let detail = view.error.clone().or_else(|| view.expires.map(|at| format!("Valid until {at}.")));
+            alerts.push(alert(tone, &format!("The certificate of {} on {} {what}", view.host, view.served_by), detail, href));
+        }
     }
     Ok(alerts)
+}
+
+/// Returns the URL of the balancer, database or site that presents a certificate.
+async fn certificate_page(cx: &Context, view: &CertificateView, deadline: Instant) -> String {
+    let name = view.served_by.as_str();
+    for (collection, page) in [("lbs", "/balancer"), ("dbs", "/database")] {
+        let path = format!("/v1/{collection}/{}", segment(name));
+        if read::<Value>(cx, &path, deadline).await.is_ok_and(|found| found.is_some()) {
+            return cx.href(page, &[("name", name)]);
+        }
+    }
+    cx.href("/sites", &[("q", &view.host)])
 }
 
 /// Whether a backup has missed a whole interval.
@@ -225,6 +256,23 @@ mod tests {
         assert_eq!(problem(None, None, 1), Some("expires soon"));
         assert_eq!(problem(Some(5), Some("refused"), 1), Some("could not be renewed"));
         assert_eq!(problem(Some(5), None, 9), Some("has expired"));
+    }
+
+    #[test]
+    fn warnings_do_not_hide_a_serious_alert() {
+        let alerts = [Tone::Warning, Tone::Warning, Tone::Warning, Tone::Bad].map(|tone| Notice { tone, ..Notice::default() });
+        let shown = most_serious(&alerts);
+        assert_eq!((shown.len(), shown[0].tone), (3, Tone::Bad));
+        assert_eq!(shown[2].lines, ["Not shown: 1 more of this kind."]);
+    }
+
+    #[test]
+    fn a_database_is_not_broken_before_its_first_check() {
+        let tone = |state: &str| {
+            let run: ResourceContainer = serde_json::from_value(json!({"name": "orders", "state": state})).unwrap();
+            database_problem(&[run]).unwrap().0
+        };
+        assert_eq!(["running", "unhealthy", "unknown"].map(tone), [Tone::Busy, Tone::Bad, Tone::Bad]);
     }
 
     #[test]
