@@ -99,6 +99,10 @@ impl ImageProvider<'_> {
         if self.has_image(&name) {
             return Ok(());
         }
+        let is_busy = self.base_in_use.try_lock().is_err();
+        if is_busy {
+            let _ = self.progress.send(GetProgress::Note("waiting for an earlier build to finish".to_owned())).await;
+        }
         let _turn = self.base_in_use.lock().await;
         if self.has_image(&name) {
             return Ok(());

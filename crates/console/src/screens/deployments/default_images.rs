@@ -104,7 +104,7 @@ pub async fn build_images(cx: &Context, apps: &[String], log: &BuildLog) -> Resu
         let mut is_done = false;
         while let Some(line) = lines.next().await {
             match line? {
-                GetProgress::Failed(error) => return Err(error),
+                GetProgress::Failed(error) => return Err(build_failure(id, error, &log.text())),
                 GetProgress::Note(note) => log.add(&note),
                 GetProgress::Image { progress, .. } => {
                     is_done = matches!(progress, ImageProgress::Done { .. });
@@ -120,6 +120,14 @@ pub async fn build_images(cx: &Context, apps: &[String], log: &BuildLog) -> Resu
         }
     }
     Ok(())
+}
+
+/// Names the image in the message, because the user has not seen its Dockerfile. Drops the details that the log already shows.
+fn build_failure(id: &str, mut error: Error, log: &str) -> Error {
+    error.details.retain(|line| !log.contains(line.trim()));
+    let cause = std::mem::replace(&mut error.message, format!("the image of {id} could not be built"));
+    error.details.insert(0, cause);
+    error
 }
 
 fn describe(progress: ImageProgress) -> Option<String> {
