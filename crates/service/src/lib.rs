@@ -34,6 +34,7 @@ pub mod projects;
 pub mod prune;
 pub mod rebalance;
 pub mod records;
+mod recovery;
 pub mod registry;
 pub mod resources;
 pub mod secret_keys;

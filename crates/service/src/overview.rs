@@ -1,9 +1,14 @@
 //! Summarises a project for the console. One pass counts the instances, and only what is listed gets a view or an explanation.
 
-use crate::{explain::Explainer, view};
+use crate::{
+    explain::Explainer,
+    jobs::Listed,
+    recovery::{Expectation, expectation},
+    view,
+};
 use admit::Actor;
 use api::{
-    ClusterState, Name, Span, Target, Timestamp,
+    ClusterState, Name, Target, Timestamp,
     cluster::server::Liveness,
     plan::{JobPlan, Owner, Placement, RolloutState, Wanted},
     report::{InstanceReport, Report},
@@ -12,6 +17,7 @@ use api::{
         Explanation, InstanceState,
         overview::{
             InstanceSummary, Overview, OverviewQuery, PAGE_ROWS, ServerOverview, WorkloadProblem, WorkloadProblemKind as Problem,
+            recovering_title,
         },
     },
 };
@@ -22,8 +28,6 @@ const MAX_PROBLEMS: usize = 6;
 /// The most facts in an explanation, which can otherwise have one for each server.
 const MAX_FACTS: usize = 4;
 const MAX_LOG_LINES: usize = 5;
-/// How long an instance must run after a failure to count as recovered.
-const RECOVERY: Span = Span::seconds(10);
 /// The most instances that are named. The servers get equal shares.
 const MAX_LISTED: usize = 400;
 
@@ -35,16 +39,6 @@ struct Tally<'a> {
     counts: [usize; 3],
     /// The first instances of each of those groups.
     first: [Vec<(Owner<'a>, &'a Placement, InstanceState)>; 3],
-}
-
-/// What is expected of an instance.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Expectation {
-    Run,
-    /// Its slot has failed recently.
-    Recover,
-    /// It was stopped or frozen, or its task has ended.
-    Idle,
 }
 
 struct Survey<'a> {
@@ -70,20 +64,19 @@ impl<'a> Survey<'a> {
     fn count(&mut self, owner: Owner<'a>, placement: &'a Placement, expectation: Expectation) -> Option<Problem> {
         let tally = self.servers.get_mut(&placement.server)?;
         let report = tally.report.and_then(|report| report.instances.get(&placement.id));
-        let is_wanted = placement.wanted == Wanted::Run
-            && expectation != Expectation::Idle
-            && !report.is_some_and(InstanceReport::has_completed);
-        let is_retry = expectation == Expectation::Recover || report.is_some_and(follows_crash);
-        let has_recovered =
-            report.is_some_and(|report| report.is_ready() && report.started.is_none_or(|at| self.now.since(at) >= RECOVERY));
+        let is_wanted = expectation.wants(placement, report);
         self.expected += usize::from(is_wanted);
         let (group, state, problem) = match view::instance_state(tally.liveness, placement.wanted, report) {
             state @ (InstanceState::Unhealthy | InstanceState::BackOff | InstanceState::Failed) if is_wanted => {
                 (0, state, Some(Problem::Failing))
             }
+            // A standalone container stays on its server, so making room elsewhere would not help.
+            state @ InstanceState::Unknown if is_wanted && matches!(owner, Owner::Container(_)) => {
+                (1, state, Some(Problem::Blocked))
+            }
             InstanceState::Unknown if is_wanted => (1, InstanceState::Unknown, Some(Problem::Unplaced)),
             InstanceState::Exited if is_wanted => (0, InstanceState::Failed, Some(Problem::Failing)),
-            _ if is_wanted && is_retry && !has_recovered => (0, InstanceState::BackOff, Some(Problem::Failing)),
+            _ if expectation.is_recovering(placement, report, self.now) => (0, InstanceState::BackOff, Some(Problem::Failing)),
             _ if placement.wanted == Wanted::Stop && expectation == Expectation::Recover => (0, InstanceState::Failed, None),
             InstanceState::Running if !is_wanted => (1, InstanceState::Stopping, None),
             InstanceState::Running if report.is_some_and(InstanceReport::is_ready) => (2, InstanceState::Running, None),
@@ -119,31 +112,6 @@ impl<'a> Survey<'a> {
         }
         problems
     }
-}
-
-fn expectation(plan: &JobPlan, slot: u32) -> Expectation {
-    let failures = plan.failures.binary_search_by_key(&slot, |failures| failures.slot).ok().map(|at| &plan.failures[at]);
-    // Failures before an upgrade, and the one that caused a rollback, are those of another revision.
-    let is_current = failures.is_some_and(|failures| {
-        plan.rollout.as_ref().is_none_or(|rollout| {
-            let is_undone = matches!(rollout.state, RolloutState::RollingBack | RolloutState::RolledBack);
-            failures.last >= rollout.started && (failures.count > 1 || !is_undone)
-        })
-    });
-    if plan.task.as_ref().is_some_and(|task| task.ended.is_some()) {
-        Expectation::Idle
-    } else if is_current {
-        Expectation::Recover
-    } else {
-        Expectation::Run
-    }
-}
-
-/// Whether the latest run or the one before it crashed soon after its start.
-fn follows_crash(report: &InstanceReport) -> bool {
-    report.last_crash.as_ref().is_some_and(|crash| {
-        [report.started, report.previous_start].into_iter().flatten().any(|at| at <= crash.at && crash.at.since(at) < RECOVERY)
-    })
 }
 
 /// Returns the jobs whose latest finished run failed, with that run and its failure.
@@ -193,6 +161,11 @@ fn plan_problem(spec: &JobSpec, plan: &JobPlan) -> Option<Problem> {
     }
 }
 
+fn is_recovering(state: &ClusterState, name: &Name) -> bool {
+    view::job_with(state, name, Listed::Slots(0, 0)).is_some_and(|job| job.recovering)
+        || view::standalone(state, name).is_some_and(|container| container.recovering)
+}
+
 /// Summarises the caller's project.
 pub fn summarise(state: &ClusterState, explainer: &Explainer, actor: &Actor, query: &OverviewQuery) -> Overview {
     let mut survey = Survey::new(state, query.brief);
@@ -207,6 +180,9 @@ pub fn summarise(state: &ClusterState, explainer: &Explainer, actor: &Actor, que
             Some((run, failure)) => explain_run(name, run, failure),
             None => explainer.why(actor, &Target { server: None, name: name.clone(), slot: None }).ok()?,
         };
+        if kind == Problem::Failing && is_recovering(state, name) {
+            why.answer = recovering_title(name.as_str());
+        }
         let lone = state.container_plans.get(name).and_then(|plan| plan.placement.as_ref());
         let report = lone.and_then(|one| state.reports.get(&one.server)?.instances.get(&one.id));
         why.facts = abridge(why.facts, report.map(|report| report.last_lines.as_slice()).unwrap_or_default());
@@ -265,6 +241,16 @@ mod tests {
         assert_eq!(survey.count(owner, one, expectation(&plan, 2)), None);
         assert_eq!(survey.count(owner, one, Expectation::Idle), None);
         assert_eq!(survey.expected, 2);
+    }
+
+    #[tokio::test]
+    async fn a_container_waits_for_its_lost_server_and_a_job_needs_another() {
+        let mut state = ClusterState::clone(&Services::sample().await.cluster.state());
+        let (one, name) = (state.placements().next().unwrap().1.clone(), "a".parse().unwrap());
+        state.liveness.insert(one.server.clone(), Liveness::Lost);
+        let mut survey = Survey::new(&state, false);
+        assert_eq!(survey.count(Owner::Container(&name), &one, Expectation::Run), Some(Problem::Blocked));
+        assert_eq!(survey.count(Owner::Job(&name), &one, Expectation::Run), Some(Problem::Unplaced));
     }
 
     #[tokio::test]

@@ -1,6 +1,9 @@
 //! Computes the API's views of containers, jobs and servers from the cluster state. Does no I/O.
 
-use crate::jobs::{Census, Listed};
+use crate::{
+    jobs::{Census, Listed},
+    recovery::{Expectation, expectation},
+};
 use api::{
     ClusterState, Name,
     cluster::server::{Liveness, ServerSpec},
@@ -20,7 +23,7 @@ pub(crate) fn standalone(state: &ClusterState, name: &Name) -> Option<ContainerV
         return Some(container(state, spec));
     }
     let mut view = ContainerView { name: name.to_string(), ..empty_view() };
-    apply_placement(state, &mut view, state.container_plans.get(name)?.placement.as_ref()?);
+    apply_placement(state, &mut view, state.container_plans.get(name)?.placement.as_ref()?, Expectation::Idle);
     Some(ContainerView { state: InstanceState::Removing, ..view })
 }
 
@@ -47,7 +50,8 @@ pub fn container(state: &ClusterState, spec: &ContainerSpec) -> ContainerView {
     view.metadata = state.metadata_of(&ObjectRef::new(ObjectKind::Container, &spec.name));
     match placement {
         Some(placement) => {
-            apply_placement(state, &mut view, placement);
+            let expected = if spec.power == Power::On { Expectation::Run } else { Expectation::Idle };
+            apply_placement(state, &mut view, placement, expected);
             view.address = plan::address(state, &spec.template, placement);
             view.ipv6 = plan::ipv6_addresses(state, placement, spec.template.network);
             let asked = state.report_of(placement).and_then(|report| report.asked);
@@ -136,7 +140,8 @@ fn instance(state: &ClusterState, job: &Name, spec: Option<&Arc<JobSpec>>, place
     view.revision = placement.revision;
     view.created = Some(placement.placed);
     view.metadata = state.instance_metadata(Owner::Job(job), placement);
-    apply_placement(state, &mut view, placement);
+    let expected = state.job_plans.get(job).map_or(Expectation::Idle, |plan| expectation(plan, placement.slot));
+    apply_placement(state, &mut view, placement, expected);
     view.address = template.map_or(view.address, |template| plan::address(state, template, placement));
     view.ipv6 = template.map(|template| plan::ipv6_addresses(state, placement, template.network)).unwrap_or_default();
     view
@@ -159,6 +164,7 @@ fn empty_view() -> ContainerView {
         health: None,
         checked: false,
         stuck: false,
+        recovering: false,
         message: None,
         last_lines: Vec::new(),
         pid: None,
@@ -189,7 +195,7 @@ fn view_from_template(name: String, template: &PodTemplate) -> ContainerView {
     view
 }
 
-fn apply_placement(state: &ClusterState, view: &mut ContainerView, placement: &Placement) {
+fn apply_placement(state: &ClusterState, view: &mut ContainerView, placement: &Placement, expected: Expectation) {
     view.id = Some(placement.id);
     view.server = Some(placement.server.clone());
     view.address = Some(placement.address);
@@ -208,6 +214,7 @@ fn apply_placement(state: &ClusterState, view: &mut ContainerView, placement: &P
         view.limits_in_force = report.limits.first().cloned();
     }
     view.state = instance_state(state.liveness(&placement.server), placement.wanted, report);
+    view.recovering = !view.is_server_lost() && expected.is_recovering(placement, report, cluster::clock::now());
 }
 
 /// Derives an instance's displayed state from its server's liveness, its desired state and its report.
@@ -258,7 +265,7 @@ pub fn job_with(state: &ClusterState, name: &Name, listed: Listed) -> Option<Job
         None => return None,
     };
     let revision = plan::effective_revision(&spec, plan.map(AsRef::as_ref));
-    let Census { running, healthy, placements, waiting, totals } =
+    let Census { running, healthy, recovering, placements, waiting, totals } =
         plan.map(|plan| Census::take(state, plan, revision, listed)).unwrap_or_default();
     let instances = placements.into_iter().map(|placement| instance(state, name, state.jobs.get(name), placement)).collect();
     let servers = spec.placement.global.then(|| plan::eligible_servers(state, &spec));
@@ -274,6 +281,7 @@ pub fn job_with(state: &ClusterState, name: &Name, listed: Listed) -> Option<Job
         awaits_servers: plan::fleets::awaits_servers(state, name, cluster::clock::now()),
         stuck: !stuck_because.is_empty(),
         stuck_because,
+        recovering,
         hold,
         task_status: plan::task_status(state, &spec).cloned(),
         spec,

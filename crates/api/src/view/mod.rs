@@ -183,6 +183,10 @@ pub struct ContainerView {
     /// Whether the container cannot start without the user's intervention, because a container that it depends on has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stuck: bool,
+    /// Whether the container follows a failed start or an early crash, and is not ready or has run for less than 10 s. Only a
+    /// manager sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recovering: bool,
     /// A message that explains the state or health.
     pub message: Option<String>,
     /// Last lines of output after a failure.
@@ -262,6 +266,9 @@ pub struct JobView {
     /// Whether the waiting replicas need the user's intervention, because something that they depend on has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stuck: bool,
+    /// Whether any instance, listed or not, is `recovering`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recovering: bool,
     /// Why the job is stuck: a sentence, and then the failure of its dependency.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stuck_because: Vec<String>,

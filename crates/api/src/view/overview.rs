@@ -8,6 +8,11 @@ use serde::{Deserialize, Serialize};
 /// The number of rows in a page of a summary.
 pub const PAGE_ROWS: usize = 50;
 
+/// Returns the title of a recovering workload's problem. Between two crashes, its explanation would call it healthy.
+pub fn recovering_title(name: &str) -> String {
+    format!("{name} has not recovered from a failure")
+}
+
 /// Selects the servers of an overview.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -66,7 +71,7 @@ pub enum WorkloadProblemKind {
     Unplaced,
     /// The last upgrade failed.
     RolledBack,
-    /// An instance or an upgrade waits for another job or container.
+    /// An instance or an upgrade waits for another job or container, or a standalone container for its lost server.
     Blocked,
 }
 

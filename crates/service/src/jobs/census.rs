@@ -1,5 +1,6 @@
 //! Counts a job's instances, and selects those that its view lists.
 
+use crate::recovery::expectation;
 use api::{
     ClusterState, Name,
     cluster::server::Liveness,
@@ -42,6 +43,8 @@ pub(crate) struct Census<'a> {
     pub running: u32,
     /// The number of those that have the revision in force.
     pub healthy: u32,
+    /// Whether any instance has yet to recover from a failure.
+    pub recovering: bool,
     /// The listed instances, by slot.
     pub placements: Vec<&'a Placement>,
     pub waiting: Vec<Waiting>,
@@ -52,6 +55,7 @@ pub(crate) struct Census<'a> {
 impl<'a> Census<'a> {
     pub fn take(state: &ClusterState, plan: &'a JobPlan, revision: u32, listed: Listed) -> Self {
         let (mut census, mut servers, mut examples) = (Self::default(), HashMap::new(), Vec::new());
+        let now = cluster::clock::now();
         for one in &plan.placements {
             let look_up = || (state.liveness(&one.server) == Liveness::Lost, state.reports.get(&one.server), 0);
             let (is_lost, report, count) = servers.entry(&one.server).or_insert_with(look_up);
@@ -61,6 +65,7 @@ impl<'a> Census<'a> {
                 census.running += 1;
                 census.healthy += u32::from(one.revision == revision);
             }
+            census.recovering |= !*is_lost && expectation(plan, one.slot).is_recovering(one, report, now);
             let reported = report.map(|report| (report.phase, report.health, report.exit_code == Some(0)));
             keep_first(&mut examples, Condition { wanted: one.wanted, revision: one.revision, is_lost: *is_lost, reported }, one);
         }

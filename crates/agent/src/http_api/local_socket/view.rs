@@ -53,6 +53,7 @@ fn view(assignment: &Assignment, id: InstanceId, told: &Desired<'_>, report: Ins
         health: Some(report.health),
         checked: first.check().is_some(),
         stuck: false,
+        recovering: false,
         message: report.message,
         last_lines: report.last_lines,
         pid: report.pid,

@@ -8,7 +8,7 @@ mod network;
 mod new_services;
 mod parts;
 mod pasted;
-mod site_actions;
+pub mod site_actions;
 mod sites;
 mod stack_actions;
 mod stacks;

@@ -17,7 +17,7 @@ pub async fn list(cx: &Context) -> Result<Page> {
         Link { is_current: !by.is_empty(), ..Link::new("Usage", cx.href("/containers", &[("usage", "cpu")])) },
     ];
     let table = if by.is_empty() {
-        let mut states = vec![(String::new(), "any".to_owned())];
+        let mut states = vec![(String::new(), "all".to_owned())];
         states.extend(InstanceState::ALL.map(|state| (state.to_string(), state.to_string())));
         page.filters.push(Field::new("state", "State", Input::Choice(states)).value(cx.value("state")));
         parts::instances(cx, "/v1/containers").await?
@@ -32,16 +32,15 @@ pub async fn list(cx: &Context) -> Result<Page> {
 pub async fn show(cx: &Context) -> Result<Page> {
     let path = forms::subject_path(cx, "container")?;
     let ContainerDetail { view, template, .. } = cx.get(&format!("{path}/detail")).await?;
-    let state = parts::state(&view);
-    let mut page =
-        Page { status: Some((parts::tone(state), state.to_string())), buttons: buttons(cx, &view), ..Page::new(&view.name) };
+    let (tone, state) = parts::status(&view);
+    let mut page = Page { status: Some((tone, state)), buttons: buttons(cx, &view), ..Page::new(&view.name) };
     page.parents = match &view.job {
         Some(job) => vec![Link::new("Jobs", cx.href("/jobs", &[])), Link::new(job, cx.href("/job", &[("name", job.as_str())]))],
         None => vec![Link::new("Containers", cx.href("/containers", &[]))],
     };
-    let problem = match parts::tone(state) {
-        Tone::Bad => Some(parts::failure(cx, &view)),
-        Tone::Warning => parts::why(cx, Tone::Warning, &view.name).await,
+    let problem = match tone {
+        Tone::Bad if parts::tone(view.state) == Tone::Bad => Some(parts::failure(cx, &view)),
+        Tone::Bad | Tone::Warning => parts::why(cx, tone, &view.name, view.recovering).await,
         _ => None,
     };
     page.add("Problems", Vec::from_iter(problem));
@@ -66,10 +65,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
 
 fn buttons(cx: &Context, view: &ContainerView) -> Vec<Button> {
     let mut all = Vec::from_iter(parts::logs_button(cx, &view.name));
-    let runs = matches!(view.state, InstanceState::Running | InstanceState::Unhealthy | InstanceState::NotReady);
-    if runs && cx.may("POST /v1/containers/x/exec") {
-        all.push(parts::page_button(cx, "Terminal", "/terminal", &view.name));
-    }
+    all.extend(parts::terminal_button(cx, view));
     let mut offered = match view.state {
         // An instance is changed through its job.
         _ if view.job.is_some() => return all,

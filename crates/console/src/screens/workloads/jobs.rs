@@ -2,7 +2,7 @@
 
 use super::{autoscaling, forms, job_actions as actions, parts, revisions, usage};
 use crate::context::{Context, search_field, segment};
-use crate::screens::data::parts::time;
+use crate::screens::{data::parts::time, deployments::site_actions};
 use api::{
     Result,
     plan::RolloutState,
@@ -18,15 +18,14 @@ fn rollout_state(job: &JobView) -> Option<RolloutState> {
 }
 
 /// Whether instances fail, or have not yet recovered from a failure.
-fn is_failing(job: &JobView, now: api::Timestamp) -> bool {
-    // The new instances of an upgrade may be the remedy.
-    let is_unproven = job.instances.iter().any(|one| parts::is_new(one, now) && (one.restarts > 0 || job.rollout.is_none()));
-    job.waiting.iter().any(|slot| slot.paused)
+fn is_failing(job: &JobView) -> bool {
+    job.recovering
+        || job.waiting.iter().any(|slot| slot.paused)
         || job.instances.iter().any(|one| one.wanted == Some(api::plan::Wanted::Run) && parts::tone(one.state) == Tone::Bad)
-        || (job.last_failure.is_some() && (is_unproven || job.running + job.completed < job.wanted()))
+        || (job.last_failure.is_some() && job.running + job.completed < job.wanted())
 }
 
-fn status(job: &JobView, now: api::Timestamp) -> (Tone, &'static str) {
+fn status(job: &JobView) -> (Tone, &'static str) {
     match rollout_state(job) {
         _ if job.task_status.as_ref().is_some_and(|task| task.failure.is_some()) => (Tone::Bad, "failed"),
         _ if job.spec.stopped => (Tone::Neutral, "stopped"),
@@ -37,7 +36,7 @@ fn status(job: &JobView, now: api::Timestamp) -> (Tone, &'static str) {
         Some(RolloutState::Running) => (Tone::Busy, "upgrading"),
         Some(RolloutState::RollingBack) => (Tone::Warning, "rolling back"),
         Some(RolloutState::RolledBack) => (Tone::Warning, "rolled back"),
-        _ if is_failing(job, now) => (Tone::Bad, "failing"),
+        _ if is_failing(job) => (Tone::Bad, "failing"),
         _ if job.totals.as_ref().map_or(job.waiting.len(), |totals| totals.waiting) > 0 => (Tone::Warning, "waiting"),
         _ if job.completed > 0 && job.completed == job.spec.count => (Tone::Good, "completed"),
         _ if !job.spec.is_task() && job.running + job.completed < job.spec.count => (Tone::Busy, "not ready"),
@@ -46,7 +45,7 @@ fn status(job: &JobView, now: api::Timestamp) -> (Tone, &'static str) {
 }
 
 fn first_cells(cx: &Context, job: &JobView) -> Vec<Text> {
-    let (tone, state) = status(job, cx.now);
+    let (tone, state) = status(job);
     vec![
         parts::link(cx, "/job", job.spec.name.as_str()),
         Text::status(tone, state),
@@ -94,12 +93,12 @@ pub async fn schedules(cx: &Context) -> Result<Page> {
 pub async fn show(cx: &Context) -> Result<Page> {
     let path = forms::subject_path(cx, "job")?;
     let job: JobView = cx.get(&format!("{path}?brief=true")).await?;
-    let (name, (tone, state)) = (job.spec.name.as_str(), status(&job, cx.now));
+    let (name, (tone, state)) = (job.spec.name.as_str(), status(&job));
     let mut page = Page { status: Some((tone, state.to_owned())), buttons: buttons(cx, &job), ..Page::new(name) };
     page.parents.push(Link::new("Jobs", cx.href("/jobs", &[])));
     let mut problems = failures(cx, &job);
     if (tone == Tone::Bad && problems.is_empty()) || job.hold.is_some() || job.waiting.iter().any(|slot| !slot.paused) {
-        let why = parts::why(cx, if tone == Tone::Bad { tone } else { Tone::Warning }, name).await;
+        let why = parts::why(cx, if tone == Tone::Bad { tone } else { Tone::Warning }, name, job.recovering).await;
         // The explanation includes the last failure.
         if why.is_some() && job.last_failure.is_some() {
             problems.clear();
@@ -144,7 +143,9 @@ fn buttons(cx: &Context, job: &JobView) -> Vec<Button> {
     ];
     let offered: Vec<_> = offered.iter().filter(|(_, applies)| *applies && spec.run.is_none()).map(|one| one.0).collect();
     let mut all = parts::buttons(cx, name, &offered);
+    all.extend(site_actions::ADD.button(cx, &[("job", name)]).filter(|_| is_service && spec.run.is_none()));
     all.extend(parts::logs_button(cx, name));
+    all.extend(job.instances.iter().find_map(|one| parts::terminal_button(cx, one)));
     all.extend(actions::DELETE.button(cx, &[("name", name)]));
     all
 }
@@ -152,7 +153,7 @@ fn buttons(cx: &Context, job: &JobView) -> Vec<Button> {
 fn failures(cx: &Context, job: &JobView) -> Vec<Block> {
     let failing = job.instances.iter().filter(|one| parts::tone(one.state) == Tone::Bad).take(MAX_FAILURES);
     let mut blocks: Vec<_> = failing.map(|one| parts::failure(cx, one)).collect();
-    if let Some(failure) = job.last_failure.as_ref().filter(|_| blocks.is_empty() && is_failing(job, cx.now)) {
+    if let Some(failure) = job.last_failure.as_ref().filter(|_| blocks.is_empty() && is_failing(job)) {
         let (message, log) = failure.split_once('\n').unwrap_or((failure.as_str(), ""));
         let buttons = Vec::from_iter(parts::logs_button(cx, job.spec.name.as_str()));
         let notice = parts::notice(Tone::Bad, "The last failure", &[message.to_owned()]);

@@ -6,7 +6,10 @@ use api::{
     Result,
     report::Health,
     spec::{Limits, PodTemplate, Probe},
-    view::{ContainerView, Explanation, InstanceState, overview::PAGE_ROWS},
+    view::{
+        ContainerView, Explanation, InstanceState,
+        overview::{PAGE_ROWS, recovering_title},
+    },
 };
 use std::collections::BTreeMap;
 use web::{Block, Button, Link, Notice, Table, Text, Tone};
@@ -37,6 +40,11 @@ pub fn page_button(cx: &Context, text: &str, path: &str, name: &str) -> Button {
 
 pub fn logs_button(cx: &Context, name: &str) -> Option<Button> {
     cx.may("GET /v1/containers/x/logs").then(|| page_button(cx, "Logs", "/logs", name))
+}
+
+pub fn terminal_button(cx: &Context, view: &ContainerView) -> Option<Button> {
+    let runs = matches!(view.state, InstanceState::Running | InstanceState::Unhealthy | InstanceState::NotReady);
+    (runs && cx.may("POST /v1/containers/x/exec")).then(|| page_button(cx, "Terminal", "/terminal", &view.name))
 }
 
 pub fn buttons(cx: &Context, name: &str, actions: &[&Action]) -> Vec<Button> {
@@ -71,14 +79,12 @@ pub fn explanation(tone: Tone, why: &Explanation) -> Notice {
     notice
 }
 
-/// Whether an instance started too recently to count as recovered from a failure.
-pub fn is_new(view: &ContainerView, now: api::Timestamp) -> bool {
-    view.state == InstanceState::Running && view.started.is_some_and(|at| now.since(at) < api::Span::seconds(10))
-}
-
 /// Explains the state of a job or container, if the API can.
-pub async fn why(cx: &Context, tone: Tone, name: &str) -> Option<Block> {
-    let why: Explanation = cx.get(&format!("/v1/why/{}", segment(name))).await.ok()?;
+pub async fn why(cx: &Context, tone: Tone, name: &str, is_recovering: bool) -> Option<Block> {
+    let mut why: Explanation = cx.get(&format!("/v1/why/{}", segment(name))).await.ok()?;
+    if is_recovering {
+        why.answer = recovering_title(name);
+    }
     Some(Block::Notice(explanation(tone, &why)))
 }
 
@@ -124,12 +130,12 @@ pub const fn tone(state: InstanceState) -> Tone {
     }
 }
 
-/// Returns an instance's state, which is `starting` until it has passed its first checks.
-pub fn state(view: &ContainerView) -> InstanceState {
-    if view.state == InstanceState::Running && view.health == Some(Health::Starting) {
-        InstanceState::Starting
-    } else {
-        view.state
+/// Returns an instance's state. A running one is `recovering` after a failure, and `starting` until it has passed its first checks.
+pub fn status(view: &ContainerView) -> (Tone, String) {
+    match view.state {
+        state if view.recovering && matches!(tone(state), Tone::Good | Tone::Busy) => (Tone::Bad, "recovering".to_owned()),
+        InstanceState::Running if view.health == Some(Health::Starting) => (Tone::Busy, InstanceState::Starting.to_string()),
+        state => (tone(state), state.to_string()),
     }
 }
 
@@ -137,9 +143,10 @@ pub fn state(view: &ContainerView) -> InstanceState {
 pub async fn instances(cx: &Context, path: &str) -> Result<Table> {
     let (views, Table { summary, pages, .. }) = cx.list::<ContainerView>(path).await?;
     let rows = views.iter().map(|view| {
+        let (tone, state) = status(view);
         vec![
             link(cx, "/container", &view.name),
-            Text::status(tone(state(view)), state(view)),
+            Text::Status(tone, state),
             Text::code(&view.image),
             optional_link(cx, "/server", view.server.as_ref()),
             Text::optional(view.address),

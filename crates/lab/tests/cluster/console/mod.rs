@@ -170,3 +170,15 @@ fn failures_stay_on_the_overview() {
 fn forms_lose_no_work_during_a_build_or_after_a_rollback() {
     run(&Lab::with_tiny(1), "forms");
 }
+
+#[test]
+#[ignore = "long: waits for a certificate to expire"]
+fn the_overview_shows_expiring_certificates_and_broken_databases() {
+    run(&with_apps(2, &["nginx", "postgresql"]), "alerts");
+}
+
+#[test]
+#[ignore = "long: builds an image twice"]
+fn a_form_follows_a_real_build() {
+    run(&with_apps(1, &["haproxy"]), "build");
+}

@@ -46,7 +46,7 @@ await scenario(async (tab) => {
   await serves("one");
 
   await inShell("echo $((6 * 7)) orders >/srv/orders; cat /srv/orders", "42 orders");
-  await tab.follow("Backups", "Create backup");
+  await tab.follow("Backups", "Create a backup");
   await finish({ subject: "volume/media", to: resolve("backups"), passphrase: PASSPHRASE, repeated: PASSPHRASE }, "proven");
   await inShell("rm /srv/orders; cat /srv/orders", "No such file");
   await tab.follow("Backups", "media", "Restore in place");

@@ -32,9 +32,14 @@ await scenario(async (tab) => {
   await tab.open("/job?name=crasher");
   await tab.sees("failing", "#status");
   await viewer.sees("crasher", ".notice");
+  const list = await newTab();
+  await list.signIn();
+  await list.open("/jobs?q=crasher");
   for (let second = 0; second < 30; second++) {
     assert.match(await viewer.text(".notice"), /crasher/, `the problem is missing after ${second} s`);
     assert.match(await tab.text("#status"), /failing/, `the job is not failing after ${second} s`);
+    assert.match(await list.text("table"), /failing/, `the list hides the failure after ${second} s`);
+    assert.doesNotMatch(await viewer.text(".notice"), /crasher has 1 of 1/);
     await sleep(1000);
   }
   await viewer.sees(/The latest run of report failed[^]*no printer/);
