@@ -145,7 +145,8 @@ fn buttons(cx: &Context, job: &JobView) -> Vec<Button> {
     let mut all = parts::buttons(cx, name, &offered);
     all.extend(site_actions::ADD.button(cx, &[("job", name)]).filter(|_| is_service && spec.run.is_none()));
     all.extend(parts::logs_button(cx, name));
-    all.extend(job.instances.iter().find_map(|one| parts::terminal_button(cx, one)));
+    // In a crash loop, the button would come and go, and move the others.
+    all.extend(job.instances.iter().filter(|one| !one.recovering).find_map(|one| parts::terminal_button(cx, one)));
     all.extend(actions::DELETE.button(cx, &[("name", name)]));
     all
 }

@@ -32,6 +32,12 @@ await scenario(async (tab) => {
   await tab.submit();
   await tab.submit({ host: HOST, backend: `${await tab.all("#field-backend", "value")}:80` });
   await serves("one");
+  await tab.follow("Jobs");
+  await tab.follow((await tab.sees(/\S*front\S*/, 'tbody [href^="/job?"]'))[0]);
+  await tab.sees("Publish");
+  await tab.follow("Terminal");
+  await tab.shell("echo $((6 * 7))x");
+  await tab.sees("42x", ".xterm-rows");
 
   // Roost undoes a version that crashes. The user undoes one that runs but is wrong.
   await tab.follow("Stacks", "shop", "Edit");

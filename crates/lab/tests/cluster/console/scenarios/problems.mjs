@@ -40,6 +40,7 @@ await scenario(async (tab) => {
     assert.match(await tab.text("#status"), /failing/, `the job is not failing after ${second} s`);
     assert.match(await list.text("table"), /failing/, `the list hides the failure after ${second} s`);
     assert.doesNotMatch(await viewer.text(".notice"), /crasher has 1 of 1/);
+    assert.doesNotMatch(await tab.text(), /Terminal/, "the buttons move between crashes");
     await sleep(1000);
   }
   await viewer.sees(/The latest run of report failed[^]*no printer/);
