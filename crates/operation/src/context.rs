@@ -18,7 +18,7 @@ pub struct Context<D> {
     data: PhantomData<fn() -> D>,
 }
 
-/// Restores the name of whoever opened a console session, which is stored only in the view.
+/// Restores the identity that opened a console session. It is stored in the operation's view, but not with its actor.
 fn with_opener(mut operation: Arc<StoredOperation>) -> Arc<StoredOperation> {
     let shown = operation.actor.to_string();
     if shown != operation.view.actor {

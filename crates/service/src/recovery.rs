@@ -14,9 +14,9 @@ const RECOVERY: Span = Span::seconds(10);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Expectation {
     Run,
-    /// Its slot has failed recently.
+    /// The instance's slot has failed recently.
     Recover,
-    /// It was stopped or frozen, or its task has ended.
+    /// The instance was stopped or frozen, or its task has ended.
     Idle,
 }
 

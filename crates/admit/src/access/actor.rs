@@ -67,7 +67,7 @@ pub struct Actor {
     /// Whether the project lets its deployers run what has root on a server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) root_allowed: bool,
-    /// Whoever opened the console session that is calling, such as `root`. It is only shown, and gives no rights.
+    /// The identity that opened the calling console session, such as `root`. It is only shown, and gives no rights.
     #[serde(skip)]
     pub opened_by: Option<Arc<str>>,
     /// The request whose audit record the actor's transactions write, even after the response has begun.

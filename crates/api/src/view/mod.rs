@@ -266,7 +266,7 @@ pub struct JobView {
     /// Whether the waiting replicas need the user's intervention, because something that they depend on has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stuck: bool,
-    /// Whether any instance, listed or not, is `recovering`.
+    /// Whether any instance has yet to recover from a failure, even one that `instances` leaves out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recovering: bool,
     /// Why the job is stuck: a sentence, and then the failure of its dependency.
