@@ -3,39 +3,21 @@
 //! *Invariant:* everything here is a pure function of the cluster state and a request. Validation errors are reported together.
 
 pub mod access;
-pub mod address;
-pub mod audit;
-pub mod backends;
-pub mod committed_image;
-pub mod container;
-pub mod https;
-pub mod identity;
-pub mod image;
-pub mod job;
-pub mod limits;
-pub mod managers;
-pub mod manifests;
-mod mounts;
-pub mod network_attach;
+mod frontend;
 pub mod project;
-pub mod published_ports;
-pub mod rate_limit;
-pub mod references;
 pub mod resource;
-pub mod resource_rights;
-pub mod secret_values;
 pub mod server;
-pub mod shared_capacity;
-pub mod site_limits;
-pub mod sites;
-pub mod snapshot;
-pub mod target;
 #[cfg(test)]
 mod tests;
-pub mod transfer;
-mod trial_placement;
-pub mod volume;
-pub mod worker;
+mod workload;
 
-pub use access::{Actor, Verb};
-pub use trial_placement::{Trial, place, predict_servers};
+pub use access::{Actor, Verb, audit, identity, rate_limit};
+pub use frontend::{backends, https, site_limits, sites};
+pub use resource::{manifests, resource_rights, secret_values, shared_capacity};
+pub use server::{limits, managers, worker};
+use workload::mounts;
+pub use workload::{
+    address, committed_image, container, image, job, network_attach, published_ports, references, snapshot, target, transfer,
+    trial_placement::{Trial, place, predict_servers},
+    volume,
+};

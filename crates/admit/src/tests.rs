@@ -122,6 +122,7 @@ fn with_c1() -> ClusterState {
         placed: NOW,
         reason: api::plan::ServerChoice::Requested.into(),
         leases: Vec::new(),
+        power: Default::default(),
     };
     state.containers.insert(name("c1"), Arc::new(spec));
     let plan = ContainerPlan { placement: Some(placement), waiting: Vec::new() };
@@ -189,7 +190,7 @@ fn invalid_containers_are_rejected_with_one_sentence() {
         (Kind::Conflict, "there is a container c1 already".into())
     );
     let (kind, text) = create_error(container_spec("a", template("bare", |_| {})));
-    assert_eq!((kind, text.as_str()), (Kind::Usage, "image bare names no program to run: give a command behind it"));
+    assert_eq!((kind, text.as_str()), (Kind::Usage, "image bare names no program to run: give a command after the image"));
     let at = |address: &str, server: Option<&str>| ContainerSpec {
         address: Some(address.parse().unwrap()),
         server: server.map(name),

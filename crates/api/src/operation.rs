@@ -5,6 +5,7 @@ pub use model::stream::OPERATION_HEADER as HEADER;
 use crate::{
     Bytes, Error, Timestamp,
     object::{ObjectMeta, ObjectRef},
+    reader::content,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -50,12 +51,19 @@ kinds! {
     DbRestore "db_restore" "Loads a client's dump into a database.";
     DbChange "db_change" "Waits until a database runs with a changed spec, and rolls back settings that it rejects.";
     DbDrop "db_drop" "Deletes one database of an instance, with its data.";
+    Provision "provision" "Builds the default images of a managed service, and then creates or changes the service.";
+    ProxyMove "proxy_move" "Moves a load balancer or web server to other servers.";
     Launch "launch" "Pulls missing images, and then creates the container or job that needs them.";
     Prune "prune" "Removes unused objects.";
     Rebalance "rebalance" "Moves job instances to servers that have fewer of them.";
     Rollout "rollout" "Follows a job's rolling upgrade until it has succeeded or has been rolled back.";
     StackApply "stack_apply" "Applies, undoes or deletes a stack, and returns it to its previous revision if that fails.";
     ProjectDelete "project_delete" "Deletes a project with all its objects and their data.";
+    Build "build" "Builds an image.";
+    Commit "commit" "Creates an image from a container's files.";
+    Clone "clone" "Creates a container from another container's files and volumes.";
+    Snapshot "snapshot" "Takes a snapshot of a container.";
+    SnapshotRestore "snapshot_restore" "Restores a container and its volumes from a snapshot.";
 }
 
 impl fmt::Display for OperationKind {
@@ -140,6 +148,7 @@ pub struct OperationStep {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OperationProgress {
     /// What the step is doing.
+    #[serde(serialize_with = "content::message_with_logs")]
     pub message: String,
     /// The amount of data that has been processed, if the step measures it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -147,6 +156,9 @@ pub struct OperationProgress {
     /// The total amount of data, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total: Option<Bytes>,
+    /// Whether the step waits for other work, which `message` names.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blocked: bool,
 }
 
 impl OperationProgress {
@@ -195,7 +207,7 @@ pub struct OperationView {
     #[serde(default)]
     pub result: Option<OperationResult>,
     /// Why the operation failed or was cancelled.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::error_with_logs")]
     pub error: Option<Error>,
     /// When the operation was started.
     pub started: Timestamp,

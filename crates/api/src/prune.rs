@@ -10,8 +10,6 @@ use serde::{Deserialize, Serialize};
 
 /// The path of the route that starts a prune.
 pub const PATH: &str = "/v1/prune";
-/// The progress message of a prune that has to wait until no image is arriving.
-pub const WAITING_FOR_TRANSFERS: &str = "waiting for image transfers to finish";
 
 /// A request to remove unused objects. It must name at least one kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -3,7 +3,7 @@
 
 use crate::{
     Drivers,
-    cache::{Cache, Entry, project_key},
+    cache::{Cache, Entry, request_key},
     error::{Error, Result},
     image_config::{self, BaseMetadata},
 };
@@ -70,7 +70,7 @@ impl Bases {
         }
         let there = &self.get(name)?.metadata.architecture;
         if !there.is_empty() && Platform::new(there, "") != Platform::new(architecture, "") {
-            let message = format!("image {name} is for linux on {there}, and linux on {architecture} is to be built");
+            let message = format!("image {name} is for linux on {there}, but the build is for linux on {architecture}");
             return Err(Error::Step { place: place.to_owned(), message, usage: true });
         }
         Ok(())
@@ -88,7 +88,7 @@ impl ImageResolver<'_> {
         if let Some(image) = pinned.map(|digest| self.drivers.images.find(digest)).transpose()?.flatten() {
             return Ok(image);
         }
-        let noted = project_key(self.request.project, &["base", name]);
+        let noted = request_key(self.request, &["base", name]);
         if !self.request.no_cache
             && let Some(entry) = self.cache.get(&noted)
             && let Some(image) = self.drivers.images.find(&entry.image)?

@@ -30,8 +30,16 @@ pub fn key(parts: &[&str]) -> Key {
 }
 
 /// Like [`key`], for an entry that only the builds of one project may use.
-pub fn project_key(project: Option<ProjectId>, parts: &[&str]) -> Key {
+fn project_key(project: Option<ProjectId>, parts: &[&str]) -> Key {
     format!("{}{}", project.unwrap_or_default().prefix(), key(parts))
+}
+
+/// Like [`project_key`], but keeps the entries of a stack's token apart from those of the rest of its project.
+pub fn request_key(request: &model::image::build::BuildRequest, parts: &[&str]) -> Key {
+    match &request.stack {
+        Some(stack) => project_key(request.project, &["stack", stack, &key(parts)]),
+        None => project_key(request.project, parts),
+    }
 }
 
 /// The cached result of a build step.

@@ -1,6 +1,7 @@
 //! Build errors, with the source line of the step that failed.
 
 use driver::DriverError;
+use model::error::RequestPart;
 use nix::errno::Errno;
 use std::{io, path::Path};
 
@@ -37,6 +38,7 @@ pub enum Error {
     Command {
         /// The file and line of the step.
         place: String,
+        line: u32,
         /// The instruction's source text, on one line.
         command: String,
         /// A description of the failure, such as the exit code.
@@ -62,7 +64,7 @@ pub enum Error {
     #[error("{0}")]
     Invalid(String),
     /// The build was cancelled, because the client disconnected or another stage failed.
-    #[error("the build was given up")]
+    #[error("the build was cancelled")]
     Cancelled,
 }
 
@@ -107,7 +109,9 @@ impl From<Error> for model::Error {
             Error::Request(error) => error,
             Error::NoImage { .. } => Self::not_found(sentence),
             Error::Step { usage: true, .. } | Error::Invalid(_) => Self::usage(sentence),
-            Error::Command { last, .. } => Self { details: last, ..Self::failed(sentence) },
+            Error::Command { last, line, .. } => {
+                Self { details: last, ..Self::failed(sentence) }.with_part(RequestPart { kind: None, line: Some(line) })
+            }
             Error::Step { .. } | Error::Driver(_) | Error::Io { .. } | Error::Cancelled => Self::failed(sentence),
         }
     }

@@ -94,7 +94,7 @@ fn plan_with_bases(recipe: &Recipe, kind: Kind, resolver: &ImageResolver<'_>) ->
         }
         options.triggers = triggers;
     }
-    Err(Error::Invalid("the triggers of its base images need ever more images".to_owned()))
+    Err(Error::Invalid("the ONBUILD triggers of the base images refer to too many further images".to_owned()))
 }
 
 /// Numbers the steps of all stages consecutively from 1. Returns each stage's first step number, and the total number of steps.
@@ -117,10 +117,11 @@ fn build_stages(session: &BuildSession<'_>) -> Result<()> {
     let (sender, done) = mpsc::channel::<(StageId, Result<BuiltStage>)>();
     let (mut complete, mut begun) = (BTreeSet::new(), BTreeSet::new());
     let mut failure = None;
+    let most = if session.input.request.sequential { 1 } else { MAX_PARALLEL_STAGES };
     std::thread::scope(|scope| {
         loop {
             let ready = session.plan.ready(&complete).into_iter().filter(|id| !begun.contains(id)).collect::<Vec<_>>();
-            let room = MAX_PARALLEL_STAGES.saturating_sub(begun.len() - complete.len());
+            let room = most.saturating_sub(begun.len() - complete.len());
             for id in ready.into_iter().take(if failure.is_none() { room } else { 0 }) {
                 let Some(stage) = session.plan.stage(id) else { continue };
                 begun.insert(id);

@@ -1,7 +1,7 @@
 //! Builds one stage as a chain of layers, each cached under a key of all its inputs.
 
 use crate::{
-    cache::{Entry, Key, key, project_key},
+    cache::{Entry, Key, key, request_key},
     error::{Error, Result},
     filesystem::work_dir::WorkDir,
     image_config,
@@ -37,6 +37,7 @@ struct Step<'a> {
     /// The stage name that precedes the text in a multi-stage build. Otherwise empty.
     prefix: &'a str,
     place: &'a str,
+    line: u32,
 }
 
 impl BuildSession<'_> {
@@ -55,12 +56,12 @@ impl BuildSession<'_> {
         let prefix = if several { format!("[{}] ", self.stage_name(stage.id)) } else { String::new() };
         let place = self.place(stage.line);
         let (mut state, mut chain, from) = self.start_stage(stage).map_err(|error| error.with_place(&place))?;
-        self.report_step(&Step { number: first, total, text: &from, prefix: &prefix, place: &place }, true);
+        self.report_step(&Step { number: first, total, text: &from, prefix: &prefix, place: &place, line: stage.line }, true);
         for (instruction, number) in state.instructions().iter().zip(first + 1..) {
             self.check_cancelled()?;
             let place = self.place(instruction.first);
             let effect = self.with_build_network(state.step(instruction)?);
-            let step = Step { number, total, text: &instruction.text, prefix: &prefix, place: &place };
+            let step = Step { number, total, text: &instruction.text, prefix: &prefix, place: &place, line: instruction.first };
             self.run_step(&mut chain, &effect, &step).map_err(|error| error.with_place(&place))?;
         }
         Ok(BuiltStage { state, chain })
@@ -121,7 +122,7 @@ impl BuildSession<'_> {
         };
         let inputs = self.inputs(effect, &text, &fetched, &work)?;
         let parts: Vec<&str> = [chain.key.as_str(), text.as_str()].into_iter().chain(inputs.iter().map(String::as_str)).collect();
-        let own = project_key(self.input.request.project, &parts);
+        let own = request_key(&self.input.request, &parts);
         let (image, made, cached) = match self.cached_step(&own)? {
             Some((image, made)) => (image, made, true),
             None => {
@@ -163,7 +164,8 @@ impl BuildSession<'_> {
             (self.progress)(ImageProgress::Output { number: step.number, line: line.to_owned() });
         };
         let text = one_line(step.text);
-        let command = run::Command { run, layers: chain.layers(), place: step.place, text: &text, on_line: &on_line };
+        let command =
+            run::Command { run, layers: chain.layers(), place: step.place, line: step.line, text: &text, on_line: &on_line };
         run::run(self, &command, |upper| self.stack(chain, upper))
     }
 

@@ -44,7 +44,7 @@ impl std::error::Error for ValidationErrors {}
 impl From<ValidationErrors> for Error {
     fn from(problems: ValidationErrors) -> Self {
         let mut lines = problems.0.iter().map(ToString::to_string);
-        let first = lines.next().unwrap_or_else(|| "the catalogue is wrong".to_owned());
+        let first = lines.next().unwrap_or_else(|| "the catalogue is not valid".to_owned());
         Self { details: lines.collect(), ..Self::usage(first) }
     }
 }
@@ -79,7 +79,7 @@ pub enum RequestError {
         about: Vec<String>,
     },
     /// A setting's value is too long for an environment variable, or contains a NUL byte.
-    #[error("the value of {setting} is invalid: at most {most} bytes, none of them 0")]
+    #[error("the value of {setting} is invalid: at most {most} bytes, without NUL bytes")]
     BadValue {
         setting: String,
         /// The maximum size of a value in bytes.
@@ -124,9 +124,9 @@ impl From<RequestError> for Error {
         let kind = if matches!(problem, RequestError::UnknownApp { .. }) { Kind::NotFound } else { Kind::Usage };
         let error = Self::new(kind, problem.to_string());
         match problem {
-            RequestError::UnknownApp { near, .. } if !near.is_empty() => error.hint(format!("did you mean {}?", near.join(", "))),
+            RequestError::UnknownApp { near, .. } if !near.is_empty() => error.did_you_mean(near.as_slice()),
             RequestError::UnknownApp { .. } => error.hint("see: roost apps"),
-            RequestError::UnknownSetting { near: Some(near), .. } => error.hint(format!("did you mean {near}?")),
+            RequestError::UnknownSetting { near: Some(near), .. } => error.did_you_mean(&[near.as_str()]),
             RequestError::MissingSettings { about, .. } => Self { details: about, ..error },
             _ => error,
         }

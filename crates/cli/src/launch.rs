@@ -161,7 +161,7 @@ fn launch_result(view: &OperationView) -> LaunchResult {
 }
 
 /// Converts the progress of a launch to that of the image that it fetches.
-fn image_progress(OperationProgress { message, done, total }: &OperationProgress) -> ImageProgress {
+fn image_progress(OperationProgress { message, done, total, .. }: &OperationProgress) -> ImageProgress {
     let message = message.clone();
     match (*done, *total) {
         (None, _) => ImageProgress::Waiting { message },

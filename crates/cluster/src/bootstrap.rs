@@ -20,7 +20,9 @@ pub async fn create_cluster(store: &dyn Store, cluster: &ClusterSpec, server: &S
     ];
     match store.commit(Commit { guards: vec![Guard::Absent(store_key::CLUSTER.to_owned())], writes }).await {
         Ok(_) => Ok(()),
-        Err(StoreError::Refused { .. }) => Err(Error::conflict("there is a cluster here already").hint("see: roost server list")),
+        Err(StoreError::Refused { .. }) => {
+            Err(Error::conflict("this store already contains a cluster").hint("see: roost server list"))
+        }
         Err(error) => Err(store_error(error)),
     }
 }

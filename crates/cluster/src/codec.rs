@@ -38,7 +38,9 @@ pub fn encode<T: Serialize>(value: &T) -> Result<bytes::Bytes> {
 /// Converts a store error to an API error for the user.
 pub fn store_error(error: StoreError) -> Error {
     match error {
-        StoreError::Refused { .. } => Error::conflict("it changed meanwhile: look again and repeat the command"),
+        StoreError::Refused { .. } => {
+            Error::conflict("another request changed the same object: check its state, and repeat the command")
+        }
         StoreError::Unavailable(cause) => no_quorum().detail(cause),
         StoreError::Full => Error::unreachable("the cluster's store is full").hint("free its unused space: roost cluster repair"),
         error => Error::from_chain(api::Kind::Failed, "the cluster's store failed", &error),
@@ -46,8 +48,9 @@ pub fn store_error(error: StoreError) -> Error {
 }
 
 /// Returns the error for a change while this manager is not in contact with a majority of the members. It suggests no
-/// recovery, because the members may only be slow.
+/// recovery, because the members may only be slow. Older clients recognise it by the first five words.
 pub fn no_quorum() -> Error {
     Error::unreachable("the cluster has no quorum: this manager cannot reach a majority of the managers")
+        .with_reason(api::Reason::NoQuorum)
         .hint("repeat the command; if this lasts, see: roost cluster status")
 }

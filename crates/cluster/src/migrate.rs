@@ -14,7 +14,7 @@ use crate::{
 };
 use admit::Actor;
 use api::{
-    Error, FORMAT_VERSION, Name, Result,
+    ClusterState, Error, FORMAT_VERSION, Name, Result,
     cluster::{store_key, upgrade::ClusterUpgrade},
     collections::Order as _,
     object::{ObjectKind, ObjectRef},
@@ -83,26 +83,43 @@ async fn names_where<T: DeserializeOwned>(cluster: &Cluster, prefix: &str, is_se
     Ok(names)
 }
 
-/// Returns the objects without metadata and the metadata without objects, each with whether the object exists. Apps come first,
-/// because they own other objects.
+/// Returns the objects without metadata and the metadata without objects, each with whether the object exists. Owners come first.
+///
+/// An earlier release of this format keeps no metadata for sites, so it may also have left a site with the wrong owner.
 fn mismatches(cached: &CachedState) -> Vec<(ObjectRef, bool)> {
-    let stored: BTreeSet<_> = cached.revisions.keys().filter_map(|key| ObjectRef::of_store_key(key)).collect();
-    let described: BTreeSet<_> = cached.state.metadata.keys().filter_map(|path| ObjectRef::of_path(path)).collect();
+    let state = &cached.state;
+    let sites = || state.records.of_kind(Kind::Webserver).flat_map(|record| record.site_objects()).map(|(site, _)| site);
+    let stored: BTreeSet<_> = cached.revisions.keys().filter_map(|key| ObjectRef::of_store_key(key)).chain(sites()).collect();
+    let described: BTreeSet<_> = state.metadata.keys().filter_map(|path| ObjectRef::of_path(path)).collect();
     let mut all: Vec<_> =
         stored.symmetric_difference(&described).map(|object| (object.clone(), stored.contains(object))).collect();
-    all.order_by_key(|(object, _)| object.kind != ObjectKind::App);
+    let is_outdated =
+        |site: &ObjectRef| state.metadata.get(&site.path()).is_some_and(|own| own.owner != expected_owner(state, site));
+    all.extend(sites().filter(is_outdated).map(|site| (site, true)));
+    all.order_by_key(|(object, _)| !matches!(object.kind, ObjectKind::App | ObjectKind::Stack));
     all
+}
+
+/// Returns the owner that a site's metadata must have. An earlier release names a site's stack only in the web server's record.
+fn expected_owner(state: &ClusterState, site: &ObjectRef) -> Option<ObjectRef> {
+    match state.site_entries(&site.name).into_iter().find_map(|(_, entry)| entry.owner.as_ref()) {
+        Some(owner) => Some(state.metadata.get(&ObjectRef::new(ObjectKind::Stack, &owner.stack).path())?.reference()),
+        None => state.metadata.get(&site.path())?.owner.clone().filter(|owner| owner.kind != ObjectKind::Stack),
+    }
 }
 
 fn repair(txn: &mut Transaction, object: &ObjectRef, exists: bool) -> Result<()> {
     txn.update_metadata(object, exists)?;
-    if !exists || !matches!(object.kind, ObjectKind::Container | ObjectKind::Other(Kind::Db)) {
-        return Ok(());
-    }
-    match txn.app_with_part(&object.name) {
-        Some(app) => txn.set_owner(object, &ObjectRef::new(ObjectKind::App, app)),
-        None => Ok(()),
-    }
+    let app = match object.kind {
+        ObjectKind::Container | ObjectKind::Other(Kind::Db) if exists => txn.app_with_part(&object.name),
+        ObjectKind::Site if exists => {
+            let owner = expected_owner(txn.unexpanded(), object);
+            txn.edit_metadata(object, |metadata| metadata.owner = owner)?;
+            txn.app_with_site(object)
+        }
+        _ => None,
+    };
+    app.map_or(Ok(()), |app| txn.set_owner(object, &ObjectRef::new(ObjectKind::App, app)))
 }
 
 #[cfg(test)]
@@ -143,6 +160,28 @@ mod tests {
         store.commit(Commit::new().delete("container/c2")).await.unwrap();
         assert!(first.remove("container/c2").is_some());
         assert_eq!(sample::open(store, &Scope::new()).await.state().metadata, first);
+    }
+
+    #[tokio::test]
+    async fn sites_of_an_earlier_release_get_metadata_with_their_owners() {
+        use serde_json::json;
+        let (store, mut app) = (sample::store().await, sample::app());
+        app["url"] = "https://blog.test".into();
+        let stack = api::stack::Stack { name: "shop".parse().unwrap(), revision: 1, history: Vec::new(), confirm_by: None };
+        let owners = Commit::new().put(format!("{}blog", store_key::APPS), app.to_string());
+        store.commit(owners.put(format!("{}shop", store_key::STACKS), json!(stack).to_string())).await.unwrap();
+        // In the second round, the earlier release has run again and given the stack another site.
+        for (of_stack, plain) in [("a.test", "b.test"), ("b.test", "a.test")] {
+            let to_app = json!({"backend": "blog.app:80"});
+            let sites = json!({"blog.test": to_app, plain: to_app, of_stack: {"backend": "web:80", "owner": {"stack": "shop"}}});
+            let spec = json!({"server": "s1", "image": {"name": "web"}, "sites": sites});
+            let record = json!({"name": "edge", "kind": "webserver", "spec": spec, "generation": 1, "created": 1, "changed": 1});
+            store.commit(Commit::new().put("noun/webserver/edge", record.to_string())).await.unwrap();
+            let state = sample::open(store.clone(), &Scope::new()).await.state();
+            let owner = |host: &str| state.metadata[&format!("site/{host}")].owner.clone();
+            let reference = |path: &str| Some(state.metadata[path].reference());
+            assert_eq!(["blog.test", of_stack, plain].map(owner), [reference("app/blog"), reference("stack/shop"), None]);
+        }
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! The stored record of an operation. The `operation` crate runs it.
 
 use admit::Actor;
-use api::operation::OperationView;
+use api::{cluster::audit::AuditRecord, operation::OperationView};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -24,4 +24,10 @@ pub struct StoredOperation {
     /// Encrypted input, such as a registry's password. It is dropped when the operation ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Arc<str>>,
+    /// What counts against a quota until the operation ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reserved: Option<api::project::Reservation>,
+    /// The request that started the operation. The audit log attributes the changes of the steps to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<AuditRecord>,
 }

@@ -2,7 +2,10 @@
 
 use api::{
     Span, Timestamp,
-    cluster::{access::ApiGrant, console::IDLE_TIMEOUT},
+    cluster::{
+        access::{ApiGrant, Role},
+        console::IDLE_TIMEOUT,
+    },
     image::registry::Access,
 };
 use serde::{Deserialize, Serialize};
@@ -36,16 +39,49 @@ pub struct RegistryToken {
 
 /// The stored record of an API token.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(from = "StoredBearer", into = "StoredBearer")]
 pub struct BearerRecord {
     /// The token's role, description, addresses and repositories.
     pub grant: ApiGrant,
+    /// Whether a `deploy` role names a stack. It is not in the grant, because released clients refuse unknown fields there.
+    pub stack: bool,
     /// When the token expires.
     pub expires: Timestamp,
     /// The approximate time of the token's last use.
     pub last_used: Option<Timestamp>,
     /// Present if the token belongs to the web console.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<Session>,
+}
+
+/// The encoding of a [`BearerRecord`]. Earlier releases know the role `deploy` only for a job of the default project, and without a
+/// user. Any other such token has expired for them, so they can list and revoke it, but do not accept it.
+#[derive(Serialize, Deserialize)]
+struct StoredBearer {
+    grant: ApiGrant,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    stack: bool,
+    expires: Timestamp,
+    /// The real expiry of a token that earlier releases must refuse.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    valid_until: Option<Timestamp>,
+    last_used: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    session: Option<Session>,
+}
+
+impl From<BearerRecord> for StoredBearer {
+    fn from(BearerRecord { grant, stack, expires, last_used, session }: BearerRecord) -> Self {
+        let is_new =
+            matches!(&grant.role, Role::Deploy(target) if stack || grant.user.is_some() || !target.project().is_default());
+        let (expires, valid_until) = if is_new { (Timestamp(0), Some(expires)) } else { (expires, None) };
+        Self { grant, stack, expires, valid_until, last_used, session }
+    }
+}
+
+impl From<StoredBearer> for BearerRecord {
+    fn from(StoredBearer { grant, stack, expires, valid_until, last_used, session }: StoredBearer) -> Self {
+        Self { grant, stack, expires: valid_until.unwrap_or(expires), last_used, session }
+    }
 }
 
 /// What distinguishes a session of the web console from other API tokens.

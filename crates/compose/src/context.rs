@@ -61,6 +61,25 @@ pub struct Options {
     pub keep_unnamed_services: bool,
     /// Leaves the files of `env_file` unread, for callers that need no container's environment.
     pub skip_service_env_files: bool,
+    /// What `compose run` changes about its service.
+    pub run: Option<RunFlags>,
+}
+
+/// The flags of `compose run` whose values have the syntax of a file.
+#[derive(Clone, Default)]
+pub struct RunFlags {
+    pub service: String,
+    pub volumes: Vec<String>,
+    pub ports: Vec<String>,
+    /// Keeps the service's own ports.
+    pub service_ports: bool,
+    pub cap_add: Vec<String>,
+    pub cap_drop: Vec<String>,
+}
+
+impl RunFlags {
+    /// The file name in the positions of `volumes`.
+    pub const VOLUME: &str = "--volume";
 }
 
 /// The state of one load.

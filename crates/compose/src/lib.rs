@@ -32,7 +32,7 @@ pub mod translate;
 mod variables;
 pub mod yaml;
 
-pub use context::{Files, MemoryFiles, Options, Variables};
+pub use context::{Files, MemoryFiles, Options, RunFlags, Variables};
 pub use output::Format;
 pub use position::{Position, Warning};
 pub use project::{Listing, Project, Template, load, load_template};

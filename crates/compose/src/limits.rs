@@ -13,6 +13,8 @@ pub const KEY_BYTES_MAX: usize = 1024;
 pub const DOCUMENTS_MAX: usize = 100;
 /// Maximum number of values in a project, counting each copy that an alias, `extends` or `env_file` makes.
 pub const VALUES_MAX: usize = 1_000_000;
+/// The number of values that a copied mapping counts as. Even one with a single key takes the memory of about 15.
+pub const MAPPING_WEIGHT: usize = 20;
 /// Maximum amount of text in a project, in bytes, counting each copy and each substituted variable.
 pub const TEXT_BYTES_MAX: usize = 64 << 20;
 /// Maximum nesting of `${A:-${B:-…}}`.

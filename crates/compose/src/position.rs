@@ -41,10 +41,7 @@ impl Position {
 
     /// Returns an error about an unknown name, with the similar known names as its hint.
     pub fn unknown<'a>(&self, message: String, name: &str, known: impl IntoIterator<Item = &'a str>) -> Error {
-        match suggest::did_you_mean(&suggest::similar(name, known)) {
-            Some(hint) => self.error(message).hint(hint),
-            None => self.error(message),
-        }
+        self.error(message).did_you_mean(&suggest::similar(name, known))
     }
 }
 

@@ -71,8 +71,6 @@ pub struct Change {
     pub result: Option<fn(&Value) -> Vec<Block>>,
     /// The page to open afterwards. By default it is that of the operation in the response, or else [`Prompt::back`].
     pub next: Option<String>,
-    /// The apps whose default images are built before the request is sent.
-    pub builds: Vec<String>,
     /// Warnings that the preview shows.
     pub notes: Vec<String>,
 }
@@ -80,15 +78,6 @@ pub struct Change {
 impl Change {
     pub fn new(method: &'static str, path: String, command: &[&str]) -> Self {
         Self { method, path, command: command.iter().map(|word| (*word).to_owned()).collect(), ..Self::default() }
-    }
-
-    /// Returns the body for a dry run. An image that is yet to be built gets a name that the manager always accepts.
-    pub fn dry_run_body(&self) -> Value {
-        let mut body = self.body.clone();
-        if let Some(name) = body.pointer_mut("/image/name").filter(|_| !self.builds.is_empty()) {
-            *name = api::resource::ROOST_IMAGE.into();
-        }
-        body
     }
 }
 

@@ -11,3 +11,8 @@ pub use server::router;
 pub fn action_routes() -> impl Iterator<Item = &'static str> {
     screens::actions().map(|action| action.route)
 }
+
+/// Returns the path of each screen, for the test of what each role sees.
+pub fn screen_paths() -> impl Iterator<Item = &'static str> {
+    screens::screens().map(|screen| screen.path)
+}

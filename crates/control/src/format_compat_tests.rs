@@ -258,12 +258,14 @@ async fn a_cluster_of_every_format_opens_with_all_its_objects() {
         assert_plans_are_migrated(&before, &after);
         let expected = match format {
             1 => vec![store_key::FORMAT, store_key::LEADER],
-            api::FORMAT_VERSION => vec![store_key::LEADER],
+            // The sites get their metadata.
+            api::FORMAT_VERSION => vec![store_key::LAST_CHANGE, store_key::LEADER],
             _ => vec![store_key::FORMAT, store_key::LAST_CHANGE, store_key::LEADER],
         };
         assert_eq!(changed.collect::<Vec<_>>(), expected, "format {format}");
 
         let objects = before.iter().filter_map(|entry| ObjectRef::of_store_key(&entry.key));
+        let objects = objects.chain([ObjectRef::new(ObjectKind::Site, "shop.example.org")]);
         let all: Vec<_> = objects.map(|object| state.find_metadata(&object).unwrap()).collect();
         assert_eq!(all.iter().map(|metadata| metadata.uid).collect::<BTreeSet<_>>().len(), all.len());
         let absent: Vec<_> = ObjectKind::all().filter(|kind| all.iter().all(|metadata| metadata.kind != *kind)).collect();

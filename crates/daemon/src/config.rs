@@ -116,7 +116,7 @@ pub fn load_any_format() -> Option<Config> {
 }
 
 fn no_server() -> Error {
-    Error::not_found("this machine is no server of a cluster").hint("roost up -d, or roost join <token>")
+    Error::not_found("this machine is not a server of a cluster").hint("roost up -d, or roost join <token>")
 }
 
 /// Saves the configuration of a new server. Later changes go through [`Locked`].

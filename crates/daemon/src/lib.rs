@@ -220,7 +220,7 @@ fn require_root() -> Result<()> {
     if nix::unistd::geteuid().is_root() {
         return Ok(());
     }
-    Err(Error::new(Kind::NotAllowed, "this needs root").hint("repeat it with sudo"))
+    Err(Error::new(Kind::NotAllowed, "this command needs root").hint("repeat it with sudo"))
 }
 
 /// Prints a progress line with a check mark to standard error.

@@ -1,7 +1,7 @@
 //! Per-container resource counters from the kernel.
 
 use crate::Result;
-use model::{InstanceId, Name};
+use model::{InstanceId, Name, stream::ContainerProcess};
 use std::time::Duration;
 
 /// The statistics of a container's cgroup. Counters start at zero when the container starts, and sizes are in bytes.
@@ -41,4 +41,7 @@ pub struct Reading {
 pub trait Meter {
     /// Returns the current statistics. Fails if the container is not running.
     fn reading(&self, id: InstanceId, container: &Name) -> Result<Reading>;
+
+    /// Lists the container's processes, ordered by their ids. A container that is not running has none.
+    fn processes(&self, id: InstanceId, container: &Name) -> Vec<ContainerProcess>;
 }

@@ -39,16 +39,18 @@ pub struct DriverError {
     pub retryable: bool,
     /// The shell's exit code for a program that could not be started: 127 if it was not found, 126 if it is not executable.
     pub exit_code: Option<i32>,
+    /// Whether the call waits for something that a user has to provide. This does not count as a failed start.
+    pub is_waiting: bool,
 }
 
 impl DriverError {
     /// Creates an error after which a retry may succeed.
     pub fn retryable(message: impl Into<String>) -> Self {
-        Self { message: message.into(), retryable: true, exit_code: None }
+        Self { message: message.into(), retryable: true, exit_code: None, is_waiting: false }
     }
     /// Creates an error that a retry will not fix.
     pub fn fatal(message: impl Into<String>) -> Self {
-        Self { message: message.into(), retryable: false, exit_code: None }
+        Self { message: message.into(), retryable: false, exit_code: None, is_waiting: false }
     }
 }
 

@@ -179,6 +179,9 @@ pub struct PodStatus {
     pub started: Option<Timestamp>,
     /// Exit code of the first container's last run; 128 + signal number when killed by one.
     pub exit_code: Option<i32>,
+    /// Whether the last run ended because a container was killed for lack of memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub oom_killed: bool,
     /// An explanation of the state, such as an OOM kill or the reason why the pod could not start.
     pub message: Option<String>,
 }

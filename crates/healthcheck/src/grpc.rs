@@ -43,7 +43,7 @@ async fn read_body(body: &mut RecvStream) -> Result<Vec<u8>, String> {
         let chunk = chunk.map_err(|error| error.to_string())?;
         text.extend_from_slice(&chunk);
         if text.len() > MAX_RESPONSE_BYTES {
-            return Err("answered more than a status".to_owned());
+            return Err("sent a response that is too long for a health status".to_owned());
         }
         body.flow_control().release_capacity(chunk.len()).map_err(|error| error.to_string())?;
     }
@@ -88,8 +88,8 @@ fn parse_response(message: &[u8]) -> Result<(), String> {
     match message {
         [0, _, _, _, _, 0x08, SERVING] => Ok(()),
         [0, _, _, _, _, 0x08, other] => Err(format!("says that it does not serve (status {other})")),
-        [0, 0, 0, 0, 0] => Err("does not know whether it serves".to_owned()),
-        _ => Err("answered something that is no status".to_owned()),
+        [0, 0, 0, 0, 0] => Err("reported the health status UNKNOWN".to_owned()),
+        _ => Err("sent a response that is not a health status".to_owned()),
     }
 }
 

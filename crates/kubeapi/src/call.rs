@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use admit::access::Actor;
 use kubeobject::path::Target;
-use service::Services;
+use service::{Services, namespace_view::Namespaces};
 
 /// A request without its headers and body.
 #[derive(Clone)]
@@ -18,6 +18,11 @@ pub struct Call {
 }
 
 impl Call {
+    /// Reads the current revision of the cluster.
+    pub fn namespaces(&self) -> Namespaces {
+        Namespaces::read(&self.services.cluster)
+    }
+
     /// Returns the first value of a query parameter, unless it is empty.
     pub fn parameter(&self, key: &str) -> Option<&str> {
         self.query.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())

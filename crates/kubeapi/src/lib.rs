@@ -2,7 +2,6 @@
 
 mod cache;
 mod call;
-mod observed;
 mod pod_row;
 mod present;
 mod read;

@@ -71,7 +71,7 @@ impl Presenter {
         let mut object = entry.object();
         // A deleted Secret has no data, and a caller that may only write a Secret gets none.
         if self.kind() == Kind::Secret
-            && let Err(failure) = self.call.services.manifests.reveal(&source.actor, source.key.project, &mut object)
+            && let Err(failure) = self.call.services.manifests.reveal(&source.actor, source.project, &mut object)
             && !matches!(failure.reason, Reason::NotFound | Reason::Forbidden)
         {
             return Err(failure);

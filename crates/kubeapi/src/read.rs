@@ -20,7 +20,7 @@ pub async fn look_up(cache: &Cache, call: &Call, name: &str) -> Result<Lookup> {
     let sources = Source::all(call);
     let collection = cache.current(call, &sources).await?;
     let source = sources.first().filter(|_| visible_names(call).is_none_or(|names| names.contains(name)));
-    let found = source.and_then(|source| Some(Found::new(source, collection.get(source.key, name)?)));
+    let found = source.and_then(|source| Some(Found::new(source, collection.get(source.project, name)?)));
     Ok(Lookup { found: found.ok_or_else(|| Failure::not_found(call.target.resource.kind, name)), version: collection.version })
 }
 
@@ -73,8 +73,8 @@ impl Page {
         let visible = visible_names(call);
         let mut page = Self { objects: Vec::new(), metadata: json!({"resourceVersion": version.to_string()}) };
         for source in sources.iter().filter(|source| source.namespace.as_str() >= namespace) {
-            collection.check_version(source.key, version)?;
-            for entry in collection.entries_at(source.key, version, if source.namespace == namespace { name } else { "" }) {
+            collection.check_version(source.project, version)?;
+            for entry in collection.entries_at(source.project, version, if source.namespace == namespace { name } else { "" }) {
                 if !selection.matches(entry) || visible.as_ref().is_some_and(|names| !names.contains(&*entry.name)) {
                     continue;
                 }

@@ -25,7 +25,8 @@ pub fn json(status: StatusCode, value: &Value) -> Response {
 }
 
 pub fn failure(failure: &Failure) -> Response {
-    json(StatusCode::from_u16(failure.reason.code()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), &failure.to_status())
+    let status = StatusCode::from_u16(failure.reason.code()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    text(status, wire::server::reader().to_vec(&failure.to_status()).unwrap_or_default().into())
 }
 
 pub fn not_allowed() -> Failure {

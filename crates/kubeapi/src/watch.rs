@@ -1,16 +1,18 @@
 //! Watches. The response body drives its watch, so a slow client queues no changes, and gets status 410 if it falls behind the log.
 
 use api::collections::{CollectMap as _, Order as _};
+use api::project::ProjectId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{body::Body, http::StatusCode, response::Response};
 use kubeobject::{Failure, Kind, Result};
 use serde_json::{Value, json};
-use service::updates::{Interest, Updates};
+use service::scoped::{ScopedCluster, ScopedUpdates};
+use service::updates::Interest;
 use tokio::time::{Instant, sleep_until};
 
-use crate::cache::{Cache, Change, Collection, Found, Key, Source, expired};
+use crate::cache::{Cache, Change, Collection, Found, Source, expired};
 use crate::present::Presenter;
 use crate::reply;
 use crate::selection::{Selection, number, visible_names};
@@ -33,13 +35,13 @@ struct Event {
     found: Found,
 }
 
-type Sources = BTreeMap<Key, Arc<Source>>;
+type Sources = BTreeMap<ProjectId, Arc<Source>>;
 
 struct Watch {
     cache: Cache,
     presenter: Presenter,
     selection: Selection,
-    updates: Updates,
+    updates: ScopedUpdates,
     /// The projects whose objects the client knows.
     sources: Sources,
     /// The Namespaces that the caller has been allowed to see. It still learns of their deletion, which ends that right.
@@ -61,7 +63,7 @@ pub async fn serve(cache: &Cache, presenter: Presenter) -> Result<Response> {
     let mut watch = Watch {
         cache: cache.clone(),
         selection: Selection::of(call)?,
-        updates: Updates::new(&call.services.cluster),
+        updates: ScopedCluster::new(&call.services.cluster, call.actor.clone()).updates(),
         sources: Sources::new(),
         namespaces: BTreeSet::new(),
         version: 0,
@@ -97,7 +99,7 @@ impl Watch {
         if self.version < collection.project_deleted && (spans_projects || sources.is_empty() || visible_names(call).is_some()) {
             return Err(expired(self.version));
         }
-        self.sources = by_key(&sources);
+        self.sources = by_project(&sources);
         self.enqueue(&collection, &sources)
     }
 
@@ -105,10 +107,10 @@ impl Watch {
         let call = &self.presenter.call;
         self.updates.read();
         let mut sources = Source::all(call);
-        let readable = by_key(&sources);
+        let readable = by_project(&sources);
         // A deleted project is refreshed once more, which reports the deletion of its objects.
-        for lost in self.sources.values().filter(|source| !readable.contains_key(&source.key)) {
-            if lost.exists(&call.services.cluster.state()) {
+        for lost in self.sources.values().filter(|source| !readable.contains_key(&source.project)) {
+            if call.namespaces().view(&lost.actor, call.target.resource.kind).exists() {
                 return Err(expired(self.version));
             }
             sources.push(Arc::clone(lost));
@@ -123,12 +125,12 @@ impl Watch {
     fn enqueue(&mut self, collection: &Collection, sources: &[Arc<Source>]) -> Result<()> {
         let mut events = Vec::new();
         for source in sources {
-            if let Some(known) = self.sources.get_mut(&source.key) {
+            if let Some(known) = self.sources.get_mut(&source.project) {
                 *known = Arc::clone(source);
-                collection.check_version(source.key, self.version)?;
+                collection.check_version(source.project, self.version)?;
             } else {
                 let entries =
-                    collection.entries_at(source.key, collection.version, "").filter(|entry| self.selection.matches(entry));
+                    collection.entries_at(source.project, collection.version, "").filter(|entry| self.selection.matches(entry));
                 events.extend(entries.map(|entry| Event {
                     verb: "ADDED",
                     version: entry.version,
@@ -153,7 +155,7 @@ impl Watch {
 
     /// Returns what a change means to this watch. An object that enters or leaves the selection is added or deleted.
     fn event(&self, change: &Change) -> Option<Event> {
-        let source = self.sources.get(&change.key)?;
+        let source = self.sources.get(&change.project)?;
         let (verb, entry) = match [&change.old, &change.new].map(|one| one.as_ref().filter(|entry| self.selection.matches(entry)))
         {
             [None, None] => return None,
@@ -230,6 +232,6 @@ impl Watch {
     }
 }
 
-fn by_key(sources: &[Arc<Source>]) -> Sources {
-    sources.iter().map(|source| (source.key, Arc::clone(source))).collect_map()
+fn by_project(sources: &[Arc<Source>]) -> Sources {
+    sources.iter().map(|source| (source.project, Arc::clone(source))).collect_map()
 }

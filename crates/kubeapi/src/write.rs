@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use api::resource::{Spec, manifest::Manifest};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::Response;
@@ -46,6 +45,7 @@ pub async fn read_change(request: Request) -> Result<Change> {
 }
 
 pub fn is_dry_run(call: &Call) -> Result<bool> {
+    cluster::audit::mark_dry_run(call.parameter("dryRun") == Some("All"));
     match call.parameter("dryRun") {
         None => Ok(false),
         Some("All") => Ok(true),
@@ -98,11 +98,8 @@ pub async fn store(cache: &Cache, presenter: &Presenter, request: Request) -> Re
 
 /// Adds the status, the version and the other derived fields, so that `kubectl diff` shows only what the request changes.
 fn complete_dry_run(call: &Call, found: &Found, object: &mut Value) {
-    let (state, served) = (call.services.cluster.state(), found.entry.object());
-    let name = Manifest::record_name(call.target.resource.kind.as_str(), &found.entry.name);
-    let name = name.and_then(|name| found.source.key.project.qualify_name(&name)).ok();
-    let record = name.and_then(|name| state.records.get(api::resource::Kind::Manifest, &name));
-    if let Some(Spec::Manifest(manifest)) = record.map(|record| &record.spec) {
+    let (namespaces, served) = (call.namespaces(), found.entry.object());
+    if let Some(manifest) = namespaces.view(&found.source.actor, call.target.resource.kind).manifest(&found.entry.name) {
         add_derived(object, &served, &manifest.document);
     }
     if let Some((fields, status)) = object.as_object_mut().zip(served.get("status")) {
@@ -145,6 +142,7 @@ impl<'a> Deleter<'a> {
             Value::Array(stages) if stages.iter().all(|stage| stage == "All") => !stages.is_empty(),
             _ => return Err(Failure::new(Reason::Invalid, "dryRun must be a list that contains only All")),
         };
+        cluster::audit::mark_dry_run(in_body);
         Ok(Self { call, options, dry_run: is_dry_run(call)? || in_body })
     }
 
@@ -177,7 +175,7 @@ pub async fn delete(cache: &Cache, presenter: &Presenter, name: &str, body: Valu
     let after = look_up(cache, call, name).await?;
     let is_forced = !deleter.dry_run && deleter.options["gracePeriodSeconds"] == 0;
     if is_forced && let Ok(found) = &after.found {
-        cache.lock(resource.kind).await.forget_terminating(found.source.key, name);
+        cache.lock(resource.kind).await.forget_terminating(found.source.project, name);
     }
     let uid = before.found.as_ref().map(|found| found.entry.uid.to_string()).unwrap_or_default();
     // Generated clients expect the object for these kinds, and a status for the others.

@@ -14,6 +14,9 @@ pub enum Reason {
     BadRequest,
     Unauthorized,
     Forbidden,
+    /// The cluster's state rules the request out, as a full quota does. It is not a `Conflict`, which clients repeat without end.
+    #[serde(rename = "Forbidden")]
+    Refused,
     NotFound,
     MethodNotAllowed,
     NotAcceptable,
@@ -34,7 +37,7 @@ impl Reason {
         match self {
             Self::BadRequest => 400,
             Self::Unauthorized => 401,
-            Self::Forbidden => 403,
+            Self::Forbidden | Self::Refused => 403,
             Self::NotFound => 404,
             Self::MethodNotAllowed => 405,
             Self::NotAcceptable => 406,
@@ -60,6 +63,16 @@ pub struct Cause {
     pub message: String,
 }
 
+/// A field whose value has the wrong type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WrongType {
+    /// The field's path, such as `spec.replicas`.
+    pub field: String,
+    /// A description of the right type, such as `a list`.
+    pub expected: &'static str,
+    pub expects_string: bool,
+}
+
 /// A refused or failed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
@@ -68,11 +81,13 @@ pub struct Failure {
     /// The kind and name of the object that the failure is about.
     pub object: Option<(Kind, String)>,
     pub causes: Vec<Cause>,
+    /// The field whose value has the wrong type, if that is the failure. The `Status` object does not have it.
+    pub wrong_type: Option<Box<WrongType>>,
 }
 
 impl Failure {
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
-        Self { reason, message: message.into(), object: None, causes: Vec::new() }
+        Self { reason, message: message.into(), object: None, causes: Vec::new(), wrong_type: None }
     }
 
     pub fn bad_request(message: impl Into<String>) -> Self {
@@ -92,7 +107,7 @@ impl Failure {
     pub fn invalid(kind: Kind, name: &str, causes: Vec<Cause>) -> Self {
         let lines: Vec<_> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
         let message = format!("{} {name:?} is invalid: {}", kind.preferred().with_group(kind.as_str()), lines.join("; "));
-        Self { reason: Reason::Invalid, message, object: Some((kind, name.to_owned())), causes }
+        Self { reason: Reason::Invalid, message, object: Some((kind, name.to_owned())), causes, wrong_type: None }
     }
 
     /// Returns the `Status` object.

@@ -22,6 +22,7 @@ mod command;
 pub mod command_line;
 mod debian;
 pub mod network;
+pub mod release;
 mod rng;
 mod rootfs;
 mod server;

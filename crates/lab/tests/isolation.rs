@@ -334,7 +334,7 @@ fn the_memory_limit_is_enforced() {
     let lab = fixture();
     let greedy = ["--", "/bin/dd", "if=/dev/zero", "of=/dev/null", "bs=64M", "count=1"];
     let out = lab.roost(&[&["run", "greedy", "tiny", "--memory", "16M"], &greedy[..]].concat()).assert_code(137);
-    let sentence = "killed for want of memory: it reached its limit of 16M";
+    let sentence = "killed for lack of memory: it reached its limit of 16M";
     assert!(out.stderr.contains(sentence), "{out}");
     assert!(lab.ok(&["why", "greedy"]).stdout.contains(sentence));
     let view = lab.container("greedy");

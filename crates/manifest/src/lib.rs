@@ -28,5 +28,4 @@ mod write;
 pub use host::{Entry, Host, MemoryHost};
 pub use read::{File, Format, Namespace, Naming, Stack, detect_format, load, parse_pod};
 pub use schema::schema;
-pub use shape::DEFAULT_IMAGE_PREFIX;
 pub use write::export;

@@ -21,6 +21,7 @@ pub mod path;
 pub mod plan;
 pub mod primitives;
 pub mod project;
+pub mod reader;
 pub mod report;
 pub mod resource;
 pub mod spec;

@@ -22,6 +22,7 @@
 //! | `GET /v1/containers/{target}/logs` | → NDJSON of `stream::LogLine` |
 //! | `GET /v1/logs/{jobs}` | → NDJSON of `stream::job_logs::JobLogEntry` |
 //! | `GET/PUT /v1/containers/{target}/archive?path=` | tar |
+//! | `GET /v1/containers/{target}/processes` | → `Vec<stream::ContainerProcess>` |
 //! | `GET /v1/containers/{target}/size` | → `view::SizeView` |
 //! | `POST /v1/containers/{target}/{commit,clone}` | `view::CommitRequest`, `view::CloneRequest` → NDJSON of `image::ImageProgress` |
 //! | `GET/POST /v1/containers/{target}/snapshots`, `DELETE …/snapshots/{name}`, `POST …/snapshots/{name}/restore` | `view::SnapshotRequest` → NDJSON of `image::ImageProgress` |
@@ -71,6 +72,7 @@
 //! | `GET /v1/logs/{jobs}` | → NDJSON of `stream::job_logs::JobLogEntry`, for the instances that are or were on this server |
 //! | `GET /v1/former?name=`, `GET /v1/former/{id}/logs` | the most recently removed instance with this name, and its logs |
 //! | `GET/PUT /v1/instances/{id}/archive?path=` | tar |
+//! | `GET /v1/instances/{id}/processes` | → `Vec<stream::ContainerProcess>` |
 //! | `GET /v1/instances/{id}/size` | → `view::SizeView` |
 //! | `POST /v1/instances/{id}/commit` | `view::CommitOrder` → NDJSON of `image::ImageProgress` |
 //! | `POST /v1/transfers:{send,receive}` | `transfer::InstanceFiles`; upgrade to the frames of `treesync` |

@@ -33,16 +33,16 @@ pub enum Error {
     #[error("bird refused its configuration: {0}")]
     BadRoutes(String),
     /// The bridge does not exist yet.
-    #[error("bridge {0} is not there: the server's network has to be made before its pods'")]
+    #[error("bridge {0} does not exist: the server's network must be set up before a pod can join it")]
     NoBridge(String),
     /// The interface of a network on a LAN is missing or down.
     #[error("this server has no interface {0} that is up: bring it up, or keep the network to other servers with --servers")]
     NoInterface(String),
     /// No interface has the server's own address.
-    #[error("no interface of this server has the address {0} that its tunnel shall use")]
+    #[error("no interface of this server has the address {0} that its tunnel needs")]
     NoUnderlay(std::net::IpAddr),
     /// The underlay's MTU is too small for a tunnel.
-    #[error("the interface with address {local} passes packets of {mtu} bytes: too few for a tunnel")]
+    #[error("the interface with address {local} has an MTU of {mtu}, which is too small for a tunnel")]
     NarrowUnderlay {
         /// The server's underlay address.
         local: std::net::IpAddr,

@@ -45,7 +45,7 @@ use model::{
     spec::NetworkMode,
 };
 use optional_feature::{FeatureActions, OptionalFeature};
-use pods::{Pods, namespace::ParentNamespace};
+use pods::{Pods, namespace::ParentNamespace, redirects::Redirects};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -122,6 +122,7 @@ pub struct KernelNetwork {
     state: Mutex<State>,
     /// The desired links of each pod, remembered so that they can be repaired after another program changes them.
     links: Mutex<BTreeMap<InstanceId, PodLink>>,
+    redirects: Mutex<Redirects>,
     /// Whether the store's port is closed to pods, according to the latest [`Dataplane`].
     closes_store_port: AtomicBool,
     /// The same for the web console's port.
@@ -178,6 +179,7 @@ impl KernelNetwork {
             slots: build_network::Slots::default(),
             state: Mutex::new(state),
             links: Mutex::default(),
+            redirects: Mutex::default(),
             closes_store_port: AtomicBool::new(false),
             closes_console_port: AtomicBool::new(false),
             has_stale_lan_filters: AtomicBool::new(false),
@@ -201,6 +203,7 @@ impl KernelNetwork {
         if self.has_stale_lan_filters.swap(false, Ordering::SeqCst) {
             self.reload_lan_filters();
         }
+        let _sockets = self.redirects().apply(dataplane, &self.options.netns_dir);
         Ok(Applied { links, rules })
     }
 
@@ -229,7 +232,7 @@ impl KernelNetwork {
 
     fn apply_links(&self, state: &mut State, dataplane: &Dataplane) -> Result<usize> {
         let now = base::env::instant();
-        let mut wanted = Dataplane { routes: Vec::new(), projects: None, ..dataplane.clone() };
+        let mut wanted = Dataplane { routes: Vec::new(), projects: None, redirects: BTreeMap::new(), ..dataplane.clone() };
         // Skip networks on a physical LAN, whose only interfaces on the server are those of their pods.
         wanted.segments.retain(|segment| segment.lan().is_none());
         state.disturbed |= self.events.take_changed() || self.has_lost_links();
@@ -290,6 +293,10 @@ impl KernelNetwork {
         delegated.iter().any(|link| self.pods().has_lost_link(link))
     }
 
+    fn redirects(&self) -> MutexGuard<'_, Redirects> {
+        self.redirects.lock().ignore_poison()
+    }
+
     fn pod_links(&self) -> MutexGuard<'_, BTreeMap<InstanceId, PodLink>> {
         self.links.lock().ignore_poison()
     }
@@ -301,7 +308,7 @@ impl KernelNetwork {
         let found = self.firewall_conflicts(&mut state);
         let companions =
             [&state.encrypted, &state.bgp, &state.ipv6].into_iter().filter_map(|companion| companion.problem.clone());
-        state.table.problem().into_iter().chain(companions).chain(found).collect()
+        state.table.problem().into_iter().chain(self.redirects().problem()).chain(companions).chain(found).collect()
     }
 
     /// Returns the conflicts with other firewalls. Their rules are read again only after they or the networks have changed.
@@ -371,6 +378,9 @@ impl driver::Network for KernelNetwork {
             NetworkMode::Cluster | NetworkMode::Attached => self.pod_links().insert(link.id, link.clone()),
             NetworkMode::None | NetworkMode::Host => self.pod_links().remove(&link.id),
         };
+        if matches!(link.network, NetworkMode::Cluster | NetworkMode::Attached) {
+            let _socket = self.redirects().add(link, &self.options.netns_dir);
+        }
         // A concurrent reload of the filters has missed this pod, because it was not recorded yet.
         if pods.control_ports != self.control_ports() {
             self.has_stale_lan_filters.store(true, Ordering::SeqCst);
@@ -379,6 +389,7 @@ impl driver::Network for KernelNetwork {
     }
 
     fn remove_pod(&self, id: InstanceId) -> driver::Result<()> {
+        self.redirects().remove(id);
         let former = self.pod_links().remove(&id);
         Ok(self.pods().remove(id, former.as_ref())?)
     }
@@ -401,6 +412,7 @@ impl driver::Network for KernelNetwork {
         (state.links, state.mtu, state.segments) = (None, None, None);
         (state.encrypted, state.bgp) = (OptionalFeature::default(), OptionalFeature::default());
         self.pod_links().clear();
+        *self.redirects() = Redirects::default();
         let (pods, links, rules) = (self.pods().clear(), links::clear(&self.netlink), state.table.clear());
         drop(state);
         let companions = self.close_encrypted().and(self.stop_bgp()).and(ipv6::clear(&self.netlink)).map(drop);

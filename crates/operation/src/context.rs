@@ -4,6 +4,7 @@ use crate::{follow::Operations, stored};
 use admit::Actor;
 use api::{
     Error, Result,
+    cluster::audit::{AuditRecord, OpenRequest},
     operation::{OperationProgress, OperationState},
 };
 use cluster::{CachedState, Transaction, operation_record::StoredOperation};
@@ -18,13 +19,14 @@ pub struct Context<D> {
     data: PhantomData<fn() -> D>,
 }
 
-/// Restores the identity that opened a console session. It is stored in the operation's view, but not with its actor.
-fn with_opener(mut operation: Arc<StoredOperation>) -> Arc<StoredOperation> {
-    let shown = operation.actor.to_string();
-    if shown != operation.view.actor {
-        let own = Arc::make_mut(&mut operation);
-        own.actor.opened_by = Some(Arc::from(own.view.actor.as_str()));
+/// Restores what is stored with the operation, but not with its actor: the request, and who opened a console session.
+fn with_origin(mut operation: Arc<StoredOperation>) -> Arc<StoredOperation> {
+    let StoredOperation { actor, view, request, .. } = Arc::make_mut(&mut operation);
+    if actor.to_string() != view.actor {
+        actor.opened_by = Some(Arc::from(view.actor.as_str()));
     }
+    let record = request.clone().map(|record| AuditRecord { operation: Some(view.id.clone()), ..record });
+    actor.request = record.map(|record| Arc::new(OpenRequest::new(record)));
     operation
 }
 
@@ -36,7 +38,7 @@ impl<D> Clone for Context<D> {
 
 impl<D: Serialize + DeserializeOwned> Context<D> {
     pub(crate) fn new(operations: Operations, started: Arc<StoredOperation>) -> Self {
-        Self { operations, started: with_opener(started), data: PhantomData }
+        Self { operations, started: with_origin(started), data: PhantomData }
     }
 
     pub fn id(&self) -> &str {

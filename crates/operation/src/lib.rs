@@ -18,5 +18,5 @@ mod tests;
 pub use context::Context;
 pub use follow::Operations;
 pub use procedure::Procedure;
-pub use record::{Start, cancel, data_of, in_progress, start};
+pub use record::{Start, cancel, data_of, in_progress, reserve, start};
 pub use runner::Runner;

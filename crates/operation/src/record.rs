@@ -64,9 +64,25 @@ pub fn start<P: Procedure>(txn: &mut Transaction, new: Start<P>) -> Result<Strin
         metadata: None,
     };
     let (actor, epoch, data) = (txn.actor().clone(), txn.epoch(), to_value(&new.data)?);
-    txn.put(&StoredOperation { view, actor, cursor: 0, epoch, cancelled: false, data, secret: new.secret })?;
+    let request = txn.request().map(|request| request.record());
+    txn.put(&StoredOperation {
+        view,
+        request,
+        actor,
+        cursor: 0,
+        epoch,
+        cancelled: false,
+        data,
+        secret: new.secret,
+        reserved: None,
+    })?;
     txn.set_operation(&id);
     Ok(id)
+}
+
+/// Stages what an operation holds of a project's quota until it ends.
+pub fn reserve(txn: &mut Transaction, id: &str, reservation: api::project::Reservation) -> Result<()> {
+    txn.put(&StoredOperation { reserved: Some(reservation), ..find(&txn.cached(), id)? })
 }
 
 /// Stages the cancellation of an operation, which is then undone. Does nothing if it is already being undone or has failed.
@@ -133,6 +149,7 @@ pub(crate) fn advance<P: Procedure>(txn: &mut Transaction, mut operation: Stored
         (_, undone) => {
             if let Some((problem, error)) = undone.as_ref().err().zip(view.error.as_mut()) {
                 error.details.push(format!("step {} could not be undone: {problem}", step.name));
+                error.reason = Some(api::Reason::NotUndone);
             }
             step.state = match (step.state, undone) {
                 (StepState::Done | StepState::Running, Ok(())) => StepState::Undone,
@@ -157,7 +174,10 @@ fn finish<P: Procedure>(txn: &mut Transaction, mut operation: StoredOperation) -
     operation.view.result = data_of::<P>(&operation).ok().map(|data| P::result(&data));
     (operation.view.finished, operation.data, operation.secret) = (Some(txn.now()), Value::Null, None);
     let mut older: Vec<_> = txn.cached().operations.values().filter(|one| one.view.state.is_finished()).cloned().collect();
-    older.sort_by_key(|one| std::cmp::Reverse(one.view.finished));
+    // Scheduled snapshots are dropped first, so that a frequent schedule does not displace what users have requested.
+    older.sort_by_key(|one| {
+        (one.view.kind == OperationKind::Snapshot && one.request.is_none(), std::cmp::Reverse(one.view.finished))
+    });
     older.iter().skip(MAX_FINISHED - 1).try_for_each(|old| txn.remove(old))?;
     txn.put(&operation)
 }

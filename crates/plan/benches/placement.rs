@@ -186,6 +186,7 @@ fn with_all_ready(mut state: ClusterState) -> ClusterState {
         checks: BTreeMap::new(),
         started_with: BTreeMap::new(),
         undelivered: false,
+        awaits_bundle: false,
         last_crash: None,
         previous_start: None,
         containers: Default::default(),

@@ -13,6 +13,7 @@
 pub mod autoscale;
 pub mod backup;
 pub mod cluster_upgrade;
+pub mod diagnosis;
 pub mod drill;
 mod explain;
 pub mod fleets;
@@ -36,11 +37,11 @@ pub use explain::service_chain::{ChainBuilder, ProbeResults};
 pub use explain::why::remedy;
 pub use network::dns_names::{address, name_table};
 pub use network::ipv6::ipv6_addresses;
-pub use network::job_vip::virtual_address;
+pub use network::job_vip::{virtual_address, virtual_addresses};
 pub use network::lease::validate_attachments;
 pub use network::mesh::{Origin, detect_nat};
 pub use network::published_ports::{
-    choose_ports, port_conflicts, port_publisher, ports_in_use, ports_taken, store_port_publisher,
+    choose_ports, port_conflicts, port_publisher, ports_in_use, ports_taken, store_port_publisher, wireguard_port_publisher,
 };
 pub use network::routes::routes;
 pub use network::services::{Offering, RunningOffer, check_state, offerings, offerings_on, services};

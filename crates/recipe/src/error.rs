@@ -100,17 +100,17 @@ pub enum Problem {
     Insecure,
     #[error("HEALTHCHECK NONE takes no arguments, but {rest} follows: remove it, or write HEALTHCHECK CMD {rest}")]
     HealthcheckNone { rest: String },
-    #[error("--{flag}={text} is no duration: write a number with its unit, as in 30s or 1m30s")]
+    #[error("--{flag}={text} is not a duration: write a number with its unit, as in 30s or 1m30s")]
     Duration { flag: &'static str, text: String },
     #[error("--{flag}={text} is less than a millisecond: write 1ms or more, or 0s for the default")]
     ShortDuration { flag: &'static str, text: String },
-    #[error("--retries={text} is no number: write how many failures in a row make it unhealthy, as in 3")]
+    #[error("--retries={text} is not a number: write how many failures in a row make it unhealthy, as in 3")]
     Retries { text: String },
-    #[error("{word} is no port: write a number from 1 to 65535, as in 80 or 53/udp, or a range, as in 8000-8010")]
+    #[error("{word} is not a port: write a number from 1 to 65535, as in 80 or 53/udp, or a range, as in 8000-8010")]
     Port { word: String },
-    #[error("{text} is no signal: write a number from 1 to 64, or a name, as in SIG{near}")]
+    #[error("{text} is not a signal: write a number from 1 to 64, or a name, as in SIG{near}")]
     Signal { text: String, near: &'static str },
-    #[error("{text} are no permissions: write octal digits up to 7777, as in 755, or symbols, as in u=rwX,go=rX")]
+    #[error("{text} is not a file mode: write octal digits up to 7777, as in 755, or symbols, as in u=rwX,go=rX")]
     Mode { text: String },
     #[error("the ONBUILD trigger {text:?} cannot be used: {problem}")]
     Trigger { text: String, problem: Box<Problem> },
@@ -134,10 +134,10 @@ pub enum Problem {
     SeveralSources { instruction: &'static str, to: String },
     #[error("--checksum belongs to one URL: write one source that is a URL")]
     ChecksumSource,
-    #[error("{text} is no checksum: write sha256: and 64 hexadecimal digits")]
+    #[error("{text} is not a checksum: write sha256: and 64 hexadecimal digits")]
     Checksum { text: String },
 
-    #[error("{text} is no commit: write its hexadecimal digits")]
+    #[error("{text} is not a commit id: write its hexadecimal digits")]
     Commit { text: String },
 
     // Errors in `RUN --mount`.
@@ -183,15 +183,15 @@ pub enum Problem {
         "FROM {text} names no image, because a variable in it is empty: give it a default with ARG above, or pass --build-arg"
     )]
     EmptyBase { text: String },
-    #[error("FROM {text} is no image: {why}")]
+    #[error("FROM {text} is not valid: {why}")]
     BaseName { text: String, why: String },
-    #[error("{text:?} is no platform: write it like linux/amd64 or linux/arm64")]
+    #[error("{text:?} is not a platform: write it like linux/amd64 or linux/arm64")]
     Platform { text: String },
     #[error("{text:?} is a platform Roost does not build for: use linux/…")]
     NotLinux { text: String },
     #[error("{what}={name} is neither a stage above nor the name of an image{hint}")]
     UnknownFrom { what: &'static str, name: String, hint: String },
-    #[error("{what}={number} is no stage: they are numbered from 0, and there are {count}")]
+    #[error("{what}={number} is not a stage: stages are numbered from 0, and there are {count}")]
     StageNumber { what: &'static str, number: String, count: usize },
     #[error("{what} is empty: name a stage or an image")]
     EmptyFrom { what: &'static str },
@@ -219,7 +219,7 @@ pub enum Problem {
     TooManyVariables { max: usize },
 
     // Errors in glob patterns.
-    #[error("{pattern} is no pattern: {why}")]
+    #[error("{pattern} is not a valid pattern: {why}")]
     Pattern { pattern: String, why: &'static str },
     #[error("there are more than {max} patterns")]
     TooManyPatterns { max: usize },

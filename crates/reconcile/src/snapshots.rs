@@ -6,6 +6,7 @@ use api::{
     cluster::event::EventReason,
     image::{EXPIRE_LABEL, ImageRecord},
     object::{ObjectKind, ObjectRef},
+    operation::OperationKind,
     view::SnapshotRequest,
     volume::request::timestamped_name,
 };
@@ -63,6 +64,13 @@ async fn run_due_action(cluster: &Cluster, commits: &Commits, postponed: &Mutex<
     Outcome::RequeueAfter(due.since(now).duration())
 }
 
+/// Whether a snapshot of a container is being taken or restored, possibly since before a takeover.
+fn is_busy(cached: &CachedState, container: &str) -> bool {
+    let mut running = cached.operations.values().map(|one| &one.view).filter(|one| !one.state.is_finished());
+    running
+        .any(|one| matches!(one.kind, OperationKind::Snapshot | OperationKind::SnapshotRestore) && one.target.name == container)
+}
+
 /// Lists all pending actions with their due times. A schedule's newest snapshot does not expire until there is a newer one.
 fn pending_actions(cached: &CachedState) -> Vec<(Timestamp, Action)> {
     let (state, mut all, mut spared) = (&cached.state, Vec::new(), Vec::new());
@@ -75,11 +83,15 @@ fn pending_actions(cached: &CachedState) -> Vec<(Timestamp, Action)> {
             .into_iter()
             .rfind(|image| image.snapshot().is_some_and(|own| own.starts_with(PREFIX)));
         spared.extend(newest.map(|image| &image.name));
+        if is_busy(cached, name.as_str()) {
+            continue;
+        }
         all.push((newest.map_or(Timestamp(0), |image| image.created.after(schedule.every)), Action::Take(name.clone())));
     }
     let expiry = |image: &Arc<ImageRecord>| {
         let kept = image.snapshot().and(image.config.labels.get(EXPIRE_LABEL))?.parse().ok()?;
-        Some((image.created.after(Span(kept)), Action::Expire(image.name.clone())))
+        let is_free = image.source_container().is_none_or(|name| !is_busy(cached, name));
+        is_free.then(|| (image.created.after(Span(kept)), Action::Expire(image.name.clone())))
     };
     all.extend(state.images.values().filter(|image| !spared.contains(&&image.name)).filter_map(expiry));
     all
@@ -106,7 +118,7 @@ async fn perform(commits: &Commits, cached: &CachedState, action: &Action) -> Re
                 pause: true,
                 dry_run: false,
             };
-            return commits.take_snapshot(&ACTOR, &name.as_str().parse()?, &request).await.map(|_| schedule.every);
+            return commits.take_snapshot(&ACTOR, &name.as_str().parse()?, &request).await.map(|()| schedule.every);
         }
         Action::Unschedule(name) => commits.delete_stale_schedule(&ACTOR, name).await?,
     }

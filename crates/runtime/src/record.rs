@@ -78,6 +78,9 @@ pub struct ExitRecord {
     pub ended: Timestamp,
     /// Exit code of the first container.
     pub exit_code: i32,
+    /// Whether the last run ended because a container was killed for lack of memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub oom_killed: bool,
     /// The reason for the exit, if the code alone does not explain it.
     pub message: Option<String>,
     /// The exits of the containers that ran.
@@ -94,7 +97,7 @@ impl ExitRecord {
     /// Creates the record of a pod whose start failed, or whose shim was killed.
     pub fn failure(exit_code: i32, message: &str) -> Self {
         let ended = Timestamp(base::env::now_millis());
-        Self { started: None, ended, exit_code, message: Some(message.to_owned()), turns: BTreeMap::new() }
+        Self { started: None, ended, exit_code, message: Some(message.to_owned()), turns: BTreeMap::new(), oom_killed: false }
     }
 
     /// Reserves disk space for the exit record. The pod may still run if this fails.
@@ -185,7 +188,8 @@ mod tests {
         let new = path.with_extension(format!("new{}", std::process::id()));
         fs::create_dir(&new).unwrap();
         let message = Some("\u{1}".repeat(10_000));
-        let record = ExitRecord { started: None, ended: Timestamp(7), exit_code: 3, message, turns: BTreeMap::new() };
+        let record =
+            ExitRecord { started: None, ended: Timestamp(7), exit_code: 3, message, turns: BTreeMap::new(), oom_killed: false };
         record.write(&path).unwrap();
         let found: ExitRecord = read_json(&path).unwrap().unwrap();
         assert_eq!((found.ended, found.exit_code), (record.ended, 3));

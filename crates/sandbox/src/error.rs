@@ -54,7 +54,7 @@ pub enum SandboxError {
         why: String,
     },
     /// Another command held the sandbox's lock until the timeout.
-    #[error("sandbox \"{0}\" is held by another command that does not end")]
+    #[error("sandbox \"{0}\" is locked by another command that is still running")]
     Busy(String),
     /// The binary is at a path that the servers' own mounts would hide.
     #[error("servers cannot see the binary {0}: put it outside of /run, /proc, /sys, /dev/shm and /var/lib/roost")]

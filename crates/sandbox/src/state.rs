@@ -79,7 +79,7 @@ impl State {
             return Err(broken(format!("its state file has version {}, not {VERSION}", state.version)));
         }
         if state.boot != boot_id() {
-            return Err(broken("the machine was rebooted since".to_owned()));
+            return Err(broken("the machine was rebooted after the sandbox was created".to_owned()));
         }
         Ok(state)
     }

@@ -30,7 +30,7 @@ impl Explainer {
         let wait = manifest_wait(&state, &target.name);
         if let Some(cause) = wait.filter(|_| !is_workload && !state.servers.contains_key(&target.name)) {
             let answer = format!("{} has not been created, because its manifest waits", target.name);
-            return Ok(Explanation { answer, facts: vec![cause.to_owned()], fix: Some("see: roost manifest list".to_owned()) });
+            return Ok(Explanation::new(answer, vec![cause.to_owned()], Some("see: roost manifest list".to_owned())));
         }
         if !is_workload && actor.may(Verb::Inspect).is_err() {
             return Err(admit::target::no_container(&state, target));

@@ -6,7 +6,6 @@
 //! *Invariant:* nothing here knows how a request arrived. The HTTP API and the reconcilers are callers like any other.
 
 pub mod agents;
-pub mod apply;
 pub mod apps;
 pub mod autoscale;
 pub mod backups;
@@ -28,16 +27,18 @@ pub mod managed_services;
 pub mod managers;
 pub mod manifests;
 pub mod metrics;
+pub mod namespace_view;
 pub mod objects;
 pub mod operations;
 pub mod overview;
 pub mod projects;
+pub mod provision;
 pub mod prune;
 pub mod rebalance;
 pub mod records;
-mod recovery;
 pub mod registry;
 pub mod resources;
+pub mod scoped;
 pub mod secret_keys;
 pub mod servers;
 pub mod service_catalogue;

@@ -34,9 +34,10 @@ impl OperationFilter {
     }
 }
 
-/// Whether an actor may read an operation. The errors and notes of a dump or restore can quote a database's rows.
+/// Whether an actor may read an operation. The errors and notes of a dump or restore can quote a database's rows,
+/// and a build's error quotes a command.
 fn may_read(actor: &Actor, operation: &StoredOperation) -> bool {
-    let quotes_data = matches!(operation.view.kind, OperationKind::DbDump | OperationKind::DbRestore);
+    let quotes_data = matches!(operation.view.kind, OperationKind::DbDump | OperationKind::DbRestore | OperationKind::Build);
     may_see_operation(actor, operation) && (!quotes_data || actor.may(Verb::Secrets).is_ok())
 }
 

@@ -34,7 +34,6 @@ impl ServiceCatalogue {
         let projects = if actor.scope == ProjectScope::All { self.discovery.projects() } else { vec![actor.scope.project()] };
         all.extend(projects.into_iter().flat_map(|project| registered_views(project, &self.discovery.current(project))));
         all.order_by(|a, b| (a.kind, &a.name, &a.container).cmp(&(b.kind, &b.name, &b.container)));
-        all.iter_mut().for_each(|row| actor.redact_service(row));
         all
     }
 

@@ -2,8 +2,7 @@
 
 use crate::{
     agents::Agents,
-    apply::Apply,
-    apps::Apps,
+    apps::{self, Apps},
     autoscale::Autoscalers,
     backups::Backups,
     commits::Commits,
@@ -16,7 +15,7 @@ use crate::{
         provider::{NoProviders, Providers},
     },
     image_updates::ImageUpdates,
-    images::Images,
+    images::{Build, Images, creation::Creation},
     instances::Instances,
     jobs::{Jobs, Rollout},
     launch::Launch,
@@ -27,6 +26,7 @@ use crate::{
     objects::Objects,
     operations::OperationAccess,
     projects::Projects,
+    provision::{Provisioner, ProxyMove},
     prune::Prune,
     rebalance::Rebalance,
     registry::Registry,
@@ -34,6 +34,7 @@ use crate::{
     secret_keys::SecretKeys,
     servers::{Assignments, Heartbeats, Monitor, ReportBases, Servers, Sessions},
     service_catalogue::ServiceCatalogue,
+    sites::Sites,
     sso::Sso,
     stacks::Stacks,
     tokens::Tokens,
@@ -101,7 +102,7 @@ pub struct Services {
     pub fleets: Fleets,
     pub secret_keys: SecretKeys,
     pub databases: Databases,
-    pub apps: Apps,
+    app_memory: Arc<apps::Local>,
     pub manifests: Manifests,
 }
 
@@ -122,16 +123,7 @@ impl Services {
         };
         let traffic = Traffic::new(&agents);
         let services = Self {
-            apps: Apps {
-                cluster: cluster.clone(),
-                operations: operations.clone(),
-                agents: agents.clone(),
-                images: images.clone(),
-                volumes: volumes.clone(),
-                containers: containers.clone(),
-                scope: scope.clone(),
-                local: Default::default(),
-            },
+            app_memory: Arc::default(),
             assignments: Assignments::new(&cluster, &agents),
             heartbeats: Heartbeats::default(),
             report_bases: ReportBases::default(),
@@ -171,16 +163,19 @@ impl Services {
     /// Returns a runner that knows every kind of operation.
     fn procedures(&self) -> Runner {
         let runner = Runner::new(&self.operations)
-            .with(self.apps.clone())
+            .with(self.apps())
             .with(self.transfers.clone())
             .with(VolumeMove::new(&self.volumes))
             .with(self.launch())
+            .with(self.provisioner())
+            .with(ProxyMove(self.provisioner()))
             .with(self.prune())
+            .with(Creation::<Build>(self.images.clone()))
             .with(Rebalance::new(&self.cluster))
             .with(self.stacks())
             .with(self.projects())
             .with(Rollout::new(&self.cluster));
-        self.databases.add_procedures(self.backups.register(runner))
+        self.databases.add_procedures(self.backups.register(self.commits.add_procedures(runner)))
     }
 
     /// Starts the subjects' own tasks and the operations. Work that a manager of format 1 left unfinished gets an operation first.
@@ -189,7 +184,7 @@ impl Services {
         cluster::keyring::ensure_initialised(&self.cluster).await?;
         self.discovery.start(&self.cluster, &self.scope).await?;
         self.transfers.adopt().await?;
-        self.apps.adopt().await?;
+        self.apps().adopt().await?;
         Rollout::adopt(&self.cluster).await?;
         self.runner.start(&self.scope);
         self.webhooks.start(&self.scope);
@@ -232,6 +227,10 @@ impl Services {
         ImageUpdates::new(&self.cluster, &self.agents, &self.images)
     }
 
+    pub fn sites(&self) -> Sites {
+        Sites { cluster: self.cluster.clone(), managed: self.managed.clone(), discovery: self.discovery.clone() }
+    }
+
     pub fn objects(&self) -> Objects {
         Objects::new(&self.cluster)
     }
@@ -257,6 +256,15 @@ impl Services {
             images: self.images.clone(),
             volumes: self.volumes.clone(),
             discovery: self.discovery.clone(),
+        }
+    }
+
+    pub fn provisioner(&self) -> Provisioner {
+        Provisioner {
+            cluster: self.cluster.clone(),
+            operations: self.operations.clone(),
+            agents: self.agents.clone(),
+            resources: self.resources(),
         }
     }
 
@@ -294,13 +302,13 @@ impl Services {
         }
     }
 
-    pub fn apply(&self) -> Apply {
-        Apply {
+    pub fn apps(&self) -> Apps {
+        Apps {
             cluster: self.cluster.clone(),
-            resources: self.resources(),
-            jobs: self.jobs.clone(),
-            containers: self.containers.clone(),
-            images: self.images.clone(),
+            operations: self.operations.clone(),
+            stacks: self.stacks(),
+            scope: self.scope.clone(),
+            local: Arc::clone(&self.app_memory),
         }
     }
 
@@ -310,7 +318,9 @@ impl Services {
             operations: self.operations.clone(),
             agents: self.agents.clone(),
             images: self.images.clone(),
+            containers: self.containers.clone(),
             resources: self.resources(),
+            sites: self.sites(),
             volumes: self.volumes.clone(),
         }
     }

@@ -1,12 +1,12 @@
 //! Follows the cluster state for a watcher. It skips changes that cannot affect the watcher, and limits its share of the CPU.
 
 use api::{
-    ClusterState, Name,
+    ClusterState, Name, Timestamp,
     object::{ObjectKind, ObjectRef},
     plan::Owner,
 };
 use cluster::{CachedState, Cluster};
-use plan::Changes;
+use plan::{Changes, diagnosis};
 use std::time::Duration;
 use tokio::{sync::watch, time::Instant};
 
@@ -15,6 +15,8 @@ const PAUSE_FACTOR: u32 = 4;
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// The resolution of timers. A shorter pause is skipped.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
+/// How often views are built again while an instance recovers, which ends with time alone.
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The views that a watcher builds.
 #[derive(Clone, Debug)]
@@ -27,6 +29,23 @@ pub enum Interest {
 }
 
 impl Interest {
+    /// Whether the views may show an instance that is recovering from a failure.
+    fn has_recovering(&self, state: &ClusterState, at: Timestamp) -> bool {
+        let in_job = |name: &Name| {
+            state
+                .job_plans
+                .get(name)
+                .is_some_and(|plan| diagnosis::of_instances(state, plan, at).any(|(_, one)| one.is_recovering))
+        };
+        match self {
+            Self::Jobs(names) => names.iter().any(in_job),
+            _ => {
+                state.jobs.keys().any(in_job)
+                    || state.containers.values().any(|spec| diagnosis::of_container(state, spec, at).is_recovering)
+            }
+        }
+    }
+
     /// Whether the views may differ between two states.
     fn is_affected(&self, old: &ClusterState, new: &ClusterState) -> bool {
         let changes = || Changes::between(old, new);
@@ -64,17 +83,25 @@ pub struct Updates {
     /// A state whose views equal those of the one that was last read.
     seen: ClusterState,
     read_at: Instant,
+    /// The cluster's time at the last read.
+    read_time: Timestamp,
 }
 
 impl Updates {
     pub fn new(cluster: &Cluster) -> Self {
-        Self { receiver: cluster.subscribe(), seen: cluster.state(), read_at: base::env::timer() }
+        Self {
+            receiver: cluster.subscribe(),
+            seen: cluster.state(),
+            read_at: base::env::timer(),
+            read_time: cluster::clock::now(),
+        }
     }
 
     /// Returns the current state.
     pub fn read(&mut self) -> CachedState {
         let cached = self.receiver.borrow_and_update().clone();
         (self.seen, self.read_at) = (cached.state.clone(), base::env::timer());
+        self.read_time = cluster::clock::now();
         cached
     }
 
@@ -88,6 +115,14 @@ impl Updates {
 
     /// Waits for a change that may affect these views. Returns `None` if the cluster has been closed.
     pub async fn changed(&mut self, interest: &Interest) -> Option<()> {
+        match tokio::time::timeout(RECOVERY_INTERVAL, self.state_changed(interest)).await {
+            Ok(changed) => changed,
+            Err(_) if interest.has_recovering(&self.seen, self.read_time) => Some(()),
+            Err(_) => self.state_changed(interest).await,
+        }
+    }
+
+    async fn state_changed(&mut self, interest: &Interest) -> Option<()> {
         loop {
             self.receiver.changed().await.ok()?;
             let state = self.receiver.borrow_and_update().state.clone();

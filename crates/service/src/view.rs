@@ -1,20 +1,19 @@
 //! Computes the API's views of containers, jobs and servers from the cluster state. Does no I/O.
 
-use crate::{
-    jobs::{Census, Listed},
-    recovery::{Expectation, expectation},
-};
+use crate::jobs::{Census, Listed};
 use api::{
     ClusterState, Name,
     cluster::server::{Liveness, ServerSpec},
     object::{ObjectKind, ObjectRef},
-    plan::{Owner, Placement, Wanted},
+    plan::{Owner, Placement},
     primitives::quantity::Bytes,
-    report::{Health, InstanceReport, Phase},
+    report::{Health, Phase},
     resource::{Record, ResourceContainer},
     spec::{ContainerSpec, JobSpec, PodTemplate, Power},
-    view::{ContainerDetail, ContainerView, InstanceState, JobView, ServerView},
+    view::{ContainerDetail, ContainerView, InstanceDiagnosis, InstanceState, JobState, JobView, ServerView},
 };
+use cluster::clock;
+use plan::diagnosis::{self, Finding};
 use std::sync::Arc;
 
 /// Returns the view of a standalone container, which may have been deleted and still be on its server.
@@ -23,8 +22,8 @@ pub(crate) fn standalone(state: &ClusterState, name: &Name) -> Option<ContainerV
         return Some(container(state, spec));
     }
     let mut view = ContainerView { name: name.to_string(), ..empty_view() };
-    apply_placement(state, &mut view, state.container_plans.get(name)?.placement.as_ref()?, Expectation::Idle);
-    Some(ContainerView { state: InstanceState::Removing, ..view })
+    apply_placement(state, &mut view, state.container_plans.get(name)?.placement.as_ref()?);
+    Some(diagnosed(view, Finding::in_state(InstanceState::Removing)))
 }
 
 /// Returns the view of the container or instance that has this placement.
@@ -33,11 +32,6 @@ pub fn of_placement(state: &ClusterState, owner: Owner<'_>, placement: &Placemen
         Owner::Container(name) => standalone(state, name),
         Owner::Job(name) => Some(instance(state, name, state.jobs.get(name), placement)),
     }
-}
-
-/// Counts the instances of these jobs, including those of a deleted job that are still being removed.
-pub fn instance_count(state: &ClusterState, jobs: &[Name]) -> usize {
-    jobs.iter().filter_map(|job| state.job_plans.get(job)).map(|plan| plan.placements.len()).sum()
 }
 
 /// Returns the view of a standalone container.
@@ -50,33 +44,28 @@ pub fn container(state: &ClusterState, spec: &ContainerSpec) -> ContainerView {
     view.metadata = state.metadata_of(&ObjectRef::new(ObjectKind::Container, &spec.name));
     match placement {
         Some(placement) => {
-            let expected = if spec.power == Power::On { Expectation::Run } else { Expectation::Idle };
-            apply_placement(state, &mut view, placement, expected);
+            apply_placement(state, &mut view, placement);
             view.address = plan::address(state, &spec.template, placement);
             view.ipv6 = plan::ipv6_addresses(state, placement, spec.template.network);
-            let asked = state.report_of(placement).and_then(|report| report.asked);
-            if spec.power == Power::On && asked.is_some_and(|asked| asked < spec.restarts) {
-                mark_restart_pending(&mut view);
-            }
         }
         None => {
             view.message = plan.map(|plan| plan.waiting.join("; ")).filter(|why| !why.is_empty());
             view.stuck = view.message.is_some() && plan::is_stuck(state, &spec.template);
         }
     }
-    if spec.power == Power::Off && !view.is_server_lost() && matches!(view.phase, None | Some(Phase::Exited)) {
-        view.state = InstanceState::Stopped;
-    }
-    view
+    of_current_run(view, diagnosis::of_container(state, spec, clock::now()))
 }
 
-/// Shows an exited or failed container as pending, because its server has not begun the requested restart yet. The outcome of the
-/// previous run no longer applies.
-fn mark_restart_pending(view: &mut ContainerView) {
-    if matches!(view.phase, Some(Phase::Exited | Phase::Failed | Phase::BackOff)) && !view.is_server_lost() {
-        (view.phase, view.state) = (Some(Phase::Pending), InstanceState::Pending);
-        (view.message, view.exit_code, view.last_lines) = (None, None, Vec::new());
+fn of_current_run(mut view: ContainerView, found: Finding<'_>) -> ContainerView {
+    // While a requested restart is pending, the outcome of the previous run no longer applies.
+    if found.reported == InstanceState::Pending && found.report.is_none() {
+        (view.phase, view.message, view.exit_code, view.last_lines) = (Some(Phase::Pending), None, None, Vec::new());
     }
+    diagnosed(view, found)
+}
+
+fn diagnosed(view: ContainerView, found: Finding<'_>) -> ContainerView {
+    ContainerView { state: found.reported, diagnosis: Some(found.diagnosis), recovering: found.is_recovering, ..view }
 }
 
 /// Returns the status of each container that the cluster runs for a resource. A job of the resource is represented by one
@@ -87,14 +76,14 @@ pub fn record_containers(state: &ClusterState, record: &Record) -> Vec<ResourceC
         let serves = |seen: &ContainerView| seen.state == InstanceState::Running && seen.health == Some(Health::Healthy);
         let seen = match state.containers.get(name) {
             Some(spec) if is_outdated(state, spec) => {
-                ContainerView { state: InstanceState::Pending, message: None, ..container(state, spec) }
+                diagnosed(ContainerView { message: None, ..container(state, spec) }, Finding::in_state(InstanceState::Pending))
             }
             Some(spec) => container(state, spec),
-            None => job(state, name)?
-                .instances
-                .into_iter()
-                .max_by_key(serves)
-                .or(Some(view_from_template(name.to_string(), &state.jobs.get(name)?.template)))?,
+            None => {
+                let job = job(state, name)?;
+                let diagnosis = Some(InstanceDiagnosis { state: InstanceState::Waiting, problem: job.diagnosed().problem });
+                job.instances.into_iter().max_by_key(serves).unwrap_or(ContainerView { diagnosis, ..empty_view() })
+            }
         };
         Some(ResourceContainer {
             name: name.clone(),
@@ -102,6 +91,7 @@ pub fn record_containers(state: &ClusterState, record: &Record) -> Vec<ResourceC
             server: seen.server,
             address: seen.address,
             state: seen.state,
+            diagnosis: seen.diagnosis,
             message: seen.message,
         })
     };
@@ -140,11 +130,12 @@ fn instance(state: &ClusterState, job: &Name, spec: Option<&Arc<JobSpec>>, place
     view.revision = placement.revision;
     view.created = Some(placement.placed);
     view.metadata = state.instance_metadata(Owner::Job(job), placement);
-    let expected = state.job_plans.get(job).map_or(Expectation::Idle, |plan| expectation(plan, placement.slot));
-    apply_placement(state, &mut view, placement, expected);
+    apply_placement(state, &mut view, placement);
     view.address = template.map_or(view.address, |template| plan::address(state, template, placement));
     view.ipv6 = template.map(|template| plan::ipv6_addresses(state, placement, template.network)).unwrap_or_default();
-    view
+    let found = state.job_plans.get(job).map(|plan| diagnosis::of_instance(state, plan, placement, clock::now()));
+    let found = found.map(|found| spec.map_or(found, |spec| found.with_requests(spec, placement)));
+    of_current_run(view, found.unwrap_or(Finding::in_state(InstanceState::Removing)))
 }
 
 fn empty_view() -> ContainerView {
@@ -165,12 +156,14 @@ fn empty_view() -> ContainerView {
         checked: false,
         stuck: false,
         recovering: false,
+        diagnosis: None,
         message: None,
         last_lines: Vec::new(),
         pid: None,
         created: None,
         started: None,
         exit_code: None,
+        oom_killed: false,
         restarts: 0,
         revision: 0,
         publish: Vec::new(),
@@ -195,14 +188,13 @@ fn view_from_template(name: String, template: &PodTemplate) -> ContainerView {
     view
 }
 
-fn apply_placement(state: &ClusterState, view: &mut ContainerView, placement: &Placement, expected: Expectation) {
+fn apply_placement(state: &ClusterState, view: &mut ContainerView, placement: &Placement) {
     view.id = Some(placement.id);
     view.server = Some(placement.server.clone());
     view.address = Some(placement.address);
     view.wanted = Some(placement.wanted);
     view.leases.clone_from(&placement.leases);
-    let report = state.report_of(placement);
-    if let Some(report) = report {
+    if let Some(report) = state.report_of(placement) {
         view.phase = Some(report.phase);
         view.health = Some(report.health);
         view.message = report.message.clone();
@@ -210,22 +202,10 @@ fn apply_placement(state: &ClusterState, view: &mut ContainerView, placement: &P
         view.pid = report.pid;
         view.started = report.started;
         view.exit_code = report.exit_code;
+        view.oom_killed = report.exit_code.is_some() && report.starved > 0;
         view.restarts = report.restarts;
         view.limits_in_force = report.limits.first().cloned();
     }
-    view.state = instance_state(state.liveness(&placement.server), placement.wanted, report);
-    view.recovering = !view.is_server_lost() && expected.is_recovering(placement, report, cluster::clock::now());
-}
-
-/// Derives an instance's displayed state from its server's liveness, its desired state and its report.
-pub(crate) fn instance_state(liveness: Liveness, wanted: Wanted, report: Option<&InstanceReport>) -> InstanceState {
-    if matches!(liveness, Liveness::Lost) {
-        return InstanceState::Unknown;
-    }
-    let Some(report) = report else {
-        return if wanted == Wanted::Stop { InstanceState::Stopping } else { InstanceState::Placed };
-    };
-    InstanceState::from_report(wanted, report)
 }
 
 /// Adds the template and the image configuration to a container's view. Returns `None` if the container is being removed and its
@@ -264,21 +244,17 @@ pub fn job_with(state: &ClusterState, name: &Name, listed: Listed) -> Option<Job
         Some(spec) => (spec.as_ref().clone(), false),
         None => return None,
     };
-    let revision = plan::effective_revision(&spec, plan.map(AsRef::as_ref));
-    let Census { running, healthy, recovering, placements, waiting, totals } =
-        plan.map(|plan| Census::take(state, plan, revision, listed)).unwrap_or_default();
+    let (Census { running, healthy, recovering, placements, waiting, totals }, found) = Census::take(state, &spec, listed);
     let instances = placements.into_iter().map(|placement| instance(state, name, state.jobs.get(name), placement)).collect();
-    let servers = spec.placement.global.then(|| plan::eligible_servers(state, &spec));
-    spec.count = servers.as_ref().map_or(spec.count, |servers| u32::try_from(servers.len()).unwrap_or(u32::MAX));
-    let is_wanted = |slot: u32| servers.as_ref().map_or(slot <= spec.count, |servers| servers.contains(&slot));
-    let completed =
-        plan.map_or(0, |plan| plan.completed.iter().filter(|done| done.revision == revision && is_wanted(done.slot)).count());
+    let (count, completed) = diagnosis::slot_counts(state, &spec);
+    spec.count = count;
     let hold = plan.and_then(|plan| plan.hold.clone()).filter(|hold| hold.revision == spec.revision);
     let waits = hold.is_some() || plan.is_some_and(|plan| plan.waiting.iter().any(|waiting| waiting.after.is_some()));
     let stuck_because = if waits { plan::stuck_reasons(state, &spec) } else { Vec::new() };
     Some(JobView {
-        asleep: spec.count == 0 && !spec.stopped && plan::autoscale::rule_of(state, name).is_some(),
-        awaits_servers: plan::fleets::awaits_servers(state, name, cluster::clock::now()),
+        diagnosis: Some(found),
+        asleep: found.state == JobState::Asleep,
+        awaits_servers: plan::fleets::awaits_servers(state, name, clock::now()),
         stuck: !stuck_because.is_empty(),
         stuck_because,
         recovering,
@@ -287,7 +263,7 @@ pub fn job_with(state: &ClusterState, name: &Name, listed: Listed) -> Option<Job
         spec,
         healthy,
         running,
-        completed: u32::try_from(completed).unwrap_or(u32::MAX),
+        completed,
         waiting,
         totals,
         last_failure: plan.and_then(|plan| plan.last_failure.clone()),
@@ -327,5 +303,32 @@ pub fn template<'a>(state: &'a ClusterState, owner: Owner<'_>, placement: &Place
     match owner {
         Owner::Container(name) => state.containers.get(name).map(|spec| &spec.template),
         Owner::Job(name) => state.jobs.get(name).and_then(|spec| plan::template_of(spec, placement.revision)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{jobs::Listed, view};
+    use api::{InstanceId, Timestamp, report::Crash};
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn views_show_a_crash_loop_while_its_instance_runs() {
+        let (mut state, name, id) = (cluster::sample::cluster().await.state(), "web".parse().unwrap(), InstanceId(0xab));
+        let plan = Arc::make_mut(state.job_plans.get_mut("web").unwrap());
+        plan.failures.clear();
+        plan.placements.truncate(1);
+        plan.placements[0].id = id;
+        for (seconds_before_crash, seconds_since, expected) in [(2, 0, true), (2, 60, false), (3600, 0, false)] {
+            let at = Timestamp(cluster::clock::now().0 - seconds_since * 1000);
+            let report = Arc::make_mut(state.reports.get_mut("s1").unwrap()).instances.get_mut(&id).unwrap();
+            report.last_crash = Some(Crash { at, exit_code: 1, message: None });
+            report.previous_start = Some(Timestamp(at.0 - seconds_before_crash * 1000));
+            report.started = Some(Timestamp(at.0 + 1));
+            assert_eq!(view::job(&state, &name).unwrap().instances[0].recovering, expected);
+            let in_list = view::job_with(&state, &name, Listed::Slots(0, 0)).unwrap();
+            assert_eq!((in_list.running, in_list.recovering), (1, expected));
+            assert_eq!(in_list.diagnosed().healthy, u32::from(!expected));
+        }
     }
 }

@@ -101,10 +101,9 @@ function pauseWhileInUse(badge) {
   });
 }
 
-/** Keeps a form from being sent twice, and asks before a long text or a waiting change is lost. @param {HTMLElement} form */
+/** Keeps a form from being sent twice, and asks before a long text is lost. @param {HTMLElement} form */
 function guardAction(form) {
   let isEdited = false;
-  let isBuilding = false;
   /** @param {boolean} disabled */
   const disable = (disabled) => form.querySelectorAll("button").forEach((button) => (button.disabled = disabled));
   form.addEventListener("input", ({ target }) => (isEdited ||= target instanceof HTMLTextAreaElement));
@@ -115,16 +114,8 @@ function guardAction(form) {
     isEdited = false;
     disable(true);
   });
-  on(form, "htmx:sse:after:connection", () => (isBuilding = true));
-  on(form, "htmx:sse:close", () => (isBuilding = false));
-  // An answer that streams its progress names the next page in its last event.
-  on(form, "redirect", ({ data }) => {
-    isEdited = isBuilding = false;
-    disable(true);
-    location.assign(data);
-  });
   addEventListener("pageshow", () => disable(false));
-  addEventListener("beforeunload", (event) => (isEdited || isBuilding) && event.preventDefault());
+  addEventListener("beforeunload", (event) => isEdited && event.preventDefault());
 }
 
 /**
@@ -150,7 +141,6 @@ function keepSentFile(form, file) {
 /** @param {HTMLElement} form */
 function watchAction(form) {
   guardAction(form);
-  let hasStreamed = false;
   const result = byId("result");
   /** @param {string} textContent */
   const fail = (textContent) => {
@@ -160,18 +150,7 @@ function watchAction(form) {
   form.addEventListener("input", () => result.classList.add("outdated"));
   on(form, "htmx:finally:request", () => result.classList.remove("outdated"));
   on(form, "htmx:error", () => fail("The manager did not answer. Check whether the change was made before you try again."));
-  on(form, "htmx:sse:error", () => fail("The connection broke. Check whether the change was made before you try again."));
-  on(form, "htmx:sse:after:message", () => {
-    result.classList.remove("outdated");
-    hasStreamed = true;
-  });
-  on(form, "htmx:sse:close", () => {
-    hasStreamed = false;
-    result.focus();
-  });
   on(form, "htmx:after:swap", ({ ctx }) => {
-    // A stream moves the focus only when it begins and ends.
-    if (hasStreamed) return;
     const status = ctx?.response?.status ?? 0;
     if (!ctx || status < 400 || ctx.text.startsWith("<hx-partial")) result.focus();
     else if (ctx.text && !ctx.text.startsWith("<")) fail(ctx.text);

@@ -1,5 +1,5 @@
-//! Checks the repository's rules: allowed imports, module cycles, size limits, banned code, undeclared files, licences and
-//! outdated documents.
+//! Checks the repository's rules: allowed imports, module cycles, size limits, banned code, undeclared files, licences,
+//! unscoped reads and outdated documents.
 //!
 //! Each rule is a function from the [`workspace::Workspace`] to a list of [`finding::Finding`]s. The [`ratchet`] then filters out the
 //! known violations, whose list may only shrink.
@@ -18,6 +18,7 @@ mod source;
 mod stats;
 #[cfg(test)]
 mod tests;
+mod unscoped_reads;
 mod workspace;
 
 use finding::Finding;
@@ -81,6 +82,8 @@ pub fn run(root: &Path, mode: Mode) -> Result<Report> {
     findings.extend(imports::check(&workspace));
     findings.extend(cycles::check(&workspace));
     findings.extend(dependencies::check(&workspace));
+    let allowed = std::fs::read_to_string(root.join(unscoped_reads::LIST)).unwrap_or_default();
+    findings.extend(unscoped_reads::check(&workspace, &allowed));
     findings.extend(licences::check(root)?);
     let ratchet = Ratchet::read(root)?;
     let mut judged = match mode {

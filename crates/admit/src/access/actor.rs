@@ -8,16 +8,13 @@ use api::{
         access::{ApiGrant, Role},
         server::Liveness,
     },
-    project::{ProjectId, ProjectScope},
-    resource::{RecordView, Spec, frontend::proxy::HttpOptions},
-    spec::{JobSpec, OnChange, PodTemplate, Probe},
-    view::{ServerView, ServiceView, UpgradeRequest},
+    project::{ProjectId, ProjectScope, local_name},
+    reader::{HIDDEN, Reader},
+    spec::{JobSpec, PodTemplate},
+    view::{ServerView, UpgradeRequest},
 };
 use serde::{Deserialize, Serialize};
-use std::{borrow::Cow, fmt, sync::Arc};
-
-/// The placeholder for a value that the caller may not read.
-pub const HIDDEN: &str = "(hidden)";
+use std::{borrow::Cow, collections::BTreeSet, fmt, sync::Arc};
 
 /// The beginnings of the problems that describe only the server itself.
 const SERVER_PROBLEMS: [&str; 4] = [
@@ -53,7 +50,7 @@ pub struct Actor {
     pub role: Role,
     repositories: Vec<String>,
     /// The projects that the request is about.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(default = "unrecorded_scope")]
     pub scope: ProjectScope,
     /// The person or job whose roles the caller has.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -67,12 +64,24 @@ pub struct Actor {
     /// Whether the project lets its deployers run what has root on a server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) root_allowed: bool,
+    /// Whether the role `deploy` names a stack instead of a job.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub deploys_stack: bool,
+    /// Present while a stack's token acts on its stack: what the stack used outside itself when the request arrived. An operation
+    /// stores it, so that a rollback can restore what the change has dropped.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) stack_uses: Option<Arc<BTreeSet<String>>>,
     /// The identity that opened the calling console session, such as `root`. It is only shown, and gives no rights.
     #[serde(skip)]
     pub opened_by: Option<Arc<str>>,
     /// The request whose audit record the actor's transactions write, even after the response has begun.
     #[serde(skip)]
     pub request: Option<Arc<api::cluster::audit::OpenRequest>>,
+}
+
+/// Returns the scope of a stored actor that has none. Earlier releases left it out if it was the whole cluster.
+const fn unrecorded_scope() -> ProjectScope {
+    ProjectScope::All
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -113,6 +122,8 @@ impl Actor {
             limit: None,
             audits: false,
             root_allowed: false,
+            deploys_stack: false,
+            stack_uses: None,
             opened_by: None,
             request: None,
         }
@@ -125,11 +136,14 @@ impl Actor {
 
     /// Returns the actor for a client with the API token of this id. A user's token has no role before [`Self::in_scope`].
     pub fn token(id: String, grant: &ApiGrant) -> Self {
-        let is_confined = matches!(grant.role, Role::Read | Role::Deploy(_));
         Self {
             role: if grant.user.is_some() { Role::User } else { grant.role.clone() },
             repositories: grant.repositories.clone(),
-            scope: if is_confined { ProjectScope::One(ProjectId::DEFAULT) } else { ProjectScope::All },
+            scope: match &grant.role {
+                Role::Read => ProjectScope::One(ProjectId::DEFAULT),
+                Role::Deploy(target) => ProjectScope::One(target.project()),
+                _ => ProjectScope::All,
+            },
             user: grant.user.clone(),
             limit: grant.user.is_some().then(|| grant.role.clone()),
             ..Self::admin(Caller::Token(id))
@@ -167,8 +181,11 @@ impl Actor {
         match verb.permit(&self.role) {
             Permit::Yes => Ok(()),
             Permit::Own if is_own => Ok(()),
+            _ if verb == Verb::Deploy && self.stack_uses.is_some() => Ok(()),
             _ if self.audits && verb.permit(&Role::Auditor) == Permit::Yes => Ok(()),
-            Permit::Own | Permit::No => Err(Error::not_allowed(format!("the role {} may not {}", self.role, verb.action()))),
+            Permit::Own | Permit::No => {
+                Err(Error::not_allowed(format!("the role {} may not {}", self.role.local(), verb.action())))
+            }
         }
     }
 
@@ -179,23 +196,22 @@ impl Actor {
 
     /// Checks that the caller may call a route. `job` is the job that the route names, if any.
     pub fn may_call(&self, verb: Verb, job: Option<&str>) -> Result<()> {
-        self.decide(verb, job.is_none_or(|job| matches!(&self.role, Role::Deploy(own) if own.as_str() == job)))
+        let is_own = |job| !self.deploys_stack && matches!(&self.role, Role::Deploy(own) if own.local() == job);
+        self.decide(verb, job.is_none_or(is_own))
     }
 
     /// Whether the caller's token names this repository, exactly or by a prefix that ends in `*`.
     pub fn owns(&self, repository: &str) -> bool {
+        let local = local_name(repository);
         self.scope.contains(repository)
-            && self
-                .repositories
-                .iter()
-                .any(|own| own.strip_suffix('*').map_or(own == repository, |head| repository.starts_with(head)))
+            && self.repositories.iter().any(|own| own.strip_suffix('*').map_or(own == local, |head| local.starts_with(head)))
     }
 
     /// Checks that the caller may use `verb` in an image repository.
     pub fn may_in(&self, verb: Verb, repository: &str) -> Result<()> {
         self.decide(verb, self.owns(repository)).map_err(|error| match self.repositories.join(", ") {
             own if own.is_empty() => error,
-            own => Error { message: format!("{error}: {repository} does not match {own}"), ..error }
+            own => Error { message: format!("{error}: {} does not match {own}", local_name(repository)), ..error }
                 .hint("an administrator names a token's repositories with --repository"),
         })
     }
@@ -203,8 +219,8 @@ impl Actor {
     /// Checks that the caller may choose the code that a pod runs. Doing so gives the caller the pod's privileges on its server,
     /// so a privileged pod requires [`Verb::Root`].
     pub fn may_control(&self, template: &PodTemplate) -> Result<()> {
-        // A token without a user can only replace the image of a job whose settings an administrator has chosen.
-        let powers = if self.user.is_some() { template.restricted_flags() } else { template.dangerous_flags() };
+        // A job's token without a user can only replace the image of a job whose settings an administrator has chosen.
+        let powers = if self.chooses_settings() { template.restricted_flags() } else { template.dangerous_flags() };
         if powers.is_empty() {
             return Ok(());
         }
@@ -240,22 +256,14 @@ impl Actor {
         }
     }
 
-    /// Hides environment values and command arguments, which may contain passwords, unless the caller may read secrets.
-    pub fn redact(&self, template: &mut Arc<PodTemplate>) {
-        if self.may(Verb::Secrets).is_ok() {
-            return;
-        }
-        for container in &mut Arc::make_mut(template).containers {
-            container.hooks.sensitive_values().into_iter().for_each(|value| HIDDEN.clone_into(value));
-            container.mounted_texts().for_each(|text| HIDDEN.clone_into(text));
-            let probes = &mut container.probes;
-            let checks = [&mut container.health, &mut probes.startup, &mut probes.readiness, &mut probes.liveness];
-            let checked = checks.into_iter().flatten().flat_map(|check| sensitive_values(&mut check.probe));
-            let commands = container.entrypoint.iter_mut().chain(&mut container.command).flatten();
-            let told = if let OnChange::Exec(words) = &mut container.on_change { &mut words[..] } else { &mut [] };
-            let variables = container.env.values_mut().chain(container.secret_env.values_mut());
-            let variables = variables.chain(container.variables.iter_mut().filter_map(|variable| variable.text_mut()));
-            variables.chain(commands).chain(told).chain(checked).for_each(|value| HIDDEN.clone_into(value));
+    /// Returns what responses may show to the caller.
+    pub fn reader(&self) -> Reader {
+        Reader {
+            project: self.scope.project(),
+            // An agent needs the stored names of all its instances.
+            other_projects: self.sees_all_projects() || matches!(self.caller, Caller::Server(_)),
+            values: self.may(Verb::Secrets).is_ok(),
+            logs: self.may(Verb::Logs).is_ok(),
         }
     }
 
@@ -267,31 +275,6 @@ impl Actor {
         }
         view
     }
-
-    /// Hides the header values of sites and load balancers, which may be credentials, unless the caller may read secrets.
-    pub fn redact_record(&self, mut view: RecordView) -> RecordView {
-        if self.may(Verb::Secrets).is_err() {
-            hide_headers(&mut view.record.spec);
-        }
-        view
-    }
-
-    /// Hides a probe's command or HTTP request data, unless the caller may read secrets.
-    pub fn redact_probe(&self, probe: &mut Probe) {
-        if self.may(Verb::Secrets).is_err() {
-            sensitive_values(probe).into_iter().for_each(|value| HIDDEN.clone_into(value));
-        }
-    }
-
-    /// Hides the probe, URL and check output of a service, unless the caller may read secrets. The output of a check may quote
-    /// its request.
-    pub fn redact_service(&self, row: &mut ServiceView) {
-        row.probe.iter_mut().for_each(|probe| self.redact_probe(probe));
-        if self.may(Verb::Secrets).is_err() {
-            let url = row.address.iter_mut().filter(|address| address.contains(['?', '@']));
-            url.chain(&mut row.output).for_each(|value| HIDDEN.clone_into(value));
-        }
-    }
 }
 
 /// Keeps only text that is known to name no project's objects. Looking for stored names would miss addresses, and the names in the
@@ -302,33 +285,6 @@ fn redact_problem(text: String) -> String {
     }
     let subject = PROBLEM_SUBJECTS.into_iter().find(|start| text.starts_with(*start)).unwrap_or_default();
     format!("{subject}{HIDDEN}")
-}
-
-fn hide_headers(spec: &mut Spec) {
-    let hide = |options: &mut HttpOptions| {
-        let values = options.request_headers.values_mut().chain(options.response_headers.values_mut());
-        values.flatten().for_each(|value| HIDDEN.clone_into(value));
-    };
-    match spec {
-        Spec::Lb(lb) => hide(&mut lb.http),
-        Spec::Webserver(own) => {
-            for site in own.sites.values_mut() {
-                site.path_http.values_mut().chain([&mut site.http]).for_each(hide);
-            }
-        }
-        _ => {}
-    }
-}
-
-fn sensitive_values(probe: &mut Probe) -> Vec<&mut String> {
-    match probe {
-        Probe::Command(words) => words.iter_mut().collect(),
-        Probe::Http { options, path, .. } => {
-            let options = &mut **options;
-            options.headers.values_mut().chain(&mut options.data).chain(path.contains('?').then_some(path)).collect()
-        }
-        _ => Vec::new(),
-    }
 }
 
 /// Returns an image's name without its tag and digest.

@@ -1,16 +1,26 @@
 //! Authorisation: all rules on which caller may perform which action. Does no I/O.
 
 mod actor;
+pub mod audit;
+pub mod audit_fields;
+pub mod identity;
 pub mod kubernetes;
 mod protected;
+pub mod rate_limit;
 mod roles;
 mod routes;
+mod stack_builds;
+mod stack_policies;
+mod stack_token;
+mod stack_uses;
 mod table;
 
-pub use actor::{Actor, Caller, HIDDEN};
+pub use actor::{Actor, Caller};
 pub use protected::Protected;
 pub use roles::no_project;
 pub use routes::{Route, is_open_path, listed_route, names_workloads, route};
+pub use stack_builds::BUILT_FOR;
+pub use stack_token::StackChange;
 pub use table::{Permit, Verb};
 
 use api::{ClusterState, Error, Result, cluster::server::ServerSpec, path};
@@ -44,11 +54,11 @@ pub fn is_join_path(path: &str) -> bool {
 /// Returns the spec of the calling server, which must match both by name and by the key that it joined with.
 pub fn calling_server<'a>(state: &'a ClusterState, peer: &Principal) -> Result<&'a Arc<ServerSpec>> {
     let Principal::Server { name, fingerprint } = peer else {
-        return Err(Error::not_allowed("only an agent may ask this"));
+        return Err(Error::not_allowed("only an agent may make this request"));
     };
     match state.servers.get(name) {
         Some(spec) if spec.key_fingerprint == *fingerprint => Ok(spec),
-        Some(_) => Err(Error::not_allowed(format!("another server joined as {name} since"))),
+        Some(_) => Err(Error::not_allowed(format!("another server has since joined under the name {name}"))),
         None if !state.lost_ids.is_empty() => Err(Error::not_allowed(format!("server {name} is not in this cluster any more"))
             .detail("it was deleted, or it joined in the changes that a recovery has lost")
             .hint("save its data, run `roost down` on it, and join it again")),

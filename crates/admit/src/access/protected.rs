@@ -65,9 +65,9 @@ impl Protected {
             let count = open.len();
             open.retain(|&(name, template)| {
                 let Err(error) = found.check_workload(name).and_then(|()| found.check_mounts(template)) else { return true };
-                found.images.extend(template.containers.iter().map(|one| (one.image.name.clone(), error.clone())));
-                // A token without a user cannot choose a job's volumes and files.
-                if actor.user.is_some() {
+                found.images.extend(template.images().map(|used| (used.name.clone(), error.clone())));
+                // A job's token without a user cannot choose its volumes and files.
+                if actor.chooses_settings() {
                     found.add_inputs(name, template, &error);
                     // An upgrade commits a job's base container again.
                     if let Some(base) = committed_image::base_of(state, template).filter(|_| state.jobs.contains_key(name)) {
@@ -127,8 +127,11 @@ impl Protected {
         own.try_for_each(|(_, spec)| self.check_mounts(&spec.template))
     }
 
-    /// Checks that the caller may change a config or secret.
-    pub fn check_file(&self, kind: Kind, name: Name) -> Result<()> {
+    /// Checks that no protected workload reads a resource, or the data that the resource writes.
+    pub fn check_resource(&self, state: &ClusterState, kind: Kind, name: Name) -> Result<()> {
+        if kind == Kind::Db {
+            self.check_database(state, &name)?;
+        }
         refuse(self.files.get(&(kind, name)))
     }
 
@@ -166,7 +169,7 @@ impl Actor {
     /// ordinary name is left out.
     pub fn protected_snapshots(&self, state: &ClusterState, project: ProjectId) -> BTreeMap<String, Error> {
         let mut found = BTreeMap::new();
-        if self.is_admin() || self.user.is_none() {
+        if self.is_admin() || !self.chooses_settings() {
             return found;
         }
         let protected = LazyCell::new(|| Protected::from_actor(state, self, project));
@@ -197,7 +200,7 @@ impl Actor {
         let users = Some(ProjectId::of(name)).filter(|id| !id.is_default()).map_or(ProjectScope::All, ProjectScope::One);
         let jobs = users.entries(&state.jobs).map(|(_, job)| &job.template);
         jobs.chain(users.entries(&state.containers).map(|(_, container)| &container.template))
-            .filter(|template| template.containers.iter().any(|container| repository(&container.image.name) == name))
+            .filter(|template| template.images().any(|used| repository(&used.name) == name))
             .try_for_each(|template| self.may_control(template))
     }
 }

@@ -32,17 +32,31 @@ impl Actor {
         self.in_scope(state, ProjectScope::One(project), now)
     }
 
-    /// Returns the same credential in the project that a request's header selects.
+    /// Returns the same credential in the project that a request's header selects, or else in [`Self::implied_project`].
     pub fn select(&self, state: &ClusterState, header: Option<&str>, now: Timestamp) -> Result<Self> {
         // Prometheus sends no header, and monitors the whole cluster.
         let is_scraper = self.role == Role::Metrics;
-        let name = header.unwrap_or(if is_scraper { project::ALL } else { project::DEFAULT });
+        let Some(name) = header.or(is_scraper.then_some(project::ALL)) else {
+            return self.in_project(state, self.implied_project(state, now), now);
+        };
         if name != project::ALL {
             return self.in_project(state, state.projects.id_of(name).ok_or_else(|| no_project(name))?, now);
         }
         Some(self.in_scope(state, ProjectScope::All, now)?)
             .filter(|actor| is_scraper || actor.sees_all_projects())
             .ok_or_else(|| Error::not_allowed("only administrators and auditors may select all projects"))
+    }
+
+    /// Returns the project of a request that selects none: the only one that the credential has, or else the default one.
+    pub fn implied_project(&self, state: &ClusterState, now: Timestamp) -> ProjectId {
+        if let Role::Deploy(target) = self.limit.as_ref().unwrap_or(&self.role) {
+            return target.project();
+        }
+        let user = self.user.as_ref().and_then(|name| state.users.get(name));
+        let holders = user.map(|user| holders(state, user, now)).unwrap_or_default();
+        let mut projects = holders.iter().flat_map(|holder| holder.roles.keys().copied());
+        let only = projects.next().filter(|first| projects.all(|other| other == *first));
+        only.filter(|_| holders.iter().all(|holder| holder.cluster_role.is_none())).unwrap_or(ProjectId::DEFAULT)
     }
 
     /// Returns the same credential with the rights that it has now in a scope. Roles in projects do not count in
@@ -57,10 +71,11 @@ impl Actor {
         }
         let ProjectScope::One(id) = scope else { return Ok(actor) };
         let name = state.projects.name_of(id).ok_or_else(|| no_project(&id.to_string()))?;
-        let has_role = match actor.role {
+        let has_role = match &actor.role {
             Role::Admin | Role::Auditor | Role::Metrics => true,
             Role::Project(_) => actor.user.is_some(),
-            Role::Read | Role::Deploy(_) => id.is_default(),
+            Role::Read => id.is_default(),
+            Role::Deploy(target) => id == target.project(),
             Role::User => false,
         };
         if has_role { Ok(actor) } else { Err(no_project(name)) }
@@ -73,6 +88,10 @@ impl Actor {
             Some(ClusterRole::Admin) => Some(ProjectRole::Owner),
             _ => holders.iter().filter_map(|holder| holder.roles.get(&id).copied()).max(),
         });
+        if let Some(limit @ Role::Deploy(_)) = &self.limit {
+            self.role = if id.is_none() || in_project >= Some(ProjectRole::Deployer) { limit.clone() } else { Role::User };
+            return;
+        }
         let (in_cluster, in_project) = match self.limit {
             Some(Role::User) => (in_cluster, in_project),
             Some(Role::Auditor) => (in_cluster.min(Some(ClusterRole::Auditor)), None),

@@ -7,7 +7,8 @@ use api::{cluster::access::Role, user::ProjectRole};
 pub enum Permit {
     Yes,
     /// Allowed only for the job and the repositories that the caller's token names, or for the user's own tokens. For
-    /// [`Verb::Root`], allowed only in a project that an administrator has given this right.
+    /// [`Verb::Root`], allowed only in a project that an administrator has given this right. For [`Verb::Audit`], allowed only for
+    /// the entries of the selected project.
     Own,
     No,
 }
@@ -71,7 +72,7 @@ table! {
     Root       "root"       Yes No  No  No  | No  No  Own Own | No  No  "change what has root on a server";
     Users      "users"      Yes No  No  No  | No  No  No  Yes | Yes No  "list users";
     Own        "own"        Yes No  No  No  | No  No  No  Yes | No  No  "decide who has access to the project";
-    Audit      "audit"      Yes No  No  No  | No  No  No  No  | Yes No  "read the audit log";
+    Audit      "audit"      Yes No  No  No  | No  No  No  Own | Yes No  "read the audit log";
     Tokens     "tokens"     Yes No  No  No  | Own Own Own Own | Own Own "manage tokens";
     Administer "administer" Yes No  No  No  | No  No  No  No  | No  No  "administer the cluster";
     Agent      "agent"      No  No  No  No  | No  No  No  No  | No  No  "speak for a server";

@@ -11,7 +11,7 @@ use crate::{
     },
     http_api::stream_limits::StreamLimits,
     identity::sockets::IdentitySockets,
-    images::background_copies::ImageCopies,
+    images::{background_copies::ImageCopies, resumable::ResumableTasks},
     logs::{self, instance::InstanceLogs},
     pod::{Pod, steps::Step},
     resource_usage::samples::Samples,
@@ -116,6 +116,7 @@ pub struct AgentContext {
     pub image_tasks: Arc<Semaphore>,
     /// Limits how many images are copied to this server at once for redundancy.
     pub copy_tasks: Arc<Semaphore>,
+    pub resumable_tasks: ResumableTasks,
     /// Locked for reading while image content is added, and for writing while it is removed.
     pub content: Arc<RwLock<()>>,
     /// The images that are currently being copied to this server for redundancy.
@@ -158,6 +159,7 @@ impl AgentContext {
             stream_limits: StreamLimits::default(),
             image_tasks: Arc::new(Semaphore::new(MAX_IMAGE_TASKS)),
             copy_tasks: Arc::new(Semaphore::new(MAX_COPY_TASKS)),
+            resumable_tasks: ResumableTasks::default(),
             content: Arc::default(),
             copies: ImageCopies::default(),
             log_removals: AtomicU64::new(0),

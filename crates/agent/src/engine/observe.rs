@@ -31,7 +31,7 @@ pub async fn observe_at_startup(ctx: &Arc<AgentContext>, sections: &[Box<dyn Sec
     loop {
         match observe_all(ctx, sections).await {
             Ok(()) => return Ok(()),
-            Err(why) => tracing::error!(why, "cannot see what runs here yet"),
+            Err(why) => tracing::error!(why, "cannot list this server's pods yet"),
         }
         tokio::time::sleep(backoff.next_delay()).await;
     }

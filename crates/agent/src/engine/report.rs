@@ -85,11 +85,12 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
         exit_code: failure.and_then(|failure| failure.exit_code).or_else(|| status.and_then(|status| status.exit_code)),
         restarts: pod.record.starts.saturating_sub(1),
         asked: pod.record.asked,
-        starved: if pod.is_up() { pod.oom_kills } else { 0 },
+        starved: if pod.is_up() { pod.oom_kills } else { u64::from(status.is_some_and(|status| status.oom_killed)) },
         limits: pod.record.limits.clone().filter(|_| pod.is_up()).unwrap_or_default(),
         checks: state.service_checks.reports(id),
         started_with: had.map(|(told, had)| projected::restart_versions(told.template, had)).unwrap_or_default(),
         undelivered: pod.is_up() && pod.has_failed(&Step::Deliver),
+        awaits_bundle: !pod.is_up() && pod.awaits_bundle(),
         last_crash: pod.record.last_crash.clone(),
         previous_start: pod.record.previous_start,
         containers: status
@@ -103,7 +104,7 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
 fn restart_limit_message(state: &State, id: InstanceId, pod: &Pod, phase: Phase) -> Option<String> {
     let failed = phase == Phase::Exited && pod.status.as_ref()?.exit_code? != 0 && !pod.record.halted;
     let spent = failed && steps::is_restart_limit_reached(state.desired(id)?.template, &pod.record);
-    spent.then(|| format!("started again {} times, and no more", pod.record.restarts()))
+    spent.then(|| format!("restarted {} times, which is its limit", pod.record.restarts()))
 }
 
 /// Returns the pod's most relevant current error, which comes from an operation of the agent, a health check or the program's
@@ -157,7 +158,8 @@ mod tests {
             pid: (state == PodState::Running).then_some(41),
             started: None,
             exit_code: (state == PodState::Stopped).then_some(137),
-            message: (state == PodState::Stopped).then(|| "killed for want of memory".to_owned()),
+            oom_killed: state == PodState::Stopped,
+            message: (state == PodState::Stopped).then(|| "killed for lack of memory".to_owned()),
         });
         let mut state = State { assignment: Some(Arc::new(assignment)), ..State::default() };
         state.pods.insert(InstanceId(7), pod);
@@ -166,6 +168,11 @@ mod tests {
 
     fn instance_report(state: &State) -> Option<InstanceReport> {
         entry(state, InstanceId(7), base::env::timer())
+    }
+
+    #[tokio::test]
+    async fn a_kill_for_lack_of_memory_is_reported_after_the_run() {
+        assert_eq!(instance_report(&state(Wanted::Run, Some(PodState::Stopped))).unwrap().starved, 1);
     }
 
     #[tokio::test]
@@ -196,7 +203,7 @@ mod tests {
     async fn an_ended_pod_says_how_it_ended() {
         let one = instance_report(&state(Wanted::Run, Some(PodState::Stopped))).unwrap();
         assert_eq!((one.phase, one.exit_code), (Phase::Exited, Some(137)));
-        assert_eq!(one.message.as_deref(), Some("killed for want of memory"));
+        assert_eq!(one.message.as_deref(), Some("killed for lack of memory"));
     }
 
     #[tokio::test]

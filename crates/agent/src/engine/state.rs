@@ -71,6 +71,8 @@ pub struct State {
     pub usage: ServerUsage,
     /// When each volume in `usage` was created, if its file system records that.
     pub volumes_created: BTreeMap<String, Timestamp>,
+    /// The size limits of the volumes of jobs' slots.
+    pub slot_volume_sizes: BTreeMap<String, model::Bytes>,
     /// The order in which pods start after the server has booted.
     pub boot: Vec<BootEntry>,
     /// When the agent started its pods' workers.

@@ -81,7 +81,7 @@ async fn a_missing_image_comes_from_elsewhere_as_soon_as_it_is_there() {
     agent.assign(1, |_| ()).await;
     let report = agent.wait_until(POD_ID, "a message", |report| report.message.is_some()).await;
     assert_eq!(report.phase, Phase::Pulling);
-    assert!(report.message.unwrap().contains("is not here"));
+    assert!(report.message.unwrap().contains("is not on this server"));
     bed.peer_images.add(testing::DIGEST, config());
     let report = agent.wait_for_phase(POD_ID, Phase::Running).await;
     assert_eq!((report.message, agent.engine.report().images), (None, vec![testing::DIGEST.to_owned()]));
@@ -467,7 +467,7 @@ async fn the_restart_limit_survives_an_agent_restart() {
     let agent = bed.agent().await;
     agent.assign(1, few).await;
     let last = agent.wait_until(POD_ID, "given up", |report| report.phase == Phase::Exited).await;
-    assert_eq!((last.restarts, last.message.as_deref()), (2, Some("started again 2 times, and no more")));
+    assert_eq!((last.restarts, last.message.as_deref()), (2, Some("restarted 2 times, which is its limit")));
     while agent.engine.0.ledger.records().unwrap().get(&POD_ID).is_none_or(|record| record.starts != 3) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }

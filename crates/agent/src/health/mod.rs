@@ -1,5 +1,6 @@
 //! Derives a pod's health from the results of its checks, without side effects. [`crate::health::probe`] runs the checks.
 
+mod check_output;
 pub mod probe;
 pub mod service_probe;
 pub mod service_status;
@@ -358,6 +359,7 @@ mod tests {
             pid: None,
             started: Some(started),
             exit_code: None,
+            oom_killed: false,
             message: None,
         };
         let mut all = [tracker(false)];

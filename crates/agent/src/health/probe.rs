@@ -2,7 +2,8 @@
 
 use crate::{
     engine::context::AgentContext,
-    health::{self, Role, Tracker},
+    health::{self, Role, Tracker, check_output},
+    logs::excerpt::excerpt,
     network::dns_config,
     pod::exec,
 };
@@ -66,18 +67,20 @@ async fn run_check(ctx: Arc<AgentContext>, check: Check) {
     let mut failing = None;
     while let Some(round) = check.next_attempt(&ctx) {
         if let Some(target) = round.target {
-            let result = if round.is_hook {
-                Box::pin(run_hook(&ctx, check.id, &target)).await
+            let (result, output) = if round.is_hook {
+                (Box::pin(run_hook(&ctx, check.id, &target)).await, Vec::new())
             } else {
-                attempt(&ctx, check.id, &target).await
+                attempt_with_output(&ctx, check.id, &target).await
             };
             let now = base::env::timer();
             let since = if result.is_ok() { None } else { Some(*failing.get_or_insert(now)) };
             let lines = match since {
                 Some(since) if now.saturating_duration_since(since) >= LOG_CAPTURE_INTERVAL => {
                     failing = Some(now);
-                    Some(last_lines(&ctx, check.id, target.container).await)
+                    let log = last_lines(&ctx, check.id, target.container).await;
+                    Some(if output.is_empty() { log } else { excerpt(&[log, output].concat()) })
                 }
+                Some(since) if since == now && !output.is_empty() => Some(excerpt(&output)),
                 Some(_) => None,
                 None => {
                     failing = None;
@@ -148,6 +151,19 @@ impl Check {
     }
 }
 
+/// Like [`attempt`], and also returns what the command of a persistent instance has printed. That may be sensitive, so it is
+/// reported with the log lines and not in the message.
+async fn attempt_with_output(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> (Result<(), String>, Vec<String>) {
+    let is_persistent = ctx.lock().desired(id).is_some_and(|told| told.template.persistent);
+    let (Probe::Command(argv), true) = (&target.check.probe, is_persistent) else {
+        return (attempt(ctx, id, target).await, Vec::new());
+    };
+    let _permit = ctx.probes.acquire().await;
+    let request = ExecRequest::new(target.container.clone(), argv.clone());
+    let (result, output) = Box::pin(check_output::run(ctx, id, request, target.check.timeout.duration())).await;
+    (result.map_err(|why| format!("its health check fails: {why}")), output)
+}
+
 /// Runs a probe once.
 pub async fn attempt(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> Result<(), String> {
     // The address of a pod without a network is the loopback address, at which the agent would reach the server's programs.
@@ -168,6 +184,11 @@ pub async fn run_hook(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) 
     exec::wait_for_success(command, &name, target.check.timeout.duration()).await
 }
 
+/// Returns a probe's path for a message. The query may hold a token, which not every reader of the message may see.
+fn without_query(path: &str) -> &str {
+    path.split_once('?').map_or(path, |(start, _)| start)
+}
+
 async fn run_probe(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> Result<(), String> {
     let most = target.check.timeout.duration();
     match &target.check.probe {
@@ -177,7 +198,7 @@ async fn run_probe(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> 
             if **options == HttpOptions::default() {
                 return with_timeout(most, http(target.address, *port, path, &host)).await;
             }
-            let url = format!("{}://{host}:{port}{path}", if options.tls { "https" } else { "http" });
+            let url = format!("{}://{host}:{port}{}", if options.tls { "https" } else { "http" }, without_query(path));
             let attempt = http_with_options(SocketAddrV4::new(target.address, *port), path, &host, options);
             with_timeout(most, attempt).await.map_err(|why| format!("{url}: {why}"))
         }
@@ -240,7 +261,7 @@ async fn http_with_options(address: SocketAddrV4, path: &str, host: &str, option
 async fn http(address: Ipv4Addr, port: u16, path: &str, host: &str) -> Result<(), String> {
     let stream = connect(address, port).await?;
     let line = client::status_line(Box::new(stream), http_request(path, host, &HttpOptions::default())?).await;
-    line.and_then(|line| check_status_line(&line)).map_err(|why| format!("http {address}:{port}{path}: {why}"))
+    line.and_then(|line| check_status_line(&line)).map_err(|why| format!("http {address}:{port}{}: {why}", without_query(path)))
 }
 
 /// Accepts a status line with a code from 200 to 399, as documented for [`Probe::Http`].
@@ -273,6 +294,19 @@ mod tests {
         for (answer, want) in table {
             assert_eq!(check_status_line(answer).is_ok(), want, "{:?}", String::from_utf8_lossy(answer));
         }
+    }
+
+    #[tokio::test]
+    async fn a_failure_does_not_quote_the_query() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let serve = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.write_all(b"HTTP/1.1 500\r\n\r\n").await.unwrap();
+            stream
+        };
+        let (_stream, result) = tokio::join!(serve, http(Ipv4Addr::LOCALHOST, port, "/up?token=private", "web"));
+        assert_eq!(result, Err(format!("http 127.0.0.1:{port}/up: status 500")));
     }
 
     #[tokio::test]

@@ -41,7 +41,9 @@ pub(super) async fn authorise(ctx: AppState, who: Principal, mut request: Reques
     };
     match decision {
         Some(true) => Ok(next.run(request).await),
-        Some(false) => Err(Error::not_allowed(format!("server {name} is a worker, and may not ask this of an agent")).into()),
+        Some(false) => {
+            Err(Error::not_allowed(format!("server {name} is a worker, and may not make this request to an agent")).into())
+        }
         None => Err(Error::not_allowed(format!("server {name} is not in this cluster any more")).into()),
     }
 }

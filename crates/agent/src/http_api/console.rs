@@ -89,7 +89,7 @@ pub async fn attach(State(ctx): AppState, Instance(id): Instance, Caller(caller)
         let _turn = turn;
         match upgraded.await {
             Ok(stream) => run_session(stream, way).await,
-            Err(error) => tracing::debug!(%error, "attach without a stream"),
+            Err(error) => tracing::debug!(%error, "the attach request was not upgraded to a stream"),
         }
     });
     response

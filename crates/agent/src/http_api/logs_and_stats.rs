@@ -15,7 +15,7 @@ use model::{
         quantity::Timestamp,
     },
     report::{HeldPort, InstanceStats, InstanceUse, Phase},
-    stream::{LogLine, LogQuery, check_grep},
+    stream::{ContainerProcess, ContainerQuery, LogLine, LogQuery, check_grep},
     view::SizeView,
 };
 use serde::Deserialize;
@@ -141,8 +141,8 @@ pub async fn signal(
     Instance(id): Instance,
     Path((_, text)): Path<(String, String)>,
 ) -> Result<Json<()>, ApiError> {
-    let number =
-        base::signals::number(&text).ok_or_else(|| Error::usage(format!("{text:?} is not a signal: as in SIGTERM or 15")))?;
+    let number = base::signals::number(&text)
+        .ok_or_else(|| Error::usage(format!("{text:?} is not a signal: write it as in SIGTERM or 15")))?;
     let runtime = exec::runtime(&ctx, id)?;
     let sent = Scope::blocking(move || runtime.signal(id, None, number)).await.map_err(Error::failed)?;
     // An error that is not retryable means that the process has exited since it was last observed.
@@ -153,6 +153,16 @@ pub async fn signal(
 pub async fn size(State(ctx): AppState, Instance(id): Instance) -> Result<Json<SizeView>, ApiError> {
     let written = Scope::blocking(move || disk::writable_layer_size(&ctx, id)).await.map_err(Error::failed)?;
     Ok(Json(SizeView { written }))
+}
+
+/// Handles `GET …/processes`: lists the processes of one container.
+pub async fn processes(
+    State(ctx): AppState,
+    Instance(id): Instance,
+    ApiQuery(asked): ApiQuery<ContainerQuery>,
+) -> Result<Json<Vec<ContainerProcess>>, ApiError> {
+    let container = super::select_container(&ctx, id, asked.container)?;
+    Ok(Json(Scope::blocking(move || ctx.drivers.inspect.processes(id, &container)).await.map_err(Error::failed)?))
 }
 
 /// The query of a stats request. `since` selects how much history is returned.

@@ -98,7 +98,7 @@ fn add_memory_and_io_metrics(own: &mut LabelledSeries<'_>, read: &Reading) {
     own.gauge("container_memory_working_set_bytes", "Memory without inactive page cache", read.working_set as f64);
     own.gauge("container_memory_rss", "Anonymous memory in bytes", read.rss as f64);
     own.gauge("container_memory_cache", "Page cache in bytes", read.cache as f64);
-    own.counter("container_oom_events_total", "Processes killed for want of memory", read.oom_kills as f64);
+    own.counter("container_oom_events_total", "Processes killed for lack of memory", read.oom_kills as f64);
     own.counter("container_fs_reads_bytes_total", "Bytes read from all block devices", read.read as f64);
     own.counter("container_fs_writes_bytes_total", "Bytes written to all block devices", read.written as f64);
 }

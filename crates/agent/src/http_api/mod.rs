@@ -73,6 +73,7 @@ pub fn router(engine: &Engine) -> Router {
         .route(&one("signal/{signal}"), post(logs_and_stats::signal))
         .route(&one("archive"), get(file_copy::get).put(file_copy::put))
         .route(&one("size"), get(logs_and_stats::size))
+        .route(&one("processes"), get(logs_and_stats::processes))
         .route(&one("commit"), post(images::commit::commit))
         .route(&one("diff"), get(images::commit::diff))
         .route(&one("prepare"), post(transfers::prepare))
@@ -111,7 +112,7 @@ pub fn router(engine: &Engine) -> Router {
         .merge(binaries::routes())
         .merge(image_routes())
         .fallback(|request: Request| async move {
-            ApiError(Error::not_found(format!("agents have no {} {}", request.method(), request.uri().path())))
+            ApiError(Error::not_found(format!("the agent's API has no route {} {}", request.method(), request.uri().path())))
         })
         // Bodies here are archives and images, so there is no size limit. JSON bodies are limited by `wire::server::Body`.
         .layer(DefaultBodyLimit::disable())
@@ -129,6 +130,7 @@ fn image_routes() -> Router<Arc<AgentContext>> {
         .route("/v1/images:check", post(images::check))
         .route("/v1/images:bootstrap", post(images::bootstrap))
         .route("/v1/images:build", post(images::build::build))
+        .route("/v1/images:task", get(images::attach_task).delete(images::cancel_task))
         .route("/v1/images:push", post(images::push))
         .route("/v1/images:login", post(images::login))
         .route("/v1/images:prune", post(images::prune))

@@ -82,10 +82,15 @@ impl StreamLimits {
         let own = counts.entry(key.clone()).or_default();
         if *own >= kind.limit() / 2 {
             let (own, words) = (*own, kind.description());
-            return Err(Error::conflict(format!("{own} {words} for {caller} on this server, and no more may: end some first")));
+            return Err(Error::conflict(format!(
+                "{own} {words} for {caller} on this server, which is the limit: end some first"
+            )));
         }
         if all >= kind.limit() {
-            return Err(Error::conflict(format!("{all} {} on this server, and no more may: end some first", kind.description())));
+            return Err(Error::conflict(format!(
+                "{all} {} on this server, which is the limit: end some first",
+                kind.description()
+            )));
         }
         *own += 1;
         drop(counts);
@@ -143,11 +148,11 @@ mod tests {
         let take = |who: &str| limits.try_acquire(StreamKind::Archives, who);
         let mut first: Vec<StreamPermit> = (0..half).map(|_| take("root").unwrap()).collect();
         let refused = take("root").err().unwrap();
-        assert_eq!(refused.message, "16 copies are under way for root on this server, and no more may: end some first");
+        assert_eq!(refused.message, "16 copies are under way for root on this server, which is the limit: end some first");
         assert!(limits.try_acquire(StreamKind::Logs, "root").is_ok(), "another kind has its own limit");
         let _second: Vec<StreamPermit> = (0..half).map(|_| take("server s2").unwrap()).collect();
         let refused = take("server s3").err().unwrap();
-        assert_eq!(refused.message, "32 copies are under way on this server, and no more may: end some first");
+        assert_eq!(refused.message, "32 copies are under way on this server, which is the limit: end some first");
         first.pop();
         assert!(take("server s3").is_ok());
         drop(first);
@@ -172,6 +177,6 @@ mod tests {
         let (turn, ()) = tokio::join!(waiting, given_back);
         assert!(turn.is_ok());
         let refused = limits.acquire(StreamKind::Uploads, "root").await.err().unwrap();
-        assert_eq!(refused.message, "32 uploads are under way for root on this server, and no more may: end some first");
+        assert_eq!(refused.message, "32 uploads are under way for root on this server, which is the limit: end some first");
     }
 }

@@ -1,7 +1,7 @@
 //! The API handlers for this server's volumes. The manager makes all decisions and may repeat any call.
 
 use super::{
-    AppState, callers,
+    ApiQuery, AppState, callers, file_copy,
     transfers::{self, tree_sync},
 };
 use crate::{
@@ -25,7 +25,7 @@ use model::{
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
-use std::sync::Arc;
+use std::{os::unix::fs::MetadataExt as _, sync::Arc};
 use treesync::Trees;
 use wire::{
     identity::Principal,
@@ -37,6 +37,8 @@ pub fn routes() -> Router<Arc<AgentContext>> {
     Router::new()
         .route(&format!("{VOLUMES}/{{volume}}"), routing::delete(delete))
         .route(&verb("create"), blocking_route(lifecycle::create))
+        .route(&verb("import"), routing::put(import))
+        .route(&verb("identify"), blocking_route(|_, path: &String| Ok(identify(path))))
         .route(&verb("grow"), blocking_route(lifecycle::grow))
         .route(&verb("destroy"), blocking_route(lifecycle::destroy))
         .route(&verb("inspect"), blocking_route(|ctx, name: &String| lifecycle::inspect(ctx, name)))
@@ -57,6 +59,28 @@ where
     post(move |State(ctx): AppState, Body(order): Body<O>| async move {
         Ok::<_, ApiError>(Json(Scope::blocking(move || work(&ctx, &order)).await.map_err(Error::failed)??))
     })
+}
+
+/// Returns the device and the inode of a path, which tell whether a client sees the same file there.
+fn identify(path: &str) -> Option<(u64, u64)> {
+    std::fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
+}
+
+#[derive(serde::Deserialize)]
+struct ImportQuery {
+    /// A [`Create`] as JSON.
+    order: String,
+}
+
+/// Creates a volume from the tar archive in the body.
+async fn import(
+    State(ctx): AppState,
+    ApiQuery(query): ApiQuery<ImportQuery>,
+    body: axum::body::Body,
+) -> Result<Json<()>, ApiError> {
+    let order: Create = serde_json::from_slice(query.order.as_bytes()).map_err(|error| Error::usage(error.to_string()))?;
+    let content = file_copy::body_reader(&ctx.scope, body);
+    Ok(Json(Scope::blocking(move || lifecycle::import(&ctx, &order, content)).await.map_err(Error::failed)??))
 }
 
 /// Deletes a volume. It fails while an instance mounts the volume, and succeeds if the volume does not exist.

@@ -3,3 +3,4 @@
 pub mod background_copies;
 pub mod peer_blobs;
 pub mod pull;
+pub mod resumable;

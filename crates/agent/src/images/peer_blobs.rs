@@ -109,8 +109,8 @@ impl BlobSource for Peers {
         // The cached servers are gone or no longer have the blob. Clear the entry, so that a retry asks the manager again.
         self.holders.lock().ignore_poison().remove(image);
         Err(DriverError::retryable(match answers.is_empty() {
-            true => format!("{digest} is not here, and there is no other server to ask"),
-            false => format!("{digest} is not here, and no other server provided it: {}", answers.join("; ")),
+            true => format!("{digest} is not on this server, and there is no other server to ask"),
+            false => format!("{digest} is not on this server, and no other server provided it: {}", answers.join("; ")),
         }))
     }
 }

@@ -42,6 +42,7 @@ pub fn dataplane(assignment: &Assignment) -> Dataplane {
         policies: Default::default(),
         replicated_store: network.replicated_store,
         exposed_console: network.exposed_console,
+        redirects: assignment.names.redirects.clone(),
     }
 }
 
@@ -74,6 +75,7 @@ pub fn pod_link(id: InstanceId, told: &Desired<'_>, assignment: &Assignment) -> 
         ipv6: network.ipv6.map(|prefix| LinkIpv6 { prefix, routes: vec![Ipv6Net::default()] }),
         further: further_links(told, assignment),
         delegated: told.template.containers.iter().any(is_unprivileged_system),
+        stack: told.template.stack.as_ref().map(|scope| scope.name.clone()),
     }
 }
 

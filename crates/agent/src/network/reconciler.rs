@@ -128,7 +128,8 @@ async fn ensure(ctx: &Arc<AgentContext>, reconciler: &Reconciler, wanted: Arc<Da
     let verify = reconciler.lock().scanned.is_none_or(|at| now.saturating_duration_since(at) >= HOST_SCAN_INTERVAL);
     let keys = rotate(ctx, wanted.mesh.rotation).await;
     let (made, taken, result) = Scope::blocking(move || {
-        let (ranges, singles): (Vec<_>, Vec<_>) = wanted.routes.iter().partition(|route| route.count > 1);
+        let (ranges, singles): (Vec<_>, Vec<_>) =
+            wanted.routes.iter().filter(|route| route.vip.is_none()).partition(|route| route.count > 1);
         let mut taken = ports.reserve(&singles.iter().map(|route| (route.port, route.protocol)).collect());
         let mut open = if taken.is_empty() { Arc::clone(&wanted) } else { Arc::new(without_taken_ports(&wanted, &taken)) };
         if !ranges.is_empty() {
@@ -179,7 +180,9 @@ async fn rotate(ctx: &AgentContext, rotation: Option<Rotation>) -> Option<OwnKey
 /// precedence.
 fn without_taken_ports(wanted: &Dataplane, taken: &[HeldPort]) -> Dataplane {
     let mut open = wanted.clone();
-    open.routes.retain(|route| route.count > 1 || !taken.iter().any(|held| route.ports().contains(held.port, held.protocol)));
+    open.routes.retain(|route| {
+        route.count > 1 || route.vip.is_some() || !taken.iter().any(|held| route.ports().contains(held.port, held.protocol))
+    });
     open
 }
 

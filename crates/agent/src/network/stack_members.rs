@@ -3,6 +3,7 @@
 
 use model::{
     assignment::{Assignment, NameTable, PodAssignment, StackMember},
+    network::dataplane::Uplink,
     primitives::name::{InstanceId, Name},
     spec::NetworkMode,
 };
@@ -61,7 +62,14 @@ impl StackMembers {
 fn member(assignment: &Assignment, pod: &PodAssignment) -> Option<StackMember> {
     let template = assignment.templates.get(&pod.template)?;
     let scope = template.stack.as_ref().filter(|_| matches!(template.network, NetworkMode::Cluster | NetworkMode::Attached))?;
-    Some(StackMember { stack: scope.name.clone(), addresses: addresses(pod).collect() })
+    // The DNS server answers in the first network that has a name. A pod may be in the default network only for its published
+    // ports, so the networks that it asks for come first, unless they end at this server.
+    let spans_servers =
+        |network: &Name| assignment.networks.get(network).is_some_and(|own| !matches!(own.beyond, Uplink::Nowhere));
+    let asked = pod.leases.iter().filter(|lease| template.attachments.iter().any(|own| own.network == lease.network));
+    let first: Vec<Ipv4Addr> = asked.filter(|lease| spans_servers(&lease.network)).map(|lease| lease.address).collect();
+    let addresses = first.iter().copied().chain(addresses(pod).filter(|address| !first.contains(address))).collect();
+    Some(StackMember { stack: scope.name.clone(), addresses })
 }
 
 fn addresses(pod: &PodAssignment) -> impl Iterator<Item = Ipv4Addr> {

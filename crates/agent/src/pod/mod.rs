@@ -117,6 +117,7 @@ struct Retry {
     /// When to retry. `None` means immediately.
     at: Option<Instant>,
     backoff: Backoff,
+    is_waiting: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -358,17 +359,16 @@ impl Pod {
     }
 
     /// Records a failed step and schedules its retry.
-    pub fn on_step_failed(&mut self, step: &Step, why: String, now: Instant) {
+    pub fn on_step_failed(&mut self, step: &Step, error: driver::DriverError, now: Instant) {
         let kind = discriminant(step);
         let mut backoff = match self.retry.take() {
             Some(retry) if retry.step == kind => retry.backoff,
             _ => Backoff::new(RETRY_BACKOFF.0, RETRY_BACKOFF.1),
         };
         let at = (!self.attempt.is_outdated).then(|| now + backoff.next_delay());
-        self.retry = Some(Retry { step: kind, at, backoff });
-        let is_waiting = model::primitives::bundle::waiting_reason(&why).is_some();
-        self.message = Some(why);
-        if *step == Step::Run && !is_waiting {
+        self.retry = Some(Retry { step: kind, at, backoff, is_waiting: error.is_waiting });
+        self.message = Some(error.message);
+        if *step == Step::Run && !error.is_waiting {
             self.failures = self.failures.saturating_add(1);
         }
     }
@@ -409,6 +409,10 @@ impl Pod {
     /// Returns whether a step has failed and will be retried.
     pub const fn is_retrying(&self) -> bool {
         self.retry.is_some()
+    }
+
+    pub fn awaits_bundle(&self) -> bool {
+        self.retry.as_ref().is_some_and(|retry| retry.is_waiting)
     }
 
     /// Returns whether this step has failed and has not succeeded since.

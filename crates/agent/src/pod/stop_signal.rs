@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 pub fn stop_signal(text: &str) -> Result<i32, String> {
     match text.trim() {
         "" => Ok(Signal::SIGTERM as i32),
-        name => number(name).ok_or_else(|| format!("stop signal {name:?} is not a signal: as in SIGTERM or 15")),
+        name => number(name).ok_or_else(|| format!("stop signal {name:?} is not a signal: write it as in SIGTERM or 15")),
     }
 }
 

@@ -302,7 +302,7 @@ impl State {
         if start && !error.retryable {
             pod.fail_permanently(Failure { message: error.message, last_lines: Vec::new(), exit_code: error.exit_code });
         } else {
-            pod.on_step_failed(step, error.message, now);
+            pod.on_step_failed(step, error, now);
         }
     }
 }

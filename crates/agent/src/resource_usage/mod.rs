@@ -29,16 +29,16 @@ struct Ticks {
 pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
     let mut before = Ticks::default();
     loop {
-        let state_dir = ctx.state_dir.clone();
+        let own = Arc::clone(&ctx);
         let measure = move || {
-            let (usage, ticks) = read_server_usage(&state_dir, before);
-            (volumes::creation_times(&state_dir.join(volumes::VOLUMES_DIR), &usage.volumes), usage, ticks)
+            let (usage, ticks) = read_server_usage(&own.state_dir, before);
+            (volumes::creation_times(&own.volumes, &usage.volumes), volumes::slot_sizes(&own, &usage.volumes), usage, ticks)
         };
-        let (created, usage, ticks) = Scope::blocking(measure).await?;
+        let (created, sizes, usage, ticks) = Scope::blocking(measure).await?;
         before = ticks;
         {
             let mut state = ctx.lock();
-            (state.usage, state.volumes_created) = (usage, created);
+            (state.usage, state.volumes_created, state.slot_volume_sizes) = (usage, created, sizes);
         }
         update_oom_kills(&ctx).await?;
         ctx.dirty.wake();

@@ -46,7 +46,7 @@ impl Section for Images {
 fn has_all_images(state: &State) -> bool {
     let Some(assignment) = &state.assignment else { return false };
     let is_complete = |template: &Arc<PodTemplate>| {
-        let mut digests = template.containers.iter().filter_map(|container| container.image.digest.as_ref());
+        let mut digests = template.images().filter_map(|used| used.digest.as_ref());
         digests.all(|digest| state.images.contains_key(digest))
     };
     let pods = assignment.pods.values().filter(|pod| pod.wanted == Wanted::Run && pod.power != Power::Off);

@@ -49,7 +49,10 @@ impl Section for Volumes {
         report.problems.extend(known.values().filter_map(|volume| volume.failure.clone()));
         let mut assigned = state.assignment.iter().flat_map(|assignment| &assignment.volumes);
         let is_applied = assigned.all(|(name, told)| known.get(name).is_some_and(|volume| volume.applied.as_ref() == Some(told)));
-        let observed = if state.volumes_created.is_empty() { Value::Null } else { json!(state.volumes_created) };
+        let mut observed = if state.volumes_created.is_empty() { Value::Null } else { json!(state.volumes_created) };
+        if !state.slot_volume_sizes.is_empty() {
+            observed[model::assignment::sections::SLOT_VOLUME_SIZES] = json!(state.slot_volume_sizes);
+        }
         Status { progress: if is_applied { Progress::Applied } else { Progress::Pending }, observed }
     }
 }

@@ -5,7 +5,7 @@
 //! volumes before the instance is started again or removed.
 
 use super::{
-    prepare_volume,
+    lifecycle, prepare_volume,
     volumes_from::{PodContainer, copy_from_pod},
 };
 use crate::{
@@ -17,7 +17,7 @@ use driver::{
     runtime::{ContainerRun, MountRun, PodRun},
 };
 use model::{
-    InstanceId,
+    Bytes, InstanceId,
     spec::{ContainerTemplate, Mount},
     volume::anonymous::{Slot, is_kernel_path, is_temporary},
 };
@@ -40,7 +40,9 @@ pub fn mounts(state: &State, id: InstanceId, container: &ContainerTemplate) -> V
 /// files, or the image's.
 pub(super) fn create(ctx: &AgentContext, id: InstanceId, container: &ContainerRun, all: &[Mount]) -> Result<bool, DriverError> {
     let mut created = false;
-    for (at, mount) in all.iter().enumerate().filter(|(_, mount)| !ctx.volumes.join(&mount.source).exists()) {
+    // A volume with a size limit is a link, and may still have to be mounted or filled.
+    let is_ready = |mount: &Mount| ctx.volumes.join(&mount.source).symlink_metadata().is_ok_and(|found| found.is_dir());
+    for (at, mount) in all.iter().enumerate().filter(|(_, mount)| !is_ready(mount)) {
         let fill = |new: &Path| {
             if mount.no_copy {
                 // No directory of the image gives a slot mount its owner, so every user may write to it.
@@ -55,10 +57,22 @@ pub(super) fn create(ctx: &AgentContext, id: InstanceId, container: &ContainerRu
             ctx.drivers.builder.copy_out(&container.layers, &mount.target, new)
         };
         let failed = |error| DriverError::retryable(format!("cannot keep {} in volume {}: {error}", mount.target, mount.source));
+        if let Some(size) = size_of(ctx, id, &mount.source) {
+            lifecycle::create_limited(ctx, &mount.source, size).map_err(failed)?;
+        }
         prepare_volume(ctx, &mount.source, fill).map_err(failed)?;
         created = true;
     }
     Ok(created)
+}
+
+/// Returns the size limit of one of an instance's volumes.
+fn size_of(ctx: &AgentContext, id: InstanceId, volume: &str) -> Option<Bytes> {
+    let state = ctx.lock();
+    let desired = state.desired(id)?;
+    let slot = Slot::from_instance_name(&desired.pod.display)?;
+    let all = desired.template.containers.iter().flat_map(|container| slot.sizes(container));
+    all.filter(|(name, _)| name == volume).map(|(_, size)| size).max()
 }
 
 /// Copies `path` to `into` from the innermost volume in `outer` that contains it. Returns false if there is nothing to copy.

@@ -4,11 +4,11 @@ use super::{
     locks::{self, Quiesced, VolumeLock},
     store::{self, ARRIVED, INCOMING, REPLACED_RETENTION, SNAPSHOTS, Scratch, UNUSED_NOTE, VolumeStore, volume_error},
 };
-use crate::engine::context::AgentContext;
+use crate::{engine::context::AgentContext, files::archive};
 use model::{
     Bytes, Error, Result,
     volume::{
-        Role, Storage,
+        Driver, Role, Storage,
         agent_request::{Create, Origin, VolumeInspection},
     },
 };
@@ -47,6 +47,36 @@ pub fn create(ctx: &Arc<AgentContext>, order: &Create) -> Result<()> {
         })
     });
     created.map_err(volume_error(ctx, name))
+}
+
+/// Creates a volume with the files of a tar archive. The volume exists only once the whole archive has arrived.
+pub fn import(ctx: &Arc<AgentContext>, Create { name, storage, .. }: &Create, content: impl io::Read) -> Result<()> {
+    let imported = VolumeStore::new(ctx, name, storage.clone()).and_then(|disk| {
+        let _claim = VolumeLock::volume(ctx, name)?;
+        if disk.location.path().symlink_metadata().is_ok() {
+            return Err(io::Error::other(Error::conflict(format!("volume {name} exists already"))));
+        }
+        build(ctx, &disk, |tree| {
+            archive::Root::open(tree).and_then(|root| archive::unpack(&root, "/", content)).map_err(io::Error::other)?;
+            set_ownership(tree, storage)
+        })
+    });
+    imported.map_err(volume_error(ctx, name))
+}
+
+/// Creates an empty volume with a size limit for a pod that is starting, unless the volume exists.
+pub(super) fn create_limited(ctx: &AgentContext, name: &str, size: Bytes) -> io::Result<()> {
+    let disk = VolumeStore::new(ctx, name, Storage { driver: Driver::Btrfs, size: Some(size), ..Storage::default() })?;
+    if disk.location.path().symlink_metadata().is_ok() {
+        return Ok(());
+    }
+    let _claim = VolumeLock::with_timeout(ctx, name, "", MOUNT_LOCK_TIMEOUT)?;
+    disk.provision()?;
+    if !disk.location.live().try_exists()? {
+        let work = fill_scratch(&disk, |_| disk.set_note(UNUSED_NOTE, &()))?;
+        store::rename(&work.data, &disk.location.live())?;
+    }
+    disk.link()
 }
 
 /// Fills a new directory with `fill` and makes it the data of a volume, whose lock the caller must hold. If this fails for a new
@@ -144,6 +174,7 @@ pub fn grow(ctx: &Arc<AgentContext>, Create { name, storage, .. }: &Create) -> R
         let _claim = VolumeLock::volume(ctx, name)?;
         disk.driver.attach(&disk.location).and_then(|()| disk.provision())
     });
+    super::report(ctx);
     grown.map_err(volume_error(ctx, name))
 }
 

@@ -36,7 +36,7 @@ use model::{
         quantity::Timestamp,
     },
     spec::{ContainerTemplate, Mount, PodTemplate},
-    volume::Role,
+    volume::{Role, anonymous::Slot},
 };
 use nix::{
     errno::Errno,
@@ -66,6 +66,12 @@ pub fn names(volumes: &Path) -> BTreeSet<String> {
         .collect()
 }
 
+/// Returns the size limits of those volumes that belong to jobs' slots. The manager has no record of them.
+pub fn slot_sizes(ctx: &AgentContext, names: &BTreeSet<String>) -> BTreeMap<String, model::Bytes> {
+    let own = names.iter().filter(|name| Slot::from_volume_name(name).is_some());
+    own.filter_map(|name| Some((name.clone(), VolumeStore::find(ctx, name).ok()?.location.storage.size?))).collect_map()
+}
+
 /// Returns the birth time of each of these volumes' directories. A file system that records none gives an empty result.
 pub fn creation_times(volumes: &Path, names: &BTreeSet<String>) -> BTreeMap<String, Timestamp> {
     let created = |name: &String| {
@@ -79,9 +85,9 @@ pub fn creation_times(volumes: &Path, names: &BTreeSet<String>) -> BTreeMap<Stri
 /// Rescans the volumes directory and updates the list of volumes in the agent's report.
 pub fn report(ctx: &AgentContext) {
     let names = names(&ctx.volumes);
-    let created = creation_times(&ctx.volumes, &names);
+    let (created, sizes) = (creation_times(&ctx.volumes, &names), slot_sizes(ctx, &names));
     let mut state = ctx.lock();
-    (state.usage.volumes, state.volumes_created) = (names, created);
+    (state.usage.volumes, state.volumes_created, state.slot_volume_sizes) = (names, created, sizes);
     drop(state);
     ctx.dirty.wake();
     ctx.storage.wake();
@@ -123,6 +129,7 @@ pub fn prepare_all(ctx: &AgentContext, run: &PodRun) -> Result<(), DriverError> 
             report(ctx);
         }
         volumes_from::refresh(ctx, run.id, template)?;
+        template.image_mounts.iter().try_for_each(|wanted| check_image_mount(wanted, &container.mounts))?;
         for mount in template.mounts.iter().filter(|mount| !mount.source.starts_with('/')) {
             let copies = !mount.no_copy && mount.subpath.is_none();
             let fill =
@@ -134,6 +141,16 @@ pub fn prepare_all(ctx: &AgentContext, run: &PodRun) -> Result<(), DriverError> 
         }
     }
     prepare_scratch_and_group(ctx, run)
+}
+
+/// Rejects an image that was not made to be mounted. The runtime would create the missing directory in its layer.
+fn check_image_mount(wanted: &model::spec::ImageMount, mounts: &[MountRun]) -> Result<(), DriverError> {
+    let name = model::spec::ImageMount::CONTENT;
+    let has_content = |layer: &Path| layer.join(name).symlink_metadata().is_ok_and(|found| found.is_dir() || found.is_file());
+    if mounts.iter().any(|mount| mount.target == wanted.target && mount.source.exists() && !has_content(&mount.source)) {
+        return Err(DriverError::fatal(format!("image {} has no /{name} in its top layer", wanted.image.name)));
+    }
+    Ok(())
 }
 
 /// Fails if a volume that the pod had in its last run is gone, for example because its disk is not mounted. The pod would otherwise

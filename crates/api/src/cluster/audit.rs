@@ -1,9 +1,12 @@
 //! The entries of the audit log, and the requests that read and verify it.
 
-use crate::Timestamp;
+use crate::{Timestamp, object::ChangeType};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::sync::OnceLock;
+use std::{
+    fmt,
+    sync::{Mutex, OnceLock},
+};
 
 /// The route that lists and follows entries.
 pub const PATH: &str = "/v1/audit";
@@ -77,8 +80,8 @@ impl AuditResult {
     }
 }
 
-/// What is recorded about a request. It has nothing of the body or the query.
-// Its JSON is hashed, so the fields must keep their order, and a new one must be omitted when it is empty.
+/// What is recorded about a request. It has no secret, no variable's value and no command line.
+// Its JSON is hashed, so the fields must keep their order, and a new one belongs in `cluster::audit::chain::stored_form`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditRecord {
     /// When it was recorded.
@@ -100,7 +103,7 @@ pub struct AuditRecord {
     pub method: String,
     /// The HTTP path.
     pub path: String,
-    /// The first objects that the commit wrote or deleted, such as `job web`.
+    /// The first objects that the request changed or was about, such as `job web`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub objects: Vec<String>,
     /// What became of the request.
@@ -111,6 +114,58 @@ pub struct AuditRecord {
     /// The number of records before this one that were left out of the chain, because there were too many.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub skipped: Option<u64>,
+    /// What the commit did to the first objects, or what a dry run would have done.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<AuditChange>,
+    /// Whether the request was a dry run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
+    /// The operation that made this commit for the request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
+}
+
+impl AuditRecord {
+    /// Returns the result as lists show it.
+    pub const fn outcome(&self) -> &'static str {
+        match (self.dry_run, self.result) {
+            (true, AuditResult::Accepted) => "dry run",
+            (true, _) => "failed dry run",
+            (false, result) => result.as_str(),
+        }
+    }
+
+    /// Returns a phrase for each object, with its change if there is one.
+    pub fn details(&self) -> Vec<String> {
+        let change = |object: &String| self.changes.iter().find(|change| change.object == *object);
+        let objects = self.objects.iter().map(|object| change(object).map_or_else(|| object.clone(), ToString::to_string));
+        objects.chain(self.operation.iter().map(|id| format!("by operation {id}"))).collect()
+    }
+}
+
+/// The change of one object.
+// Its JSON is hashed with its record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditChange {
+    /// The object, such as `job web`.
+    pub object: String,
+    /// What happened to the object.
+    pub action: ChangeType,
+    /// The first fields that changed. Only numbers, switches, images and roles have their values, as in `count: 1 -> 3`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<String>,
+}
+
+impl fmt::Display for AuditChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let action = match self.action {
+            ChangeType::Created => "create",
+            ChangeType::Updated => "change",
+            ChangeType::Deleted => "delete",
+        };
+        write!(f, "{action} {}", self.object)?;
+        if self.fields.is_empty() { Ok(()) } else { write!(f, " [{}]", self.fields.join(", ")) }
+    }
 }
 
 /// A record at its place in a chain.
@@ -129,7 +184,7 @@ pub struct AuditEntry {
 }
 
 /// A request that is being served. Its transactions write its record.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub struct OpenRequest {
     /// The record with the connection's identity.
     pub received: AuditRecord,
@@ -139,15 +194,32 @@ pub struct OpenRequest {
     pub admitted: OnceLock<()>,
     /// Set once an entry shows that the request proceeded.
     pub recorded: OnceLock<()>,
+    /// The project that authorisation has selected.
+    pub project: OnceLock<String>,
+    /// Set once it is certain that the request is treated as a dry run.
+    pub dry_run: OnceLock<()>,
+    /// The record of the last transaction that was staged but not committed.
+    pub uncommitted: Mutex<Option<AuditRecord>>,
 }
 
+impl PartialEq for OpenRequest {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+impl Eq for OpenRequest {}
+
 impl OpenRequest {
-    pub const fn new(received: AuditRecord) -> Self {
-        Self { received, identified: OnceLock::new(), admitted: OnceLock::new(), recorded: OnceLock::new() }
+    pub fn new(received: AuditRecord) -> Self {
+        Self { received, ..Self::default() }
     }
 
-    pub fn record(&self) -> &AuditRecord {
-        self.identified.get().unwrap_or(&self.received)
+    /// Returns the record with the caller and the project, as far as they are known.
+    pub fn record(&self) -> AuditRecord {
+        let mut record = self.identified.get().unwrap_or(&self.received).clone();
+        record.project = self.project.get().cloned().or(record.project);
+        record
     }
 }
 

@@ -2,7 +2,7 @@
 
 pub use crate::object::ObjectKind;
 
-use crate::{object::ObjectRef, primitives::quantity::Timestamp};
+use crate::{object::ObjectRef, primitives::quantity::Timestamp, reader::content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,7 @@ pub struct Event {
     /// The name of the object, such as `s2`, `web` or `web/3`.
     pub name: String,
     /// A description of what happened, such as `lost: no sign for 1.8 s`.
+    #[serde(serialize_with = "content::message_with_logs")]
     pub message: String,
     /// What happened, as a value for programs. The wording of `message` may change between releases.
     #[serde(default)]

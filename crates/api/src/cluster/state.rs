@@ -72,6 +72,8 @@ pub struct ClusterState {
     pub volumes: OrdMap<String, Arc<Volume>>,
     /// Container moves and copies in progress, by id.
     pub transfers: OrdMap<String, Arc<Transfer>>,
+    /// What the operations in progress have reserved, by their ids.
+    pub reservations: OrdMap<String, crate::project::Reservation>,
     /// The records of all resource kinds that [`crate::resource`] lists.
     pub records: Records,
     /// Maps each container and job that Roost generates for a resource, such as a load balancer, to that resource. They also

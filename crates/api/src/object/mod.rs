@@ -2,6 +2,7 @@
 
 mod lookup;
 mod request;
+pub mod site;
 
 pub use model::object::*;
 pub use request::{APPLY_PATH, ApplyObject, ApplyRequest, CHANGES_PATH, MetadataPatch, ObjectList, PATH};

@@ -1,7 +1,6 @@
 //! The requests and responses of the routes that work on objects of any kind.
 
 use super::{ObjectKind, ObjectMeta, Uid};
-use crate::Name;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -49,11 +48,11 @@ pub struct ApplyRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyObject {
-    /// The object's kind: `job`, `container` or a kind of resource.
+    /// The object's kind: `job`, `container`, `site` or a kind of resource.
     pub kind: ObjectKind,
-    /// The object's name.
-    pub name: Name,
-    /// The object without its name. For a resource this is the body of its `PUT` route, for a job a `JobRequest`, and for a
+    /// The object's name. A site is named after its host name.
+    pub name: String,
+    /// The object without its name. For a resource or site this is the body of its `PUT` route, for a job a `JobRequest`, and for a
     /// container a `ContainerSpec`.
     pub spec: serde_json::Value,
     /// The labels to set. Other labels of an existing object stay.

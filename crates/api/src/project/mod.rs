@@ -7,13 +7,23 @@ pub use model::project::*;
 pub use names::{NameAction, ObjectNames, visit_keys};
 pub use view::{AllowedProject, ProjectRequest, ProjectUsage, ProjectView};
 
-use crate::{Name, OrdMap, Timestamp};
+use crate::{Bytes, Cpu, Name, OrdMap, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// The path of the list of projects.
 pub const PATH: &str = "/v1/projects";
+
+/// What a build or the growth of a volume holds of its project's quota until it ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reservation {
+    pub project: ProjectId,
+    pub cpu: Option<Cpu>,
+    pub memory: Option<Bytes>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<Bytes>,
+}
 
 /// A stored project.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -4,6 +4,7 @@ use super::{Resource, Secret};
 use crate::{
     Span,
     backup::{Location, Subject},
+    reader::content,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -82,10 +83,13 @@ const fn hook_timeout() -> Span {
 #[schemars(rename = "BackupHooks")]
 pub struct Hooks {
     /// Runs before the data is captured.
+    #[serde(serialize_with = "content::sensitive")]
     pub before: Option<String>,
     /// Runs after the data is captured, even if the capture failed.
+    #[serde(serialize_with = "content::sensitive")]
     pub after: Option<String>,
     /// Runs in the temporary container of a test restore, and is retried until it succeeds.
+    #[serde(serialize_with = "content::sensitive")]
     pub check: Option<String>,
 }
 

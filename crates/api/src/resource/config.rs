@@ -1,7 +1,10 @@
 //! The config resource: text that is projected into containers as a file.
 
 use super::Resource;
-use crate::primitives::{bundle, quantity::Bytes};
+use crate::{
+    primitives::{bundle, quantity::Bytes},
+    reader::content,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -15,6 +18,7 @@ const TEXT_MAX: usize = 1 << 20;
 #[serde(deny_unknown_fields)]
 pub struct Config {
     /// The text, at most 1 MiB, or 1.5 MiB for a bundle.
+    #[serde(serialize_with = "content::sensitive")]
     pub text: Arc<str>,
 }
 
@@ -23,7 +27,7 @@ impl Resource for Config {
         let size = self.text.len();
         let large = size > TEXT_MAX && bundle::decode(self.text.as_bytes()).is_none();
         large
-            .then(|| format!("the text has {}, and a config at most {}", Bytes(size as u64), Bytes(TEXT_MAX as u64)))
+            .then(|| format!("the text has {}, and the limit for a config is {}", Bytes(size as u64), Bytes(TEXT_MAX as u64)))
             .into_iter()
             .collect()
     }

@@ -35,7 +35,7 @@ pub struct Lb {
     /// The servers that the load balancer runs on. If empty, it runs on any server and moves when that server is lost, and its
     /// ports are published on every server.
     pub servers: Vec<Name>,
-    /// The engine's image. The kernel engine needs none.
+    /// The engine's image. The kernel engine needs none. Default: built from Debian's packages.
     pub image: Option<ImageRef>,
     /// The kind of traffic to balance.
     pub protocol: Traffic,
@@ -144,6 +144,32 @@ impl Lb {
         self.tls.is_some() || self.acme.is_some() || self.next_certificate.is_some() || self.next_key.is_some()
     }
 
+    /// Publishes the load balancer's ports under their own numbers, unless it publishes some already or runs in the kernel.
+    pub fn publish_ports(&mut self) {
+        if self.engine != Engine::L4 && self.publish.is_empty() {
+            self.publish_port(self.port);
+            self.publish_https();
+        }
+    }
+
+    /// Publishes port 443 if the load balancer uses HTTPS and its HTTP port is published, because HTTP is redirected to 443.
+    pub fn publish_https(&mut self) {
+        let has = |port| self.publish.iter().any(|own| own.container == port);
+        if self.is_secure() && self.protocol == Traffic::Http && has(self.port) && !has(443) {
+            self.publish_port(443);
+        }
+    }
+
+    fn publish_port(&mut self, port: u16) {
+        self.publish.push(PublishedPort {
+            host: port,
+            container: port,
+            count: 1,
+            protocol: crate::spec::Protocol::Tcp,
+            address: None,
+        });
+    }
+
     /// Returns the protocol of the backends, which is the same for all of them.
     pub fn scheme(&self) -> Scheme {
         self.backends.first().map(|backend| backend.scheme).unwrap_or_default()
@@ -202,7 +228,7 @@ impl Lb {
             (http && self.is_secure() && self.port == 443, "port 443 is for HTTPS: choose another for plain HTTP"),
             (
                 !http && self.acme.as_ref().is_some_and(|acme| !acme.dns),
-                "a tcp balancer answers no HTTP challenge: add --acme-dns",
+                "a tcp balancer cannot answer an HTTP challenge: add --acme-dns",
             ),
             (self.port == 0, "a port is a number from 1 to 65535"),
             (self.vip.as_ref().is_some_and(|vip| vip.servers != self.servers), "its floating IP must be on its own servers"),

@@ -9,13 +9,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Record, Resource, Secret, Spec};
-use crate::{Name, Result, Timestamp, spec::PodTemplate};
+use crate::{Name, Result, Timestamp, reader::content, spec::PodTemplate};
 
 /// A Kubernetes object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "KubernetesManifest")]
 pub struct Manifest {
     /// The object. It is stored in its preferred API version, with defaults, and without its status, UID and creation time.
+    #[serde(serialize_with = "content::sensitive")]
     pub document: Arc<Value>,
     /// For a Secret, its data and the annotation in which kubectl repeats them. The stored document has neither.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -39,6 +40,7 @@ pub struct ManifestRevision {
     /// The hash of the template, which its instances have as a label.
     pub hash: String,
     /// The `metadata` and `spec` of the pods.
+    #[serde(serialize_with = "content::sensitive")]
     pub template: Arc<Value>,
     /// The annotation `kubernetes.io/change-cause` of this revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]

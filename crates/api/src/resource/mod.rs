@@ -226,8 +226,11 @@ pub struct ResourceContainer {
     /// The container's address in the cluster network.
     #[serde(default)]
     pub address: Option<Ipv4Addr>,
-    /// The container's state, as shown in container lists.
+    /// The container's state at this moment.
     pub state: crate::view::InstanceState,
+    /// The state that lists show, and what is wrong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diagnosis: Option<crate::view::InstanceDiagnosis>,
     /// Whether the container is running and its checks pass.
     #[serde(default)]
     pub serves: bool,

@@ -46,7 +46,8 @@ impl Action {
 
 impl Resource for Rule {
     fn validate(&self) -> Vec<String> {
-        let same = (self.from == self.to).then(|| format!("a rule is between two networks, and {} is one", self.from));
+        let same =
+            (self.from == self.to).then(|| format!("a rule needs two different networks, but {} is named twice", self.from));
         same.into_iter().chain((self.port == Some(0)).then(|| "port 0 is not valid: use 1 to 65535".to_owned())).collect()
     }
 }

@@ -21,9 +21,11 @@ pub struct Vip {
     /// TCP ports that must accept connections on a server for it to hold the address.
     #[serde(default)]
     pub checks: Vec<std::num::NonZeroU16>,
-    /// The password that authenticates VRRP advertisements.
+    /// The password that authenticates VRRP advertisements. Default: generated.
+    #[serde(default)]
     pub password: Secret,
-    /// An image with keepalived and either BusyBox, or bash and iproute2.
+    /// An image with keepalived and either BusyBox, or bash and iproute2. Default: built from Debian's packages.
+    #[serde(default)]
     pub image: ImageRef,
     /// The virtual router id, which the manager assigns.
     #[serde(default)]

@@ -38,7 +38,8 @@ pub struct Webserver {
     /// A floating IP in front of the servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vip: Option<super::Vip>,
-    /// An image of Nginx. The manager fills in its digest.
+    /// An image of Nginx. The manager fills in its digest. Default: built from Debian's packages.
+    #[serde(default)]
     pub image: ImageRef,
     /// The published ports. Inside the container, HTTP is on port 80 and HTTPS on 443.
     #[serde(default)]
@@ -153,11 +154,7 @@ impl Resource for Webserver {
     }
 
     fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
-        let all = self.sites.iter_mut().flat_map(|(host, site)| {
-            let key = site.tls.as_mut().map(|tls| (format!("the key of {host}"), &mut tls.key));
-            let eab = site.acme.as_mut().and_then(|acme| acme.secret(host));
-            key.into_iter().chain(eab).chain(site.users.as_mut().map(|users| (format!("the user file of {host}"), users)))
-        });
+        let all = self.sites.iter_mut().flat_map(|(host, site)| site.secrets(host));
         all.chain(self.vip.iter_mut().flat_map(super::Vip::secrets)).collect()
     }
 
@@ -170,7 +167,21 @@ impl Resource for Webserver {
     }
 }
 
+impl Webserver {
+    /// Whether HTTPS needs another published port. A web server without any is meant to be reached inside the cluster.
+    pub fn lacks_https(&self) -> bool {
+        !self.publish.is_empty() && self.publish.iter().all(|port| port.container != 443)
+    }
+}
+
 impl Site {
+    /// Returns the secrets of the site with this host name, each with its description.
+    pub fn secrets(&mut self, host: &str) -> impl Iterator<Item = (String, &mut Secret)> + use<'_> {
+        let key = self.tls.as_mut().map(|tls| (format!("the key of {host}"), &mut tls.key));
+        let eab = self.acme.as_mut().and_then(|acme| acme.secret(host));
+        key.into_iter().chain(eab).chain(self.users.as_mut().map(|users| (format!("the user file of {host}"), users)))
+    }
+
     /// Returns all validation errors of the site with this host name.
     pub fn errors(&self, host: &str) -> Vec<String> {
         // With a certificate, this site would get the HTTPS requests for the sites that have none.
@@ -234,7 +245,7 @@ impl Site {
             let mut all: Vec<String> = complaints(path).into_iter().filter(|why| !of_host.contains(why)).collect();
             all.extend((!self.paths.contains_key(path)).then(|| "it has options, but no backend".to_owned()));
             all.extend(
-                (!own.trusted_proxies.is_empty()).then(|| format!("trusted proxies hold for all of {host}: leave out the path")),
+                (!own.trusted_proxies.is_empty()).then(|| format!("trusted proxies apply to all of {host}: leave out the path")),
             );
             out.extend(all.iter().map(|why| format!("{host}{path}: {why}")));
         }

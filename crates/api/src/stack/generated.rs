@@ -3,6 +3,8 @@
 use crate::{Error, Result};
 use std::{fmt, str::FromStr};
 
+/// The route that returns a generated value, for a secret that the client has to keep itself.
+pub const PATH: &str = "/v1/secrets:generate";
 /// On a secret, the [`Generator`] of its value. On a backup, any value makes the client provide the passphrase.
 pub const GENERATE: &str = "roost/generate";
 /// On a database, `USER:SECRET` gives that user the value of that secret as its password.

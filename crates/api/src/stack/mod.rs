@@ -1,17 +1,24 @@
 //! Stacks: named sets of objects that are applied from files as one revision.
 
+pub mod directories;
 pub mod generated;
+pub mod names;
 mod plan;
+mod power;
 mod request;
 mod site;
 
 pub use plan::{Action, FieldChange, ObjectChange, StackPlan};
-pub use request::{DiffQuery, StackDeleteQuery, StackObject, StackOrigin, StackRequest, UndoRequest};
+pub use power::{PowerAction, StackPowerRequest, StackStartRules};
+pub use request::{
+    DiffQuery, ExternalKind, ExternalObject, StackDeleteQuery, StackObject, StackOrigin, StackRequest, UndoRequest,
+};
 pub use site::StackSite;
 
 use crate::{
     Name, Timestamp,
     object::{ObjectMeta, ObjectRef},
+    reader::content,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -65,7 +72,7 @@ pub struct StackRevision {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restores: Option<u32>,
     /// Why the revision failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "content::message_with_logs")]
     pub error: Option<String>,
 }
 

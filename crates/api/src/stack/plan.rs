@@ -1,6 +1,6 @@
 //! What a change of a stack does to each of its objects.
 
-use crate::{Name, object::ObjectRef};
+use crate::{Name, object::ObjectRef, reader::content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -63,8 +63,10 @@ pub struct FieldChange {
     /// The field's path in the object's spec, such as `template.containers.main.env.MODE`.
     pub path: String,
     /// The earlier value, shortened for display, or `null` if the field is added. A secret is shown as `(hidden)`.
+    #[serde(serialize_with = "content::sensitive")]
     pub before: Option<String>,
     /// The later value, or `null` if the field is removed.
+    #[serde(serialize_with = "content::sensitive")]
     pub after: Option<String>,
     /// Whether this change replaces or restarts the object's instances.
     #[serde(default)]

@@ -1,8 +1,13 @@
 //! The requests that change and compare stacks.
 
+use super::power::StackStartRules;
 use crate::{
-    Span,
+    Span, json,
     object::{ObjectKind, ObjectRef},
+    project::ProjectId,
+    reader::{Reader, content},
+    resource::{Kind, Spec},
+    spec::{ContainerDefinition, JobDefinition},
     view::{Login, PullPolicy},
 };
 use schemars::JsonSchema;
@@ -18,6 +23,19 @@ pub struct StackRequest {
     /// Objects of the stack that stay as they are although `objects` lacks them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keep: Vec<ObjectRef>,
+    /// Volumes and networks that the objects use, but that do not belong to the stack.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub external: Vec<ExternalObject>,
+    /// Whether the stack's name comes from a directory, and not from the user. Kubernetes manifests that would replace all of the
+    /// stack's objects are then refused.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub implied_name: bool,
+    /// How jobs with persistent templates are started.
+    #[serde(default, skip_serializing_if = "StackStartRules::is_default")]
+    pub start: StackStartRules,
+    /// Listed jobs that get a new revision even if their templates are the same, so that their instances are replaced.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recreate: Vec<crate::Name>,
     /// Also removes the volumes, databases and system containers that have left the stack, with their data.
     #[serde(default)]
     pub remove_data: bool,
@@ -61,6 +79,29 @@ impl StackOrigin {
     pub const ANNOTATION: &str = "autopilot/source";
 }
 
+/// An object that a stack uses but does not own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ExternalObject {
+    /// The object's kind.
+    pub kind: ExternalKind,
+    /// The object's name in the cluster.
+    pub name: String,
+    /// Where the object is declared, such as `compose.yaml:12:3`. Errors about the object begin with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+}
+
+/// The kind of an external object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ExternalKind {
+    /// A volume, which must exist.
+    Volume,
+    /// A network, which is created without an owner if it is missing.
+    Network,
+}
+
 /// One object of a stack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -72,12 +113,13 @@ pub struct StackObject {
     /// The object without its name. For a job this is a `JobDefinition`, for a container a `ContainerDefinition`, for a volume a
     /// `NewVolume`, and for a resource the body of its `PUT` route. A secret without a value refers to one that exists. A site has
     /// `backend`, and for HTTPS `self_signed`, `tls` or `acme`. A manifest has only `document`.
+    #[serde(serialize_with = "content::sensitive")]
     pub spec: serde_json::Value,
     /// The object's labels.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", serialize_with = "content::user_text")]
     pub labels: BTreeMap<String, String>,
     /// The object's annotations.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", serialize_with = "content::user_text")]
     pub annotations: BTreeMap<String, String>,
     /// Where the object is written, such as `compose.yaml:12:3`. Errors about the object begin with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -88,6 +130,25 @@ impl StackObject {
     /// Creates an object without labels, annotations or source.
     pub fn new(kind: impl Into<ObjectKind>, name: impl Into<String>, spec: serde_json::Value) -> Self {
         Self { kind: kind.into(), name: name.into(), spec, labels: BTreeMap::new(), annotations: BTreeMap::new(), source: None }
+    }
+
+    /// Returns the object with the names that its project's users know. The spec is decoded for this, because only its type says
+    /// which of its strings are names and which are users' text.
+    pub fn with_local_names(&self) -> Self {
+        let reader = Reader::of_project(ProjectId::of(&self.name));
+        if reader.project.is_default() {
+            return self.clone();
+        }
+        let typed = match self.kind {
+            ObjectKind::Job => json::from_value::<JobDefinition>(&self.spec).and_then(|spec| reader.to_value(&spec)),
+            ObjectKind::Container => json::from_value::<ContainerDefinition>(&self.spec).and_then(|spec| reader.to_value(&spec)),
+            ObjectKind::Other(Kind::Manifest) => Ok(self.spec.clone()),
+            ObjectKind::Other(kind) => json::from_value::<Spec>(serde_json::json!({"kind": kind, "spec": self.spec}))
+                .and_then(|spec| Ok(reader.to_value(&spec)?["spec"].take())),
+            _ => reader.to_value(&self.spec),
+        };
+        let spec = typed.or_else(|_| reader.to_value(&self.spec)).unwrap_or_default();
+        Self { name: reader.translate(&self.name).into_owned(), spec, ..self.clone() }
     }
 
     /// Returns the reference to the object by its name.

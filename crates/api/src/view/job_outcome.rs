@@ -2,7 +2,7 @@
 
 use super::{ContainerView, JobView};
 use crate::{
-    error::{Error, Kind},
+    error::{Error, Kind, Reason},
     plan::{Rollout, RolloutState, Waiting, Wanted},
     primitives::name::Name,
     report::{Health, Phase},
@@ -31,8 +31,17 @@ impl JobView {
 
     /// Returns `Ok` if the job has completed the change, an error if it cannot, and `None` while the change is under way.
     pub fn outcome(&self, change: JobChange) -> Option<Result<(), Error>> {
+        Some(self.verdict(change)?.map_err(|error| match error.reason {
+            Some(Reason::Retrying) => error.detail("the job still exists, and retries with increasing delays"),
+            _ => error,
+        }))
+    }
+
+    /// Like [`Self::outcome`], for a caller that undoes a failed change. The error does not say that the job remains.
+    pub fn verdict(&self, change: JobChange) -> Option<Result<(), Error>> {
         if self.spec.is_idle() {
-            return self.instances.iter().all(ContainerView::is_server_lost).then_some(Ok(()));
+            let is_kept = |one: &ContainerView| self.spec.is_persistent() && has_ended(one);
+            return self.instances.iter().all(|one| one.is_server_lost() || is_kept(one)).then_some(Ok(()));
         }
         if self.hold.is_some() || self.stuck {
             return self.stuck.then(|| Err(stuck_error(self)));
@@ -118,7 +127,16 @@ impl JobView {
 fn fatal_error(view: &JobView) -> Option<Error> {
     let failed = view.instances.iter().find(|v| v.phase == Some(Phase::Failed) && v.wanted == Some(Wanted::Run));
     let paused = || view.waiting.iter().find(|waiting| waiting.paused).map(|first| instance_failed_error(view, first));
-    placement_error(view).or_else(|| failed.map(ContainerView::failure)).or_else(paused)
+    let mut kept = view.instances.iter().filter(|one| view.spec.is_persistent() && has_ended(one));
+    placement_error(view)
+        .or_else(|| failed.map(ContainerView::failure))
+        .or_else(paused)
+        .or_else(|| kept.find_map(|one| one.outcome()?.err()))
+}
+
+/// Whether an instance's program has ended, and the instance is not being removed.
+fn has_ended(one: &ContainerView) -> bool {
+    one.wanted == Some(Wanted::Run) && matches!(one.phase, Some(Phase::Exited | Phase::Failed))
 }
 
 /// Returns an error if instances fit on no server. Those that wait for a dependency, a back-off or a fleet do not count.
@@ -161,7 +179,7 @@ fn instance_failed_error(view: &JobView, slot: &Waiting) -> Error {
     if !error.details.is_empty() {
         error.details.insert(0, "last lines:".to_owned());
     }
-    error.detail("the job still exists, and retries with increasing delays").hint(format!("see: roost why {name}"))
+    error.with_reason(Reason::Retrying).hint(format!("see: roost why {name}"))
 }
 
 fn rolled_back_error(view: &JobView, from: u32, why: &str) -> Error {

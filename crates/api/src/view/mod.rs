@@ -1,18 +1,22 @@
 //! The API's request and response types. They are the stable JSON contract behind every list and every `-o json`.
 
+mod diagnosis;
 mod job;
 mod job_outcome;
 mod job_totals;
 mod launch;
 pub mod overview;
+mod provision;
 mod service;
 mod whoami;
 
+pub use diagnosis::{Explanation, JobDiagnosis, JobState};
 pub use job::{JobCreated, JobEdit, JobRequest, RolloutResult, RunRequest, RunState, RunView, ScaleRequest, UpgradeRequest};
 pub use job_outcome::JobChange;
 pub use job_totals::JobTotals;
 pub use launch::{LaunchRequest, LaunchResponse, LaunchResult, LaunchWorkload, PullPolicy};
 pub use model::view::*;
+pub use provision::{ProvisionQuery, Provisioned, ProxyMoveRequest};
 pub use service::{ExternalCheck, ExternalCheckOptions, PublishRequest, ServiceKind, ServiceView};
 pub use whoami::Whoami;
 
@@ -25,6 +29,7 @@ use crate::{
         name::Name,
         quantity::{Bytes, Cpu, Timestamp},
     },
+    reader::content,
     spec::{ContainerSpec, JobSpec, Limits, PodTemplate},
 };
 use schemars::JsonSchema;
@@ -143,9 +148,12 @@ pub struct JobView {
     /// The job's spec. The count of a global job is the number of servers that it should run on.
     #[serde(flatten)]
     pub spec: JobSpec,
-    /// Instances that are healthy, on the current revision.
+    /// The state and the count that lists show, and what is wrong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diagnosis: Option<JobDiagnosis>,
+    /// The number of instances of the current revision that are ready at this moment.
     pub healthy: u32,
-    /// Instances that run.
+    /// The number of instances of any revision that are ready at this moment.
     pub running: u32,
     /// The number of replicas whose program exited with 0 and is not restarted.
     #[serde(default)]
@@ -165,7 +173,7 @@ pub struct JobView {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recovering: bool,
     /// Why the job is stuck: a sentence, and then the failure of its dependency.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty", serialize_with = "content::lines_with_logs")]
     pub stuck_because: Vec<String>,
     /// If set, the rollout of the newest revision waits for another job of the stack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -175,7 +183,7 @@ pub struct JobView {
     pub task_status: Option<TaskStatus>,
     /// The most recent instance failure: a message, then the instance's last output lines. It is absent once all replicas have
     /// been ready for a while.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "content::message_with_logs")]
     pub last_failure: Option<String>,
     /// The current or most recent upgrade.
     pub rollout: Option<Rollout>,
@@ -255,18 +263,6 @@ impl LimitsRequest {
 pub struct PropagationStatus {
     /// The live servers that had not applied the current DNS names and routes when the wait timed out.
     pub behind: Vec<Name>,
-}
-
-/// An explanation of an object's current state, as `roost why` shows it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "Why")]
-pub struct Explanation {
-    /// The explanation in one sentence.
-    pub answer: String,
-    /// The supporting facts, one per line.
-    pub facts: Vec<String>,
-    /// A suggested remedy.
-    pub fix: Option<String>,
 }
 
 /// The shared template pointer used by requests and specs alike.

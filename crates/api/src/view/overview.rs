@@ -1,17 +1,12 @@
 //! Summaries of the cluster whose size does not depend on the cluster's.
 
-use super::{Explanation, InstanceState, ServerView};
+use super::{Explanation, InstanceDiagnosis, InstanceState, Problem, ServerView};
 use crate::{Name, report::InstanceStats};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The number of rows in a page of a summary.
 pub const PAGE_ROWS: usize = 50;
-
-/// Returns the title of a recovering workload's problem. Between two crashes, its explanation would call it healthy.
-pub fn recovering_title(name: &str) -> String {
-    format!("{name} has not recovered from a failure")
-}
 
 /// Selects the servers of an overview.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -56,23 +51,9 @@ pub struct WorkloadProblem {
     /// Whether the job has an earlier revision that did not fail.
     pub can_roll_back: bool,
     /// What is wrong.
-    pub kind: WorkloadProblemKind,
+    pub kind: Problem,
     /// The explanation, with its first facts.
     pub why: Explanation,
-}
-
-/// What is wrong with a job or container, most serious first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum WorkloadProblemKind {
-    /// An instance crashes or fails its checks.
-    Failing,
-    /// An instance has no working server.
-    Unplaced,
-    /// The last upgrade failed.
-    RolledBack,
-    /// An instance or an upgrade waits for another job or container, or a standalone container for its lost server.
-    Blocked,
 }
 
 /// A server with the project's instances on it.
@@ -93,8 +74,11 @@ pub struct ServerOverview {
 pub struct InstanceSummary {
     /// The name, such as `web/1`.
     pub name: String,
-    /// The state. An instance is `starting` until it has passed its first checks.
+    /// The state. An instance is `starting` until it has passed its first checks, and `back-off` while it recovers.
     pub state: InstanceState,
+    /// The state that lists show, and what is wrong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diagnosis: Option<InstanceDiagnosis>,
 }
 
 /// Selects a page of the instances that use the most of a resource.

@@ -2,6 +2,7 @@
 
 use crate::{
     primitives::{name::Name, quantity::Span},
+    reader::content,
     report::CheckState,
     spec::Probe,
 };
@@ -23,10 +24,10 @@ pub struct ServiceView {
     #[serde(default)]
     pub server: Option<Name>,
     /// The service's address and port. For a container, it is present while the container runs.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::url")]
     pub address: Option<String>,
     /// The tags, which distinguish the instances of a service.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty", serialize_with = "content::user_text")]
     pub tags: Vec<String>,
     /// The probe that a check runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -35,7 +36,7 @@ pub struct ServiceView {
     #[serde(default)]
     pub state: Option<CheckState>,
     /// Why a check fails.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "content::sensitive")]
     pub output: Option<String>,
 }
 

@@ -19,6 +19,9 @@ pub struct Whoami {
     /// The caller's role in each project, by the project's name. It includes the roles of the user's groups.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub projects: BTreeMap<String, ProjectRole>,
+    /// The project of the caller's requests that select none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
     /// The caller's token, without its secret. Root on a server has none.
     pub token: Option<Token>,
     /// The certificate of the cluster's authority, PEM.

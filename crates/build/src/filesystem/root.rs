@@ -118,7 +118,9 @@ impl Root {
                 Err(Errno::ENOENT) => {
                     let parent = self.directory(&so_far).map_err(Error::errno(io_context("open", &so_far)))?;
                     create_directory(parent.as_fd(), part, owner).map_err(|error| match error {
-                        Errno::EEXIST => Error::Invalid(format!("/{} is a link that leads nowhere", next.display())),
+                        Errno::EEXIST => {
+                            Error::Invalid(format!("/{} is a symbolic link whose target does not exist", next.display()))
+                        }
                         error => Error::errno(io_context("make", &next))(error),
                     })?;
                 }
@@ -179,7 +181,7 @@ mod tests {
         assert!(inside.join("etc/a/b").is_dir());
         let says = |path: &str| root.create_directories(Path::new(path), current_ids()).unwrap_err().to_string();
         assert_eq!(says("etc/hosts/x"), "/etc/hosts is not a directory");
-        assert_eq!(says("absolute/x"), "/absolute is a link that leads nowhere");
+        assert_eq!(says("absolute/x"), "/absolute is a symbolic link whose target does not exist");
         assert!(!top.path().join("secret/x").exists());
     }
 

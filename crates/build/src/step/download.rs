@@ -80,7 +80,7 @@ fn save(session: &BuildSession<'_>, url: &Url, work: &WorkDir, client: ClientBui
     let runtime = runtime.map_err(Error::io("begin to fetch"))?;
     let digest = runtime.block_on(download(session, url, &path, client))?;
     if let Some(wanted) = url.checksum.as_ref().filter(|wanted| **wanted != digest) {
-        return Err(Error::Invalid(format!("{} is not what its checksum says: it has {digest}, not {wanted}", url.url)));
+        return Err(Error::Invalid(format!("{} does not match its checksum: it has {digest}, not {wanted}", url.url)));
     }
     Ok(Download { path, unpack: url.unpack, digest })
 }

@@ -25,6 +25,26 @@ use std::net::Ipv4Addr;
 /// The HTTP port for an address without an explicit port.
 const DEFAULT_HTTP_PORT: u16 = 80;
 
+/// Returns the source of an app's image, or `None` if either will do. `before` is a workload with the source that it has used. That
+/// source is kept, because the two images of an app may store their data in different forms.
+pub fn choose_origin(
+    app: &App,
+    is_dependency: bool,
+    asked: Option<Origin>,
+    before: Option<(&Name, Origin)>,
+) -> Result<Option<Origin>> {
+    // A dependency may have no `[packages]` table even though the main app has one.
+    let meant = |origin: &Origin| *origin != Origin::Packages || app.packages.is_some() || !is_dependency;
+    match (asked.filter(meant), before) {
+        (Some(asked), Some((name, before))) if asked != before => {
+            let was = if before == Origin::Packages { "packages" } else { "its makers' image" };
+            Err(Error::conflict(format!("the data of {name} was made with {was}: leave --from out")))
+        }
+        (Some(Origin::Packages), _) if app.packages.is_none() => Err(no_packages_error(app)),
+        (asked, before) => Ok(asked.or(before.map(|(_, origin)| origin))),
+    }
+}
+
 /// A request to install an app, with the context that is needed to plan its containers.
 #[derive(Clone, Copy)]
 pub struct Installation<'a> {
@@ -85,16 +105,7 @@ impl<'a> Installation<'a> {
     pub fn origin(&self, part: &Part) -> Result<Option<Origin>> {
         let known = self.record.and_then(|record| record.parts.iter().find(|known| known.container == part.container));
         let before = known.map(|known| if known.packages { Origin::Packages } else { Origin::Image });
-        // A dependency may have no `[packages]` table even though the main app has one.
-        let meant = |origin: &Origin| *origin != Origin::Packages || part.app.packages.is_some() || part.container == *self.name;
-        match (self.request.from.filter(meant), before) {
-            (Some(asked), Some(before)) if asked != before => {
-                let was = if before == Origin::Packages { "packages" } else { "its makers' image" };
-                Err(Error::conflict(format!("the data of {} was made with {was}: leave --from out", part.container)))
-            }
-            (Some(Origin::Packages), _) if part.app.packages.is_none() => Err(no_packages_error(&part.app)),
-            (asked, before) => Ok(asked.or(before)),
-        }
+        choose_origin(&part.app, part.container != *self.name, self.request.from, before.map(|before| (&part.container, before)))
     }
 
     /// Returns the published ports and host names of the app's main container.
@@ -124,8 +135,9 @@ impl<'a> Installation<'a> {
             return Err(Error::usage(format!("{url} is not served: an app gets a whole host name, so leave out the path")));
         }
         let web = app.web.or_else(|| app.packaged().and_then(|packaged| packaged.web));
-        let web =
-            web.ok_or_else(|| Error::usage(format!("{} answers no HTTP: leave -u out", app.id)).hint("publish a port with -p"))?;
+        let web = web.ok_or_else(|| {
+            Error::usage(format!("{} does not serve HTTP: leave -u out", app.id)).hint("publish a port with -p")
+        })?;
         let bare = PublishedPort {
             host: port.unwrap_or(DEFAULT_HTTP_PORT),
             container: web,
@@ -141,8 +153,8 @@ impl<'a> Installation<'a> {
 
 /// Returns the error for an app that cannot be built from packages.
 pub fn no_packages_error(app: &App) -> Error {
-    Error::usage(format!("{} cannot be made of packages", app.id))
-        .hint("those that can: roost apps --filter packages=, or leave --from out")
+    Error::usage(format!("{} cannot be built from packages", app.id))
+        .hint("list the apps that can: roost apps --filter packages=, or leave --from out")
 }
 
 fn parse_engine(word: &str) -> Result<Engine> {

@@ -64,8 +64,10 @@ impl Installation<'_> {
                     .hint(format!("remove it first: roost rm -f {name}, or get it under another name")));
             }
             if !own {
-                return Err(Error::conflict(format!("there is a container {name} already, which its part would be called"))
-                    .hint("get the app under another name"));
+                return Err(Error::conflict(format!(
+                    "there is a container {name} already, and a part of the app needs that name"
+                ))
+                .hint("get the app under another name"));
             }
             standing.insert(name.clone());
         }

@@ -97,7 +97,11 @@ impl Installation<'_> {
 /// drops the hint, because the flags that a hint suggests apply only to the main app.
 fn part_error(problem: RequestError, part: &Part, is_main: bool) -> Error {
     let error = Error::from(problem);
-    if is_main { error } else { Error { hint: None, ..error }.detail(format!("it would be {}", part.container)) }
+    if is_main {
+        error
+    } else {
+        Error { hint: None, ..error }.detail(format!("this concerns the app's container {}", part.container))
+    }
 }
 
 fn is_generated(app: &App, setting: &str) -> bool {

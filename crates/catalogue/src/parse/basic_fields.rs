@@ -4,7 +4,10 @@ use crate::{
     app::{App, Check, Port},
     parse::table_reader::{ErrorCollector, TableReader},
 };
-use api::spec::{PortRange, Protocol, limits};
+use api::{
+    primitives::port,
+    spec::{PortRange, Protocol, limits},
+};
 use std::collections::BTreeSet;
 
 /// The maximum number of volumes of one app.
@@ -41,7 +44,7 @@ pub fn parse_image(fields: &mut TableReader, out: &mut ErrorCollector) -> String
 pub fn parse_web_port(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<u16> {
     let path = fields.path("web");
     let number = fields.number("web", out)?;
-    let port = parse_port(&number.to_string());
+    let port = port::number(&number.to_string());
     if port.is_none() {
         out.add(path, invalid_port_message(&number.to_string()));
     }
@@ -63,17 +66,14 @@ pub fn parse_optional_ports(fields: &mut TableReader, out: &mut ErrorCollector) 
     let mut ports = Vec::new();
     for (index, text) in texts.into_iter().enumerate() {
         let field = format!("{path}.{index}");
-        let (number, protocol) = match text.split_once('/') {
-            None | Some((_, "tcp")) => (text.strip_suffix("/tcp").unwrap_or(&text), Protocol::Tcp),
-            Some((number, "udp")) => (number, Protocol::Udp),
-            Some((_, other)) => {
-                out.add(field, format!("port {text} has the protocol {other:?}: write /udp, or nothing for TCP"));
-                continue;
-            }
+        let Ok((number, protocol)) = port::split_protocol(&text) else {
+            let other = text.split_once('/').unwrap_or_default().1;
+            out.add(field, format!("port {text} has the protocol {other:?}: write /udp, or nothing for TCP"));
+            continue;
         };
-        match parse_port(number).map(|number| Port { number, protocol }) {
+        match port::number(number).map(|number| Port { number, protocol }) {
             None => out.add(field, invalid_port_message(number)),
-            Some(port) if ports.contains(&port) => out.add(field, format!("port {port} is listed twice: once is enough")),
+            Some(port) if ports.contains(&port) => out.add(field, format!("port {port} is listed twice: remove one")),
             Some(port) => ports.push(port),
         }
     }
@@ -86,7 +86,7 @@ pub fn parse_publish(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<
     let mut ranges: Vec<PortRange> = Vec::new();
     for (index, text) in fields.texts("publish", out).unwrap_or_default().into_iter().enumerate() {
         let field = format!("{path}.{index}");
-        match parse_port_range(&text) {
+        match text.parse::<PortRange>().ok().filter(|range| !range.is_single()) {
             None => out.add(field, format!("{text:?} is not a range of ports: write it as in 49152-65535/udp")),
             Some(range) if ranges.iter().any(|other| other.overlap(range).is_some()) => {
                 out.add(field, format!("{} overlaps an earlier one: list each port once", range.describe()));
@@ -95,14 +95,6 @@ pub fn parse_publish(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<
         }
     }
     ranges
-}
-
-fn parse_port_range(text: &str) -> Option<PortRange> {
-    let tcp = (text.strip_suffix("/tcp").unwrap_or(text), Protocol::Tcp);
-    let (span, protocol) = text.strip_suffix("/udp").map_or(tcp, |span| (span, Protocol::Udp));
-    let (first, last) = span.split_once('-')?;
-    let (first, last) = (parse_port(first)?, parse_port(last)?);
-    (first < last).then_some(PortRange { first, last, protocol })
 }
 
 /// Parses `volumes`, the directories that must outlive a container. It defaults to an empty list.
@@ -123,7 +115,7 @@ pub fn parse_optional_volumes(fields: &mut TableReader, out: &mut ErrorCollector
         if !is_path(volume) {
             out.add(field, format!("volume {volume:?} is not a directory below /: begin with /, without . and .."));
         } else if !known.insert(volume) {
-            out.add(field, format!("volume {volume} is listed twice: once is enough"));
+            out.add(field, format!("volume {volume} is listed twice: remove one"));
         }
     }
     Some(volumes)
@@ -147,11 +139,6 @@ pub fn parse_command(fields: &mut TableReader, name: &'static str, out: &mut Err
         out.add(&path, format!("{path} has a ${{ in it: only values of settings are filled in"));
     }
     Some(words)
-}
-
-/// Parses a port number from 1 to 65535.
-pub fn parse_port(text: &str) -> Option<u16> {
-    text.parse().ok().filter(|port| *port != 0)
 }
 
 pub fn invalid_port_message(text: &str) -> String {

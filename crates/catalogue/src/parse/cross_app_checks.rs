@@ -23,8 +23,8 @@ fn app_error(id: &str, field: &str, says: String) -> ValidationError {
 fn unknown_dependency_errors(app: &App, apps: &BTreeMap<String, App>) -> Vec<ValidationError> {
     let unknown = app.needs.iter().filter(|need| !apps.contains_key(*need));
     let says = |need: &String| match suggest::nearest(need, apps.keys().map(String::as_str)) {
-        Some(near) => format!("it needs {need}, which is no app: did you mean {near}?"),
-        None => format!("it needs {need}, which is no app"),
+        Some(near) => format!("it needs {need}, which is not in the catalogue: did you mean {near}?"),
+        None => format!("it needs {need}, which is not in the catalogue"),
     };
     unknown.map(|need| app_error(&app.id, "needs", says(need))).collect()
 }
@@ -32,7 +32,9 @@ fn unknown_dependency_errors(app: &App, apps: &BTreeMap<String, App>) -> Vec<Val
 fn cycle_errors(apps: &BTreeMap<String, App>) -> Vec<ValidationError> {
     let next = |id: &str| apps.get(id).map(|app| app.needs.iter().map(String::as_str).collect()).unwrap_or_default();
     let found = apps.keys().filter_map(|id| Some((id, find_cycle(id, &next)?)));
-    found.map(|(id, way)| app_error(id, "needs", format!("it needs itself: {}", describe_cycle(&way, "needs")))).collect()
+    found
+        .map(|(id, way)| app_error(id, "needs", format!("the app depends on itself: {}", describe_cycle(&way, "needs"))))
+        .collect()
 }
 
 fn duplicate_title_errors(apps: &BTreeMap<String, App>) -> Vec<ValidationError> {

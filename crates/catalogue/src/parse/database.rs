@@ -18,7 +18,7 @@ pub fn parse_database(fields: &mut TableReader, out: &mut ErrorCollector) -> Opt
     for word in words {
         match parse_engine("database.engines", &word, out) {
             Some(engine) if engines.contains(&engine) => {
-                out.add("database.engines", format!("database engine {engine} is listed twice: once is enough"));
+                out.add("database.engines", format!("database engine {engine} is listed twice: remove one"));
             }
             Some(engine) => engines.push(engine),
             None => {}

@@ -20,7 +20,7 @@ pub fn parse_check(fields: &mut TableReader, out: &mut ErrorCollector) -> Option
         checks.push(("http", Check::Http(path)));
     }
     if let Some(number) = fields.number("tcp", out) {
-        let port = basic_fields::parse_port(&number.to_string());
+        let port = api::primitives::port::number(&number.to_string());
         if port.is_none() {
             out.add(fields.path("tcp"), basic_fields::invalid_port_message(&number.to_string()));
         }

@@ -56,7 +56,7 @@ fn parse_app(id: &str, table: Table, out: &mut ErrorCollector) -> App {
     let mut fields = TableReader::new("", table);
     let mut app = App {
         id: id.to_owned(),
-        title: fields.required_line("title", "its name as its makers write it", out),
+        title: fields.required_line("title", "the app's official name", out),
         summary: fields.required_line("summary", "what it is for, in one line", out),
         category: fields.required_line("category", "the category that it is listed under", out),
         home: basic_fields::parse_home(&mut fields, out),
@@ -97,7 +97,7 @@ fn parse_needs(fields: &mut TableReader, out: &mut ErrorCollector) -> BTreeSet<S
         let app = fields.required_line("app", "which app of the catalogue", out);
         fields.finish(out);
         if !app.is_empty() && !needs.insert(app.clone()) {
-            out.add("needs.app", format!("{app} is needed twice: once is enough"));
+            out.add("needs.app", format!("{app} is needed twice: remove one"));
         }
     }
     needs

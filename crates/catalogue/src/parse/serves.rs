@@ -12,7 +12,7 @@ pub fn parse_serves(fields: &mut TableReader, app: &App, out: &mut ErrorCollecto
     let word = fields.required_line("engine", "which kind of database it is", out);
     let engine = if word.is_empty() { None } else { database::parse_engine("serves.engine", &word, out) };
     let number = fields.number("port", out).unwrap_or_default();
-    let port = basic_fields::parse_port(&number.to_string());
+    let port = api::primitives::port::number(&number.to_string());
     if port.is_none() {
         out.add("serves.port", basic_fields::invalid_port_message(&number.to_string()));
     }

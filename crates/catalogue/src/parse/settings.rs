@@ -92,7 +92,7 @@ fn parse_value(name: &str, fields: &mut TableReader, out: &mut ErrorCollector) -
     let path = format!("settings.{name}.value");
     let text = fields.text("value", out)?;
     if text.contains('\0') || text.len() > limits::ENV_VALUE {
-        out.add(&path, format!("{path} cannot be a value: at most {} bytes, none of them 0", limits::ENV_VALUE));
+        out.add(&path, format!("{path} cannot be a value: at most {} bytes, without NUL bytes", limits::ENV_VALUE));
     }
     let parsed = Template::parse(&text).map_err(|why| out.add(&path, format!("settings.{name}: {why}")));
     // Return an empty template for an invalid value, so that the setting is not also reported as having no value.

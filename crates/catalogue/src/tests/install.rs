@@ -98,5 +98,5 @@ fn existing_containers_are_reused_or_conflict() {
     // The database is checked first and is reused, so the error is about the main container.
     assert_eq!(refused(Some(&record), &["my-blog", "my-blog-db"]), "app my-blog is there already");
     assert_eq!(refused(None, &["my-blog"]), "there is a container my-blog already");
-    assert_eq!(refused(None, &["my-blog-db"]), "there is a container my-blog-db already, which its part would be called");
+    assert_eq!(refused(None, &["my-blog-db"]), "there is a container my-blog-db already, and a part of the app needs that name");
 }

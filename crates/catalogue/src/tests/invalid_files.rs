@@ -66,7 +66,7 @@ fn names_and_texts() {
             "apps/My_Blog.toml: \"My_Blog\" is not a valid app name: use 1 to 63 of a-z, 0-9 and -, beginning and ending with a letter or digit"
         ]
     );
-    assert_errors("title = \"Blog\"", "", &["title is missing: its name as its makers write it"]);
+    assert_errors("title = \"Blog\"", "", &["title is missing: the app's official name"]);
     assert_errors("\"Blog\"", "3", &["title cannot be this integer: write a text, in quotes"]);
     assert_errors("\"Blog\"", "\"  \"", &["title is not one line of text"]);
     assert_errors("\"MIT\"", "\"MIT\\nor not\"", &["licence is not one line of text"]);
@@ -90,7 +90,7 @@ fn names_and_texts() {
 #[test]
 fn images() {
     let image = "docker.io/example/blog:1";
-    assert_errors(image, "a blog", &["image: \"a blog\" is not an image name: ' ' cannot be part of one"]);
+    assert_errors(image, "a blog", &["image: \"a blog\" is not an image name: ' ' is not allowed in an image name"]);
     assert_errors(
         image,
         "docker.io//blog",
@@ -105,7 +105,7 @@ fn ports_and_volumes() {
     assert_errors("53/udp", "0/udp", &["port 0 is not a port: 1 to 65535"]);
     assert_errors("53/udp", "http", &["port http is not a port: 1 to 65535"]);
     assert_errors("53/udp", "53/sctp", &["port 53/sctp has the protocol \"sctp\": write /udp, or nothing for TCP"]);
-    assert_errors("53/udp", "80/tcp", &["port 80 is listed twice: once is enough"]);
+    assert_errors("53/udp", "80/tcp", &["port 80 is listed twice: remove one"]);
     assert_errors(
         "web = 80",
         "web = 70000",
@@ -124,7 +124,7 @@ fn ports_and_volumes() {
         let says = format!("volume {volume:?} is not a directory below /: begin with /, without . and ..");
         assert_errors("\"/data\"", &format!("{volume:?}"), &[&says]);
     }
-    assert_errors("\"/data\"", "\"/data\", \"/data\"", &["volume /data is listed twice: once is enough"]);
+    assert_errors("\"/data\"", "\"/data\", \"/data\"", &["volume /data is listed twice: remove one"]);
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn databases() {
         "[\"mysql\", \"oracle\"]",
         &["database engine \"oracle\" is not known: use mysql, postgresql, mongodb or redis"],
     );
-    assert_errors(engines, "[\"mysql\", \"mysql\"]", &["database engine mysql is listed twice: once is enough"]);
+    assert_errors(engines, "[\"mysql\", \"mysql\"]", &["database engine mysql is listed twice: remove one"]);
     assert_errors(engines, "[]", &["database.engines is empty: list mysql, postgresql, mongodb or redis"]);
     assert_errors(
         engines,
@@ -255,7 +255,7 @@ fn all_errors_are_reported_at_once() {
     let lines: Vec<usize> = problems.0.iter().map(|complaint| complaint.line).collect();
     assert_eq!(lines, [0, 8, 9, 13, 1]);
     let error = api::Error::from(problems);
-    assert_eq!(error.message, "apps/blog.toml: title is missing: its name as its makers write it");
+    assert_eq!(error.message, "apps/blog.toml: title is missing: the app's official name");
     assert_eq!(error.details.len(), 4);
 }
 
@@ -322,11 +322,11 @@ fn errors_between_apps() {
         GOOD.replace("Blog", title).replace("\"redis\"", &format!("{need:?}")).replace("needs.redis", &format!("needs.{need}"))
     };
     let (a, b, redis) = (needing("A", "b"), needing("B", "a"), needing("Redis", "nobody"));
-    assert_eq!(says(&[("a", &a), ("b", &b)]), "apps/a.toml, line 15: it needs itself: a needs b, b needs a");
-    assert_eq!(says(&[("redis", &redis)]), "apps/redis.toml, line 15: it needs nobody, which is no app");
+    assert_eq!(says(&[("a", &a), ("b", &b)]), "apps/a.toml, line 15: the app depends on itself: a needs b, b needs a");
+    assert_eq!(says(&[("redis", &redis)]), "apps/redis.toml, line 15: it needs nobody, which is not in the catalogue");
     assert_eq!(
         says(&[("radis", &needing("Radis", "redis"))]),
-        "apps/radis.toml, line 15: it needs redis, which is no app: did you mean radis?"
+        "apps/radis.toml, line 15: it needs redis, which is not in the catalogue: did you mean radis?"
     );
     let twice = says(&[("a", &a), ("a", &a)]);
     assert_eq!(twice, "apps/a.toml: there are two files of this name: keep one");

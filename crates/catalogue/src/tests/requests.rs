@@ -184,7 +184,7 @@ fn settings_that_are_unknown_or_missing() {
          give each with -s, as in -s ROUNDCUBEMAIL_DEFAULT_HOST=…"
     );
     let error = request_error("mysql", |request| request.settings = settings(&[("MYSQL_USER", "a\0b")]));
-    assert_eq!(error.message, "the value of MYSQL_USER is invalid: at most 131072 bytes, none of them 0");
+    assert_eq!(error.message, "the value of MYSQL_USER is invalid: at most 131072 bytes, without NUL bytes");
 }
 
 #[test]

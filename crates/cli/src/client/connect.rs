@@ -2,7 +2,7 @@
 //! machine.
 
 use crate::{client::contexts, parser::flags::Global};
-use api::{Error, Kind, Name, Result, path, project, view::Version};
+use api::{Error, Kind, Name, Reason, Result, path, project, view::Version};
 use std::path::{Path, PathBuf};
 use wire::client::Client;
 
@@ -54,7 +54,7 @@ pub fn selected_project(global: &Global) -> Result<Option<Name>> {
 
 /// Whether an error is the answer of a manager without a quorum, and not a failure to reach a manager.
 pub fn is_no_quorum(error: &Error) -> bool {
-    error.kind == Kind::Unreachable && error.message.starts_with("the cluster has no quorum")
+    error.reason == Some(Reason::NoQuorum)
 }
 
 /// Returns the selected context, if any. Flags take precedence over environment variables, and a socket over a context.

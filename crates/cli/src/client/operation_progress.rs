@@ -36,7 +36,7 @@ pub fn status(view: &OperationView) -> String {
         (Some(done), None) => format!(", {done}"),
         (None, _) => String::new(),
     };
-    printable(format!("{step}: {}{amount}", progress.message))
+    printable(format!("{step}: {}{amount}", progress.message.replace('\n', ": ")))
 }
 
 /// Returns an operation once it has ended or has reached the step that `watch` names. The timeout and Ctrl-C end only the wait.

@@ -16,7 +16,7 @@ use wire::client::Client;
 
 /// Show who changed, entered or was refused what
 ///
-/// With --project, only that project's entries are shown.
+/// With --project, only that project's entries are shown. An owner sees those of the selected project.
 ///
 /// Example: roost audit --user alice --since 1h
 #[derive(Args)]
@@ -93,10 +93,10 @@ fn print_entry(entry: &AuditEntry, format: Format) -> Result<()> {
     let (record, who) = (&entry.record, entry.record.user.as_ref().unwrap_or(&entry.record.actor));
     let (address, project) = (or_dash(record.address.as_ref()), or_dash(record.project.as_ref()));
     let wide = if format == Format::Wide { format!("{:<20} {:<10} ", record.actor, record.verb) } else { String::new() };
-    let request = format!("{:<9} {} {}", record.result.as_str(), record.method, record.path);
+    let request = format!("{:<9} {} {}", record.outcome(), record.method, record.path);
     let mut line = format!("{}  {:<12} {who:<18} {address:<15} {project:<10} {wide}{request}", record.at, name_of(entry));
     line.extend(record.status.map(|status| format!(" ({status})")));
-    line.extend((!record.objects.is_empty()).then(|| format!(" ({})", record.objects.join(", "))));
+    line.extend((!record.objects.is_empty()).then(|| format!(" ({})", record.details().join(", "))));
     line.extend(record.skipped.map(|count| format!(", after {count} unrecorded")));
     output::print(&(printable(line) + "\n"))
 }

@@ -138,9 +138,7 @@ fn print_explanation(why: Explanation, args: &WhyArgs) -> Result<()> {
     if args.output != Format::Table {
         return output::print_object(why, &[], args.output);
     }
-    let facts: String = why.facts.iter().map(|fact| format!("  {fact}\n")).collect();
-    let fix = why.fix.as_ref().map(|fix| format!("  fix: {fix}\n")).unwrap_or_default();
-    output::print(&format!("{}\n{facts}{fix}", why.answer))
+    output::print(&(why.lines().join("\n") + "\n"))
 }
 
 #[cfg(test)]

@@ -1,6 +1,5 @@
 //! `roost hosts`: edits one marked block in this machine's hosts file. Everything outside the block is preserved byte for byte.
 
-use super::site::split_url;
 use crate::{client::change::print_planned_action, parser::flags::DryRunArgs};
 use api::{Error, Result, spec::validate};
 use clap::{Args, Subcommand};
@@ -11,6 +10,7 @@ use std::{
     os::unix::fs::{MetadataExt as _, fchown},
     path::{Path, PathBuf},
 };
+use wire::certificates::site::split_url;
 
 const BEGIN: &str = "# BEGIN Roost";
 const END: &str = "# END Roost";

@@ -217,7 +217,7 @@ pub struct KillArgs {
     pub change: DryRunArgs,
 }
 
-fn parse_signal(text: &str) -> std::result::Result<i32, String> {
+pub(super) fn parse_signal(text: &str) -> std::result::Result<i32, String> {
     base::signals::number(text).ok_or_else(|| format!("{text:?} is not a signal: use a name, as in SIGTERM, or 1 to 64"))
 }
 

@@ -87,14 +87,15 @@ impl std::fmt::Display for DiskUsage {
 
 /// Returns the STATE column, with the exit code if the container exited with an error.
 fn state(row: &Row) -> String {
-    match row.container.exit_code.filter(|code| *code != 0 && row.container.state == InstanceState::Exited) {
-        Some(code) => format!("{} ({code})", row.container.state),
-        None => row.container.state.to_string(),
+    match row.container.exit_code.filter(|code| *code != 0 && row.container.diagnosed().state == InstanceState::Exited) {
+        Some(code) => format!("{} ({code})", row.container.diagnosed().state),
+        None => row.container.diagnosed().state.to_string(),
     }
 }
 
 fn health(row: &Row) -> String {
     match row.container.health.filter(|_| row.container.pid.is_some() && !row.container.is_server_lost()) {
+        Some(_) if row.container.recovering => "failing".to_owned(),
         Some(Health::Healthy) => "ok".to_owned(),
         Some(Health::Unhealthy) => "failing".to_owned(),
         Some(Health::Starting) => "starting".to_owned(),

@@ -9,12 +9,12 @@ use api::{
     Error, Name, Result,
     object::LabelSelector,
     path,
+    primitives::port,
     resource::{
         Kind, Policy, RecordView,
         policy::{PolicyPeer, PolicyPort, PolicyRule},
         vservice::TargetPort,
     },
-    spec::Protocol,
 };
 use clap::{Args, Subcommand};
 use wire::client::Client;
@@ -65,14 +65,15 @@ pub struct AddArgs {
 }
 
 fn parse_port(text: &str) -> Result<PolicyPort> {
-    let (port, protocol) = match text.strip_suffix("/udp") {
-        Some(port) => (port, Protocol::Udp),
-        None => (text.strip_suffix("/tcp").unwrap_or(text), Protocol::Tcp),
-    };
-    if let Some((Ok(first), Ok(last))) = port.split_once('-').map(|(first, last)| (first.parse(), last.parse())) {
+    let (port, protocol) = port::split_protocol(text)?;
+    if let Some((first, last)) = port::range(port).filter(|_| port.contains('-')).map(|range| range.into_inner()) {
         return Ok(PolicyPort { port: Some(TargetPort::Number(first)), last: Some(last), protocol });
     }
-    let port = TargetPort::parse(port).ok_or_else(|| Error::usage("write a port as in 80, 8000-8099, http or 53/udp"))?;
+    // A descending range is also a valid name, and must not be taken for one.
+    let is_numeric_range = port.contains('-') && port.chars().all(|c| c == '-' || c.is_ascii_digit());
+    let port = TargetPort::parse(port)
+        .filter(|_| !is_numeric_range)
+        .ok_or_else(|| Error::usage("write a port as in 80, http or 53/udp, or an ascending range as in 8000-8099"))?;
     Ok(PolicyPort { port: Some(port), last: None, protocol })
 }
 

@@ -14,7 +14,7 @@ use crate::{
 };
 use api::{
     Error, Kind, Result,
-    prune::{ImagePrune, PATH, PruneReport, PruneRequest, PruneResponse, PrunedObject, WAITING_FOR_TRANSFERS},
+    prune::{ImagePrune, PATH, PruneReport, PruneRequest, PruneResponse, PrunedObject},
     view::{ChangeSummary, ContainerView, InstanceState},
 };
 use clap::Args;
@@ -104,8 +104,8 @@ async fn run(client: &Client, request: &PruneRequest, dry_run: bool) -> Result<P
     let followed = operation::follow(client, &id, |view| {
         let Some(progress) = &view.progress else { return };
         line.set(0, 1, &progress.message);
-        if progress.message == WAITING_FOR_TRANSFERS && !std::mem::replace(&mut has_waited, true) {
-            line.note(WAITING_FOR_TRANSFERS);
+        if progress.blocked && !std::mem::replace(&mut has_waited, true) {
+            line.note(&progress.message);
         }
     });
     let ended = tokio::select! {

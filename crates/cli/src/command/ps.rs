@@ -172,9 +172,8 @@ fn matches_filters(view: &ContainerView, filters: &[PairArg], mounts: &[String])
         "health" => state::health(view).unwrap_or("none") == value || (value == "ok" && view.health.is_some()),
         "publish" | "expose" => {
             let port = value.split('/').next().unwrap_or(value);
-            let (first, last) = port.split_once('-').unwrap_or((port, port));
-            let (Ok(first), Ok(last)) = (first.parse::<u16>(), last.parse::<u16>()) else { return false };
-            let meets = |own: api::spec::PortRange| own.first <= last && first <= own.last;
+            let Some(wanted) = api::primitives::port::range(port) else { return false };
+            let meets = |own: api::spec::PortRange| own.first <= *wanted.end() && *wanted.start() <= own.last;
             view.publish.iter().any(|own| meets(own.host_ports()) || (key == "expose" && meets(own.container_ports())))
         }
         "volume" => mounts.contains(value),

@@ -6,7 +6,8 @@ use crate::{
     resource::{self, DeleteArgs, ResourceRef, ShowArgs},
 };
 use api::{
-    Error, Name, Result, path,
+    Name, Result, path,
+    primitives::port,
     resource::{Kind, RecordView, Rule, Spec, rule::Action},
     spec::Protocol,
 };
@@ -85,17 +86,6 @@ const COLUMNS: &[Column<RecordView>] = &[
     }),
 ];
 
-/// Parses a port of the form `5432`, `5432/tcp` or `53/udp`.
-fn parse_port(text: &str) -> Result<(u16, Protocol)> {
-    let (number, protocol) = match text.split_once('/') {
-        None | Some((_, "tcp")) => (text.trim_end_matches("/tcp"), Protocol::Tcp),
-        Some((number, "udp")) => (number, Protocol::Udp),
-        Some(_) => ("", Protocol::Tcp),
-    };
-    let number = number.parse().map_err(|_| Error::usage(format!("{text:?} is not a port: write it as 5432 or 53/udp")))?;
-    Ok((number, protocol))
-}
-
 /// Runs a `roost rule` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
@@ -107,7 +97,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
-    let port = args.port.as_deref().map(parse_port).transpose()?;
+    let port = args.port.as_deref().map(port::with_protocol).transpose()?;
     let action = match args.action {
         ActionArg::Allow => Action::Allow,
         ActionArg::Deny => Action::Deny,
@@ -131,7 +121,7 @@ mod tests {
 
     #[test]
     fn ports_are_parsed_with_an_optional_protocol() {
-        let read = |text| parse_port(text).ok();
+        let read = |text| port::with_protocol(text).ok();
         assert_eq!(read("5432"), Some((5432, Protocol::Tcp)));
         assert_eq!((read("5432/tcp"), read("53/udp")), (Some((5432, Protocol::Tcp)), Some((53, Protocol::Udp))));
         assert_eq!((read("53/sctp"), read("http"), read("70000")), (None, None, None));

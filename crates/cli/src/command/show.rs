@@ -71,7 +71,7 @@ pub async fn show(client: &Client, ShowArgs { name, output: format }: ShowArgs) 
     if show_record(client, &name, format).await? || volume::show_if_exists(client, &name, format).await? {
         return Ok(());
     }
-    Err(if error.kind == Kind::NotFound { Error { message: format!("nothing here is named {name}"), ..error } } else { error })
+    Err(if error.kind == Kind::NotFound { Error { message: format!("no object is named {name}"), ..error } } else { error })
 }
 
 /// Prints the request chain of a managed service with the service's metadata, which an older manager does not have.

@@ -1,7 +1,11 @@
 //! `roost vip`: manages floating IPs.
 
 use crate::{
-    managed_service::{self, POLL_INTERVAL, Row, Table, join_cell},
+    managed_service::{
+        self, POLL_INTERVAL, Row, Table,
+        creation::{Creation, request_body, requested_image},
+        join_cell,
+    },
     output::{ListArgs, column, message, or_dash, request_chain},
     parser::flags::DryRunArgs,
     resource::{self, DeleteArgs, ResourceRef, ShowArgs},
@@ -10,7 +14,7 @@ use api::{
     Error, Name, Result,
     cluster::server::Liveness,
     network::request_chain::Part,
-    resource::{Kind, Vip},
+    resource::{Kind, Secret, Vip},
     view::ServerView,
 };
 use clap::{Args, Subcommand};
@@ -95,52 +99,24 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Add(args) => add(client, args).await,
         Command::List(args) => managed_service::list(client, &TABLE, &args).await,
         Command::Show(args) => resource::show(client, Kind::Vip, &args).await,
-        Command::Delete(args) => delete(client, &args).await,
+        Command::Delete(args) => managed_service::delete(client, Kind::Vip, &args).await,
     }
 }
 
-/// Deletes floating IPs. Rejects a floating IP that belongs to a load balancer or web server, which appears in `vip list` but is
-/// not a resource of its own.
-async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
-    let services = resource::fetch_all(client, &[Kind::Lb, Kind::Webserver]).await?;
-    let mut owners = services.iter().map(|view| &view.record).filter(|record| record.spec.floating_ip().is_some());
-    if let Some(owner) = owners.find(|record| args.names.contains(&record.name)) {
-        let (name, kind) = (&owner.name, owner.spec.kind());
-        let (what, delete) = if kind == Kind::Lb {
-            ("load balancer", format!("roost lb delete {name}"))
-        } else {
-            ("web server", kind.command("delete", name))
-        };
-        return Err(Error::conflict(format!("this floating IP belongs to the {what} {name}"))
-            .hint(format!("remove it: {} vip none; or delete both: {delete}", kind.command("set", name))));
-    }
-    managed_service::delete(client, Kind::Vip, args).await
-}
-
-/// Builds the spec of a new floating IP, with a random password.
+/// Builds the spec of a new floating IP. The manager generates its password.
 pub fn new_spec(servers: Vec<Name>, address: Ipv4Addr, image: Option<String>) -> Vip {
-    let password = managed_service::secret(base::env::random_bytes::<6>());
-    Vip {
-        servers,
-        address,
-        checks: Vec::new(),
-        password,
-        image: managed_service::image_or_default(image, "keepalived"),
-        router: 0,
-    }
+    Vip { servers, address, checks: Vec::new(), password: Secret::default(), image: requested_image(image), router: 0 }
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
-    let servers = [args.first, args.second];
-    let mut spec = Vip { checks: args.check, ..new_spec(servers.to_vec(), args.ip, args.image) };
-    managed_service::prepare(client, &mut spec, &servers, &args.change).await?;
-    let which = ResourceRef { kind: Kind::Vip, name: &managed_service::choose_name(client, args.name, Kind::Vip, "vip").await? };
-    let code = resource::add(client, which, &spec, &args.change).await?;
+    let spec = Vip { checks: args.check, ..new_spec(vec![args.first, args.second], args.ip, args.image) };
+    let creation = Creation::new(Kind::Vip, args.name, &args.change);
+    let (name, added) = &creation.send(client, &request_body(&spec, &[])?).await?;
     if !args.change.dry_run {
-        managed_service::wait_until_ready(client, which).await?;
-        wait_for_holder(client, which.name, &spec).await?;
+        managed_service::wait_until_ready(client, ResourceRef { kind: Kind::Vip, name }).await?;
+        wait_for_holder(client, name, &spec).await?;
     }
-    Ok(code)
+    creation.options.report(added)
 }
 
 /// Waits until one server holds the address, and prints which. Waits for the preferred server if that is available.

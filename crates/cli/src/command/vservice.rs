@@ -10,11 +10,11 @@ use api::{
     Error, Name, Result,
     object::LabelSelector,
     path,
+    primitives::port,
     resource::{
         Kind, RecordView, Vservice,
         vservice::{Exposure, TargetPort, VservicePort},
     },
-    spec::Protocol,
 };
 use clap::{Args, Subcommand};
 use wire::client::Client;
@@ -64,15 +64,12 @@ pub struct AddArgs {
 
 fn parse_port(text: &str) -> Result<VservicePort> {
     let invalid = || Error::usage("write a port as in 80, 80:8080, 80:http or 53/udp");
-    let (ports, protocol) = match text.strip_suffix("/udp") {
-        Some(ports) => (ports, Protocol::Udp),
-        None => (text.strip_suffix("/tcp").unwrap_or(text), Protocol::Tcp),
-    };
+    let (ports, protocol) = port::split_protocol(text)?;
     let (port, target) = match ports.split_once(':') {
         Some((port, target)) => (port, Some(TargetPort::parse(target).ok_or_else(invalid)?)),
         None => (ports, None),
     };
-    Ok(VservicePort { port: port.parse().map_err(|_| invalid())?, target, protocol, ..VservicePort::default() })
+    Ok(VservicePort { port: port::number(port).ok_or_else(invalid)?, target, protocol, ..VservicePort::default() })
 }
 
 fn ports(view: &RecordView) -> impl Iterator<Item = &VservicePort> {

@@ -12,7 +12,6 @@ use api::{
         webhook::{WebhookStatus, WebhookTest},
     },
 };
-use base64::Engine as _;
 use clap::{Args, Subcommand};
 use http::Method;
 use wire::client::Client;
@@ -166,8 +165,10 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 }
 
 async fn add(client: &Client, name: &Name, url: String, settings: &Settings) -> Result<u8> {
-    let key =
-        settings.secret()?.unwrap_or_else(|| base64::engine::general_purpose::STANDARD.encode(base::env::random_bytes::<32>()));
+    let key = match settings.secret()? {
+        Some(key) => key,
+        None => crate::managed_service::generated_value(client, api::stack::generated::Generator::Base64(32)).await?,
+    };
     let secret = Secret { value: Some(key.clone()), sealed: None };
     let webhook = Webhook { url, secret, events: settings.events(), ..Webhook::default() };
     let code = resource::add(client, ResourceRef { kind: Kind::Webhook, name }, &webhook, &settings.change).await?;

@@ -2,24 +2,23 @@
 
 use super::vip;
 use crate::{
-    managed_service::{self, http_flags::TrustArgs, instance_state, join_cell, placement},
+    managed_service::{
+        self,
+        creation::{Creation, request_body, requested_image},
+        http_flags::TrustArgs,
+        instance_state, join_cell, placement,
+    },
     output::{Column, ListArgs, column, message, or_dash},
     parser::{flags::DryRunArgs, values::PortArg},
     resource::{self, DeleteArgs, ResourceRef, ShowArgs},
 };
 use api::{
-    Error, Kind as ErrorKind, Name, Result, path,
+    Error, Name, Result, path,
     resource::{Kind, RecordView, ResourceContainer, Spec, Webserver},
-    spec::PublishedPort,
 };
 use clap::{Args, Subcommand, ValueEnum};
 use std::{collections::BTreeMap, net::Ipv4Addr};
 use wire::client::Client;
-
-/// The catalogue app from which a web server's default image is built.
-const APP: &str = "nginx";
-/// The ports that a web server listens on. By default they are published under the same numbers.
-const DEFAULT_PORTS: [u16; 2] = [80, 443];
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -123,17 +122,9 @@ fn spec(view: &RecordView) -> Option<&Webserver> {
     }
 }
 
-/// Returns the instance whose state `webserver list` shows: the first one with a problem, or else the first one.
+/// Returns the instance whose message `webserver list` shows: the first one with a problem, or else the first one.
 fn representative_instance(view: &RecordView) -> Option<&ResourceContainer> {
     view.instances().min_by_key(|runs| (runs.serves, runs.message.is_none()))
-}
-
-fn state(view: &RecordView) -> String {
-    if instance_state::is_degraded(view) {
-        "degraded".to_owned()
-    } else {
-        or_dash(representative_instance(view).map(|runs| runs.state))
-    }
 }
 
 fn message(view: &RecordView) -> Option<String> {
@@ -157,17 +148,14 @@ const COLUMNS: &[Column<RecordView>] = &[
         let ports = spec(view).into_iter().flat_map(|spec| &spec.publish);
         ports.map(|port| format!("{}:{}", port.host, port.container)).collect::<Vec<_>>().join(", ")
     }),
-    column("STATE", state),
+    column("STATE", |view| view.state().to_owned()),
     column("MESSAGE", |view| or_dash(message(view))),
 ];
 
 async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     let (which, value) = (ResourceRef { kind: Kind::Webserver, name: &args.name }, args.value.join(","));
     match args.setting {
-        Setting::Servers if value == "none" => Err(Error::usage("a web server needs at least one server")),
-        Setting::Servers => {
-            placement::set_servers::<Webserver>(client, which, &placement::parse_servers(&value)?, &args.change).await
-        }
+        Setting::Servers => placement::set_servers(client, which, &placement::parse_servers(&value)?, &args.change).await,
         Setting::Vip => placement::set_vip::<Webserver>(client, which, &value, &args.change).await,
         Setting::TrustedProxy => {
             let ranges = TrustArgs { trusted_proxy: args.value.clone() }.ranges()?;
@@ -181,12 +169,11 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
-    let asked: Vec<PublishedPort> = args.publish.iter().map(|PortArg(port)| *port).collect();
-    let publish = if asked.is_empty() { DEFAULT_PORTS.map(managed_service::same_port).into() } else { asked };
-    let image = managed_service::image_or_default(args.image, APP);
+    let publish = args.publish.iter().map(|PortArg(port)| *port).collect();
+    let image = requested_image(args.image);
     let server = args.servers.first().cloned().ok_or_else(|| Error::usage("a web server needs at least one server"))?;
     let vip = args.vip.map(|address| vip::new_spec(args.servers.clone(), address, None));
-    let mut spec = Webserver {
+    let spec = Webserver {
         server,
         servers: args.servers.clone(),
         vip,
@@ -196,14 +183,8 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         trusted_proxies: args.trust.ranges()?,
         quiet: args.no_log,
     };
-    managed_service::prepare(client, &mut spec, &args.servers, &args.change).await?;
-    let name = managed_service::choose_name(client, args.name, Kind::Webserver, APP).await?;
-    // Skip ports that are in use only without `--publish` and `--vip`, because a floating IP is useless without the ports.
-    let code = if args.publish.is_empty() && args.vip.is_none() {
-        add_with_free_ports(client, &name, spec, &args.change).await?
-    } else {
-        resource::add(client, ResourceRef { kind: Kind::Webserver, name: &name }, &spec, &args.change).await?
-    };
+    let creation = Creation::new(Kind::Webserver, args.name, &args.change);
+    let (name, added) = creation.send(client, &request_body(&spec, &[("publish", !args.publish.is_empty())])?).await?;
     match args.servers.len() {
         _ if args.change.dry_run => {}
         1 => resource::wait_for_container(client, &name).await?,
@@ -212,28 +193,5 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
             message::done(&format!("{name} running on {}", join_cell(&args.servers)));
         }
     }
-    Ok(code)
-}
-
-/// Creates the web server with as many of its default ports as are free. A conflict that persists even without any ports has
-/// another cause, and is returned as the error.
-async fn add_with_free_ports(client: &Client, name: &Name, mut spec: Webserver, change: &DryRunArgs) -> Result<u8> {
-    let all = std::mem::take(&mut spec.publish);
-    let mut why = None;
-    // Try both ports, then each one alone, then none.
-    for publish in [&all[..], &all[1..], &all[..1], &[]] {
-        spec.publish = publish.to_vec();
-        match resource::add(client, ResourceRef { kind: Kind::Webserver, name }, &spec, change).await {
-            Err(error) if error.kind == ErrorKind::Conflict && !publish.is_empty() => why = why.or(Some(error.message)),
-            Err(error) => return Err(error),
-            Ok(code) => {
-                let left: Vec<String> = publish.iter().map(|port| port.host.to_string()).collect();
-                let reached =
-                    if left.is_empty() { "at its own address only".to_owned() } else { format!("at port {}", left.join(", ")) };
-                why.iter().for_each(|why| message::note(&format!("{why}; {name} is reached {reached}")));
-                return Ok(code);
-            }
-        }
-    }
-    Ok(0)
+    creation.options.report(&added)
 }

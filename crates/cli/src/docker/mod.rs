@@ -41,7 +41,7 @@ pub fn extract_flags(args: &[OsString]) -> Vec<String> {
 pub enum UnknownFlag {
     /// Treat it as a flag, so that the parser reports it.
     AsFlag,
-    /// Treat it as the first word of the container's command.
+    /// Treat it as the first word of the container's command. Only the first release's flags count as known.
     AsPositional,
 }
 
@@ -62,9 +62,8 @@ pub fn split(args: &[String], command: &Command, unknown: UnknownFlag) -> SplitA
             at += 1;
             break;
         }
-        let flag = classify_flag(word, command);
-        let may_be_argument = matches!(flag, Flag::Unknown) || must_precede_image(word);
-        if !word.starts_with('-') || word == "-" || (may_be_argument && unknown == UnknownFlag::AsPositional) {
+        let flag = classify_flag(word, command, if unknown == UnknownFlag::AsPositional { may_follow_image } else { |_| true });
+        if !word.starts_with('-') || word == "-" || (matches!(flag, Flag::Unknown) && unknown == UnknownFlag::AsPositional) {
             break;
         }
         at += 1;
@@ -96,9 +95,12 @@ pub fn is_project_flag(word: &str) -> bool {
     matches!(word.split('=').next(), Some("--project" | "--all-projects"))
 }
 
-/// Whether a flag is left to the container's program when it follows the image, as in the releases that lacked this flag.
-fn must_precede_image(word: &str) -> bool {
-    is_project_flag(word) || word.split('=').next() == Some("--identity")
+/// Whether Roost reads this spelling of a flag after the image of a named container.
+///
+/// The first release passed every word there that it did not know to the container's program. Its flags are therefore the only
+/// ones, and the file never changes: a new flag, alias or letter goes before the name.
+fn may_follow_image(flag: &str) -> bool {
+    include_str!("first_release_flags.txt").split_whitespace().any(|known| known == flag)
 }
 
 /// The classification of an argument that starts with a dash.
@@ -116,16 +118,16 @@ enum Flag {
     Unknown,
 }
 
-fn classify_flag(word: &str, command: &Command) -> Flag {
+fn classify_flag(word: &str, command: &Command, is_allowed: fn(&str) -> bool) -> Flag {
     match word.strip_prefix("--") {
         Some(long) => {
             let (name, value) = long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
             let found = command.get_arguments().find(|arg| {
                 arg.get_long_and_visible_aliases().into_iter().flatten().any(|known| known == name) || has_alias(arg, name)
             });
-            found.map_or(Flag::Unknown, |arg| self::classify_long(arg, name, value))
+            found.filter(|_| is_allowed(&format!("--{name}"))).map_or(Flag::Unknown, |arg| self::classify_long(arg, name, value))
         }
-        None => classify_short(word.strip_prefix('-').unwrap_or_default(), command),
+        None => classify_short(word.strip_prefix('-').unwrap_or_default(), command, is_allowed),
     }
 }
 
@@ -148,10 +150,11 @@ fn classify_long(arg: &Arg, name: &str, value: Option<&str>) -> Flag {
 }
 
 /// Classifies one or more combined short flags, as in `-it`, `-itp 8080:80`, `-p8080:80` or `-t=false`.
-fn classify_short(letters: &str, command: &Command) -> Flag {
+fn classify_short(letters: &str, command: &Command, is_allowed: fn(&str) -> bool) -> Flag {
+    let find = |letter| command.get_arguments().find(|arg| arg.get_short() == Some(letter) && is_allowed(&format!("-{letter}")));
     if let Some((letter, value)) = letters.split_once('=')
         && letter.len() == 1
-        && let Some(arg) = command.get_arguments().find(|arg| arg.get_short() == letter.chars().next())
+        && let Some(arg) = letter.chars().next().and_then(find)
         && !takes_value(arg)
     {
         return match value {
@@ -161,7 +164,7 @@ fn classify_short(letters: &str, command: &Command) -> Flag {
         };
     }
     for (at, letter) in letters.char_indices() {
-        let Some(arg) = command.get_arguments().find(|arg| arg.get_short() == Some(letter)) else { return Flag::Unknown };
+        let Some(arg) = find(letter) else { return Flag::Unknown };
         if takes_value(arg) {
             return if at + letter.len_utf8() == letters.len() { Flag::NeedsValue } else { Flag::Complete };
         }
@@ -215,7 +218,7 @@ fn is_instance(name: &str) -> bool {
 pub fn is_mistyped_flag(word: &str, command: &Command) -> bool {
     let tried = command.clone().try_get_matches_from(["", word]);
     let suggested = tried.err().and_then(|error| error.get(clap::error::ContextKind::SuggestedArg).map(ToString::to_string));
-    word.starts_with("--") && suggested.is_some_and(|flag| !must_precede_image(&flag))
+    word.starts_with("--") && suggested.is_some_and(|flag| may_follow_image(&flag))
 }
 
 #[cfg(test)]
@@ -285,6 +288,26 @@ mod tests {
             assert!(!is_mistyped_flag(word, &run), "{word}");
         }
         assert_eq!(normalised("roost run --project x web"), "roost run --project x -- web");
+    }
+
+    #[test]
+    fn a_new_flag_takes_no_argument_of_the_program() {
+        let mut run = Command::new("run")
+            .arg(Arg::new("detach").short('d').action(clap::ArgAction::SetTrue))
+            .arg(Arg::new("memory").long("memory").alias("ram"))
+            .arg(Arg::new("datadir").short('D').long("datadir"));
+        run.build();
+        for word in ["--datadir", "--datadir=x", "--datadirs", "-D", "-dD", "--ram"] {
+            let line = ["-d", "--memory", "1G", word, "x"].map(str::to_owned);
+            assert_eq!(split(&line, &run, UnknownFlag::AsPositional).words, [word, "x"]);
+            assert!(!is_mistyped_flag(word, &run), "{word}");
+            assert!(split(&line, &run, UnknownFlag::AsFlag).flags.iter().any(|flag| flag == word), "{word}");
+        }
+    }
+
+    #[test]
+    fn the_flags_after_the_image_never_change() {
+        assert_eq!(include_str!("first_release_flags.txt").split_whitespace().count(), 139);
     }
 
     #[test]

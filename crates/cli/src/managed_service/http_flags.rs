@@ -5,7 +5,7 @@ use api::{
     Error, Result, Span,
     resource::{
         Backend,
-        frontend::proxy::{HeaderRules, HttpOptions, parse_trusted_range, pem_certificates, set_rule},
+        frontend::proxy::{HeaderRules, HttpChange, HttpOptions, parse_trusted_range, pem_certificates, set_rule},
     },
 };
 use clap::Args;
@@ -73,16 +73,33 @@ impl TrustArgs {
 impl HttpArgs {
     /// Applies the options that were given, and keeps the others.
     pub fn apply(&self, options: &mut HttpOptions) -> Result<()> {
-        change_rules(&mut options.request_headers, &self.request_header, &self.remove_request_header)?;
-        change_rules(&mut options.response_headers, &self.response_header, &self.remove_response_header)?;
-        set_option(&mut options.idle_timeout, self.idle_timeout.as_deref(), str::parse::<Span>)?;
-        set_option(&mut options.connect_timeout, self.connect_timeout.as_deref(), str::parse::<Span>)?;
-        set_option(&mut options.backend_ca, self.backend_ca.as_deref(), |file| self.read_authorities(file))?;
-        set_option(&mut options.backend_name, self.backend_name.as_deref(), |name| Ok(name.to_ascii_lowercase()))?;
-        if !self.trust.trusted_proxy.is_empty() {
-            options.trusted_proxies = self.trust.ranges()?;
-        }
-        Ok(())
+        self.change()?.apply(options)
+    }
+
+    /// Returns the change that the flags request.
+    pub fn change(&self) -> Result<HttpChange> {
+        let set = HttpOptions {
+            request_headers: parse_rules(&self.request_header, &self.remove_request_header)?,
+            response_headers: parse_rules(&self.response_header, &self.remove_response_header)?,
+            idle_timeout: given(&self.idle_timeout).map(str::parse::<Span>).transpose()?,
+            connect_timeout: given(&self.connect_timeout).map(str::parse::<Span>).transpose()?,
+            backend_ca: given(&self.backend_ca).map(|file| self.read_authorities(file)).transpose()?,
+            backend_name: given(&self.backend_name).map(str::to_ascii_lowercase),
+            trusted_proxies: self.trust.ranges()?,
+        };
+        let flags = [
+            ("request_headers", self.request_header.as_slice()),
+            ("request_headers", self.remove_request_header.as_slice()),
+            ("response_headers", self.response_header.as_slice()),
+            ("response_headers", self.remove_response_header.as_slice()),
+            ("idle_timeout", self.idle_timeout.as_slice()),
+            ("connect_timeout", self.connect_timeout.as_slice()),
+            ("backend_ca", self.backend_ca.as_slice()),
+            ("backend_name", self.backend_name.as_slice()),
+            ("trusted_proxies", self.trust.trusted_proxy.as_slice()),
+        ];
+        let reset = flags.into_iter().filter(|(_, values)| values.iter().any(|value| value == NONE));
+        Ok(HttpChange { reset: reset.map(|(option, _)| option.to_owned()).collect(), set })
     }
 
     fn read_authorities(&self, file: &str) -> Result<Arc<str>> {
@@ -96,28 +113,23 @@ impl HttpArgs {
     }
 }
 
-fn set_option<T>(option: &mut Option<T>, value: Option<&str>, parse: impl FnOnce(&str) -> Result<T>) -> Result<()> {
-    if let Some(text) = value {
-        *option = Some(text).filter(|text| *text != NONE).map(parse).transpose()?;
-    }
-    Ok(())
+fn given(flag: &Option<String>) -> Option<&str> {
+    flag.as_deref().filter(|text| *text != NONE)
 }
 
-fn change_rules(rules: &mut HeaderRules, set: &[String], remove: &[String]) -> Result<()> {
-    if set.iter().chain(remove).any(|text| text == NONE) {
-        rules.clear();
-    }
+fn parse_rules(set: &[String], remove: &[String]) -> Result<HeaderRules> {
+    let mut rules = HeaderRules::new();
     for name in remove.iter().filter(|name| *name != NONE) {
-        set_rule(rules, name.trim(), None);
+        set_rule(&mut rules, name.trim(), None);
     }
     for text in set.iter().filter(|text| *text != NONE) {
         // A header may contain a credential, so the error does not quote it.
         let (name, value) = text
             .split_once([':', '='])
             .ok_or_else(|| Error::usage("a header needs a name and a value: write it as 'X-Frame-Options: DENY'"))?;
-        set_rule(rules, name.trim(), Some(value.trim_matches([' ', '\t']).to_owned()));
+        set_rule(&mut rules, name.trim(), Some(value.trim_matches([' ', '\t']).to_owned()));
     }
-    Ok(())
+    Ok(rules)
 }
 
 /// Warns if a TLS backend is used without verification.

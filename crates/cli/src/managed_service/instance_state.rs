@@ -13,12 +13,6 @@ pub fn has_several_servers(view: &RecordView) -> bool {
     view.record.spec.instance_servers().len() > 1
 }
 
-/// Whether a service is ready on some of its servers, but not on all.
-pub fn is_degraded(view: &RecordView) -> bool {
-    let serving = view.instances().filter(|runs| runs.serves).count();
-    serving > 0 && serving < view.record.spec.instance_servers().len()
-}
-
 /// Fails if a running instance has not applied a change, or if no instance runs. Warns about the instances that will get the
 /// change later.
 pub fn confirm_change(view: &RecordView) -> Result<()> {

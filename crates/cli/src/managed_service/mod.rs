@@ -1,26 +1,22 @@
 //! Code shared by the commands for managed services: load balancers, web servers, databases and floating IPs.
 
+pub mod creation;
 pub mod http_flags;
 pub(crate) mod instance_state;
 pub(crate) mod placement;
 
 use crate::{
-    command::{get::install_progress, image},
     output::{self, Column, ListArgs, request_chain},
-    parser::flags::DryRunArgs,
     progress::{self, WaitOptions, WaitState},
     resource::{self, DeleteArgs, ResourceRef, fetch_all},
 };
 use api::{
-    Error, Kind as ErrorKind, Name, Result,
-    cluster::app::{AppImageRequest, Origin},
-    image::ImageRecord,
+    Error, Result,
     network::request_chain::Chain,
     path,
-    primitives::name::database_volume,
     resource::{Kind, RecordView, ResourceContainer, Secret, Spec},
-    spec::{ImageRef, Protocol, PublishedPort, validate},
-    view::{ContainerView, InstanceState, PropagationStatus, ServerView, VolumeView},
+    stack::generated::{self, Generator},
+    view::{ContainerView, InstanceState, PropagationStatus},
 };
 use base64::Engine as _;
 use serde::Serialize;
@@ -35,89 +31,15 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(90);
 const KEPT: &str = "the change is kept, and takes effect as soon as it can";
 /// The poll interval for state that cannot be watched.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The prefix of a placeholder image name that refers to a catalogue app. [`ensure_image`] replaces it with the real name.
-const CATALOGUE_PREFIX: &str = "store ";
-
-/// Returns the requested image, or a placeholder for the image of the catalogue app `app`.
-pub fn image_or_default(requested: Option<String>, app: &str) -> ImageRef {
-    ImageRef { name: requested.unwrap_or_else(|| format!("{CATALOGUE_PREFIX}{app}")), digest: None }
-}
-
-/// Builds or pulls an image unless the cluster has it. Replaces a catalogue placeholder with the image's real name.
-pub async fn ensure_image(client: &Client, image: &mut ImageRef) -> Result<()> {
-    if let Some(app) = image.name.strip_prefix(CATALOGUE_PREFIX) {
-        // In `app@release`, the part after `@` is the Debian release to build the image from.
-        let (app, release) = app.split_once('@').map_or((app, None), |(app, release)| (app, Some(release.to_owned())));
-        let files = crate::command::apps::local_catalogue::load_with_files()?.files;
-        let request = AppImageRequest { app: app.to_owned(), files, from: Some(Origin::Packages), release, login: None };
-        image.name = install_progress::ensure_app_image(client, &request).await?;
-        return Ok(());
-    }
-    match client.get::<ImageRecord>(&format!("{}/{}", path::IMAGES, path::segment(&image.name))).await {
-        Err(missing) if missing.kind == ErrorKind::NotFound => image::fetch_missing(client, &image.name, None, missing).await,
-        other => other.map(drop),
-    }
-}
-
-/// Validates the spec and its servers, and then fetches its images, which may take minutes. A dry run fetches no images.
-pub async fn prepare(
-    client: &Client,
-    spec: &mut impl api::resource::Resource,
-    servers: &[Name],
-    change: &DryRunArgs,
-) -> Result<()> {
-    validate::check(spec.validate())?;
-    for server in servers {
-        client.get::<ServerView>(&format!("{}/{server}", path::SERVERS)).await?;
-    }
-    for image in spec.images() {
-        if change.dry_run {
-            // A dry run fetches no image, so substitute Roost's own image, whose name the manager accepts even if the image does
-            // not exist.
-            image.name = api::resource::ROOST_IMAGE.to_owned();
-        } else {
-            ensure_image(client, image).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Returns the requested name, or else the first of `<stem>1`, `<stem>2`, … that no service, container or leftover volume uses.
-pub async fn choose_name(client: &Client, requested: Option<Name>, kind: Kind, stem: &str) -> Result<Name> {
-    if let Some(name) = requested {
-        return Ok(name);
-    }
-    let mut taken: BTreeSet<String> = fetch_all(client, &[kind]).await?.iter().map(|view| view.record.name.to_string()).collect();
-    taken.extend(
-        client
-            .get::<Vec<ContainerView>>(&crate::container_list::standalone())
-            .await?
-            .into_iter()
-            .map(|view| view.job.map_or(view.name, |job| job.to_string())),
-    );
-    let jobs: Vec<api::view::JobView> = client.get(&format!("{}?brief=true", path::JOBS)).await?;
-    taken.extend(jobs.iter().map(|job| job.spec.name.to_string()));
-    taken.extend(client.get::<Vec<VolumeView>>(path::VOLUMES).await?.into_iter().map(|view| view.name));
-    let mut names = (1..=taken.len() + 1).filter_map(|number| format!("{stem}{number}").parse::<Name>().ok());
-    names
-        .find(|name| !taken.contains(name.as_str()) && !taken.contains(&database_volume(name)))
-        .ok_or_else(|| Error::usage("choose a name with -n"))
-}
 
 /// Wraps a plaintext value as a secret, which the manager will encrypt.
 pub fn secret(value: impl AsRef<[u8]>) -> Secret {
     Secret { value: Some(base64::engine::general_purpose::STANDARD.encode(value)), sealed: None }
 }
 
-/// Generates a password of 24 letters and digits, which never needs quoting.
-pub fn generate_password() -> Secret {
-    let random = std::iter::repeat_with(base::env::random_bytes::<64>).flatten();
-    secret(random.filter(u8::is_ascii_alphanumeric).take(24).collect::<Vec<_>>())
-}
-
-/// Returns a TCP port mapping with the same host and container port.
-pub const fn same_port(port: u16) -> PublishedPort {
-    PublishedPort { host: port, container: port, count: 1, protocol: Protocol::Tcp, address: None }
+/// Asks the manager for a random value that the user has to keep, such as a passphrase.
+pub async fn generated_value(client: &Client, form: Generator) -> Result<String> {
+    client.get(&format!("{}?form={form}", generated::PATH)).await
 }
 
 /// Waits until all containers of a service are ready, and returns them.
@@ -176,19 +98,21 @@ where
 {
     let change: crate::resource::put::PutOptions = change.into();
     let code = resource::edit(client, which, edit, change).await?;
-    if change.dry_run {
-        return Ok(code);
-    }
+    if change.dry_run { Ok(code) } else { confirm_applied(client, which).await.map(|_| code) }
+}
+
+/// Waits until a web server or load balancer has applied its stored spec, and fails if none of its containers has.
+pub async fn confirm_applied(client: &Client, which: ResourceRef<'_>) -> Result<RecordView> {
     let view = wait_until_applied(client, which).await?;
     if instance_state::has_several_servers(&view) {
-        return instance_state::confirm_change(&view).map(|()| code);
+        return instance_state::confirm_change(&view).map(|()| view);
     }
     let is_fine = |runs: &ResourceContainer| runs.serves && runs.message.is_none();
-    let Some(first) = view.runs.first().filter(|_| !view.runs.iter().any(is_fine)) else { return Ok(code) };
+    let Some(first) = view.runs.first().filter(|_| !view.runs.iter().any(is_fine)) else { return Ok(view) };
     let name = &first.name;
     match (first.state, &first.message) {
         (InstanceState::Unknown, _) => Err(Error::unreachable(format!("the server of {name} does not answer: {KEPT}"))),
-        (InstanceState::Stopped, _) | (_, None) => Ok(code),
+        (InstanceState::Stopped, _) | (_, None) => Ok(view),
         (_, Some(why)) => Err(Error::failed(format!("{name}: {why}")).detail(KEPT).hint(format!("see: roost why {name}"))),
     }
 }
@@ -218,17 +142,6 @@ pub struct Row {
     #[serde(flatten)]
     pub view: RecordView,
     pub chain: Chain,
-}
-
-impl Row {
-    /// Returns the state of the first container that is not ready, or `running` if all are. Returns `degraded` if the service is
-    /// ready on only some of its servers.
-    pub fn state(&self) -> String {
-        if crate::managed_service::instance_state::is_degraded(&self.view) {
-            return "degraded".to_owned();
-        }
-        self.view.runs.iter().find(|runs| !runs.serves).map_or(InstanceState::Running, |runs| runs.state).to_string()
-    }
 }
 
 /// The definition of a list of managed services: which resources it includes, and its columns.

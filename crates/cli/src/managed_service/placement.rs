@@ -1,7 +1,12 @@
 //! Changes the servers and the floating IP of a web server or load balancer.
 
-use super::{POLL_INTERVAL, READY_TIMEOUT, join_cell};
+use super::{POLL_INTERVAL, READY_TIMEOUT, creation::follow_build, join_cell};
 use crate::{
+    client::{
+        change::print_dry_run,
+        operation::result_of,
+        operation_progress::{self, Watch},
+    },
     command::vip,
     managed_service,
     output::message,
@@ -12,7 +17,7 @@ use crate::{
 use api::{
     Error, Name, Result,
     resource::{RecordView, Resource, Vip, Webserver},
-    view::{ChangeSummary, ContainerView, InstanceState},
+    view::{ChangeSummary, ContainerView, InstanceState, ProxyMoveRequest},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::net::Ipv4Addr;
@@ -22,8 +27,6 @@ use wire::client::Client;
 pub trait MultiServerSpec: Resource + Serialize + DeserializeOwned + Sync {
     /// Returns the service's servers. The first is the preferred holder of the floating IP.
     fn servers(&self) -> &[Name];
-    /// Replaces the servers of the service and of its floating IP.
-    fn move_to(&mut self, servers: &[Name]);
     fn vip(&self) -> Option<&Vip>;
     /// Sets or removes the service's floating IP.
     fn set_vip(&mut self, vip: Option<Vip>);
@@ -32,10 +35,6 @@ pub trait MultiServerSpec: Resource + Serialize + DeserializeOwned + Sync {
 impl MultiServerSpec for Webserver {
     fn servers(&self) -> &[Name] {
         self.all_servers()
-    }
-
-    fn move_to(&mut self, servers: &[Name]) {
-        self.set_servers(servers);
     }
 
     fn vip(&self) -> Option<&Vip> {
@@ -52,65 +51,24 @@ pub fn parse_servers(list: &str) -> Result<Vec<Name>> {
     list.split(',').filter(|_| list != "none").map(|server| Name::parse("server", server.trim())).collect()
 }
 
-/// Changes a service's servers. The new instances are ready, and the floating IP has a holder, before an old instance is removed.
-pub async fn set_servers<S: MultiServerSpec>(
-    client: &Client,
-    which: ResourceRef<'_>,
-    servers: &[Name],
-    change: &DryRunArgs,
-) -> Result<u8> {
-    let (_, before): (_, S) = resource::get(client, which.kind, which.name).await?;
-    if before.vip().is_some() && servers.len() < 2 {
-        return Err(Error::usage("a floating IP needs 2 to 8 different servers")
-            .hint(format!("remove it first: {} vip none", which.kind.command("set", which.name))));
-    }
+/// Asks the manager to move a service to other servers, and waits until it has.
+pub async fn set_servers(client: &Client, which: ResourceRef<'_>, servers: &[Name], change: &DryRunArgs) -> Result<u8> {
+    let path = format!("{}/move?dry_run={}", resource::resource_path(which.kind, which.name), change.dry_run);
+    let started: ChangeSummary = client.post(&path, &ProxyMoveRequest { servers: servers.to_vec() }).await?;
     if change.dry_run {
-        return store_servers::<S>(client, which, servers, change).await;
+        return print_dry_run(&started);
     }
-    let moved = |servers: &[Name]| {
-        let mut spec = before.clone();
-        spec.move_to(servers);
-        spec
-    };
-    client
-        .send::<_, ChangeSummary>(
-            http::Method::PUT,
-            &format!("{}?dry_run=true", resource::resource_path(which.kind, which.name)),
-            &moved(servers),
-        )
-        .await?;
-    let view: RecordView = client.get(&resource::resource_path(which.kind, which.name)).await?;
-    let leaving = view.record.spec.instance_servers().iter().filter(|server| !servers.contains(server));
-    let both: Vec<Name> = servers.iter().chain(leaving).cloned().collect();
-    // Run on both the old and the new servers first. If together they exceed the number that a floating IP allows, switch in one
-    // step instead.
-    if both.len() > servers.len() && moved(&both).validate().is_empty() {
-        store_servers::<S>(client, which, &both, change).await?;
-        let kept = format!("{} keeps {} for now", which.name, join_cell(&both[servers.len()..]));
-        wait_until_ready(client, which, servers).await.map_err(|error| error.detail(kept))?;
+    if let Some(id) = &started.operation {
+        let name = &format!("the move of {}", which.name);
+        result_of(&operation_progress::follow(client, Watch { id, name, timeout: None, until_step: None }).await?)?;
     }
-    store_servers::<S>(client, which, servers, change).await?;
-    let after = wait_until_ready(client, which, servers).await?;
-    wait_until_removed(client, &view, &after).await?;
+    wait_until_ready(client, which, servers).await?;
     message::done(&format!(
         "{} running on {}",
         which.name,
         if servers.is_empty() { "any server".to_owned() } else { join_cell(servers) }
     ));
     Ok(0)
-}
-
-async fn store_servers<S: MultiServerSpec>(
-    client: &Client,
-    which: ResourceRef<'_>,
-    servers: &[Name],
-    change: &DryRunArgs,
-) -> Result<u8> {
-    let edit = |spec: &mut S| {
-        spec.move_to(servers);
-        Ok(())
-    };
-    resource::edit(client, which, edit, change).await
 }
 
 /// Adds the floating IP with this address, or removes it if `value` is `none`.
@@ -126,26 +84,19 @@ pub async fn set_vip<S: MultiServerSpec>(
     let wanted = match (address, before.vip()) {
         (None, _) => None,
         (Some(address), Some(known)) if known.address == address => Some(known.clone()),
-        (Some(_), Some(known)) => {
-            return Err(Error::conflict(format!("{} has the floating IP {} already", which.name, known.address))
-                .hint(format!("remove it first: {} vip none", which.kind.command("set", which.name))));
-        }
-        (Some(address), None) => {
-            let mut new = vip::new_spec(before.servers().to_vec(), address, None);
-            managed_service::prepare(client, &mut new, before.servers(), change).await?;
-            Some(new)
-        }
+        (Some(address), _) => Some(vip::new_spec(before.servers().to_vec(), address, None)),
     };
     let edit = |spec: &mut S| {
         spec.set_vip(wanted.clone());
         Ok(())
     };
     let view: RecordView = client.get(&resource::resource_path(which.kind, which.name)).await?;
-    let code = resource::edit(client, which, edit, change).await?;
-    if !change.dry_run {
-        wait_until_removed(client, &view, &wait_until_ready(client, which, before.servers()).await?).await?;
+    let changed = resource::send_edit(client, which, edit, change.into()).await?;
+    if change.dry_run {
+        return print_dry_run(&changed);
     }
-    Ok(code)
+    follow_build(client, which.name, changed).await?;
+    wait_until_removed(client, &view, &wait_until_ready(client, which, before.servers()).await?).await.map(|()| 0)
 }
 
 /// Waits until a service is ready on these servers and its floating IP has a holder. Lost servers are ignored, unless all are

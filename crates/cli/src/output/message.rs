@@ -12,7 +12,7 @@ pub fn error(error: &Error) {
 /// Formats an error: the message, then each detail and the hint on its own line. A "did you mean" hint goes on the message's line
 /// instead.
 fn format_error(error: &Error) -> String {
-    let near = error.hint.as_deref().filter(|hint| hint.starts_with("did you mean "));
+    let near = error.hint.as_deref().filter(|_| error.misspelt);
     let mut text = match near {
         Some(near) => format!("{} ({near})\n", error.message),
         None => format!("{}\n", error.message),
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn errors_are_formatted_with_details_and_hints() {
-        let near = Error::not_found("no server s4").hint("did you mean s1, s2?");
+        let near = Error::not_found("no server s4").did_you_mean(&["s1", "s2"]);
         assert_eq!(format_error(&near), "no server s4 (did you mean s1, s2?)\n");
         let raw = Error::failed("cannot read a: Is a directory (os error 21)").detail("b (os error 2), c (os error x)");
         assert_eq!(format_error(&raw), "cannot read a: Is a directory\n  b, c (os error x)\n");

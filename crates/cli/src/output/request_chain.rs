@@ -121,13 +121,14 @@ pub fn print(chain: &Chain, format: Format) -> Result<()> {
 /// Renders a request chain as text. Each kind of hop is indented one level more than the previous kind.
 fn draw(chain: &Chain) -> String {
     let parts: std::collections::BTreeSet<Part> = chain.links.iter().map(|link| link.part).collect();
-    let first = chain.links.iter().position(|link| link.fault.is_some());
+    let first = chain.links.iter().position(|link| link.fault.is_some() && !link.starting);
     let line = |(at, link): (usize, &Link)| {
         let depth = if link.part == Part::Answer { 0 } else { parts.range(..link.part).count() };
         let arrow = depth.checked_sub(1).map(|depth| "  ".repeat(depth) + "→ ").unwrap_or_default();
         let said = format!("{arrow}{} {}  {}", format!("{:?}", link.part).to_lowercase(), link.name, link.detail);
         match &link.fault {
             None => format!("✓ {}\n", said.trim_end()),
+            Some(why) if link.starting => format!("… {}: still starting ({})\n", said.trim_end(), printable(why)),
             Some(why) => format!(
                 "✗ {}: {}{}\n",
                 said.trim_end(),

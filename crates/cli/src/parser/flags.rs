@@ -14,7 +14,7 @@ pub struct Global {
     /// Context to connect to, instead of ROOST_CONTEXT or the current one
     #[arg(long, global = true, value_name = "NAME", conflicts_with = "socket")]
     pub context: Option<api::Name>,
-    /// Project to work in (default: ROOST_PROJECT, the context's project, or default)
+    /// Project to work in (default: ROOST_PROJECT, the context's project, your only project, or default)
     #[arg(long, global = true, value_name = "NAME")]
     pub project: Option<api::Name>,
     /// Work on all projects, with the stored names of their objects

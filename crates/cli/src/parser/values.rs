@@ -2,12 +2,10 @@
 
 use api::{
     Bytes, Error, Result,
-    spec::{Mount, Protocol, PublishedPort},
+    primitives::port::{self, PortError},
+    spec::{Mount, PortRange, PublishedPort},
 };
-use std::{net::Ipv4Addr, ops::RangeInclusive, str::FromStr};
-
-/// The host port value that means "choose a port when publishing".
-const AUTO_PORT: u16 = 0;
+use std::str::FromStr;
 
 /// A port or port range to publish: `8080:80`, `53:53/udp`, `8000-8010:8000-8010` or `0.0.0.0:8080:80`. With just `80`, the host
 /// port is chosen automatically, and is 80 if that is free.
@@ -17,7 +15,7 @@ pub struct PortsArg(pub PublishedPort);
 impl PortsArg {
     /// Returns the mapping, using the container's ports as the host ports if the user specified none.
     pub const fn with_default_host_port(self) -> PublishedPort {
-        if self.0.host == AUTO_PORT { PublishedPort { host: self.0.container, ..self.0 } } else { self.0 }
+        self.0.with_default_host_port()
     }
 }
 
@@ -28,11 +26,7 @@ pub struct ExposedArg(pub PublishedPort);
 impl FromStr for ExposedArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
-        let PortsArg(ports) = text.parse()?;
-        if text.contains(':') {
-            return Err(Error::usage(format!("{text:?} is not a port of the container alone: write it as in 80 or 53/udp")));
-        }
-        Ok(Self(ports))
+        text.parse().map(|ports: PortRange| Self(ports.into()))
     }
 }
 
@@ -44,24 +38,15 @@ impl FromStr for PortNumberArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
         if text.ends_with('.') {
-            return parse_port(text, text).map(Self);
+            return Err(PortError::Container(text).in_text(text));
         }
-        let port = text.parse().ok().filter(|port| *port > 0);
-        port.map(Self).ok_or_else(|| Error::usage(format!("{text:?} is not a port: use a number from 1 to 65535")))
+        port::number(text).map(Self).ok_or_else(|| Error::usage(format!("{text:?} is not a port: use a number from 1 to 65535")))
     }
 }
 
 /// A mapping of exactly one port, in the syntax of [`PortsArg`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortArg(pub PublishedPort);
-
-fn parse_port(text: &str, full_arg: &str) -> Result<u16> {
-    if let Some(cut) = text.strip_suffix('.') {
-        return Err(Error::usage(format!("{full_arg:?} is not a port: leave out the full stop, as in {cut}")));
-    }
-    let range = Error::usage(format!("{full_arg:?} is not a port: use 1 to 65535, as in 8080:80"));
-    text.parse().ok().filter(|port| *port > 0).ok_or(range)
-}
 
 impl FromStr for PortArg {
     type Err = Error;
@@ -76,51 +61,7 @@ impl FromStr for PortArg {
 impl FromStr for PortsArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
-        let (ports, protocol) = match text.split_once('/') {
-            Some((ports, "tcp")) => (ports, Protocol::Tcp),
-            Some((ports, "udp")) => (ports, Protocol::Udp),
-            Some((_, other)) => {
-                return Err(Error::usage(format!("{other:?} is not a protocol: use tcp or udp, as in 53:53/udp")));
-            }
-            None => (text, Protocol::Tcp),
-        };
-        let (host, container) = ports.rsplit_once(':').unwrap_or(("", ports));
-        let (address, host) = split_host_address(host, text)?;
-        let container = parse_range(container, text)?;
-        // `80` and `127.0.0.1::80` do not specify a host port.
-        let host = if host.is_empty() { None } else { Some(parse_range(host, text)?) };
-        if let Some(host) = host.as_ref().filter(|host| host.len() != container.len()) {
-            let (here, there) = (host.len(), container.len());
-            return Err(Error::usage(format!("{text:?} maps {here} ports to {there}: give as many on both sides")));
-        }
-        let (host, count) = (host.map_or(AUTO_PORT, |host| *host.start()), container.end() - container.start() + 1);
-        Ok(Self(PublishedPort { host, container: *container.start(), count, protocol, address }))
-    }
-}
-
-/// Splits the host part of a port mapping into its address and its port. The address is `None` if it means all addresses.
-fn split_host_address<'a>(host: &'a str, full_arg: &str) -> Result<(Option<Ipv4Addr>, &'a str)> {
-    match host.rsplit_once(':') {
-        None => Ok((None, host)),
-        Some(("0.0.0.0" | "" | "[::]", port)) => Ok((None, port)),
-        Some(("localhost", port)) => Ok((Some(Ipv4Addr::LOCALHOST), port)),
-        Some((address, port)) => match address.parse() {
-            Ok(address) => Ok((Some(address), port)),
-            Err(_) => {
-                Err(Error::usage(format!("{address:?} in {full_arg:?} is not an address: write it as in 127.0.0.1:8080:80")))
-            }
-        },
-    }
-}
-
-/// Parses a range such as `8000-8010`, or a single port.
-fn parse_range(text: &str, full_arg: &str) -> Result<RangeInclusive<u16>> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let (first, last) = (parse_port(first, full_arg)?, parse_port(last, full_arg)?);
-    if first > last {
-        Err(Error::usage(format!("{full_arg:?} is not a range of ports: the smaller one comes first")))
-    } else {
-        Ok(first..=last)
+        text.parse().map(Self)
     }
 }
 
@@ -145,9 +86,9 @@ pub struct StorageArg(pub Bytes);
 impl FromStr for StorageArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
-        let size = text.strip_prefix("size=").ok_or_else(|| {
-            Error::usage(format!("{text:?} is not an option of storage: the size is the only one, as in size=2G"))
-        })?;
+        let size = text
+            .strip_prefix("size=")
+            .ok_or_else(|| Error::usage(format!("{text:?} is not a storage option: only size is supported, as in size=2G")))?;
         size.parse().map(Self)
     }
 }
@@ -275,6 +216,8 @@ fn not_a_mount(text: &str, why: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use api::spec::Protocol;
+    use std::net::Ipv4Addr;
 
     #[test]
     fn ports_are_parsed() {
@@ -300,7 +243,7 @@ mod tests {
             assert!(ports(bad).is_err(), "{bad}");
         }
         assert_eq!(message("0:80"), r#""0:80" is not a port: use 1 to 65535, as in 8080:80"#);
-        assert_eq!(message("80/sctp"), r#""sctp" is not a protocol: use tcp or udp, as in 53:53/udp"#);
+        assert_eq!(message("80/sctp"), r#""sctp" is not a protocol: use tcp or udp, as in 53/udp"#);
     }
 
     #[test]

@@ -39,7 +39,7 @@ impl<T: FromStr> FromStr for DeviceValue<T> {
     fn from_str(text: &str) -> Result<Self> {
         let parts = text.rsplit_once(':').filter(|(disk, _)| disk.starts_with('/'));
         let value = parts.and_then(|(disk, value)| Some(Self(disk.to_owned(), value.parse().ok()?)));
-        value.ok_or_else(|| Error::usage(format!("{text:?} is not a disk and its number: write it as in /dev/sda:100")))
+        value.ok_or_else(|| Error::usage(format!("{text:?} is not of the form device:value: write it as in /dev/sda:100")))
     }
 }
 

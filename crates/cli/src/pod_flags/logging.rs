@@ -59,7 +59,7 @@ impl FromStr for OptionArg {
     fn from_str(text: &str) -> Result<Self> {
         /// The remaining options of Docker's `json-file` and `local` drivers, which control line format and buffering.
         const IGNORED_OPTIONS: [&str; 7] = ["compress", "labels", "labels-regex", "env", "env-regex", "mode", "max-buffer-size"];
-        let wrong = || Error::usage(format!("{text:?} is not an option of logs: use max-size=10M or max-file=3"));
+        let wrong = || Error::usage(format!("{text:?} is not a log option: use max-size=10M or max-file=3"));
         let (key, value) = text.split_once('=').ok_or_else(wrong)?;
         match key {
             "max-size" if value == "-1" => Ok(Self::Size(None)),

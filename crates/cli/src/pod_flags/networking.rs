@@ -72,7 +72,7 @@ impl FromStr for NetworkArg {
     /// Parses a name, or Docker's key-value form: `name=blue,ip=10.9.0.5,alias=db`.
     fn from_str(text: &str) -> Result<Self> {
         if let Some(name) = text.strip_prefix("container:") {
-            return Err(Error::usage("containers do not share an address here")
+            return Err(Error::usage("a container cannot join another container's network namespace")
                 .hint(format!("leave --network out, and reach {name} by its name instead of localhost")));
         }
         let (mut name, mut address, mut aliases) = (text, None, Vec::new());

@@ -181,17 +181,7 @@ pub async fn add<S: Serialize + Sync>(
     change: impl Into<put::PutOptions>,
 ) -> Result<u8> {
     let change = change.into();
-    change.report(&send_new(client, which, spec, change).await?)
-}
-
-/// Like [`add`], but returns the manager's response and prints no dry run.
-pub async fn send_new<S: Serialize + Sync>(
-    client: &Client,
-    ResourceRef { kind, name }: ResourceRef<'_>,
-    spec: &S,
-    change: put::PutOptions,
-) -> Result<ChangeSummary> {
-    change.send(client, &format!("{}?generation=0", resource_path(kind, name)), spec).await
+    change.report(&change.send(client, &format!("{}?generation=0", resource_path(which.kind, which.name)), spec).await?)
 }
 
 /// Replaces the spec of an existing resource.
@@ -218,9 +208,6 @@ pub async fn get<S: DeserializeOwned>(client: &Client, kind: Kind, name: &Name) 
     Ok((generation, spec))
 }
 
-/// The maximum number of attempts at an edit that conflicts with concurrent changes.
-const MAX_EDIT_ATTEMPTS: u32 = 100;
-
 /// Fetches a resource's spec, applies `edit` and stores the result. If another client changed the resource in between, retries
 /// after a random delay.
 pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
@@ -240,25 +227,8 @@ pub async fn send_edit<S: Serialize + DeserializeOwned + Sync>(
     edit: impl Fn(&mut S) -> Result<()>,
     change: put::PutOptions,
 ) -> Result<ChangeSummary> {
-    let mut tries = 0;
-    loop {
-        let (version, mut spec) = get::<S>(client, kind, name).await?;
-        edit(&mut spec)?;
-        let path = format!("{}?generation={version}", resource_path(kind, name));
-        tries += 1;
-        match change.send(client, &path, &spec).await {
-            Err(error) if error.kind == api::Kind::Conflict && tries < MAX_EDIT_ATTEMPTS => {
-                // If the generation is unchanged, the conflict has another cause, such as a port in use, and a retry would not
-                // help.
-                if get::<serde::de::IgnoredAny>(client, kind, name).await?.0 == version {
-                    return Err(error);
-                }
-                let [pause] = base::env::random_bytes::<1>();
-                tokio::time::sleep(Duration::from_millis(u64::from(pause)) * tries.min(32) / 4).await;
-            }
-            other => return other,
-        }
-    }
+    let edited = |mut spec: S| edit(&mut spec).map(|()| spec);
+    change.send_edited(client, &format!("{}?", resource_path(kind, name)), || get::<S>(client, kind, name), edited).await
 }
 
 /// The maximum time to wait for a resource's container to run.
@@ -286,7 +256,7 @@ pub fn read_content(file: Option<&str>) -> Result<Vec<u8>> {
     // A script that forgot the file has an empty standard input, and would empty the config or secret.
     if bytes.is_empty() && file.is_none() {
         return Err(api::Error::usage("FILE is missing, and nothing comes from standard input")
-            .hint("name a file, or - if it is to be empty"));
+            .hint("name a file, or - to store empty content"));
     }
     if [&b"\xef\xbb\xbf"[..], b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| bytes.starts_with(mark)) {
         let name = crate::input::name(file.unwrap_or("-"));

@@ -1,9 +1,9 @@
 //! Sends the changes of stacks to the manager, prints their plans, and follows their operations. `roost apply`, `roost stack`,
 //! `roost compose` and `roost autopilot` share it.
 
-pub mod images;
+mod images;
+mod passphrases;
 pub mod plan;
-mod shared;
 
 use crate::{
     client::{
@@ -50,6 +50,10 @@ pub struct Options {
     pub json: bool,
     /// Leaves out the plan, because the caller has printed it.
     pub is_plan_shown: bool,
+    /// Whether the command is one of `roost compose`, which lacks the flags of the other commands.
+    pub is_compose: bool,
+    /// The notes about the files. They are not repeated when the same files are applied again.
+    pub notes: Vec<String>,
 }
 
 /// Returns the API path of a stack.
@@ -62,9 +66,10 @@ pub fn with_plan_exit_code(outcome: Result<u8>, dry_run: bool) -> Result<u8> {
     outcome.map_err(|error| if dry_run && error.kind == Kind::Usage { Error { kind: Kind::Failed, ..error } } else { error })
 }
 
-/// Prints notes about a stack's files or its change.
+/// Prints notes about a stack's files or its change, each once.
 pub fn print_notes(notes: &[String]) {
-    notes.iter().for_each(|note| message::note(&printable(note)));
+    let mut seen = BTreeSet::new();
+    notes.iter().filter(|note| seen.insert(*note)).for_each(|note| message::note(&printable(note)));
 }
 
 /// Makes a stack equal to the objects of a request, and returns the exit code.
@@ -82,8 +87,7 @@ async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: 
     if options.dry_run {
         return print_dry_run(&preview(client, stack, request).await?, options);
     }
-    shared::provide(client, stack, &mut request, false).await?;
-    images::provide_defaults(client, &mut request, false).await?;
+    passphrases::provide(client, stack, &mut request.objects, false).await?;
     let (path, dry_path) = (path_of(stack), format!("{}?dry_run=true", path_of(stack)));
     let mut is_shown = options.is_plan_shown;
     if options.remove_data && !options.yes {
@@ -102,8 +106,7 @@ async fn put(client: &Client, stack: &Name, mut request: StackRequest, options: 
 /// Returns the plan for a request, and changes nothing.
 pub async fn preview(client: &Client, stack: &Name, mut request: StackRequest) -> Result<StackPlan> {
     check_size(stack, &request)?;
-    shared::provide(client, stack, &mut request, true).await?;
-    images::provide_defaults(client, &mut request, true).await?;
+    passphrases::provide(client, stack, &mut request.objects, true).await?;
     client.put(&format!("{}?dry_run=true", path_of(stack)), &request).await
 }
 
@@ -117,7 +120,10 @@ pub async fn delete(client: &Client, stack: &Name, options: &Options) -> Result<
     let is_shown = asks && agree_to_data_loss(&client.delete(&path(true), &()).await?, options).await?;
     let plan: StackPlan = client.delete(&path(false), &()).await?;
     if !is_shown {
-        print_plan(&plan, options)?;
+        // The result names the objects that are kept.
+        let changes =
+            plan.changes.iter().filter(|change| !options.is_compose || change.action != Action::Keep).cloned().collect();
+        print_plan(&StackPlan { changes, ..plan.clone() }, options)?;
     }
     finish(client, &plan, options).await
 }
@@ -137,7 +143,13 @@ pub async fn undo(client: &Client, stack: &Name, revision: Option<u32>, options:
     let view = follow(client, stack, &id, Until::end(options.timeout)).await?;
     match result_of(&view) {
         Ok(_) => Err(Error::conflict(format!("the change of stack {stack} has succeeded meanwhile")).hint("repeat the command")),
-        Err(error) if error.details.iter().any(|line| line.contains("could not be undone")) => Err(error),
+        // An older manager gives no reason, but leaves such a step in the state `done`.
+        Err(error)
+            if error.reason == Some(api::Reason::NotUndone)
+                || view.steps.iter().any(|step| step.state == api::operation::StepState::Done) =>
+        {
+            Err(error)
+        }
         Err(_) => {
             progress::wait_for_routes(client).await;
             message::done(&format!("the change of stack {stack} is cancelled and undone"));
@@ -168,7 +180,9 @@ async fn orphans(client: &Client, stack: &Name, request: &StackRequest) -> Resul
     let members = members.into_iter().map(|member| ObjectRef::new(member.object.kind, member.object.name));
     let left: Vec<ObjectRef> = members.filter(|object| !listed.contains(object)).collect();
     let workloads: Vec<_> = left.iter().filter(|object| matches!(object.kind, ObjectKind::Job | ObjectKind::Container)).collect();
-    workloads.iter().for_each(|object| message::note(&format!("{object} has left the files, and stays: --prune removes it")));
+    workloads
+        .iter()
+        .for_each(|object| message::note(&format!("{object} is no longer in the files, but is kept: --prune removes it")));
     Ok(if workloads.is_empty() { Vec::new() } else { left })
 }
 
@@ -207,12 +221,24 @@ pub async fn ask_to_continue() -> Result<()> {
     if has_agreed { Ok(()) } else { Err(Error::failed("nothing was changed")) }
 }
 
+/// Whether a change does more than keep or start an object.
+fn alters_settings(change: &ObjectChange) -> bool {
+    match change.action {
+        Action::Change => change.fields.iter().any(|field| field.path != "stopped"),
+        action => action != Action::Keep,
+    }
+}
+
 /// Prints a plan and its warnings. The text of a plan that is carried out is a progress message, and goes to standard error.
 pub fn print_plan(plan: &StackPlan, options: &Options) -> Result<()> {
+    if options.dry_run || plan.changes.iter().any(alters_settings) {
+        print_notes(&options.notes);
+    }
+    let text = plan::render(plan, !options.is_compose);
     match (options.json, options.dry_run) {
         (true, _) => output::print(&output::json(plan)?)?,
-        (false, true) => output::print(&plan::render(plan))?,
-        (false, false) => plan::render(plan).lines().for_each(message::note),
+        (false, true) => output::print(&text)?,
+        (false, false) => text.lines().for_each(message::note),
     }
     print_notes(&plan.warnings);
     Ok(())

@@ -8,8 +8,9 @@ use api::{
 /// The width of the column with the action.
 const ACTION_WIDTH: usize = "removed ".len();
 
-/// Returns one line for each image and object of a plan, with the changed fields below their object.
-pub fn render(plan: &StackPlan) -> String {
+/// Returns one line for each image and object of a plan, with the changed fields below their object. `has_data_flag` tells
+/// whether the command has `--remove-data`.
+pub fn render(plan: &StackPlan, has_data_flag: bool) -> String {
     let word = |action| match action {
         Action::Create => "create",
         Action::Adopt => "adopt",
@@ -18,7 +19,7 @@ pub fn render(plan: &StackPlan) -> String {
         Action::Keep => "keep",
     };
     let images = plan.fetching.iter().map(|image| format!("{:ACTION_WIDTH$}image {}\n", "fetch", printable(image)));
-    images.chain(plan.changes.iter().map(|change| object_lines(change, word(change.action)))).collect()
+    images.chain(plan.changes.iter().map(|change| object_lines(change, word(change.action), has_data_flag))).collect()
 }
 
 /// Returns the lines for changes that have already happened.
@@ -29,12 +30,13 @@ pub fn render_differences(changes: &[ObjectChange]) -> String {
         Action::Remove => "removed",
         Action::Keep => "kept",
     };
-    changes.iter().map(|change| object_lines(change, word(change.action))).collect()
+    changes.iter().map(|change| object_lines(change, word(change.action), true)).collect()
 }
 
-fn object_lines(change: &ObjectChange, word: &str) -> String {
+fn object_lines(change: &ObjectChange, word: &str, has_data_flag: bool) -> String {
     let remark = match change.action {
-        Action::Keep => ", which holds data (--remove-data removes it)",
+        Action::Keep if has_data_flag => ", which holds data (--remove-data removes it)",
+        Action::Keep => ", which holds data",
         _ if change.restarts => ", which restarts",
         _ => "",
     };
@@ -100,7 +102,7 @@ mod tests {
             "remove  job old",
             "keep    volume data, which holds data (--remove-data removes it)",
         ];
-        assert_eq!(render(&plan).lines().collect::<Vec<_>>(), expected);
+        assert_eq!(render(&plan, true).lines().collect::<Vec<_>>(), expected);
         assert_eq!(summary(&plan), "stack shop: 1 to fetch, 1 to create, 1 to change, 1 to remove");
     }
 }

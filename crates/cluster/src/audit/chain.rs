@@ -14,6 +14,8 @@ use store::{Entry, Write};
 
 /// The number of entries whose keys differ only in the last two digits, and that one read therefore returns.
 pub const PAGE: u64 = 100;
+/// The start of the item of a stored record's `objects` that has the hash of its details. No kind of object has this name.
+const DETAILS: &str = "details:";
 
 /// The end of a chain. It is written with every entry, so that the removal of the newest ones shows.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -46,11 +48,25 @@ fn number_of(stored: &Entry) -> Option<u64> {
 }
 
 pub fn parse(stored: &Entry) -> Option<AuditEntry> {
-    serde_json::from_slice(&stored.value).ok()
+    let mut entry: AuditEntry = serde_json::from_slice(&stored.value).ok()?;
+    entry.record.objects.retain(|object| !object.starts_with(DETAILS));
+    Some(entry)
+}
+
+/// Returns a record as it is stored. Earlier releases hash only the fields that they know, so the hash of the other fields is
+/// added to one of those.
+fn stored_form(record: &AuditRecord) -> Result<AuditRecord> {
+    let mut stored = record.clone();
+    if !record.changes.is_empty() || record.dry_run || record.operation.is_some() {
+        let details = encode(&(&record.changes, record.dry_run, &record.operation))?;
+        stored.objects.push(format!("{DETAILS}{}", hex::encode(Sha256::digest(details))));
+    }
+    Ok(stored)
 }
 
 fn hash(entry: &AuditEntry) -> Result<String> {
-    Ok(hex::encode(Sha256::digest(encode(&(entry.chain, entry.number, &entry.record, &entry.previous))?)))
+    let record = AuditRecord { changes: Vec::new(), dry_run: false, operation: None, ..stored_form(&entry.record)? };
+    Ok(hex::encode(Sha256::digest(encode(&(entry.chain, entry.number, &record, &entry.previous))?)))
 }
 
 impl Head {
@@ -74,6 +90,7 @@ impl Head {
             self.number += 1;
             let mut entry = AuditEntry { chain, number: self.number, record, previous: self.hash.clone(), hash: String::new() };
             entry.hash = hash(&entry)?;
+            entry.record = stored_form(&entry.record)?;
             writes.push(Write::Put { key: key(chain, self.number), value: encode(&entry)? });
             self.hash = entry.hash;
             if self.expired(chain) > 0 {

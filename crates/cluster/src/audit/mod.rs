@@ -70,6 +70,30 @@ pub fn mark_admitted() {
     }
 }
 
+/// Names the project of the request that this task serves, which the request itself may have left open.
+pub fn select_project(state: &api::ClusterState, actor: &Actor) {
+    if let api::project::ProjectScope::One(id) = actor.scope
+        && let Some(request) = current_request().filter(|request| admit::audit::is_about_project(&request.received.path))
+    {
+        let _ = request.project.set(state.project_in_metadata(id));
+    }
+}
+
+/// Notes whether the request that this task serves is a dry run. Call it only where the flag takes effect, so that no caller can
+/// make a real action look like a dry run.
+pub fn mark_dry_run(is_dry_run: bool) {
+    if let Some(request) = current_request().filter(|_| is_dry_run) {
+        let _ = request.dry_run.set(());
+    }
+}
+
+/// Returns the record of a request that ends without a commit, with the objects that it has tried to change.
+pub fn final_record(request: &OpenRequest) -> AuditRecord {
+    let dry_run = request.dry_run.get().is_some() && request.recorded.get().is_none();
+    let record = request.uncommitted.lock().ignore_poison().take().unwrap_or_else(|| request.record());
+    AuditRecord { dry_run, changes: if dry_run { record.changes } else { Vec::new() }, ..record }
+}
+
 #[derive(Clone, Default)]
 struct Queue {
     records: Vec<AuditRecord>,

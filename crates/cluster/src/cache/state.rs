@@ -48,6 +48,10 @@ pub struct CachedState {
     pub operations: OrdMap<String, Arc<StoredOperation>>,
     /// The stacks, by name. The content of their revisions is not cached.
     pub stacks: OrdMap<Name, Arc<api::stack::Stack>>,
+    /// Where the relative directories of each stack are, also after its deletion.
+    pub stack_directories: OrdMap<Name, Arc<api::stack::directories::DirectoryList>>,
+    /// The names that each stack has reserved, also after its deletion.
+    pub stack_names: OrdMap<Name, Arc<api::stack::names::StackNames>>,
     /// The latest upgrade of Roost itself.
     pub upgrade: Option<Arc<api::cluster::upgrade::ClusterUpgrade>>,
     /// The stored terms of the store's history, oldest first.
@@ -118,6 +122,10 @@ impl CachedState {
             set_by_string(&mut s.metadata, key, path, value)?;
         } else if let Some(id) = key.strip_prefix(store_key::OPERATIONS) {
             set_by_string(&mut self.operations, key, id, value)?;
+            match self.operations.get(id).filter(|one| !one.view.state.is_finished()).and_then(|one| one.reserved) {
+                Some(reserved) => s.reservations.insert(id.to_owned(), reserved),
+                None => s.reservations.remove(id),
+            };
         } else if let Some(name) = key.strip_prefix(store_key::IMAGES) {
             set_by_string(&mut s.images, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(store_key::APPS) {
@@ -169,6 +177,10 @@ impl CachedState {
             set_by_name(&mut s.released_machines, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(store_key::STACKS) {
             set_by_name(&mut self.stacks, key, name, value)?;
+        } else if let Some(name) = key.strip_prefix(api::stack::directories::KEY_PREFIX) {
+            set_by_name(&mut self.stack_directories, key, name, value)?;
+        } else if let Some(name) = key.strip_prefix(api::stack::names::KEY_PREFIX) {
+            set_by_name(&mut self.stack_names, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(store_key::DISKS) {
             set_by_name(&mut self.disks, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(store_key::DATA_CONFLICTS) {

@@ -24,6 +24,7 @@ fn placement(id: u32, slot: u32) -> Placement {
         placed: Timestamp(1_800_000_000_000 + u64::from(id % 7)),
         reason: ServerChoice::FreeShare(u64::from(id / 5000)).into(),
         leases: Vec::new(),
+        power: Default::default(),
     }
 }
 
@@ -33,7 +34,14 @@ fn full_plan(slots: impl Iterator<Item = u32>) -> JobPlan {
     for slot in slots {
         let (at, reasons) = (Timestamp(slot.into()), vec!["no room ".repeat(50), format!("reason {}", slot % 2)].into());
         let leases = vec![Lease { network: name("blue"), number: 1, address: slot.into() }];
-        plan.placements.extend([placement(slot, slot), Placement { leases, ..placement(900_000 - slot, slot) }]);
+        plan.placements.extend([
+            placement(slot, slot),
+            Placement {
+                leases,
+                power: api::plan::InstancePower { off: true, restarts: slot },
+                ..placement(900_000 - slot, slot)
+            },
+        ]);
         plan.waiting.push(Waiting { slot, reasons, after: (slot % 3 == 1).then(|| name("db")), paused: slot % 2 == 1 });
         plan.failures.push(SlotFailures { slot, count: 2, last: at });
         plan.homes.push(Home { slot, server: name("s2"), since: at });

@@ -13,7 +13,7 @@ use crate::{
     replication::shared_keys,
 };
 use admit::Actor;
-use api::{Error, Result, cluster::store_key, object::ObjectRef, view::ChangeSummary};
+use api::{Error, Reason, Result, cluster::store_key, object::ObjectRef, view::ChangeSummary};
 use std::time::Duration;
 use store::{Commit, Revision, StoreError, Write};
 use tokio::time::timeout;
@@ -98,8 +98,11 @@ impl Cluster {
         for attempt in 0..MAX_ATTEMPTS {
             let _gate = if attempt < ATTEMPTS_BESIDE_PLANNER { None } else { Some(self.0.planner_gate.lock().await) };
             let mut txn = Transaction::new(self.cached(), actor, dry_run, self.leader().epoch());
-            stage(&mut txn)?;
-            txn.admit()?;
+            let admitted = stage(&mut txn).and_then(|()| txn.admit());
+            if dry_run || admitted.is_err() {
+                txn.note_uncommitted();
+            }
+            admitted?;
             if let Err(error) = self.check_room()
                 && txn.is_growth_by_user()
             {
@@ -110,6 +113,7 @@ impl Cluster {
             }
         }
         Err(Error::conflict("the cluster was changed by other requests during each attempt to make this change")
+            .with_reason(Reason::Outdated)
             .hint("repeat the command"))
     }
 

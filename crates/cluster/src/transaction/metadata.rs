@@ -8,9 +8,11 @@ use api::{
     collections::CollectMap as _,
     object::{ObjectKind, ObjectMeta, ObjectRef, Uid},
     project::ProjectId,
+    resource::Record,
     volume::Volume,
 };
 use std::sync::Arc;
+use wire::certificates::site::split_url;
 
 impl Transaction {
     /// Changes the labels, annotations or owner of a stored or staged object. The other fields of the metadata cannot be changed.
@@ -36,7 +38,8 @@ impl Transaction {
         if !exists {
             return self.stage(&object.metadata_key(), None);
         }
-        let own = own_generation(&self.staged, object);
+        // A resource's record counts its own versions, and the metadata shows the same number.
+        let own = record_of(&self.staged, object).map(|record| record.generation);
         let Some(current) = self.stored_metadata(object) else {
             let created = self.staged.state.spec_created(object).unwrap_or(self.now);
             let fresh = ObjectMeta::new(object, Uid::random(base::env::random_bytes()), created);
@@ -61,6 +64,15 @@ impl Transaction {
         self.staged.state.apps.values().find(has_part).map(|app| app.name.clone())
     }
 
+    /// Returns the installed app that has published a site, unless the site has another owner.
+    pub(crate) fn app_with_site(&self, site: &ObjectRef) -> Option<Name> {
+        let (state, host) = (&self.staged.state, ProjectId::split(&site.name).1);
+        let entries = state.site_entries(&site.name).into_iter();
+        let mut apps = entries.filter_map(|(_, entry)| state.apps.get(entry.backend.split_once(".app:")?.0));
+        let app = apps.find(|app| app.url.as_deref().is_some_and(|url| split_url(url).0 == host))?;
+        self.stored_metadata(site)?.owner.is_none().then(|| app.name.clone())
+    }
+
     fn stored_metadata(&self, object: &ObjectRef) -> Option<ObjectMeta> {
         self.staged.state.metadata.get(&object.path()).map(|metadata| ObjectMeta::clone(metadata))
     }
@@ -71,10 +83,10 @@ impl Transaction {
     }
 }
 
-/// Returns the generation of a resource. Its record counts its own versions, and the metadata shows the same number.
-fn own_generation(cached: &CachedState, object: &ObjectRef) -> Option<u64> {
+/// Returns the record of an object that is a resource.
+pub(super) fn record_of<'a>(cached: &'a CachedState, object: &ObjectRef) -> Option<&'a Arc<Record>> {
     let ObjectKind::Other(kind) = object.kind else { return None };
-    cached.state.records.get(kind, &object.parsed_name()?).map(|record| record.generation)
+    cached.state.records.get(kind, &object.parsed_name()?)
 }
 
 /// Returns a volume without the times of its copies. Every round of replication changes them, so they do not count as a change.
@@ -99,10 +111,7 @@ fn is_same(before: &CachedState, after: &CachedState, object: &ObjectRef) -> boo
         ObjectKind::User => old.users.get(name) == new.users.get(name),
         // What a token grants never changes. Only its uses are counted.
         ObjectKind::Token => true,
-        // A site is stored in its web server, and has no metadata.
-        ObjectKind::Site => true,
-        ObjectKind::Other(kind) => {
-            object.parsed_name().is_none_or(|name| old.records.get(kind, &name) == new.records.get(kind, &name))
-        }
+        ObjectKind::Site => old.site_entries(name) == new.site_entries(name),
+        ObjectKind::Other(_) => record_of(before, object) == record_of(after, object),
     }
 }

@@ -4,11 +4,13 @@
 //! effect until its commit, and a dry run is the same code without the commit.
 
 mod audited;
+mod changed;
 mod commit;
 mod growth;
 mod metadata;
 mod projects;
 mod rights;
+mod sites;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -97,6 +99,11 @@ impl Transaction {
         self.view().clone()
     }
 
+    /// Returns the staged records and metadata, without the cost of expanding resources.
+    pub(crate) const fn unexpanded(&self) -> &ClusterState {
+        &self.staged.state
+    }
+
     fn view(&self) -> &CachedState {
         self.expanded.get_or_init(|| {
             let mut expanded = self.staged.clone();
@@ -155,8 +162,12 @@ impl Transaction {
         {
             self.remove(&*holder)?;
         }
+        let Some(object) = ObjectRef::of_store_key(key) else { return self.stage(key, value) };
+        let before = metadata::record_of(&self.staged, &object).cloned();
         self.stage(key, value)?;
-        ObjectRef::of_store_key(key).map_or(Ok(()), |object| self.update_metadata(&object, exists))
+        self.update_metadata(&object, exists)?;
+        let after = metadata::record_of(&self.staged, &object).cloned();
+        self.update_sites(before.as_deref(), after.as_deref())
     }
 
     fn stage(&mut self, key: &str, value: Option<Bytes>) -> Result<()> {
@@ -236,6 +247,7 @@ impl Transaction {
 
     /// Runs the checks that apply to the staged objects together.
     fn admit(&self) -> Result<()> {
+        self.check_stack_token()?;
         self.check_projects()?;
         // Only a transfer's own steps, which also write its record, may change the container that it moves or copies.
         if !self.writes.keys().any(|key| key.starts_with(store_key::TRANSFERS)) {

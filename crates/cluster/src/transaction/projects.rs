@@ -1,17 +1,16 @@
 //! Keeps every transaction within the bounds of projects, whichever subject has staged it.
 
-use super::Transaction;
+use super::{Transaction, metadata::record_of};
 use api::{
     Error, Result,
     cluster::store_key,
     object::{ObjectKind, ObjectRef},
     project::{NameAction, ObjectNames, ProjectId, ProjectScope},
-    resource::{Kind, Spec},
 };
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The prefixes of the keys that are not objects, and that continue with the stored name of one.
-const PARTS: [&str; 7] = [
+const PARTS: [&str; 9] = [
     store_key::CONTAINER_PLANS,
     store_key::JOB_PLANS,
     store_key::JOB_PLAN_PIECES,
@@ -19,10 +18,12 @@ const PARTS: [&str; 7] = [
     store_key::STACK_REVISIONS,
     store_key::REGISTRY_MANIFESTS,
     api::backup::KEY_PREFIX,
+    api::stack::directories::KEY_PREFIX,
+    api::stack::names::KEY_PREFIX,
 ];
 
 /// Returns the object that a key stores, or whose metadata it stores.
-fn object_of(key: &str) -> Option<ObjectRef> {
+pub(super) fn object_of(key: &str) -> Option<ObjectRef> {
     key.strip_prefix(store_key::METADATA).map_or_else(|| ObjectRef::of_store_key(key), ObjectRef::of_path)
 }
 
@@ -43,7 +44,8 @@ impl Transaction {
     /// Checks the actor's scope, the references between objects, root on servers, port ranges and quotas.
     pub(super) fn check_projects(&self) -> Result<()> {
         let (before, staged) = (&self.base.state, &self.staged.state);
-        if staged.projects.is_empty() && before.users.is_empty() && self.actor.scope.project().is_default() {
+        let has_tenants = !staged.projects.is_empty() || !before.users.is_empty() || self.actor.deploys_stack;
+        if !has_tenants && self.actor.scope.project().is_default() {
             return Ok(());
         }
         let mut changed = BTreeSet::new();
@@ -91,16 +93,10 @@ impl Transaction {
         }
     }
 
-    /// Whether a key belongs to a web server of the default project on which all other projects keep their sites and backends.
+    /// Whether a key belongs to a shared resource in which all other projects keep their sites.
     fn changes_only_own_sites(&self, key: &str, own: ProjectId) -> bool {
-        let webserver = object_of(key).filter(|object| object.kind == ObjectKind::Other(Kind::Webserver));
-        let Some(name) = webserver.and_then(|object| object.parsed_name()) else { return false };
-        let [old, new] = [&self.base, &self.staged].map(|cached| {
-            let Spec::Webserver(spec) = &cached.state.records.get(Kind::Webserver, &name)?.spec else { return None };
-            let others = spec.sites.iter().filter(|(_, site)| site.project != own);
-            Some(others.map(|(host, site)| (host, site.project, &site.backend, &site.paths)).collect::<Vec<_>>())
-        });
-        name.project().is_default() && old.is_some() && old == new
+        let versions = object_of(key).and_then(|object| record_of(&self.base, &object).zip(record_of(&self.staged, &object)));
+        versions.is_some_and(|(old, new)| admit::sites::keeps_other_projects(old, new, own))
     }
 
     fn check_object(&self, object: &ObjectRef, project: ProjectId) -> Result<()> {

@@ -1,17 +1,27 @@
 //! Keeps a caller who is not an administrator from gaining a workload's rights, and from using up what all projects share.
 
 use super::Transaction;
-use admit::access::Protected;
+use admit::access::{Protected, StackChange};
 use api::{
     Name, Result,
     object::{ObjectKind, ObjectRef},
     project::ProjectId,
-    resource::Kind,
     spec::{ImageRef, PodTemplate},
 };
 use std::{cell::LazyCell, collections::BTreeSet};
 
 impl Transaction {
+    /// Keeps a stack's token within its stack.
+    pub(super) fn check_stack_token(&self) -> Result<()> {
+        if !self.actor.deploys_stack {
+            return Ok(());
+        }
+        let differs = |object: &ObjectRef| matches!(self.versions(object), [old, new] if old != new);
+        let objects = self.written_objects().into_iter().filter(differs).collect();
+        let is_plan = self.request().is_none_or(|request| request.received.operation.is_none());
+        self.actor.may_change_stack(&StackChange { before: &self.base.state, after: &self.view().state, objects, is_plan })
+    }
+
     /// Checks the objects of one project that the transaction writes.
     pub(super) fn check_rights(&self, project: ProjectId) -> Result<()> {
         if self.actor.is_admin() {
@@ -26,7 +36,7 @@ impl Transaction {
         let check_pod = |name: &Name, template: &PodTemplate| -> Result<()> {
             self.actor.may_control(template)?;
             protected.check_workload(name)?;
-            template.containers.iter().try_for_each(|container| check_image(&container.image))?;
+            template.images().try_for_each(check_image)?;
             protected.check_mounts(template)
         };
         let written = self.writes.iter().filter_map(|(key, value)| value.as_ref().and(ObjectRef::of_store_key(key)));
@@ -54,11 +64,7 @@ impl Transaction {
                     if let Some(record) = new.records.get(kind, &name.parse()?) {
                         record.spec.clone().images().into_iter().try_for_each(|image| check_image(image))?;
                     }
-                    match kind {
-                        Kind::Config | Kind::Secret => protected.check_file(kind, name.parse()?)?,
-                        Kind::Db => protected.check_database(&self.view().state, &name.parse()?)?,
-                        _ => {}
-                    }
+                    protected.check_resource(&self.view().state, kind, name.parse()?)?;
                 }
                 _ => {}
             }

@@ -6,7 +6,7 @@ use crate::{
     output::Output,
     yaml::{Node, Value},
 };
-use api::Result;
+use api::{Result, primitives::duration::Dialect};
 use std::fmt;
 
 /// A size in bytes. Some settings use -1 for no limit.
@@ -40,39 +40,13 @@ fn parse_size(text: &str) -> Option<i64> {
 pub struct Duration(pub i64);
 
 const SECOND: u64 = 1_000_000_000;
-const UNITS: [(&str, u64); 10] = [
-    ("ns", 1),
-    ("µs", 1_000),
-    ("ms", 1_000_000),
-    ("s", SECOND),
-    ("us", 1_000),
-    ("μs", 1_000),
-    ("m", 60 * SECOND),
-    ("h", 3_600 * SECOND),
-    ("d", 86_400 * SECOND),
-    ("w", 604_800 * SECOND),
-];
+/// The units in which the part below a minute is printed.
+const UNITS: [(&str, u64); 4] = [("ns", 1), ("µs", 1_000), ("ms", 1_000_000), ("s", SECOND)];
 
 impl Duration {
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
-        if rest == "0" {
-            return Some(Self(0));
-        }
-        let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-        let mut total: i64 = 0;
-        loop {
-            let (number, after) = rest.split_at(rest.find(|c| !is_numeric(c))?);
-            let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
-            let (_, scale) = UNITS.iter().find(|(name, _)| *name == unit)?;
-            let number = number.parse::<f64>().ok()?;
-            let whole = (number as i64).checked_mul(*scale as i64)?;
-            total = total.checked_add(whole)?.checked_add((number.fract() * *scale as f64).round() as i64)?;
-            if after.is_empty() {
-                return Some(Self(if text.starts_with('-') { -total } else { total }));
-            }
-            rest = after;
-        }
+        let nanos = i64::try_from(Dialect::Compose.nanoseconds(text.strip_prefix(['+', '-']).unwrap_or(text))?).ok()?;
+        Some(Self(if text.starts_with('-') { -nanos } else { nanos }))
     }
 }
 
@@ -86,7 +60,7 @@ impl fmt::Display for Duration {
             1..60 => write!(f, "{minutes}m")?,
             _ => write!(f, "{}h{}m", minutes / 60, minutes % 60)?,
         }
-        let (unit, scale) = UNITS[..4].iter().rfind(|(_, scale)| *scale <= nanos).unwrap_or(&UNITS[3]);
+        let (unit, scale) = UNITS.iter().rfind(|(_, scale)| *scale <= nanos).unwrap_or(&UNITS[3]);
         write!(f, "{}{unit}", rest as f64 / *scale as f64)
     }
 }

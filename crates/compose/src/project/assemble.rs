@@ -3,7 +3,7 @@
 use super::{
     ResourceVariables, defaults,
     discover::{self, Inputs},
-    extends, merge,
+    extends, merge, run_flags,
     source::{self, Scope},
 };
 use crate::{
@@ -34,6 +34,10 @@ pub fn assemble(inputs: &mut Inputs, context: &mut Context) -> Result<(Node, Res
     let mut tree = assembler.merge_files(files, Scope { directory: &inputs.directory, variables: &inputs.variables })?;
     if tree.entries().next().is_none() {
         return Err(tree.at.error("the Compose file is empty"));
+    }
+    let options = assembler.context.options;
+    if let Some(flags) = &options.run {
+        run_flags::apply(&mut tree, flags, assembler.context)?;
     }
     tree.remove("name");
     tree.set_default("name", name.as_str().into());

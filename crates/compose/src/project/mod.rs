@@ -6,6 +6,7 @@ mod defaults;
 mod discover;
 mod extends;
 mod merge;
+mod run_flags;
 mod select;
 mod service_files;
 mod source;
@@ -18,7 +19,7 @@ use crate::{
     syntax,
     yaml::Node,
 };
-use api::Result;
+use api::{Name, Result, stack::names::StackNamesView};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The values of the variables that secrets and configs name, by section and key.
@@ -32,6 +33,9 @@ pub struct Project {
     pub disabled_services: BTreeMap<String, Service>,
     /// The absolute path that relative paths start at.
     pub directory: String,
+    /// The project's stack and the names in its cluster, once [`Self::assign_stack`] has set them.
+    pub(crate) stack: Option<Name>,
+    pub(crate) names: StackNamesView,
     /// The merged tree, which has the same paths as the model and holds the positions.
     tree: Node,
     resource_variables: ResourceVariables,
@@ -56,8 +60,16 @@ pub fn load(options: &Options, files: &dyn Files, warnings: &mut Vec<Warning>) -
     syntax::coerce(&mut tree, context)?;
     let model = Model::decode(&tree, "a Compose file")?;
     let (directory, relative_sources) = (inputs.directory, std::mem::take(&mut context.relative_sources));
-    let mut project =
-        Project { model, disabled_services: BTreeMap::new(), directory, tree, resource_variables, relative_sources };
+    let mut project = Project {
+        model,
+        disabled_services: BTreeMap::new(),
+        directory,
+        stack: None,
+        names: StackNamesView::default(),
+        tree,
+        resource_variables,
+        relative_sources,
+    };
     select::apply_profiles(&mut project, options, &inputs.variables)?;
     check::check(&project)?;
     if !options.keep_unnamed_services {

@@ -4,17 +4,20 @@ use crate::{
     context::Context,
     yaml::{Node, Value},
 };
-use api::{Result, collections::Order as _};
-use std::{net::IpAddr, ops::RangeInclusive};
+use api::{
+    Result,
+    collections::Order as _,
+    primitives::port::{Dialect, Mapping, PortError},
+};
 
 /// Rewrites the items of `ports`. A range of targets gives one item for each port.
 pub fn expand(node: &mut Node, context: &mut Context) -> Result<()> {
     let Value::List(items) = &mut node.value else { return Ok(()) };
     for item in std::mem::take(items) {
-        match item.scalar_text().as_deref().map(parse) {
+        match item.scalar_text().as_deref().map(|text| Dialect::Docker.mapping(text).map_err(describe)) {
             Some(Ok(ports)) => {
-                context.budget.add_ports(ports.targets.len(), &item.at)?;
-                items.extend(ports.long_syntax(&item));
+                context.budget.add_ports(ports.container.len(), &item.at)?;
+                items.extend(long_syntax(&ports, &item));
             }
             Some(Err(cause)) => {
                 let error = item.at.error(cause).hint("the form is [[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL], as in 8080:80");
@@ -27,66 +30,34 @@ pub fn expand(node: &mut Node, context: &mut Context) -> Result<()> {
     Ok(())
 }
 
-struct Ports {
-    address: Option<String>,
-    published: Option<RangeInclusive<u16>>,
-    targets: RangeInclusive<u16>,
-    protocol: String,
+const fn describe(error: PortError<'_>) -> &'static str {
+    match error {
+        PortError::Protocol(_) => "the protocol of a port must be tcp, udp or sctp",
+        PortError::Address(_) => "the address of a port must be an IP address",
+        PortError::Container(_) => "the container's port must be a number from 1 to 65535 or a rising range",
+        PortError::Host(_) => "the published port must be a number up to 65535 or a rising range",
+        PortError::Lengths(..) => "the published range and the container's range differ in length",
+    }
 }
 
-fn parse(text: &str) -> Result<Ports, &'static str> {
-    let mut parts = text.rsplitn(3, ':');
-    let mut next = || parts.next().unwrap_or_default();
-    let (target, published, address) = (next(), next(), next());
-    let (target, protocol) = target.split_once('/').unwrap_or((target, ""));
-    let protocol = if protocol.is_empty() { "tcp".to_owned() } else { protocol.to_ascii_lowercase() };
-    if !["tcp", "udp", "sctp"].contains(&protocol.as_str()) {
-        return Err("the protocol of a port must be tcp, udp or sctp");
-    }
-    let address = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address);
-    if !address.is_empty() && address.parse::<IpAddr>().is_err() {
-        return Err("the address of a port must be an IP address");
-    }
-    let targets = range(target).filter(|targets| !targets.contains(&0));
-    let targets = targets.ok_or("the container's port must be a number from 1 to 65535 or a rising range")?;
-    let published = match published {
-        "" => None,
-        _ => Some(range(published).ok_or("the published port must be a number up to 65535 or a rising range")?),
+fn long_syntax(ports: &Mapping<'_>, item: &Node) -> Vec<Node> {
+    // Docker Compose orders the ports of a range as text, so that 100 comes before 99.
+    let mut targets: Vec<u16> = ports.container.clone().collect();
+    targets.order_by_key(u16::to_string);
+    let port = |target: u16| {
+        let mut entries =
+            vec![("mode", "ingress".into()), ("target", Value::Int(target.into())), ("protocol", ports.protocol.into())];
+        entries.extend(ports.address.map(|address| ("host_ip", address.into())));
+        entries.extend(published(ports, target).map(|published| ("published", Value::Text(published))));
+        Node::mapping(entries, &item.at)
     };
-    if targets.len() > 1 && published.as_ref().is_some_and(|published| published.len() != targets.len()) {
-        return Err("the published range and the container's range differ in length");
-    }
-    Ok(Ports { address: (!address.is_empty()).then(|| address.to_owned()), published, targets, protocol })
+    targets.into_iter().map(port).collect()
 }
 
-fn range(text: &str) -> Option<RangeInclusive<u16>> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    Some(first.parse().ok()?..=last.parse().ok()?).filter(|range| !range.is_empty())
-}
-
-impl Ports {
-    fn long_syntax(&self, item: &Node) -> Vec<Node> {
-        // Docker Compose orders the ports of a range as text, so that 100 comes before 99.
-        let mut targets: Vec<u16> = self.targets.clone().collect();
-        targets.order_by_key(u16::to_string);
-        let port = |target: u16| {
-            let mut entries = vec![
-                ("mode", "ingress".into()),
-                ("target", Value::Int(target.into())),
-                ("protocol", self.protocol.as_str().into()),
-            ];
-            entries.extend(self.address.as_deref().map(|address| ("host_ip", address.into())));
-            entries.extend(self.published(target).map(|published| ("published", Value::Text(published))));
-            Node::mapping(entries, &item.at)
-        };
-        targets.into_iter().map(port).collect()
+fn published(ports: &Mapping<'_>, target: u16) -> Option<String> {
+    let published = ports.host.as_ref()?;
+    if published.len() == ports.container.len() {
+        return Some((published.start() + (target - ports.container.start())).to_string());
     }
-
-    fn published(&self, target: u16) -> Option<String> {
-        let published = self.published.as_ref()?;
-        if published.len() == self.targets.len() {
-            return Some((published.start() + (target - self.targets.start())).to_string());
-        }
-        Some(format!("{}-{}", published.start(), published.end()))
-    }
+    Some(format!("{}-{}", published.start(), published.end()))
 }

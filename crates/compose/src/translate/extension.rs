@@ -46,13 +46,13 @@ pub(super) fn service_settings(entry: Entry) -> Result<ServiceSettings> {
 /// Adds the objects of the top-level `x-roost`. `jobs` has the job of each enabled service.
 pub(super) fn add_resources(translator: &mut Translator, settings: &ProjectSettings, jobs: &BTreeMap<&str, Name>) {
     let project = translator.project;
-    let scoped = |keys: Vec<&String>, most| {
-        let names = names::scoped(&translator.stack, &keys.iter().map(|key| (key.as_str(), most)).collect::<Vec<_>>())?;
+    let mut scoped = |kind: Kind, keys: Vec<&String>, most| {
+        let names = translator.scoped(kind.into(), &keys.iter().map(|key| (key.as_str(), most)).collect::<Vec<_>>())?;
         Ok(names.into_iter().map(|(key, name)| (key.to_owned(), name)).collect_map::<BTreeMap<String, Name>>())
     };
-    let databases = scoped(settings.databases.keys().collect(), DATABASE_NAME_MAX);
-    let backups = scoped(settings.backups.keys().collect(), NAME_MAX);
-    let scoped_fleets = scoped(settings.fleets.keys().collect(), FLEET_NAME_MAX);
+    let databases = scoped(Kind::Db, settings.databases.keys().collect(), DATABASE_NAME_MAX);
+    let backups = scoped(Kind::Backup, settings.backups.keys().collect(), NAME_MAX);
+    let scoped_fleets = scoped(Kind::Fleet, settings.fleets.keys().collect(), FLEET_NAME_MAX);
     let (databases, backups) = (translator.report.check(databases).unwrap_or_default(), translator.report.check(backups));
     for ((key, own), name) in settings.databases.iter().zip(databases.values()) {
         translator.add(ObjectRef::new(Kind::Db, name), &database(own), project.position(&[KEY, "databases", key]));

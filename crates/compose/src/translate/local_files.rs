@@ -1,7 +1,10 @@
 //! Access to the files and directories that a project mounts by a relative path.
 
-use crate::{Files, MemoryFiles};
-use std::{collections::BTreeSet, io};
+use crate::{Files, MemoryFiles, Position};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+};
 
 /// The type of a file, after symbolic links are followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,11 +27,26 @@ pub struct FileInfo {
     pub gid: u32,
 }
 
+/// The content of an image that is made from a local file or directory.
+#[derive(Clone, Debug)]
+pub struct FileImage {
+    pub path: String,
+    /// The absolute paths below it that are left out.
+    pub excluded: Vec<String>,
+    /// The mount points that it needs, each with whether it is a directory. They start with a slash.
+    pub mount_points: BTreeMap<String, bool>,
+    pub at: Position,
+}
+
 /// Gives the translation access to directories. Paths are absolute.
 pub trait LocalFiles: Files {
     fn info(&self, path: &str) -> io::Result<FileInfo>;
     /// Lists the names in a directory. An implementation may stop after `most` of them.
     fn list(&self, path: &str, most: usize) -> io::Result<Vec<String>>;
+    /// Returns a tag for an image that changes with its content.
+    fn digest(&self, _image: &FileImage) -> io::Result<String> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 impl LocalFiles for MemoryFiles {

@@ -11,6 +11,7 @@ mod networks;
 mod placement;
 mod pod;
 mod report;
+mod reservations;
 mod selection;
 mod storage;
 #[cfg(test)]
@@ -18,9 +19,11 @@ mod tests;
 mod verdicts;
 
 pub use build::{ImageBuild, builds};
-pub use local_files::{FileInfo, FileKind, LocalFiles};
+pub use local_files::{FileImage, FileInfo, FileKind, LocalFiles};
 pub use names::{MEMBERS_LABEL, PROJECT_LABEL, SERVICE_LABEL, image_of, services_of, stack_name};
+pub use reservations::{is_other_project, stack_names};
 pub use selection::references;
+pub use storage::{Destination, Place, SKIPPED, is_directory_volume};
 
 use crate::{
     Position, Project, Warning,
@@ -30,13 +33,18 @@ use api::{
     Error, Name, Result, Span,
     object::{ObjectKind, ObjectRef},
     spec::{JobDefinition, limits::REQUEST_BODY},
-    stack::{MAX_OBJECTS, StackObject},
+    stack::{ExternalKind, ExternalObject, MAX_OBJECTS, StackObject, names::StackNames},
 };
 use report::Report;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::LazyLock};
+use storage::Fallback;
 
 /// The part of a request that is left for everything but the objects, in bytes.
 const REQUEST_RESERVE: usize = 256 << 10;
+/// The size of a stack's objects as JSON, in bytes, above which mounted files go into images. A revision grows when it is encrypted.
+const INLINE_MAX: usize = 5 << 19;
+
+static NO_DESTINATION: LazyLock<Destination> = LazyLock::new(Destination::default);
 
 /// A project as a stack.
 #[derive(Clone, Debug)]
@@ -51,6 +59,14 @@ pub struct Translation {
     pub externals: BTreeMap<ObjectRef, Position>,
     /// The images that can be built.
     pub builds: Vec<ImageBuild>,
+    /// The places of the written relative paths.
+    pub places: Vec<Place>,
+    /// The images that hold large read-only files, by name.
+    pub file_images: BTreeMap<String, FileImage>,
+    /// Whether the project mounts relative paths, and was translated without knowing where their data is.
+    pub needs_destination: bool,
+    /// The names to reserve before the stack is applied, if any are new.
+    pub new_names: Option<StackNames>,
     /// What works differently than in Docker.
     pub notes: Vec<Warning>,
 }
@@ -65,8 +81,21 @@ pub struct Job {
 }
 
 impl Translation {
+    /// Returns the external volumes and networks, as a stack's request lists them.
+    pub fn external_objects(&self) -> Vec<ExternalObject> {
+        let listed = self.externals.iter().map(|(object, at)| ExternalObject {
+            kind: if object.kind == ObjectKind::Volume { ExternalKind::Volume } else { ExternalKind::Network },
+            name: object.name.clone(),
+            source: Some(at.to_string()),
+        });
+        listed.collect()
+    }
+
     /// Returns all objects of the stack, or an error if they do not fit into one request.
     pub fn objects(&self) -> Result<Vec<StackObject>> {
+        if self.needs_destination && self.jobs.iter().any(|job| self.places.iter().any(|place| place.is_used_by(job))) {
+            return Err(Error::failed("the project's directories have not been located in the cluster"));
+        }
         let jobs = self.jobs.iter().map(|job| object(ObjectRef::new(ObjectKind::Job, &job.name), &job.definition, &job.at));
         let objects: Vec<StackObject> = self.resources.iter().cloned().chain(jobs).collect();
         let size = serde_json::to_vec(&objects).map_or(0, |bytes| bytes.len());
@@ -84,19 +113,56 @@ impl Translation {
     }
 }
 
-/// Translates the enabled services. The error lists every setting that is refused.
+/// Translates the enabled services. The error lists every setting that is refused. The mounts of relative paths are
+/// only complete with [`translate_for`].
 pub fn translate(project: &Project, files: &dyn LocalFiles) -> Result<Translation> {
-    let mut translator = Translator::new(project, files)?;
+    run(Translator::new(project, files)?)
+}
+
+/// Like [`translate`], for a cluster that may have data of the project.
+pub fn translate_for(project: &Project, files: &dyn LocalFiles, destination: &Destination) -> Result<Translation> {
+    let attempt =
+        |saves_space| run(Translator { destination, knows_cluster: true, saves_space, ..Translator::new(project, files)? });
+    let first = attempt(false)?;
+    let fits = first.objects().is_ok_and(|objects| serde_json::to_vec(&objects).is_ok_and(|bytes| bytes.len() <= INLINE_MAX));
+    if fits || !destination.cluster.may_copy { Ok(first) } else { attempt(true) }
+}
+
+fn run(mut translator: Translator) -> Result<Translation> {
+    let project = translator.project;
     verdicts::apply(project, "", &mut translator.report);
     let settings = extension::project_settings(project, &mut translator.report);
-    let directories = storage::SharedPaths::collect(&translator);
+    let mut directories = storage::SharedPaths::collect(&mut translator);
     let plan = pod::Pods::collect(&mut translator, &settings)?;
     let mut jobs = plan.jobs(&mut translator, &directories);
+    let backed_up: Vec<&str> = settings.backups.values().map(|backup| backup.service.as_str()).collect();
+    let unsuitable = directories.places.unsuitable(&translator, &jobs, &backed_up);
+    if !unsuitable.is_empty() {
+        // This ends, because a path gets a fallback only once.
+        translator.fallbacks.extend(unsuitable);
+        let (objects, externals, file_images, report) = Default::default();
+        return run(Translator { objects, externals, file_images, report, ..translator });
+    }
+    directories.places.assign_servers(&mut translator, &mut jobs);
     placement::join_sharers(&mut translator, &mut jobs);
     extension::add_resources(&mut translator, &settings, &plan.job_names());
     let builds = build::collect(&mut translator);
-    let Translator { stack, objects, externals, report, .. } = translator;
-    Ok(Translation { stack, jobs, resources: objects.into_values().collect(), externals, builds, notes: report.finish()? })
+    let needs_destination = !translator.knows_cluster && !directories.places.mounted.is_empty();
+    let places = directories.places.all.into_values().collect();
+    let new_names = translator.new_names();
+    let Translator { stack, objects, externals, file_images, report, .. } = translator;
+    Ok(Translation {
+        stack,
+        jobs,
+        resources: objects.into_values().collect(),
+        externals,
+        builds,
+        places,
+        file_images,
+        needs_destination,
+        new_names,
+        notes: report.finish()?,
+    })
 }
 
 /// The state of one translation.
@@ -108,17 +174,40 @@ struct Translator<'a> {
     externals: BTreeMap<ObjectRef, Position>,
     /// The names of the top-level networks, secrets and configs, by section and key.
     resource_names: BTreeMap<&'static str, BTreeMap<&'a str, Name>>,
+    /// The key that each derived name stands for, by `kind/name`.
+    reservations: BTreeMap<String, String>,
+    destination: &'a Destination,
+    /// Whether `destination` describes a real cluster.
+    knows_cluster: bool,
+    /// Whether all but small read-only mounts go into images.
+    saves_space: bool,
+    /// The new written paths that an earlier attempt could not leave where they are.
+    fallbacks: BTreeMap<String, Fallback>,
+    file_images: BTreeMap<String, FileImage>,
     report: Report,
 }
 
 impl<'a> Translator<'a> {
     fn new(project: &'a Project, files: &'a dyn LocalFiles) -> Result<Self> {
-        let stack = stack_name(&project.model.name)?;
-        let sections = ["networks", "secrets", "configs"].into_iter();
-        let resource_names =
-            sections.map(|section| Ok((section, names::of_resources(project, &stack, section)?))).collect::<Result<_>>()?;
+        let stack = project.stack.clone().map_or_else(|| stack_name(&project.model.name), Ok)?;
         let (objects, externals, report) = Default::default();
-        Ok(Self { project, files, stack, objects, externals, resource_names, report })
+        let mut translator = Self {
+            project,
+            files,
+            stack,
+            objects,
+            externals,
+            resource_names: BTreeMap::new(),
+            reservations: BTreeMap::new(),
+            destination: &NO_DESTINATION,
+            knows_cluster: false,
+            saves_space: false,
+            fallbacks: BTreeMap::new(),
+            file_images: BTreeMap::new(),
+            report,
+        };
+        translator.name_resources()?;
+        Ok(translator)
     }
 
     /// Returns the cluster's name for an entry of a top-level section.

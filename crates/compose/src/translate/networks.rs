@@ -81,7 +81,9 @@ fn resolve(translator: &mut Translator, key: &str) -> Result<Resolved> {
         ("none", _) | (_, "none" | "null") => return Ok(Resolved::Mode(NetworkMode::None)),
         ("default" | "bridge", _) => return Ok(Resolved::Mode(NetworkMode::Cluster)),
         (_, "" | "bridge" | "overlay") if key == "default" && is_plain => return Ok(Resolved::Mode(NetworkMode::Cluster)),
-        _ if network.external => drop(translator.externals.insert(reference, at.clone())),
+        _ if network.external || project.names.foreign.contains(&reference.path()) => {
+            drop(translator.externals.insert(reference, at.clone()))
+        }
         _ if translator.objects.contains_key(&reference) => {}
         _ => {
             let spec = specification(translator, key, network)?;

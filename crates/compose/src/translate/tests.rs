@@ -44,7 +44,7 @@ fn attempt_in(directory: &str, text: &str, files: &[(&str, &[u8])]) -> Result<Tr
     let files = Checkout(all.map(|(path, content)| (format!("{directory}/{path}"), content.to_vec())).collect());
     let environment = [("PASSWORD".into(), "hunter2".into())].into();
     let options = Options { working_directory: directory.into(), environment, ..Options::default() };
-    super::translate(&crate::load(&options, &files, &mut Vec::new())?, &files)
+    super::translate_for(&crate::load(&options, &files, &mut Vec::new())?, &files, &super::Destination::default())
 }
 
 /// Translates the project `shop`, and checks that the manager would accept its templates.
@@ -152,7 +152,7 @@ fn restart_policies_and_dependencies_decide_what_is_a_task() {
     let kind = |service| (main(&shop, service).restart, job(&shop, service).definition.task.as_ref().map(|task| task.retries));
     assert_eq!(
         ["db", "migrate", "seed", "web"].map(kind),
-        [(Restart::Always, None), (Restart::No, Some(2)), (Restart::No, Some(0)), (Restart::OnFailure, None)]
+        [(Restart::Always, None), (Restart::No, Some(2)), (Restart::No, Some(0)), (Restart::No, None)]
     );
     let after = |service| pod(&shop, service).after.iter().map(|after| (after.name.as_str(), after.is)).collect::<Vec<_>>();
     assert_eq!(
@@ -266,7 +266,7 @@ fn a_read_only_tree_keeps_binary_files_modes_and_private_files() {
 }
 
 #[test]
-fn written_directories_become_volumes_that_keep_their_files() {
+fn a_caller_who_cannot_copy_gets_volumes_with_the_files_on_top() {
     let shop = with_files(
         "services:
   db: {image: i, volumes: ['./data:/data', './empty:/empty', '/srv/x:/x']}
@@ -284,8 +284,8 @@ fn written_directories_become_volumes_that_keep_their_files() {
     assert_eq!(mounts("web"), ["shop_dir_conf/:/conf", "shop_web_conf.cache/:/conf/cache", "shop_dir_data/uploads:/uploads"]);
     assert_eq!(mounts("backup"), ["shop_dir_conf/:/all/conf", "shop_dir_data/:/all/data", "shop_dir_empty/:/all/empty"]);
     assert_eq!((main(&shop, "web").files[0].path.as_str(), main(&shop, "db").files.len()), ("/conf/app.ini", 0));
-    assert_note(&shop, "\"./data\" is written to, so it becomes the volume shop_dir_data");
-    assert_note(&shop, "the volume shop_dir_conf; its files are uploaded, and are read-only");
+    assert_note(&shop, "what services write to \"./data\" is in the volume shop_dir_data");
+    assert_note(&shop, "the files of \"./conf\" are uploaded, and are read-only");
 }
 
 #[test]

@@ -5,7 +5,10 @@ pub mod scalar;
 
 pub use parse::{parse, parse_kubernetes, parse_untyped};
 
-use crate::{Position, limits::Size};
+use crate::{
+    Position,
+    limits::{MAPPING_WEIGHT, Size},
+};
 use api::{Error, Result, collections::CollectMap as _};
 use std::collections::BTreeMap;
 
@@ -154,7 +157,9 @@ impl Node {
     pub fn size(&self) -> Size {
         let bytes = self.text().map_or(0, str::len) + self.entries().map(|(key, _)| key.len()).sum::<usize>();
         let add = |sum: Size, size: Size| Size { values: sum.values + size.values, bytes: sum.bytes + size.bytes };
-        self.children().map(Self::size).fold(Size { values: 1, bytes }, add)
+        // Each key and item needs memory besides its value.
+        let values = self.map().map_or(1, |_| MAPPING_WEIGHT) + 2 * self.children().count();
+        self.children().map(Self::size).fold(Size { values, bytes }, add)
     }
 
     /// The number of levels below this node.

@@ -52,6 +52,9 @@ fn nesting_is_limited_also_through_aliases() {
 fn copies_by_aliases_and_extends_are_limited() {
     let levels = lines(30, |n| format!("x-{n}: &a{n} [{}]", format!("*a{},", n - 1).repeat(9)));
     assert_refused(&one_file(format!("x-0: &a0 1\n{levels}")), "more than 1000000 values");
+    // These mappings have few values, but would take 150 MB.
+    let merges = lines(14, |n| format!("x-{n}: &m{n} {{a: {{<<: *m{0}}}, b: {{<<: *m{0}}}}}", n - 1));
+    assert_refused(&one_file(format!("x-0: &m0 {{a: b}}\n{merges}")), "more than 1000000 values");
     let large = "a".repeat(1 << 20);
     assert_refused(&one_file(format!("x-a: &a {large}\nx-b: [{}]", "*a,".repeat(100))), "bytes of text");
     let copies = lines(100, |n| format!("  s{n}: {{extends: a}}"));

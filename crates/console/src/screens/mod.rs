@@ -3,10 +3,9 @@
 mod administration;
 mod data;
 mod deployments;
+mod status;
 pub mod streams;
 mod workloads;
-
-pub use deployments::{BuildLog, build_images};
 
 use crate::{
     action::{Action, Screen},
@@ -57,9 +56,12 @@ const NAVIGATION: &[(&str, &[Entry])] = &[
     ),
 ];
 
+pub fn screens() -> impl Iterator<Item = &'static Screen> {
+    [workloads::SCREENS, deployments::SCREENS, data::SCREENS, administration::SCREENS, streams::SCREENS].into_iter().flatten()
+}
+
 pub fn screen(path: &str) -> Option<&'static Screen> {
-    let all = [workloads::SCREENS, deployments::SCREENS, data::SCREENS, administration::SCREENS, streams::SCREENS];
-    all.into_iter().flatten().find(|screen| screen.path == path)
+    screens().find(|screen| screen.path == path)
 }
 
 pub fn actions() -> impl Iterator<Item = &'static Action> {

@@ -1,10 +1,9 @@
 //! The steps that every action shares: its form, its command line, its preview and its execution.
 
-use super::{pages, progress};
+use super::pages;
 use crate::{
     action::{Action, Change, Outcome},
     context::{Context, Reply, append},
-    screens::{BuildLog, build_images},
 };
 use api::{Error, Kind, Result, collections::CollectMap as _};
 use axum::{
@@ -69,19 +68,7 @@ pub async fn submit(cx: Context, action: &'static Action, nonce: &str) -> Respon
     let intent = cx.posted.get("intent").cloned();
     let outcome = match (intent.as_deref(), change) {
         (Some("preview"), Ok(change)) => preview(&cx, &change).await.map(Outcome::Show),
-        (Some("run"), Ok(change)) if change.builds.is_empty() => run(&cx, action, change).await,
-        // A build can take minutes, so mistakes in the form are found first.
-        (Some("run"), Ok(change)) => {
-            let checked = preview(&cx, &change).await;
-            match checked {
-                Ok(_) => {
-                    let log = BuildLog::default();
-                    let work = Box::pin(build_and_run(cx, action, change, log.clone()));
-                    return progress::stream(work, log, nonce, command);
-                }
-                Err(refusal) => Err(refusal),
-            }
-        }
+        (Some("run"), Ok(change)) => run(&cx, action, change).await,
         (Some("preview" | "run"), Err(error)) => Err(error),
         _ => return Html(render::answer(nonce, &command, None)).into_response(),
     };
@@ -89,7 +76,7 @@ pub async fn submit(cx: Context, action: &'static Action, nonce: &str) -> Respon
         Ok(Outcome::Show(blocks)) => Html(render::answer(nonce, &command, Some(blocks.as_slice()))).into_response(),
         Ok(Outcome::Open(url)) => [("hx-redirect", url)].into_response(),
         // A form holds the revision that it was opened with, so sending it again would fail again.
-        Err(error) if error.kind == Kind::Conflict && error.message.ends_with("was changed meanwhile") => {
+        Err(error) if error.reason == Some(api::Reason::Outdated) => {
             failure(nonce, &command, &error.hint("copy your changes, and reload this page to get the current version"))
         }
         Err(error) => failure(nonce, &command, &error),
@@ -116,7 +103,7 @@ async fn preview(cx: &Context, change: &Change) -> Result<Vec<Block>> {
     if let Some(description) = &change.description {
         return Ok(vec![heading(vec![description.clone()])]);
     }
-    let value = content(&cx.connection.send(change.method, &dry_run_path(&change.path)?, &change.dry_run_body()).await?)?;
+    let value = content(&cx.connection.send(change.method, &dry_run_path(&change.path)?, &change.body).await?)?;
     if let Some(describe) = change.preview {
         return Ok([vec![heading(change.notes.clone())], describe(cx, &value)].concat());
     }
@@ -129,11 +116,6 @@ async fn preview(cx: &Context, change: &Change) -> Result<Vec<Block>> {
     Ok(vec![heading(lines)])
 }
 
-async fn build_and_run(cx: Context, action: &'static Action, change: Change, log: BuildLog) -> Result<Outcome> {
-    build_images(&cx, &change.builds, &log).await?;
-    run(&cx, action, change).await
-}
-
 async fn run(cx: &Context, action: &Action, change: Change) -> Result<Outcome> {
     let prompt = (action.prompt)(cx).await?;
     if let Some(name) = prompt.confirmation.filter(|name| cx.posted.get(CONFIRMATION).is_none_or(|typed| typed.trim() != name)) {
@@ -143,7 +125,12 @@ async fn run(cx: &Context, action: &Action, change: Change) -> Result<Outcome> {
     let value = content(&reply)?;
     let own_id = value["id"].as_str().filter(|_| value["steps"].is_array());
     let operation = reply.header(api::operation::HEADER).or(value["operation"].as_str()).or(own_id);
-    let href = change.next.or_else(|| operation.map(|id| cx.href("/operation", &[("id", id)]))).unwrap_or(prompt.back);
+    let href = match (operation, change.next) {
+        // The next page needs the object, which exists only after its image has been built.
+        (Some(id), Some(next)) if value["building"] == true => cx.href("/operation", &[("id", id), ("next", &next)]),
+        (Some(id), None) => cx.href("/operation", &[("id", id)]),
+        (_, next) => next.unwrap_or(prompt.back),
+    };
     let Some(describe) = change.result else { return Ok(Outcome::Open(href)) };
     let buttons = vec![Button { text: "Continue".to_owned(), href, is_dangerous: false }];
     let done = Block::Notice(Notice { tone: Tone::Good, title: "Done".to_owned(), buttons, ..Notice::default() });

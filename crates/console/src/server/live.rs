@@ -107,7 +107,7 @@ impl Live {
     }
 }
 
-pub fn event(name: &str, data: &str) -> String {
+fn event(name: &str, data: &str) -> String {
     let head = if name.is_empty() { String::new() } else { format!("event: {name}\n") };
     format!("{head}data: {}\n\n", data.replace(['\r', '\n'], "\ndata: "))
 }

@@ -4,7 +4,6 @@ mod actions;
 mod checks;
 mod live;
 mod pages;
-mod progress;
 mod session;
 #[cfg(test)]
 mod tests;

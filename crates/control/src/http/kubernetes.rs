@@ -1,6 +1,6 @@
 //! Connects the Kubernetes API to the authorisation, the audit log and the rate limits of Roost's own API.
 
-use super::{ApiState, local_names::Verbatim};
+use super::ApiState;
 use admit::access::{
     Actor,
     kubernetes::{self as rules, NO_NAMESPACE, SYSTEM_NAMESPACE},
@@ -28,6 +28,10 @@ use wire::server::{ApiError, Json};
 const REFUSAL_MAX_BYTES: usize = 64 << 10;
 /// The warning for an answer that the leader has not confirmed.
 const STALE_WARNING: &str = "299 - \"the managers have no confirmed leader, so this answer may be out of date\"";
+
+/// Marks a response that already has the form that Kubernetes clients expect.
+#[derive(Clone, Copy)]
+struct FromAdapter;
 
 /// The state of [`serve`].
 #[derive(Clone)]
@@ -75,7 +79,7 @@ pub async fn serve(State(adapter): State<Adapter>, mut request: Request, next: N
         }
     }
     let mut response = adapter.router.oneshot(request).await.into_response();
-    response.extensions_mut().insert(Verbatim);
+    response.extensions_mut().insert(FromAdapter);
     response
 }
 
@@ -103,7 +107,7 @@ pub async fn refusals_to_status(request: Request, next: Next) -> Response {
     }
     let (uri, is_creation) = (request.uri().clone(), creates(&request));
     let response = next.run(request).await;
-    if response.extensions().get::<Verbatim>().is_some() {
+    if response.extensions().get::<FromAdapter>().is_some() {
         return response;
     }
     let (mut parts, body) = response.into_parts();

@@ -2,20 +2,21 @@
 
 use super::watch::watch_only;
 use api::{
-    ClusterState, Error, Name, Result,
+    Error, Name, Result,
     collections::{CollectMap as _, Order as _},
     project::{ProjectId, local_name},
+    reader::{Reader, content::UserText},
     view::{ContainerView, InstanceState, JobView},
 };
 use axum::response::{IntoResponse, Response};
-use cluster::{CachedState, Cluster};
 use futures_util::stream;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use service::{
     containers::ContainerRef,
-    updates::{Interest, Updates},
+    scoped::{ScopedCluster, ScopedState},
+    updates::Interest,
 };
 use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 use wire::server::{ApiError, json_array};
@@ -48,7 +49,7 @@ pub struct ListQuery {
     /// Return only rows whose name contains this text.
     #[serde(default)]
     pub q: Option<String>,
-    /// Return only rows in this state.
+    /// Return only rows whose diagnosis has this state.
     #[serde(default)]
     pub state: Option<InstanceState>,
     /// Return only rows on this server.
@@ -65,12 +66,12 @@ pub trait Item: Send + 'static {
     fn name(&self) -> Cow<'_, str>;
 
     /// Returns the row's state, if rows of this type have one.
-    fn state(&self, _: &ClusterState) -> Option<InstanceState> {
+    fn state(&self, _: &ScopedState) -> Option<InstanceState> {
         None
     }
 
     /// Returns the row's server, if rows of this type have one.
-    fn server(&self, _: &ClusterState) -> Option<Name> {
+    fn server(&self, _: &ScopedState) -> Option<Name> {
         None
     }
 }
@@ -86,12 +87,12 @@ impl Item for ContainerRef {
         self.name()
     }
 
-    fn state(&self, cluster: &ClusterState) -> Option<InstanceState> {
-        self.state(cluster)
+    fn state(&self, cluster: &ScopedState) -> Option<InstanceState> {
+        cluster.container_state(self)
     }
 
-    fn server(&self, cluster: &ClusterState) -> Option<Name> {
-        self.server(cluster)
+    fn server(&self, cluster: &ScopedState) -> Option<Name> {
+        cluster.container_server(self)
     }
 }
 
@@ -141,13 +142,13 @@ impl ListQuery {
             None => Ok(()),
             Some("name" | "state" | "server") if self.after.is_none() => Ok(()),
             Some("name" | "state" | "server") => {
-                Err(Error::usage("after goes by the order of names: leave out either after or sort"))
+                Err(Error::usage("the parameter after needs the default order by name: leave out either after or sort"))
             }
             Some(by) => Err(Error::usage(format!("a list cannot be sorted by {by:?}: use name, state or server"))),
         }
     }
 
-    fn matches_filters(&self, cluster: &ClusterState, item: &impl Item) -> bool {
+    fn matches_filters(&self, cluster: &ScopedState, item: &impl Item) -> bool {
         let contains = |text: &str| {
             let name = item.name();
             if ProjectId::DEFAULT.owns(text) { local_name(&name).contains(text) } else { name.contains(text) }
@@ -158,7 +159,7 @@ impl ListQuery {
     }
 
     /// Returns the requested items, and how many there would be without an offset and a limit. `all` must be sorted by name.
-    fn page<K: Item>(&self, cluster: &ClusterState, mut all: Vec<K>) -> (impl Iterator<Item = K> + use<K>, usize) {
+    fn page<K: Item>(&self, cluster: &ScopedState, mut all: Vec<K>) -> (impl Iterator<Item = K> + use<K>, usize) {
         if let Some(after) = &self.after {
             // In the list of one project, the client knows the names without their prefix.
             let project = all.first().map(|first| ProjectId::of(&first.name()));
@@ -183,25 +184,23 @@ impl ListQuery {
 
 /// Responds to a list query, once or as a stream. `all` returns every item in order, and `row` builds the row for one item.
 pub fn list_response<K: Item, T: Row>(
-    cluster: &Cluster,
+    cluster: &ScopedCluster,
     query: ListQuery,
-    all: impl Fn(&CachedState) -> Vec<K> + Send + 'static,
-    row: impl Fn(&CachedState, &K) -> Option<T> + Send + 'static,
+    all: impl Fn(&ScopedState) -> Vec<K> + Send + 'static,
+    row: impl Fn(&ScopedState, &K) -> Option<T> + Send + 'static,
 ) -> Response {
     if let Err(error) = query.check() {
         return ApiError(error).into_response();
     }
     if !query.watch {
-        let cached = cluster.cached();
-        let (items, total) = query.page(&cached.state, all(&cached));
-        let rows = items.filter_map(move |item| row(&cached, &item));
+        let view = cluster.view();
+        let (items, total) = query.page(&view, all(&view));
+        let rows = items.filter_map(move |item| row(&view, &item));
         return ([(TOTAL_HEADER, total.to_string())], json_array(rows)).into_response();
     }
     let changes = query.changes;
-    let look = move |cached: &CachedState| {
-        query.page(&cached.state, all(cached)).0.filter_map(|item| row(cached, &item)).collect::<Vec<T>>()
-    };
-    if changes { stream_changes(cluster, look) } else { watch_only(cluster, T::INTEREST, move |cached| Some(look(cached))) }
+    let look = move |view: &ScopedState| query.page(view, all(view)).0.filter_map(|item| row(view, &item)).collect::<Vec<T>>();
+    if changes { stream_changes(cluster, look) } else { watch_only(cluster, T::INTEREST, move |view| Some(look(view))) }
 }
 
 /// One line of a watch that sends only differences.
@@ -211,9 +210,10 @@ struct Changes {
     gone: Vec<String>,
 }
 
-fn stream_changes<T: Row>(cluster: &Cluster, list_rows: impl Fn(&CachedState) -> Vec<T> + Send + 'static) -> Response {
-    let state = (Updates::new(cluster), None::<BTreeMap<String, T>>, list_rows);
-    wire::server::ndjson(stream::unfold(state, |(mut updates, mut last, look)| async move {
+fn stream_changes<T: Row>(cluster: &ScopedCluster, list_rows: impl Fn(&ScopedState) -> Vec<T> + Send + 'static) -> Response {
+    let reader = wire::server::reader();
+    let state = (cluster.updates(), None::<BTreeMap<String, T>>, list_rows);
+    wire::server::ndjson(stream::unfold(state, move |(mut updates, mut last, look)| async move {
         let mut shortest = MIN_UPDATE_INTERVAL;
         loop {
             if last.is_some() {
@@ -221,20 +221,25 @@ fn stream_changes<T: Row>(cluster: &Cluster, list_rows: impl Fn(&CachedState) ->
                 updates.changed(&T::INTEREST).await?;
             }
             let fresh: BTreeMap<String, T> = look(&updates.read()).into_iter().map(|row| (row.key(), row)).collect_map();
-            let line = difference(last.as_ref().unwrap_or(&BTreeMap::new()), &fresh);
+            let line = difference(reader, last.as_ref().unwrap_or(&BTreeMap::new()), &fresh);
             let first = last.replace(fresh).is_none();
             if first || line != Changes::default() {
-                return Some((line, (updates, last, look)));
+                return Some((UserText(line), (updates, last, look)));
             }
         }
     }))
 }
 
-fn difference<T: Row>(before: &BTreeMap<String, T>, now: &BTreeMap<String, T>) -> Changes {
-    let value = |row: &T| api::json::to_value(row).unwrap_or_default();
+/// Compares the rows as the reader sees them, because a patch no longer has the types that say what to hide.
+fn difference<T: Row>(reader: Reader, before: &BTreeMap<String, T>, now: &BTreeMap<String, T>) -> Changes {
+    let value = |row: &T| reader.to_value(row).unwrap_or_default();
+    let shown = |key: &String| reader.translate(key).into_owned();
     let others = now.iter().filter(|(key, row)| before.get(*key) != Some(*row));
-    let patch = |(key, row): (&String, &T)| (key.clone(), patch(before.get(key).map(value), value(row)));
-    Changes { changed: others.map(patch).collect(), gone: before.keys().filter(|key| !now.contains_key(*key)).cloned().collect() }
+    let patch = |(key, row): (&String, &T)| (shown(key), patch(before.get(key).map(value), value(row)));
+    Changes {
+        changed: others.map(patch).collect(),
+        gone: before.keys().filter(|key| !now.contains_key(*key)).map(shown).collect(),
+    }
 }
 
 /// Returns a JSON merge patch (RFC 7396) from `before` to `now`, or all of `now` if there was no previous value.
@@ -277,10 +282,10 @@ mod tests {
         fn name(&self) -> Cow<'_, str> {
             self.name.into()
         }
-        fn state(&self, _: &ClusterState) -> Option<InstanceState> {
+        fn state(&self, _: &ScopedState) -> Option<InstanceState> {
             Some(self.state)
         }
-        fn server(&self, _: &ClusterState) -> Option<Name> {
+        fn server(&self, _: &ScopedState) -> Option<Name> {
             self.server.clone()
         }
     }
@@ -289,7 +294,7 @@ mod tests {
         TestRow { name, state, server: Name::parse("server", server).ok() }
     }
 
-    fn page(query: &Value) -> (String, usize) {
+    fn page(view: &ScopedState, query: &Value) -> (String, usize) {
         let rows = [
             test_row("a", Running, "s2"),
             test_row("b", Exited, "s1"),
@@ -297,14 +302,15 @@ mod tests {
             test_row("cd", Running, "s2"),
         ];
         let query: ListQuery = api::json::from_value(query.clone()).unwrap();
-        let (page, total) = query.page(&ClusterState::default(), rows.to_vec());
+        let (page, total) = query.page(view, rows.to_vec());
         (page.map(|row| row.name).collect::<Vec<_>>().join(" "), total)
     }
 
-    #[test]
-    fn a_page_matches_the_query() {
+    #[tokio::test]
+    async fn a_page_matches_the_query() {
+        let view = ScopedCluster::new(&cluster::sample::cluster().await, admit::Actor::ROOT).view();
         let expect = |query: Value, names: &str, total: usize| {
-            assert_eq!(page(&query), (names.to_owned(), total), "{query}");
+            assert_eq!(page(&view, &query), (names.to_owned(), total), "{query}");
         };
         expect(serde_json::json!({}), "a b c cd", 4);
         expect(serde_json::json!({"limit": 2}), "a b", 4);
@@ -334,7 +340,7 @@ mod tests {
         let by_key = |rows: &[TestRow]| rows.iter().map(|row| (row.key(), row.clone())).collect::<BTreeMap<_, _>>();
         let before = by_key(&[test_row("a", Running, "s1"), test_row("b", Running, "s1"), test_row("c", Running, "s1")]);
         let now = by_key(&[test_row("a", Exited, "s1"), test_row("b", Running, "s1"), test_row("d", Running, "")]);
-        let line = api::json::to_value(difference(&before, &now)).unwrap();
+        let line = api::json::to_value(difference(Reader::TRUSTED, &before, &now)).unwrap();
         let new = serde_json::json!({"name": "d", "state": "running", "server": null});
         assert_eq!(line, serde_json::json!({"changed": {"a": {"state": "exited"}, "d": new}, "gone": ["c"]}));
     }

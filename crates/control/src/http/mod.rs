@@ -1,70 +1,25 @@
 //! The HTTP API, with one file per subject. A handler decodes the request, calls the service layer and encodes the result. It holds
 //! no rules.
 
+mod access;
 mod agent;
-mod apply;
-mod apps;
-mod audit;
-mod auth;
-mod autoscalers;
-mod backups;
-mod binary_download;
-mod callbacks;
-mod cluster_upgrade;
-mod commits;
-mod console_sessions;
-mod containers;
-mod databases;
-mod deprecated;
-mod diagnostics;
-mod discovery;
-mod drill;
-mod dry_run;
-mod events;
-mod fleets;
-pub mod forwarded;
-mod identity;
-mod image_updates;
-mod images;
-mod jobs;
-mod keyring;
+mod deploy;
 pub mod kubernetes;
-mod launch;
+mod layers;
 mod list;
-mod local_names;
-mod logs;
-mod managed_services;
-mod managers;
-mod metrics;
-mod network_attach;
-mod objects;
+mod machines;
+mod managed;
+mod monitoring;
 mod openapi;
-mod operations;
-mod projects;
-mod prune;
-mod published_ports;
 mod query;
-mod rebalance;
-mod recording;
 pub mod registry;
-mod resources;
 mod scoped;
-mod servers;
-mod services;
-mod shared_storage;
-mod sso;
-mod stacks;
 mod state;
-mod streams;
-mod tokens;
-mod transfers;
-mod users;
-mod versions;
-mod volumes;
+mod storage;
 mod watch;
-mod webhooks;
+mod workloads;
 
-pub use auth::certificate;
+pub use layers::{auth::certificate, forwarded};
 pub use state::ApiState;
 
 use api::{
@@ -83,6 +38,7 @@ use axum::{
     routing::get,
 };
 use base::supervise::Scope;
+use layers::{auth, deprecated, dry_run, recording};
 use service::{agents::Agents, metrics::Meters, servers::Servers};
 use state::Acting;
 use std::sync::Arc;
@@ -114,55 +70,15 @@ fn routes() -> Router<ApiState> {
         .route(path::VERSION, get(version))
         .route("/v1/openapi.json", get(openapi::document))
         .route(path::APPLIED, get(wait_for_propagation))
-        .merge(servers::routes())
-        .merge(managers::routes())
-        .merge(cluster_upgrade::routes())
-        .merge(binary_download::routes())
-        .merge(containers::routes())
-        .merge(published_ports::routes())
-        .merge(network_attach::routes())
-        .merge(tokens::routes())
-        .merge(sso::routes())
-        .merge(console_sessions::routes())
-        .merge(users::routes())
-        .merge(objects::routes())
-        .merge(operations::routes())
-        .merge(apply::routes())
-        .merge(stacks::routes())
-        .merge(logs::routes())
-        .merge(launch::routes())
-        .merge(projects::routes())
-        .merge(prune::routes())
-        .merge(rebalance::routes())
-        .merge(drill::routes())
-        .merge(databases::routes())
-        .merge(keyring::routes())
-        .merge(versions::routes())
-        .merge(backups::routes())
-        .merge(shared_storage::routes())
-        .merge(webhooks::routes())
-        .merge(fleets::routes())
-        .merge(autoscalers::routes())
-        .merge(metrics::routes())
-        .merge(commits::routes())
-        .merge(transfers::routes())
-        .merge(image_updates::routes())
-        .merge(jobs::routes())
-        .merge(images::routes())
-        .merge(apps::routes())
-        .merge(resources::routes())
-        .merge(managed_services::routes())
+        .merge(access::routes())
+        .merge(deploy::routes())
+        .merge(workloads::routes())
+        .merge(storage::routes())
+        .merge(managed::routes())
+        .merge(machines::routes())
+        .merge(monitoring::routes())
         .merge(registry::routes())
-        .merge(events::routes())
-        .merge(audit::routes())
-        .merge(volumes::routes())
-        .merge(services::routes())
-        .merge(streams::routes())
-        .merge(diagnostics::routes())
-        .merge(discovery::routes())
         .merge(agent::routes())
-        .merge(identity::routes())
-        .merge(callbacks::routes())
 }
 
 fn router(api: ApiState) -> Router {
@@ -172,7 +88,7 @@ fn router(api: ApiState) -> Router {
         .layer(middleware::from_fn(rejections_to_json))
         .layer(middleware::from_fn_with_state(kubernetes::Adapter::new(&api), kubernetes::serve))
         .layer(middleware::from_fn(dry_run::refuse_unsupported))
-        .layer(middleware::from_fn(local_names::rewrite))
+        .layer(middleware::from_fn(layers::reader::select))
         .layer(middleware::from_fn_with_state(Arc::clone(&recorder), recording::proceed))
         .layer(middleware::from_fn_with_state(api.clone(), auth::authorise))
         .layer(middleware::from_fn_with_state(recorder, recording::record))
@@ -227,8 +143,8 @@ async fn rejections_to_json(request: Request, next: Next) -> Response {
     }
     let text = axum::body::to_bytes(body, REJECTION_MAX_BYTES).await.unwrap_or_default();
     let error = match parts.status {
-        StatusCode::METHOD_NOT_ALLOWED => Error::usage(format!("{asked} cannot be done: the path has other methods")),
-        _ => Error::usage(format!("the request does not fit: {}", String::from_utf8_lossy(&text))),
+        StatusCode::METHOD_NOT_ALLOWED => Error::usage(format!("{asked} is not supported: the path accepts only other methods")),
+        _ => Error::usage(format!("the request is not valid: {}", String::from_utf8_lossy(&text))),
     };
     let allow = parts.headers.get(ALLOW).map(|methods| [(ALLOW, methods.clone())]);
     (parts.status, allow, Json(error)).into_response()

@@ -12,6 +12,14 @@ pub struct DryRun {
     pub dry_run: bool,
 }
 
+impl DryRun {
+    /// Combines the parameter with the body's field, and tells the audit log the result.
+    pub fn merge_into(self, in_body: &mut bool) {
+        *in_body |= self.dry_run;
+        cluster::audit::mark_dry_run(*in_body);
+    }
+}
+
 /// Like [`DryRun`], but rejects other parameters, so that a misspelt dry run does not make the change. Released routes must keep
 /// ignoring them.
 #[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]

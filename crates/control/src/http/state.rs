@@ -48,8 +48,7 @@ subjects! {
     cluster::Cluster: |all| all.cluster.clone();
     operation::Operations: |all| all.operations.clone();
     service::agents::Agents: |all| all.agents.clone();
-    service::apply::Apply: |all| all.apply();
-    service::apps::Apps: |all| all.apps.clone();
+    service::apps::Apps: |all| all.apps();
     service::autoscale::Autoscalers: |all| all.autoscalers.clone();
     service::backups::Backups: |all| all.backups.clone();
     service::commits::Commits: |all| all.commits.clone();
@@ -70,6 +69,7 @@ subjects! {
     service::objects::Objects: |all| all.objects();
     service::operations::OperationAccess: |all| all.operation_access();
     service::projects::Projects: |all| all.projects();
+    service::provision::Provisioner: |all| all.provisioner();
     service::prune::Prune: |all| all.prune();
     service::rebalance::Rebalance: |all| service::rebalance::Rebalance::new(&all.cluster);
     service::registry::Registry: |all| all.registry();
@@ -79,6 +79,7 @@ subjects! {
     service::servers::Sessions: |all| all.sessions();
     service::service_catalogue::ServiceCatalogue: |all| all.service_catalogue();
     service::sso::Sso: |all| all.sso.clone();
+    service::sites::Sites: |all| all.sites();
     service::stacks::Stacks: |all| all.stacks();
     service::tokens::Tokens: |all| all.tokens.clone();
     service::transfers::Transfers: |all| all.transfers.clone();
@@ -87,6 +88,15 @@ subjects! {
     service::data_conflicts::DataConflicts: |all| service::data_conflicts::DataConflicts::new(&all.cluster, &all.volumes);
     service::volumes::Volumes: |all| all.volumes.clone();
     service::webhooks::Webhooks: |all| all.webhooks.clone();
+}
+
+impl FromRequestParts<ApiState> for service::scoped::ScopedCluster {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &ApiState) -> Result<Self, ApiError> {
+        let Acting { subject: cluster, actor } = Acting::<cluster::Cluster>::from_request_parts(parts, state).await?;
+        Ok(Self::new(&cluster, actor))
+    }
 }
 
 /// Extracts a subject together with the caller on whose behalf it acts.

@@ -1,11 +1,13 @@
 //! Watch responses, which send a value again whenever it changes.
 
 use axum::response::Response;
-use cluster::{CachedState, Cluster};
 use futures_util::stream;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use service::updates::{Interest, Updates};
+use service::{
+    scoped::{ScopedCluster, ScopedState},
+    updates::Interest,
+};
 use std::time::Duration;
 
 /// Returns the minimum interval between two updates of a watch stream that has been open for `age`. A new stream updates quickly,
@@ -25,7 +27,7 @@ pub struct WatchQuery {
 }
 
 /// Streams the results of `render` as NDJSON, skipping unchanged ones. The stream ends when `render` returns `None`.
-pub fn watch<T>(cluster: &Cluster, render: impl Fn(&CachedState) -> Option<T> + Send + 'static) -> Response
+pub fn watch<T>(cluster: &ScopedCluster, render: impl Fn(&ScopedState) -> Option<T> + Send + 'static) -> Response
 where
     T: Serialize + PartialEq + Clone + Send + Sync + 'static,
 {
@@ -34,14 +36,14 @@ where
 
 /// Like [`watch`], but renders again only after changes that affect `interest`.
 pub fn watch_only<T>(
-    cluster: &Cluster,
+    cluster: &ScopedCluster,
     interest: Interest,
-    render: impl Fn(&CachedState) -> Option<T> + Send + 'static,
+    render: impl Fn(&ScopedState) -> Option<T> + Send + 'static,
 ) -> Response
 where
     T: Serialize + PartialEq + Clone + Send + Sync + 'static,
 {
-    let (state, began) = ((Updates::new(cluster), interest, None::<T>, render), base::env::timer());
+    let (state, began) = ((cluster.updates(), interest, None::<T>, render), base::env::timer());
     wire::server::ndjson(stream::unfold(state, move |(mut updates, interest, last, render)| async move {
         let mut shortest = min_interval(began.elapsed());
         loop {

@@ -168,7 +168,7 @@ impl Dispatcher {
             if request.extensions().get::<ManagerMark>().is_none()
                 && request.extensions().get::<Principal>() != Some(&Principal::Root)
             {
-                return ApiError(Error::not_allowed("only a manager may ask this")).into_response();
+                return ApiError(Error::not_allowed("only a manager may make this request")).into_response();
             }
             let mut heard = self.heard.lock().ignore_poison();
             heard.retain(|_, at| now.since(*at) <= HEARD_RETENTION);

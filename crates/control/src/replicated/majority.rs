@@ -63,7 +63,7 @@ async fn ask(server: &ServerSpec, identity: &LiveIdentity) -> Answer {
 
 /// Adds the remedy to the error of a missing quorum. Other errors are returned unchanged.
 pub fn advise(error: Error, majority_answers: bool) -> Error {
-    if error.message != cluster::codec::no_quorum().message {
+    if error.reason != Some(api::Reason::NoQuorum) {
         return error;
     }
     if majority_answers {

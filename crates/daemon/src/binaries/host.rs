@@ -88,7 +88,7 @@ impl Binaries {
         drop(file);
         let arch = std::env::consts::ARCH;
         let unusable =
-            |why: String| Error::usage(format!("the file is no binary of Roost for {arch} with `cluster upgrade`: {why}"));
+            |why: String| Error::usage(format!("the file is not a Roost binary for {arch} with `cluster upgrade`: {why}"));
         let facts = describe(&program).map_err(|error| unusable(error.to_string()))?;
         if facts.arch != arch {
             return Err(unusable(format!("it is for {}", facts.arch)));

@@ -147,7 +147,7 @@ fn remove_all() -> Result<()> {
     match problems.is_empty() {
         true => Ok(()),
         false => {
-            Err(Error { details: problems, ..Error::failed("not everything of Roost could be removed") }
+            Err(Error { details: problems, ..Error::failed("some of Roost's state could not be removed from this machine") }
                 .hint("repeat: roost down"))
         }
     }

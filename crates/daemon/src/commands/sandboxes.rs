@@ -69,7 +69,7 @@ pub fn run(request: SandboxRequest) -> Result<u8> {
         SandboxRequest::Start { sandbox, server } => power_on(&open_or_only(&sandbox)?, &server).map_err(failed)?,
         SandboxRequest::Slow { sandbox, server, delay, loss } => {
             if !(0.0..=100.0).contains(&loss) {
-                return Err(Error::usage(format!("{loss} is not a loss: use 0 to 100 percent")));
+                return Err(Error::usage(format!("{loss} is not a valid packet loss: use 0 to 100 percent")));
             }
             open_or_only(&sandbox)?.slow_link(&server, delay.duration(), loss).map_err(failed)?;
         }

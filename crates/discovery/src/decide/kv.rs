@@ -86,7 +86,7 @@ impl State {
             Verb::GetTree => OpResult::with_keys(self.pairs.with_prefix(&command.key).map(|(key, _)| key.clone()).collect()),
             Verb::CheckIndex => only_if(modified == command.index, &format!("is at index {modified}")),
             Verb::CheckSession => only_if(holder(known) == Some(&command.session), "is not held by this session"),
-            Verb::CheckNotExists if known.is_some() => OpResult::refused(format!("key {:?} is there", command.key)),
+            Verb::CheckNotExists if known.is_some() => OpResult::refused(format!("key {:?} already exists", command.key)),
             Verb::CheckNotExists => OpResult::with_keys(Vec::new()),
             Verb::DeleteCas if known.is_some() && modified != command.index => {
                 OpResult::refused(format!("key {:?} has changed: it is at index {modified}", command.key))
@@ -129,7 +129,7 @@ impl State {
             Some(holder) if *holder == command.session => self.write(command, locks, session),
             Some(_) => Ok(OpResult::refused(format!("key {:?} is held by another session", command.key))),
             None if self.deadlines.get(&format!("lock/{}", command.key)).is_some_and(|until| until.value > now) => {
-                Ok(OpResult::refused(format!("key {:?} was held until just now, and rests", command.key)))
+                Ok(OpResult::refused(format!("key {:?} cannot be locked until its lock delay has passed", command.key)))
             }
             None => self.write(command, locks + 1, session),
         }

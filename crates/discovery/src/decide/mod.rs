@@ -164,7 +164,7 @@ fn validate_name(what: &str, name: &str) -> Result<()> {
 fn validate_node_name(name: &str) -> Result<()> {
     validate_name("node", name)?;
     if name.contains('/') {
-        return Err(Error::usage(format!("node {name:?} has a slash in its name, which cannot be")));
+        return Err(Error::usage(format!("node {name:?} has a slash in its name, which is not allowed")));
     }
     Ok(())
 }

@@ -57,7 +57,7 @@ impl Filter {
     /// Parses a filter expression.
     pub fn parse(text: &str) -> Result<Self> {
         if text.len() > LENGTH_MAX {
-            return Err(Error::usage(format!("the filter has {} characters, and at most {LENGTH_MAX} are read", text.len())));
+            return Err(Error::usage(format!("the filter has {} characters, and at most {LENGTH_MAX} are allowed", text.len())));
         }
         let mut reader = Parser { tokens: tokens::tokenise(text)?, position: 0 };
         let filter = reader.parse_or(0)?;

@@ -45,7 +45,7 @@ impl Builder for FakeBuilder {
         for (text, number) in request.text.lines().zip(1..) {
             if is_cancelled() {
                 self.faults.enter("given up", &request.name).map_err(|error| Error::failed(error.message))?;
-                return Err(Error::failed("the build was given up"));
+                return Err(Error::failed("the build was cancelled"));
             }
             progress(ImageProgress::Step { number, of, text: text.to_owned(), cached: false });
         }

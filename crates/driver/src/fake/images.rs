@@ -162,7 +162,10 @@ impl Images for FakeImages {
 
     fn blob(&self, digest: &str) -> Result<File> {
         self.faults.enter("blob", digest)?;
-        let image = lock(&self.state).get(digest).cloned().ok_or_else(|| DriverError::fatal(format!("{digest} is not here")))?;
+        let image = lock(&self.state)
+            .get(digest)
+            .cloned()
+            .ok_or_else(|| DriverError::fatal(format!("{digest} is not on this server")))?;
         let content = serde_json::to_vec(&image.config).map_err(|e| DriverError::fatal(e.to_string()))?;
         unlinked_file(&content).map_err(|e| DriverError::fatal(format!("{digest}: {e}")))
     }

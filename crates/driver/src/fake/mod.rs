@@ -37,6 +37,7 @@ struct FaultState {
     unrecorded: bool,
     fail: BTreeMap<String, (u32, DriverError)>,
     delay: BTreeMap<String, Duration>,
+    simulated_delay: BTreeMap<String, Duration>,
     /// How many times [`Faults::heal`] has been called.
     healings: u32,
 }
@@ -52,11 +53,17 @@ impl Faults {
         lock(&self.state).delay.insert(verb.to_owned(), pause);
     }
 
+    /// Like [`Faults::delay`], for a simulation, whose only thread must not block. Healing does not wake a delayed call.
+    pub fn delay_simulated(&self, verb: &str, pause: Duration) {
+        lock(&self.state).simulated_delay.insert(verb.to_owned(), pause);
+    }
+
     /// Clears all injected failures and delays, and wakes delayed calls.
     pub fn heal(&self) {
         let mut state = lock(&self.state);
         state.fail.clear();
         state.delay.clear();
+        state.simulated_delay.clear();
         state.healings += 1;
         self.healed.notify_all();
     }
@@ -94,6 +101,9 @@ impl Faults {
         if let Some(pause) = pause {
             let now = state.healings;
             drop(self.healed.wait_timeout_while(state, pause, |state| state.healings == now));
+        } else if let Some(pause) = state.simulated_delay.get(verb).copied() {
+            drop(state);
+            base::supervise::block_for(pause);
         }
         failure
     }

@@ -169,6 +169,7 @@ impl Runtime for FakeRuntime {
             pid: Some(state.next_pid),
             started: Some(started),
             exit_code: None,
+            oom_killed: false,
             message: None,
         };
         state.pods.insert(pod.id, (pod.clone(), status.clone()));
@@ -241,6 +242,7 @@ impl Adjust for FakeRuntime {
             pid: None,
             started: None,
             exit_code: None,
+            oom_killed: false,
             message: None,
         };
         Ok(state.pods.entry(pod.id).or_insert((pod.clone(), status)).1.clone())
@@ -368,6 +370,10 @@ impl Meter for FakeInspect {
     fn reading(&self, id: InstanceId, _: &Name) -> Result<Reading> {
         self.faults.enter("reading", id)?;
         Ok(Reading { working_set: 4096, threads: 1, ..Reading::default() })
+    }
+
+    fn processes(&self, _: InstanceId, container: &Name) -> Vec<model::stream::ContainerProcess> {
+        vec![model::stream::ContainerProcess { pid: 2, parent: 1, command: format!("/bin/{container}"), ..Default::default() }]
     }
 }
 

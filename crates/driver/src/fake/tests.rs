@@ -71,6 +71,7 @@ fn the_network_passes_the_suite() {
         policies: Default::default(),
         replicated_store: false,
         exposed_console: false,
+        redirects: Default::default(),
         bridge,
         overlay: None,
         range: "10.70.0.0/16".parse().unwrap(),
@@ -91,6 +92,7 @@ fn the_network_passes_the_suite() {
         network: NetworkMode::Cluster,
         further: Vec::new(),
         delegated: false,
+        stack: None,
     };
     conformance::network(&FakeNetwork::new(), &dataplane, &link).unwrap();
 }

@@ -45,7 +45,9 @@ impl Writer {
         self.queue.send(QueuedWrite { command, reply }).await.map_err(|_| ending())?;
         let answered = answer.await.map_err(|_| ending())??;
         if !self.replica.wait_for_index(answered.index, until).await {
-            return Err(Error::unreachable("it was done, but the manager went away before it was seen here"));
+            return Err(Error::unreachable(
+                "the change was made, but this endpoint lost the manager before it received the result",
+            ));
         }
         Ok(answered.answer)
     }

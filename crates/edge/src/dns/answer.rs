@@ -46,6 +46,7 @@ fn respond(zone: &Zone, question: &Question<'_>, transport: Transport, content: 
         None => reply.set_code(NXDOMAIN),
         Some(Content::Addresses(addresses, turn)) if matches_type(wanted, kind::A) || wanted == kind::AAAA => {
             zone.select(addresses, *turn, wanted == kind::AAAA, |address| {
+                let address = zone.address_for_client(address);
                 if matches_type(wanted, kind::A) {
                     reply.add_address(Section::Answer, Owner::Question, address.into());
                 }
@@ -157,11 +158,17 @@ mod tests {
             all.iter().map(|(name, list)| ((*name).to_owned(), addresses(list))).collect::<std::collections::BTreeMap<_, _>>()
         };
         let mut table = NameTable { names: names(&[("db", "10.88.9.1"), ("cache", "10.88.9.2")]).into(), ..NameTable::default() };
-        let shop = [("db", "10.88.2.1"), ("my_db.example.org", "10.88.2.1"), ("cache", ""), ("api", "172.20.0.7 172.21.0.7")];
+        let shop = [
+            ("db", "10.88.2.1"),
+            ("my_db.example.org", "10.88.2.1"),
+            ("cache", ""),
+            ("api", "172.20.0.7 172.21.0.7"),
+            ("both", "10.88.2.8 172.20.0.8"),
+        ];
         table.stacks.insert("shop".parse().unwrap(), names(&shop));
         table.stacks.insert("blog".parse().unwrap(), names(&[("db", "10.88.3.1")]));
         table.networks = vec!["172.20.0.0/24".parse().unwrap(), "172.21.0.0/24".parse().unwrap()];
-        for (stack, own) in [("shop", "10.88.1.5 172.20.0.5"), ("blog", "10.88.1.6")] {
+        for (stack, own) in [("shop", "172.20.0.5 10.88.1.5"), ("blog", "10.88.1.6")] {
             let member = Arc::new(StackMember { stack: stack.parse().unwrap(), addresses: addresses(own) });
             table.members.extend(member.addresses.iter().map(|address| (*address, Arc::clone(&member))));
         }
@@ -169,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_names_of_a_stack_are_seen_only_by_its_pods_and_hide_all_others() {
+    fn the_names_of_a_stack_are_seen_only_by_its_pods_and_in_its_networks() {
         let zone = zone_with_stacks();
         let ask = |client: &str, name: &str, kind| {
             let seen = Arc::clone(&zone).for_client(client.parse().unwrap());
@@ -191,12 +198,16 @@ mod tests {
             ("10.88.1.5", "cache.", "NoError"),
             ("10.88.1.5", "cache.internal.", "NoError"),
             ("10.88.1.5", "api.", "NoError 172.20.0.7"),
+            ("10.88.1.5", "both.", "NoError 172.20.0.8"),
             ("10.88.1.6", "db.internal.", "NoError 10.88.3.1"),
             ("10.88.1.6", "cache.", "NoError 10.88.9.2"),
             ("10.88.1.6", "api.internal.", "NXDomain"),
             ("10.88.1.6", "my_db.example.org.", "forwarded"),
             ("10.88.1.7", "db.", "NoError 10.88.9.1"),
             ("10.88.1.7", "api.", "forwarded"),
+            ("172.21.0.9", "api.", "NoError 172.21.0.7"),
+            ("172.21.0.9", "api.internal.", "NoError 172.21.0.7"),
+            ("172.21.0.9", "my_db.example.org.", "forwarded"),
         ] {
             assert_eq!(ask(client, name, RecordType::A), answer, "{name} for {client}");
         }

@@ -7,7 +7,7 @@
 //! the host's own resolvers. Every reply includes the query's question section.
 //!
 //! A client whose address belongs to a pod of a stack also resolves that stack's names, with or without the domain. They take
-//! precedence over all other names.
+//! precedence over all other names. Other clients resolve them in the additional networks that they share with the stack.
 //!
 //! In a large cluster the name table is partial. A query for a name that it does not cover is held while the agent asks the
 //! manager for that name.

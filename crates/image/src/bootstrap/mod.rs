@@ -105,7 +105,7 @@ fn validate(request: &BootstrapRequest, tables: &Path) -> Result<()> {
         )));
     }
     if !name::is_release(release) {
-        return Err(Error::request(format!("{release:?} is not the code name of a release, as bookworm is")));
+        return Err(Error::request(format!("{release:?} is not the code name of a release, such as bookworm")));
     }
     if is_known_release(tables, distribution, release) == Some(false)
         && let Some(other) =
@@ -120,7 +120,7 @@ fn validate(request: &BootstrapRequest, tables: &Path) -> Result<()> {
         )));
     }
     match request.include.iter().find(|package| !name::is_package(package)) {
-        Some(bad) => Err(Error::request(format!("{bad:?} is not the name of a package: lower-case letters, digits and +-. are"))),
+        Some(bad) => Err(Error::request(format!("{bad:?} is not the name of a package: use lower-case letters, digits and +-."))),
         None => Ok(()),
     }
 }

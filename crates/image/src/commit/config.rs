@@ -52,7 +52,7 @@ fn list<'a>(parent: &'a mut Object, key: &str) -> Result<&'a mut Vec<Value>> {
 }
 
 fn malformed(key: &str) -> Error {
-    Error::content(format!("the base's configuration is malformed: {key} has another form"))
+    Error::content(format!("the base's configuration is malformed: {key} has the wrong type"))
 }
 
 /// Replaces all run-time settings that `ImageConfig` models. Other settings, such as a health check or a shell, are preserved.

@@ -125,7 +125,7 @@ pub fn check_unpacked_size(unpacked: u64, compressed: u64, limit: u64) -> Result
     }
     if unpacked > RATIO_CHECK_THRESHOLD && unpacked / MAX_RATIO > compressed {
         let (from, to) = (model::Bytes(compressed), model::Bytes(unpacked));
-        return Err(Error::content(format!("the archive is a decompression bomb: {from} became {to} and more was to come")));
+        return Err(Error::content(format!("the archive is a decompression bomb: {from} expanded to more than {to}")));
     }
     Ok(())
 }

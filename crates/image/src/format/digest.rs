@@ -39,7 +39,7 @@ impl FromStr for Digest {
             return Ok(Self(text.to_owned()));
         }
         let shown: String = text.chars().take(100).collect();
-        Err(Error::content(format!("{shown:?} is not a digest: sha256: and 64 hexadecimal digits are")))
+        Err(Error::content(format!("{shown:?} is not a digest: write sha256: and 64 hexadecimal digits")))
     }
 }
 

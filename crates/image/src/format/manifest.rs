@@ -153,7 +153,7 @@ impl Document {
     /// Converts the document to an image manifest. Fails without a configuration, or with an unsupported number of layers.
     pub fn manifest(self, what: &str) -> Result<Manifest> {
         let Some(config) = self.config else {
-            return Err(Error::content(format!("{what} is no image manifest: it has no configuration")));
+            return Err(Error::content(format!("{what} is not an image manifest: it has no configuration")));
         };
         if self.layers.is_empty() || self.layers.len() > MAX_LAYERS {
             return Err(Error::content(format!("{what} has {} layers: 1 to {MAX_LAYERS} are supported", self.layers.len())));

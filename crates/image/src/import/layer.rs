@@ -128,7 +128,9 @@ impl<R: Read> Meter<'_, R> {
     fn verify(&self) -> Result<()> {
         let (what, came) = (self.expected.what, self.hash.bytes());
         match self.expected.size {
-            Some(size) if came < size => return Err(Error::content(format!("{what} is truncated: {came} of {size} bytes came"))),
+            Some(size) if came < size => {
+                return Err(Error::content(format!("{what} is truncated: only {came} of {size} bytes arrived")));
+            }
             Some(size) if came > size => {
                 return Err(Error::content(format!("{what} is damaged: it has more than its {size} bytes")));
             }
@@ -247,7 +249,7 @@ impl<'a> UnpackPass<'a> {
         let diff_id = self.hash.finish();
         if let Some(wanted) = meter.expected.diff_id.filter(|wanted| **wanted != diff_id) {
             return Err(Error::content(format!(
-                "{what} is not what the image's configuration says: it unpacks to {diff_id}, not to {wanted}"
+                "{what} does not match the image's configuration: it unpacks to {diff_id}, not to {wanted}"
             )));
         }
         let blob = self.encoder.map(|e| finish_encoder(e, self.work)).transpose()?;

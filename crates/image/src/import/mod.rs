@@ -116,7 +116,7 @@ fn has_layout_entry(head: &[u8], compression: Compression, name: &str) -> Result
             }
             Ok(None) => return Err(Error::content(format!("{name} is an archive without files"))),
             Err(TarError::Damaged { at: 512, .. }) => {
-                return Err(Error::content(format!("{name} is no tar archive (nor one compressed by gzip or zstd)")));
+                return Err(Error::content(format!("{name} is not a tar archive (nor one compressed by gzip or zstd)")));
             }
             Err(e) => return Err(Error::content(format!("{name}: {e}"))),
         }
@@ -154,6 +154,6 @@ mod tests {
     fn non_archive_gets_a_clear_error() {
         let text = b"hello, world\n".repeat(100);
         let error = has_layout_entry(&text, Compression::Plain, "notes.txt").unwrap_err().to_string();
-        assert_eq!(error, "notes.txt is no tar archive (nor one compressed by gzip or zstd)");
+        assert_eq!(error, "notes.txt is not a tar archive (nor one compressed by gzip or zstd)");
     }
 }

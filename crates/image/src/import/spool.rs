@@ -47,7 +47,7 @@ impl Files<'_> {
     pub fn read(path: &Path, limit: u64, what: &str) -> Result<Vec<u8>> {
         let size = fs::metadata(path).map_err(io_error("read", path))?.len();
         if size > limit {
-            return Err(Error::content(format!("{what} has {size} bytes, at most {limit} are taken")));
+            return Err(Error::content(format!("{what} has {size} bytes, and the limit is {limit}")));
         }
         fs::read(path).map_err(io_error("read", path))
     }
@@ -86,7 +86,7 @@ pub fn spool<'a>(work: &Work<'_>, archive: impl Read, what: &'a str) -> Result<F
                     report_progress(work.progress, what, done, 0);
                 }
             }
-            _ => return Err(Error::content(format!("{what} holds {}, which is no plain file", entry.path.escape_ascii()))),
+            _ => return Err(Error::content(format!("{what} holds {}, which is not a regular file", entry.path.escape_ascii()))),
         }
     }
     match walker.has_end_marker() {

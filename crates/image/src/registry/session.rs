@@ -92,7 +92,7 @@ impl<'a> Session<'a> {
     pub fn url(&self, path: &str) -> Result<Url> {
         self.base
             .join(&format!("./{path}"))
-            .map_err(|error| Error::request(format!("{path:?} is no path in a registry: {error}")))
+            .map_err(|error| Error::request(format!("{path:?} is not a valid path in a registry: {error}")))
     }
 
     /// Retries `attempt` according to `schedule`. The registry has already responded once, so [`Error::Unreachable`] is reported

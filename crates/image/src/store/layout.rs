@@ -145,7 +145,7 @@ impl Layout {
             // The spare directory is missing because a process crashed while using it. Report the original error, the full disk.
             Err(e) if e.kind() == ErrorKind::NotFound => made,
             moved => {
-                moved.map_err(io_error("remove content by way of", &spare))?;
+                moved.map_err(io_error("remove content through the directory", &spare))?;
                 Ok(Staging { dir, next: AtomicU64::new(0), spare: Some(spare) })
             }
         }

@@ -188,7 +188,7 @@ impl Upload {
     ) -> Result<u64, OciError> {
         let here = self.received();
         if let Some(at) = offset.filter(|at| *at != here) {
-            let message = format!("the piece begins at byte {at}, but the next one is {here}");
+            let message = format!("the chunk begins at byte {at}, but the upload continues at byte {here}");
             return Err(OciError::new(Code::BlobUploadInvalid, message));
         }
         let mut file = self.open()?;
@@ -205,7 +205,7 @@ impl Upload {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
                 Err(e) => {
                     let here = self.received();
-                    return Err(OciError::new(Code::BlobUploadInvalid, format!("the piece broke off at byte {here}: {e}")));
+                    return Err(OciError::new(Code::BlobUploadInvalid, format!("the chunk was interrupted at byte {here}: {e}")));
                 }
             };
             if self.received() + n as u64 > BLOB_MAX {
@@ -237,7 +237,7 @@ impl Upload {
         if actual != *expected {
             let bytes = self.received();
             self.cancel()?;
-            let message = format!("the {bytes} bytes that came have another digest than {expected}: {actual}");
+            let message = format!("the {bytes} bytes that were uploaded have another digest than {expected}: {actual}");
             return Err(OciError::new(Code::DigestInvalid, message));
         }
         self.open()?.sync_all().map_err(io_error("write out", &self.path))?;

@@ -100,14 +100,14 @@ fn runnable_image(store: &ContentStore, digest: &Digest, document: Document) -> 
         let chosen = manifest::choose(&document.manifests, "it")?.digest.clone();
         let inner = Document::parse(&store.read(&chosen, MAX_MANIFEST)?, "its manifest")?;
         if !inner.manifests.is_empty() {
-            return Err(Error::content("it is an index of indexes, of which nothing is run"));
+            return Err(Error::content("it is a nested index, which cannot be run"));
         }
         return runnable_image(store, &chosen, inner);
     }
     let media_type = document.config.as_ref().map(|config| config.media_type.clone()).unwrap_or_default();
     if !manifest::CONFIG_TYPES.contains(&media_type.as_str()) {
         let kind = document.artifact_type.unwrap_or(media_type);
-        return Err(Error::content(format!("it is no image, but of type {kind:?}")));
+        return Err(Error::content(format!("it is not an image, but an artifact of type {kind:?}")));
     }
     let manifest = document.manifest("it")?;
     let config = Configuration::parse(&store.read(&manifest.config.digest, MAX_CONFIG)?, manifest.layers.len())?;

@@ -160,7 +160,7 @@ pub fn read_verified(source: &dyn Source, digest: &Digest, limit: u64, what: &st
     let reader = ResumingReader::open(source, digest, 0)?;
     reader.take(limit + 1).read_to_end(&mut bytes).map_err(|e| Error::Remote(format!("reading {what} {digest}: {e}")))?;
     if bytes.len() as u64 > limit {
-        return Err(Error::content(format!("{what} {digest} has more than {limit} bytes, the most that is taken")));
+        return Err(Error::content(format!("{what} {digest} has more than {limit} bytes, which is the limit")));
     }
     if Digest::compute(&bytes) != *digest {
         return Err(Error::content(format!("{what} is damaged: its content has another digest than {digest}")));

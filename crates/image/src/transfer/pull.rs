@@ -125,7 +125,7 @@ pub fn reference(text: &str) -> Result<Reference> {
     // Reject upper case here. The parser accepts an upper-case first component without a dot or port as part of the repository
     // name.
     if !model::image::registry::is_repository(reference.repository()) {
-        return Err(bad(&format_args!("{:?} is not the name of a repository, which has small letters", reference.repository())));
+        return Err(bad(&format_args!("{:?} is not the name of a repository: use lower-case letters", reference.repository())));
     }
     Ok(reference)
 }

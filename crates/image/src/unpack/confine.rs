@@ -27,7 +27,7 @@ const MAX_MEMORY_BYTES: u64 = 1 << 30;
 /// Irreversibly confines this process to `dir`, which becomes its root directory.
 pub fn enter(dir: &Path, max_file_size: u64) -> Result<(), Failure> {
     close_inherited_fds();
-    prctl::set_pdeathsig(Signal::SIGKILL).map_err(syscall_error("ask to end with the parent"))?;
+    prctl::set_pdeathsig(Signal::SIGKILL).map_err(syscall_error("set the parent-death signal"))?;
     unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWIPC | CloneFlags::CLONE_NEWUTS)
         .map_err(syscall_error("leave the machine's namespaces (unpacking needs root)"))?;
     change_root(dir)?;

@@ -161,7 +161,7 @@ fn directory_error(path: &[u8], error: Errno) -> Failure {
     match error {
         Errno::EXDEV => Failure::Refused(format!("the archive escapes through a symbolic link: {shown} points outside")),
         Errno::ELOOP => Failure::Refused(format!("the symbolic links of {shown} form a loop")),
-        Errno::ENOTDIR => Failure::Refused(format!("entries lie below {shown}, which is no directory")),
+        Errno::ENOTDIR => Failure::Refused(format!("entries lie below {shown}, which is not a directory")),
         Errno::ENAMETOOLONG => Failure::Refused(format!("the name {shown} is too long")),
         error => entry_error("enter directory", path)(error),
     }

@@ -127,7 +127,7 @@ impl Extraction {
 
     fn extract_root(&mut self, entry: &Entry) -> Result<(), Failure> {
         if entry.kind != Kind::Directory {
-            return Err(Failure::Refused("the archive's root is no directory".to_owned()));
+            return Err(Failure::Refused("the archive's root is not a directory".to_owned()));
         }
         set_metadata(self.dirs.root(), b".", entry)?;
         self.deferred.push(DeferredMetadata::new(b"", entry));
@@ -164,7 +164,7 @@ impl Extraction {
         let (major, minor) = entry.device;
         let shown = path.escape_ascii();
         Err(Failure::Refused(format!(
-            "the archive holds the device node {shown} ({major}, {minor}): images may not bring devices"
+            "the archive holds the device node {shown} ({major}, {minor}): images may not contain devices"
         )))
     }
 
@@ -242,7 +242,7 @@ impl Extraction {
             stat_entry(from, target_last)?.is_some_and(|s| matches!(kind(&s), SFlag::S_IFREG | SFlag::S_IFLNK | SFlag::S_IFIFO));
         if target.is_empty() || !is_file {
             let (shown, to) = (path.escape_ascii(), target.escape_ascii());
-            return Err(Failure::Refused(format!("the hard link {shown} leads to {to}, which is no file of the archive")));
+            return Err(Failure::Refused(format!("the hard link {shown} leads to {to}, which is not a file in the archive")));
         }
         let from = from.try_clone_to_owned().map_err(|source| Failure::Call { what: "link".to_owned(), source })?;
         let (dir, last) = name::split(path);
@@ -314,12 +314,13 @@ fn copy(file: &mut File, entry: &Entry, data: &mut impl Read, buffer: &mut [u8])
 /// and file capabilities.
 fn set_metadata(dir: BorrowedFd<'_>, name: &[u8], entry: &Entry) -> Result<(), Failure> {
     let id = |id: u64| {
-        let bad = || Failure::Refused(format!("{} belongs to {id}, which is no user or group", entry.path.escape_ascii()));
+        let bad =
+            || Failure::Refused(format!("{} belongs to {id}, which is not a valid user or group id", entry.path.escape_ascii()));
         u32::try_from(id).ok().filter(|id| *id != u32::MAX).ok_or_else(bad)
     };
     let (uid, gid) = (Uid::from_raw(id(entry.uid)?), Gid::from_raw(id(entry.gid)?));
     let flags = AtFlags::AT_SYMLINK_NOFOLLOW;
-    fchownat(dir, os_str(name), Some(uid), Some(gid), flags).map_err(entry_error("give an owner to", &entry.path))?;
+    fchownat(dir, os_str(name), Some(uid), Some(gid), flags).map_err(entry_error("set the owner of", &entry.path))?;
     if entry.kind == Kind::Symlink {
         return Ok(());
     }

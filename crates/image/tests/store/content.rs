@@ -37,7 +37,7 @@ fn an_upload_resumes_after_a_broken_connection_and_a_restart() {
     let refused = store.append(&upload, Some(3), &mut &b"x"[..]).unwrap_err();
     assert_eq!(
         (refused.code, refused.message.as_str()),
-        (Code::BlobUploadInvalid, "the piece begins at byte 3, but the next one is 7")
+        (Code::BlobUploadInvalid, "the chunk begins at byte 3, but the upload continues at byte 7")
     );
     /// A reader that returns three bytes and then fails.
     struct Broken(bool);
@@ -72,7 +72,7 @@ fn a_flipped_bit_is_refused_and_leaves_nothing() {
     store.store.append(&upload, None, &mut &b"hellp"[..]).unwrap();
     let refused = store.store.finish(&upload, &sha(b"hello")).unwrap_err();
     assert_eq!(refused.code, Code::DigestInvalid);
-    assert!(refused.message.starts_with("the 5 bytes that came have another digest than sha256:2cf24d"), "{refused}");
+    assert!(refused.message.starts_with("the 5 bytes that were uploaded have another digest than sha256:2cf24d"), "{refused}");
     assert_eq!(store.store.finish("0", "sha512:00").unwrap_err().code, Code::DigestInvalid);
     assert_eq!(store.files(), before);
 }
@@ -210,7 +210,10 @@ fn an_artifact_is_stored_but_not_runnable() {
     assert_eq!(held.artifact_type.as_deref(), Some("application/x.signature"));
     assert_eq!(held.subject, Some(sha(b"of something")));
     assert_eq!(held.annotations["by"], "me");
-    assert_eq!(held.runs, Runnable::Nothing("it is no image, but of type \"application/x.signature\"".to_owned()));
+    assert_eq!(
+        held.runs,
+        Runnable::Nothing("it is not an image, but an artifact of type \"application/x.signature\"".to_owned())
+    );
     for (bad, code) in [(&b"x"[..], Code::ManifestInvalid), (b"{\"schemaVersion\": 1}", Code::ManifestInvalid)] {
         assert_eq!(store.store.hold(bad, MANIFEST).unwrap_err().code, code);
     }

@@ -42,11 +42,11 @@ fn links_that_escape_are_rejected() {
     let error = import_error(&Tar::new().symlink("out", target).hard("grab", "out/passwd").finish());
     assert!(error.contains("escapes"), "{error}");
     let error = import_error(&Tar::new().hard("grab", "/etc/passwd").finish());
-    assert!(error.contains("no file of the archive"), "{error}");
+    assert!(error.contains("not a file in the archive"), "{error}");
     let error = import_error(&Tar::new().hard("grab", "../../etc/passwd").finish());
     assert!(error.contains("escapes"), "{error}");
     assert!(import_error(&Tar::new().symlink("a", "b").symlink("b", "a").file("a/x", b"").finish()).contains("form a loop"));
-    assert!(import_error(&Tar::new().file("a", b"").file("a/x", b"").finish()).contains("no directory"));
+    assert!(import_error(&Tar::new().file("a", b"").file("a/x", b"").finish()).contains("not a directory"));
     // A file entry replaces an existing link instead of writing to its target.
     let store = test_store();
     fs::write(out.path().join("kept"), "kept").unwrap();
@@ -69,7 +69,7 @@ fn device_nodes() {
 
 #[test]
 fn invalid_owners_are_rejected() {
-    assert!(import_error(&Tar::new().pax("uid", b"4294967295").file("x", b"").finish()).contains("no user or group"));
+    assert!(import_error(&Tar::new().pax("uid", b"4294967295").file("x", b"").finish()).contains("not a valid user or group"));
 }
 
 #[test]
@@ -88,8 +88,10 @@ fn truncated_at_any_place() {
     let layout = blobs.layout(&digest);
     assert!(import_error(&layout[..layout.len() / 2]).contains("truncated"));
     assert_eq!(import_error(b""), "the archive is empty");
-    assert!(import_error(b"just some text").contains("truncated") || import_error(b"just some text").contains("no tar archive"));
-    assert!(import_error(&[b'x'; 2000]).contains("is no tar archive"));
+    assert!(
+        import_error(b"just some text").contains("truncated") || import_error(b"just some text").contains("not a tar archive")
+    );
+    assert!(import_error(&[b'x'; 2000]).contains("is not a tar archive"));
 }
 
 #[test]
@@ -119,9 +121,9 @@ fn a_wrong_diff_id_is_rejected() {
     let digest = blobs.image_from_blobs(&[gzip(&small_root())], &[sha(b"something else")]);
     let store = test_store();
     let error = store.store.ensure(&digest, &blobs, &no_progress).unwrap_err();
-    assert!(error.message.contains("not what the image's configuration says"), "{error}");
+    assert!(error.message.contains("does not match the image's configuration"), "{error}");
     let error = import_error(&blobs.layout(&digest));
-    assert!(error.contains("not what the image's configuration says"), "{error}");
+    assert!(error.contains("does not match the image's configuration"), "{error}");
     let none = blobs.image_from_blobs(&[gzip(&small_root())], &[]);
     assert!(import_error(&blobs.layout(&none)).contains("names 0 layers, its manifest 1"));
 }

@@ -8,17 +8,13 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{cluster::store_key, resource::manifest::Manifest};
-use api::{
-    collections::Order as _,
-    project::{ProjectId, Projects},
-};
-use cluster::CachedState;
+use api::{collections::Order as _, project::ProjectId};
 use kubemap::{
     names::VERSION_SHIFT,
     status::{Item, Terminating},
 };
 use kubeobject::{Failure, Kind, Reason, Result};
+use service::namespace_view::{KnownProjects, NamespaceView, Namespaces};
 use tokio::time::Instant;
 
 use super::entry::Entry;
@@ -32,17 +28,9 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 /// How long an unused view is kept.
 pub const MAX_IDLE: Duration = Duration::from_secs(300);
 
-/// Identifies a view.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Key {
-    pub project: ProjectId,
-    /// Separates callers for which the objects differ. Only events do.
-    pub audience: u8,
-}
-
 /// The creation, modification or deletion of an object.
 pub struct Change {
-    pub key: Key,
+    pub project: ProjectId,
     pub version: u64,
     pub old: Option<Arc<Entry>>,
     pub new: Option<Arc<Entry>>,
@@ -69,7 +57,7 @@ struct View {
     slots: BTreeMap<String, Slot>,
     /// The log has all changes after this version.
     oldest: u64,
-    /// The [`CachedState::sequence`] of the last refresh.
+    /// The [`NamespaceView::sequence`] of the last refresh.
     sequence: u64,
     refreshed: Instant,
 }
@@ -84,8 +72,8 @@ pub struct Collection {
     pub is_swept: bool,
     /// The version at which the last refresh began.
     began: u64,
-    projects: Projects,
-    views: BTreeMap<Key, View>,
+    projects: KnownProjects,
+    views: BTreeMap<ProjectId, View>,
     log: VecDeque<Change>,
     log_bytes: usize,
 }
@@ -98,43 +86,42 @@ impl Collection {
             project_deleted: 0,
             is_swept: false,
             began: 0,
-            projects: Projects::default(),
+            projects: KnownProjects::default(),
             views: BTreeMap::new(),
             log: VecDeque::new(),
             log_bytes: 0,
         }
     }
 
-    pub fn is_current(&self, key: Key, cached: &CachedState) -> bool {
-        self.views.get(&key).is_some_and(|view| view.sequence == cached.sequence && view.refreshed.elapsed() < MAX_AGE)
+    pub fn is_current(&self, namespace: NamespaceView<'_>) -> bool {
+        self.views
+            .get(&namespace.project())
+            .is_some_and(|view| view.sequence == namespace.sequence() && view.refreshed.elapsed() < MAX_AGE)
     }
 
     /// Begins a refresh of these views. The state must not be older than that of the previous refresh.
-    pub fn begin(&mut self, cached: &CachedState, mut keys: impl Iterator<Item = Key>) {
-        let projects = &cached.state.projects;
-        self.version = self.version.max(cached.state.revision << VERSION_SHIFT);
+    pub fn begin(&mut self, namespaces: &Namespaces, mut projects: impl Iterator<Item = ProjectId>) {
+        self.version = self.version.max(namespaces.revision() << VERSION_SHIFT);
         // No watch may resume from a version that was issued before its view was loaded.
-        self.version += u64::from(keys.any(|key| !self.views.contains_key(&key)));
+        self.version += u64::from(projects.any(|project| !self.views.contains_key(&project)));
         self.began = self.version;
-        if !self.projects.is_same(projects) {
-            if self.projects.all().any(|project| projects.get(project.id).is_none()) {
-                self.project_deleted = self.version;
-            }
-            self.projects = projects.clone();
+        if namespaces.detect_deletion(&mut self.projects) {
+            self.project_deleted = self.version;
         }
     }
 
     /// Replaces the objects of a view, and renders only those whose fingerprint has changed.
-    pub fn update(&mut self, key: Key, cached: &CachedState, items: Vec<Item<'_>>) {
-        let (slots, oldest) = match self.views.remove(&key) {
+    pub fn update(&mut self, namespace: NamespaceView<'_>, items: Vec<Item<'_>>) {
+        let project = namespace.project();
+        let (slots, oldest) = match self.views.remove(&project) {
             Some(View { mut slots, oldest, .. }) => {
                 for item in items {
-                    self.update_object(key, cached, &mut slots, item);
+                    self.update_object(namespace, &mut slots, item);
                 }
                 slots.retain(|_, slot| {
-                    let stays = std::mem::take(&mut slot.is_listed) || self.keep_terminating(key, cached, slot);
+                    let stays = std::mem::take(&mut slot.is_listed) || self.keep_terminating(namespace, slot);
                     if !stays {
-                        self.record(key, Some(Arc::clone(&slot.entry)), None);
+                        self.record(project, Some(Arc::clone(&slot.entry)), None);
                     }
                     stays
                 });
@@ -148,39 +135,39 @@ impl Collection {
                 (slots.collect(), self.began)
             }
         };
-        self.views.insert(key, View { slots, oldest, sequence: cached.sequence, refreshed: base::env::timer() });
+        self.views.insert(project, View { slots, oldest, sequence: namespace.sequence(), refreshed: base::env::timer() });
         if self.version > self.began {
             self.trim_log(self.began);
         }
     }
 
     /// Shows a pod that is no longer listed as terminating, and returns whether its instance is still stopping.
-    fn keep_terminating(&mut self, key: Key, cached: &CachedState, slot: &mut Slot) -> bool {
-        let has_project = key.project.is_default() || cached.state.projects.get(key.project).is_some();
-        if self.kind != Kind::Pod || !has_project {
+    fn keep_terminating(&mut self, namespace: NamespaceView<'_>, slot: &mut Slot) -> bool {
+        if self.kind != Kind::Pod || !namespace.exists() {
             return false;
         }
         if let Some(terminating) = &slot.terminating {
-            return terminating.continues(&cached.state);
+            return namespace.is_stopping(terminating);
         }
         let mut pod = slot.entry.object();
-        let Some(terminating) = Terminating::begin(&cached.state, &mut pod, cluster::clock::now()) else { return false };
+        let Some(terminating) = namespace.begin_terminating(&mut pod) else { return false };
         (slot.terminating, slot.fingerprint) = (Some(terminating), 0);
         let old = std::mem::replace(&mut slot.entry, Arc::new(Entry::new(self.kind, &mut pod, self.version + 1)));
-        self.record(key, Some(old), Some(Arc::clone(&slot.entry)));
+        self.record(namespace.project(), Some(old), Some(Arc::clone(&slot.entry)));
         true
     }
 
     /// Removes the pod of a deleted workload without waiting until it has stopped.
-    pub fn forget_terminating(&mut self, key: Key, name: &str) {
-        let view = self.views.get_mut(&key).filter(|view| view.slots.get(name).is_some_and(|slot| slot.terminating.is_some()));
+    pub fn forget_terminating(&mut self, project: ProjectId, name: &str) {
+        let view =
+            self.views.get_mut(&project).filter(|view| view.slots.get(name).is_some_and(|slot| slot.terminating.is_some()));
         if let Some(slot) = view.and_then(|view| view.slots.remove(name)) {
-            self.record(key, Some(slot.entry), None);
+            self.record(project, Some(slot.entry), None);
         }
     }
 
-    fn update_object(&mut self, key: Key, cached: &CachedState, slots: &mut BTreeMap<String, Slot>, item: Item<'_>) {
-        let mut old = None;
+    fn update_object(&mut self, namespace: NamespaceView<'_>, slots: &mut BTreeMap<String, Slot>, item: Item<'_>) {
+        let (project, mut old) = (namespace.project(), None);
         if let Some(slot) = slots.get_mut(&item.name) {
             let is_repeated = std::mem::replace(&mut slot.is_listed, true);
             if is_repeated || std::mem::replace(&mut slot.fingerprint, item.fingerprint) == item.fingerprint {
@@ -193,26 +180,21 @@ impl Collection {
         // Secret's data may have changed.
         if let Some(old) = &old
             && Entry::new(self.kind, &mut object, old.version).json == old.json
-            && self.stored_revision(cached, key.project, &item.name) <= Some(old.version >> VERSION_SHIFT)
+            && namespace.stored_revision(&item.name) <= Some(old.version >> VERSION_SHIFT)
         {
             return;
         }
         if let Some(replaced) = old.take_if(|old| *old.uid != *object["metadata"]["uid"].as_str().unwrap_or_default()) {
-            self.record(key, Some(replaced), None);
+            self.record(project, Some(replaced), None);
         }
         let entry = Arc::new(Entry::new(self.kind, &mut object, self.version + 1));
-        self.record(key, old, Some(Arc::clone(&entry)));
+        self.record(project, old, Some(Arc::clone(&entry)));
         slots.insert(item.name, Slot { fingerprint: item.fingerprint, is_listed: true, entry, terminating: None });
     }
 
-    fn stored_revision(&self, cached: &CachedState, project: ProjectId, name: &str) -> Option<u64> {
-        let record = Manifest::record_name(self.kind.as_str(), name).ok()?;
-        cached.revisions.get(&format!("{}manifest/{}{}", store_key::RESOURCES, project.prefix(), record.as_str())).copied()
-    }
-
-    fn record(&mut self, key: Key, old: Option<Arc<Entry>>, new: Option<Arc<Entry>>) {
+    fn record(&mut self, project: ProjectId, old: Option<Arc<Entry>>, new: Option<Arc<Entry>>) {
         self.version += 1;
-        let change = Change { key, version: self.version, old, new };
+        let change = Change { project, version: self.version, old, new };
         self.log_bytes += change.bytes();
         self.log.push_back(change);
     }
@@ -221,7 +203,7 @@ impl Collection {
     fn trim_log(&mut self, version: u64) {
         while let Some(first) = self.log.front().filter(|first| self.log_bytes > MAX_LOG_BYTES && first.version <= version) {
             self.log_bytes -= first.bytes();
-            if let Some(view) = self.views.get_mut(&first.key) {
+            if let Some(view) = self.views.get_mut(&first.project) {
                 view.oldest = view.oldest.max(first.version);
             }
             self.log.pop_front();
@@ -231,7 +213,7 @@ impl Collection {
     /// Drops the unused views with their changes, and returns whether any view remains.
     pub fn drop_unused(&mut self) -> bool {
         self.views.retain(|_, view| view.refreshed.elapsed() < MAX_IDLE);
-        self.log.retain(|change| self.views.contains_key(&change.key));
+        self.log.retain(|change| self.views.contains_key(&change.project));
         self.log_bytes = self.log.iter().map(Change::bytes).sum();
         self.trim_log(self.began);
         self.log.shrink_to_fit();
@@ -239,13 +221,13 @@ impl Collection {
         self.is_swept
     }
 
-    pub fn get(&self, key: Key, name: &str) -> Option<&Arc<Entry>> {
-        Some(&self.views.get(&key)?.slots.get(name)?.entry)
+    pub fn get(&self, project: ProjectId, name: &str) -> Option<&Arc<Entry>> {
+        Some(&self.views.get(&project)?.slots.get(name)?.entry)
     }
 
     /// Checks that the log has all of a view's changes after a version.
-    pub fn check_version(&self, key: Key, version: u64) -> Result<()> {
-        let is_known = self.views.get(&key).is_some_and(|view| (view.oldest..=self.version).contains(&version));
+    pub fn check_version(&self, project: ProjectId, version: u64) -> Result<()> {
+        let is_known = self.views.get(&project).is_some_and(|view| (view.oldest..=self.version).contains(&version));
         if is_known { Ok(()) } else { Err(expired(version)) }
     }
 
@@ -254,11 +236,12 @@ impl Collection {
     }
 
     /// Returns the objects that a view had at a checked version, in order of name, from the first name after `after`.
-    pub fn entries_at<'a>(&'a self, key: Key, version: u64, after: &'a str) -> impl Iterator<Item = &'a Arc<Entry>> {
-        let replaced = self.changes_after(version).filter(|change| change.key == key).filter_map(|change| change.old.as_ref());
+    pub fn entries_at<'a>(&'a self, project: ProjectId, version: u64, after: &'a str) -> impl Iterator<Item = &'a Arc<Entry>> {
+        let replaced =
+            self.changes_after(version).filter(|change| change.project == project).filter_map(|change| change.old.as_ref());
         let mut replaced: Vec<_> = replaced.filter(|old| old.version <= version && &*old.name > after).collect();
         replaced.order_by(|a, b| b.name.cmp(&a.name));
-        let slots = self.views.get(&key).map(|view| view.slots.range::<str, _>((Bound::Excluded(after), Bound::Unbounded)));
+        let slots = self.views.get(&project).map(|view| view.slots.range::<str, _>((Bound::Excluded(after), Bound::Unbounded)));
         let mut kept =
             slots.into_iter().flatten().map(|(_, slot)| &slot.entry).filter(move |one| one.version <= version).peekable();
         std::iter::from_fn(move || {
@@ -276,7 +259,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    const KEY: Key = Key { project: ProjectId::DEFAULT, audience: 0 };
+    const PROJECT: ProjectId = ProjectId::DEFAULT;
 
     /// Refreshes from names, UIDs and sizes, always with new fingerprints, and returns the version.
     fn refresh(pods: &mut Collection, objects: &[(&'static str, &'static str, usize)]) -> u64 {
@@ -285,8 +268,9 @@ mod tests {
             fingerprint: base::env::seed(),
             render: Box::new(move || json!({"metadata": {"name": name, "uid": uid}, "spec": "x".repeat(size)})),
         });
-        pods.begin(&CachedState::default(), [KEY].into_iter());
-        pods.update(KEY, &CachedState::default(), items.collect());
+        let namespaces = Namespaces::default();
+        pods.begin(&namespaces, [PROJECT].into_iter());
+        pods.update(namespaces.view(&admit::Actor::ROOT, Kind::Pod), items.collect());
         pods.version
     }
 
@@ -297,7 +281,7 @@ mod tests {
         let second = refresh(&mut pods, &[("a", "1", 1), ("b", "2", 0), ("c", "5", 0)]);
         let changes: Vec<_> = pods.changes_after(first).map(|change| (change.old.is_some(), change.new.is_some())).collect();
         assert_eq!(changes, [(true, true), (true, false), (false, true), (true, false)]);
-        let uids = |version, after| pods.entries_at(KEY, version, after).map(|entry| &*entry.uid).collect::<String>();
+        let uids = |version, after| pods.entries_at(PROJECT, version, after).map(|entry| &*entry.uid).collect::<String>();
         assert_eq!([uids(first, ""), uids(first, "b"), uids(second, "")], ["1234", "34", "125"]);
     }
 
@@ -306,8 +290,8 @@ mod tests {
         let mut pods = Collection::new(Kind::Pod);
         let first = refresh(&mut pods, &[("a", "1", MAX_LOG_BYTES)]);
         let second = refresh(&mut pods, &[("a", "1", 0)]);
-        assert_eq!(pods.check_version(KEY, first), Ok(()));
+        assert_eq!(pods.check_version(PROJECT, first), Ok(()));
         let third = refresh(&mut pods, &[]);
-        assert_eq!([first, second, third + 1].map(|version| pods.check_version(KEY, version).is_ok()), [false, true, false]);
+        assert_eq!([first, second, third + 1].map(|version| pods.check_version(PROJECT, version).is_ok()), [false, true, false]);
     }
 }

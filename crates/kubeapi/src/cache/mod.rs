@@ -9,21 +9,20 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use admit::access::Actor;
-use api::{ClusterState, collections::Order as _, project::ProjectId};
+use api::{collections::Order as _, project::ProjectId};
 use base::supervise::Scope;
-use kubemap::status::{self, Item, Snapshot};
+use kubemap::status::Item;
 use kubeobject::{Failure, Kind, Reason, Result};
 use serde_json::Value;
-use service::manifests::needs_redaction;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use crate::{Call, observed};
-pub use collection::{Change, Collection, Key, expired};
+use crate::Call;
+pub use collection::{Change, Collection, expired};
 pub use entry::{Entry, selectable_fields, set_version};
 
 /// A project that a request reads.
 pub struct Source {
-    pub key: Key,
+    pub project: ProjectId,
     /// The namespace, which is empty for a kind that has none.
     pub namespace: String,
     /// The caller, with its role in the project.
@@ -41,18 +40,7 @@ impl Source {
         };
         projects.retain(|(_, namespace, _)| call.target.namespace.as_ref().is_none_or(|named| named == namespace));
         projects.order_by(|a, b| a.1.cmp(&b.1));
-        let state = (kind == Kind::Event).then(|| call.services.cluster.state());
-        let sources = projects.into_iter().map(|(project, namespace, actor)| {
-            let rights =
-                state.iter().flat_map(|state| [actor.sees_all_names(state), actor.sees_all_projects(), needs_redaction(&actor)]);
-            let audience = rights.fold(0_u8, |bits, right| bits * 2 + u8::from(right));
-            Arc::new(Self { key: Key { project, audience }, namespace, actor })
-        });
-        sources.collect()
-    }
-
-    pub fn exists(&self, state: &ClusterState) -> bool {
-        self.key.project.is_default() || state.projects.get(self.key.project).is_some()
+        projects.into_iter().map(|(project, namespace, actor)| Arc::new(Self { project, namespace, actor })).collect()
     }
 }
 
@@ -89,35 +77,33 @@ impl Cache {
         let kind = call.target.resource.kind;
         let mut collection = self.lock(kind).await;
         // The state is read under the lock, so that no object gets the version of a later revision than it shows.
-        let cached = call.services.cluster.cached();
+        let namespaces = call.namespaces();
         let mut stale = Vec::new();
         for source in sources {
-            if !source.exists(&cached.state) {
+            let namespace = namespaces.view(&source.actor, kind);
+            if !namespace.exists() {
                 stale.push((Arc::clone(source), Some(Vec::new())));
-            } else if kind == Kind::Event || is_metrics(kind) {
-                stale.push((Arc::clone(source), Some(observe(call, source).await?)));
-            } else if kind == Kind::HorizontalPodAutoscaler {
-                stale.push((Arc::clone(source), Some(autoscalers(call, source, &cached.state))));
-            } else if !collection.is_current(source.key, &cached) {
+            } else if let Some(objects) = namespace.observe(&call.services).await {
+                stale.push((Arc::clone(source), Some(objects)));
+            } else if !collection.is_current(namespace) {
                 stale.push((Arc::clone(source), None));
             }
         }
-        collection.begin(&cached, sources.iter().map(|source| source.key));
+        collection.begin(&namespaces, sources.iter().map(|source| source.project));
         if stale.is_empty() {
             return Ok(collection);
         }
         if !is_metrics(kind) && !std::mem::replace(&mut collection.is_swept, true) {
             call.services.scope.job(self.clone().sweep(kind));
         }
-        let now = cluster::clock::now();
         let refreshed = Scope::blocking(move || {
             for (source, objects) in &stale {
-                let snapshot = Snapshot { state: &cached.state, project: source.key.project, namespace: &source.namespace, now };
+                let namespace = namespaces.view(&source.actor, kind);
                 let items = match objects {
                     Some(objects) => objects.iter().map(item).collect(),
-                    None => status::list(snapshot, kind),
+                    None => namespace.list(),
                 };
-                collection.update(source.key, &cached, items);
+                collection.update(namespace, items);
             }
             collection
         });
@@ -136,25 +122,6 @@ impl Cache {
 
 pub const fn is_metrics(kind: Kind) -> bool {
     matches!(kind, Kind::PodMetrics | Kind::NodeMetrics)
-}
-
-/// Returns objects that are not part of the cluster state.
-async fn observe(call: &Call, source: &Source) -> Result<Vec<Value>> {
-    let mut call = Call { actor: source.actor.clone(), ..call.clone() };
-    if call.target.resource.kind == Kind::Event {
-        // Other requests share the result.
-        call.query.clear();
-        call.target.name = None;
-        call.target.resource = Kind::Event.preferred();
-    }
-    observed::list(&call, source.key.project, &source.namespace).await
-}
-
-/// Returns a project's autoscalers with their load, which changes while the cluster state does not.
-fn autoscalers(call: &Call, source: &Source, state: &ClusterState) -> Vec<Value> {
-    let snapshot = Snapshot { state, project: source.key.project, namespace: &source.namespace, now: cluster::clock::now() };
-    let items = status::list(snapshot, Kind::HorizontalPodAutoscaler).into_iter();
-    items.map(|one| status::with_load(snapshot, (one.render)(), |job| call.services.autoscalers.status(state, job))).collect()
 }
 
 fn item(object: &Value) -> Item<'_> {

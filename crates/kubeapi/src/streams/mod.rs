@@ -6,9 +6,8 @@ mod logs;
 mod upgrade;
 
 use crate::Call;
-use api::{Name, Timestamp};
+use api::Name;
 use axum::{extract::Request, http::Method, response::Response};
-use kubemap::status::{self, Snapshot};
 use kubeobject::{
     failure::{Failure, Reason, Result},
     resource::Kind,
@@ -36,14 +35,8 @@ pub async fn serve(call: Call, request: Request) -> Result<Response> {
 }
 
 fn find_instance(call: &Call, caller: &Principal) -> Result<Instance> {
-    let (state, name) = (call.services.cluster.state(), call.target.name.as_deref().unwrap_or_default());
-    let snapshot = Snapshot {
-        state: &state,
-        project: call.actor.scope.project(),
-        namespace: call.target.namespace.as_deref().unwrap_or_default(),
-        now: Timestamp(base::env::now_millis()),
-    };
-    let pod = status::find_pod(snapshot, name).ok_or_else(|| Failure::not_found(Kind::Pod, name))?;
+    let name = call.target.name.as_deref().unwrap_or_default();
+    let pod = call.namespaces().view(&call.actor, Kind::Pod).find_pod(name).ok_or_else(|| Failure::not_found(Kind::Pod, name))?;
     let placement = pod.placement.ok_or_else(|| Failure::bad_request(format!("pod {name} does not have a host assigned")))?;
     call.services.instances().instance(&pod.workload, placement.id, caller.to_string()).map_err(failure)
 }

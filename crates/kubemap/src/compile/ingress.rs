@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use api::resource::frontend::backend::{BackendTarget, Scheme};
 use api::resource::webserver::{ANY_HOST, EXACT};
 use api::resource::{Backend, Kind, Manifest, Site, Spec, Vservice};
-use api::{Bytes, ClusterState};
+use api::{Bytes, ClusterState, Name};
 use api::{
     collections::Order as _,
     project::{ProjectId, ProjectScope},
@@ -50,6 +50,8 @@ pub struct WantedSite {
     pub secret: Option<String>,
     /// Whether an administrator has written one of the Ingresses.
     pub is_approved: bool,
+    /// The stored name of the oldest of the Ingresses.
+    pub owner: Option<Name>,
 }
 
 /// A path of an Ingress, or its default backend for one host name.
@@ -189,9 +191,18 @@ pub fn sites(state: &ClusterState, project: ProjectId) -> Sites {
     let all = state.records.in_scope(Kind::Manifest, ProjectScope::One(project));
     let mut records: Vec<_> = all.filter(|record| record.name.local().starts_with("ingress-")).collect();
     records.order_by_key(|record| record.created);
-    let manifests =
-        records.into_iter().filter_map(|record| if let Spec::Manifest(own) = &record.spec { Some(own) } else { None });
-    merge(state, project, &manifests.collect::<Vec<_>>())
+    let (names, manifests): (Vec<_>, Vec<&Manifest>) = (records.into_iter())
+        .filter_map(|record| if let Spec::Manifest(own) = &record.spec { Some((&record.name, own)) } else { None })
+        .unzip();
+    let mut sites = merge(state, project, &manifests);
+    for (name, manifest) in names.into_iter().zip(manifests) {
+        for route in routes(&manifest.document) {
+            if let Some(wanted) = sites.by_host.get_mut(route.host) {
+                wanted.owner.get_or_insert_with(|| name.clone());
+            }
+        }
+    }
+    sites
 }
 
 fn merge(state: &ClusterState, project: ProjectId, manifests: &[&Manifest]) -> Sites {

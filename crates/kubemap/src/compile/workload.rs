@@ -87,7 +87,7 @@ fn min_ready(kind: Kind, spec: &Value) -> Span {
 }
 
 fn portion(value: &Value) -> Option<Portion> {
-    number(value).map(Portion::Count).or_else(|| text(value).strip_suffix('%')?.parse().ok().map(Portion::Percent))
+    number(value).map(Portion::Count).or_else(|| Portion::parse(text(value)))
 }
 
 fn set_task(spec: &Value, definition: &mut JobDefinition) {

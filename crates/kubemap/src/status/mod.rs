@@ -12,6 +12,7 @@ mod network;
 mod pod_object;
 mod pod_status;
 mod pods;
+mod quota;
 mod revisions;
 mod snapshot;
 mod storage;
@@ -88,6 +89,7 @@ fn derived(snapshot: Snapshot<'_>, kind: Kind) -> Vec<Item<'_>> {
     match kind {
         Kind::ReplicaSet | Kind::ControllerRevision => revisions::list(snapshot, kind),
         Kind::Node => cluster::nodes(snapshot),
+        Kind::ResourceQuota | Kind::LimitRange => quota::item(snapshot, kind).into_iter().collect(),
         Kind::ServiceAccount => vec![cluster::default_account(snapshot)],
         Kind::StorageClass | Kind::IngressClass => vec![cluster::default_class(snapshot, kind)],
         Kind::Endpoints | Kind::EndpointSlice => network::endpoints(snapshot, kind),

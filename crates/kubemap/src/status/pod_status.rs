@@ -5,7 +5,6 @@ use std::net::IpAddr;
 
 use api::cluster::server::Liveness;
 use api::plan::WaitReasons;
-use api::primitives::bundle;
 use api::report::{ContainerReport, Phase};
 use api::resource::manifest::ManifestWaitCause;
 use api::spec::NetworkMode;
@@ -32,6 +31,7 @@ pub(super) struct Observed<'a> {
     is_ready: bool,
     is_lost: bool,
     was_starved: bool,
+    awaits_bundle: bool,
     host: Option<IpAddr>,
     address: Option<IpAddr>,
     /// The reason that the containers of a waiting manifest show.
@@ -75,6 +75,7 @@ impl<'a> Observed<'a> {
             seen.crash = report.last_crash.as_ref().map(|crash| (crash.at, crash.exit_code));
             seen.containers = Some(&report.containers).filter(|all| !all.is_empty());
             seen.was_starved = report.starved > 0;
+            seen.awaits_bundle = report.awaits_bundle;
         }
         let completed = workload.plan().map(|planned| planned.completed.as_slice()).unwrap_or_default();
         let done = completed.binary_search_by_key(&pod.slot, |done| done.slot).ok().map(|at| completed[at].at);
@@ -185,10 +186,8 @@ impl Containers<'_, '_> {
             return waiting(reason);
         }
         let is_up = matches!(seen.phase, Some(Phase::Running | Phase::Frozen | Phase::Stopping));
-        if let Some(message) = self.message.and_then(bundle::waiting_reason).filter(|_| !is_up) {
-            return json!({"waiting": {"reason": "CreateContainerConfigError", "message": message}});
-        }
         match (seen.phase, exit_code) {
+            _ if seen.awaits_bundle => waiting("CreateContainerConfigError"),
             _ if runs_once && (exit_code == Some(0) || self.is_initialised()) => exited(0),
             _ if own.is_none() && seen.containers.is_some() => waiting("PodInitializing"),
             _ if self.has_ended => exited(exit_code.or(seen.exit_code).unwrap_or(START_ERROR)),

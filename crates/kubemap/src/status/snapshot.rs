@@ -1,9 +1,9 @@
 //! One project's view of the cluster state, and its stored manifests.
 
 use api::object::{ObjectKind, ObjectMeta, ObjectRef, Uid};
-use api::project::{PREFIX_LEN, ProjectId, ProjectScope};
+use api::project::{ProjectId, ProjectScope};
 use api::resource::{self, Manifest, Record, Spec, Vservice};
-use api::{ClusterState, Name, Timestamp};
+use api::{ClusterState, Name, Timestamp, reader::Reader};
 use kubeobject::Kind;
 use serde_json::Value;
 
@@ -109,21 +109,7 @@ impl<'a> Snapshot<'a> {
 
     /// Returns the first line of a message, with local names and without the names of other projects' objects. Further lines
     /// quote logs, which not every reader of a status may see.
-    pub(super) fn message(self, message: &str) -> String {
-        let (mut rest, mut shown) = (message.lines().next().unwrap_or_default(), String::new());
-        while let Some(letter) = rest.chars().next() {
-            rest = match ProjectId::from_prefix(rest.as_bytes()) {
-                Some(project) if project == self.project => &rest[PREFIX_LEN..],
-                Some(_) => {
-                    shown.push_str(Name::MASKED);
-                    rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "-_./".contains(c))
-                }
-                None => {
-                    shown.push(letter);
-                    &rest[letter.len_utf8()..]
-                }
-            };
-        }
-        shown
+    pub fn message(self, message: &str) -> String {
+        Reader::of_project(self.project).translate(message.lines().next().unwrap_or_default()).into_owned()
     }
 }

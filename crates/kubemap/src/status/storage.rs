@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use api::Timestamp;
 use api::project::{self, ProjectId};
+use api::{Bytes, Timestamp, volume::anonymous::Slot};
 use kubeobject::Kind;
 use serde_json::{Value, json};
 
@@ -77,7 +77,18 @@ fn template_claim(workload: &Workload<'_>, template: &Value, slot: u32) -> (Iden
     for (key, value) in workload.spec()["selector"]["matchLabels"].as_object().into_iter().flatten() {
         set(&mut claim, &["metadata", "labels", key.as_str()], value.clone());
     }
+    if let Some(size) = enlarged_size(workload, template, slot) {
+        set(&mut claim, &["spec", "resources", "requests", "storage"], super::quota::bytes(size));
+    }
     (identity, claim)
+}
+
+/// Returns the size of a slot's volume if it is larger than its template says.
+fn enlarged_size(workload: &Workload<'_>, template: &Value, number: u32) -> Option<Bytes> {
+    let (job, source) = (workload.job?, crate::names::object(text(&template["metadata"]["name"])).ok()?);
+    let initial = job.template.containers.iter().find_map(|container| container.volume_sizes.get(source.as_str()))?;
+    let volume = Slot { job: job.name.as_str(), number }.volume(source.as_str());
+    plan::quota::slot_volume_size(workload.snapshot.state, &volume).filter(|size| size > initial)
 }
 
 /// Returns a volume for each claim of the cluster. All projects share this list, so a volume does not name its claim.

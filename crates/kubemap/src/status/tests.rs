@@ -47,6 +47,7 @@ fn placement(id: u64, revision: u32) -> Placement {
         placed: START,
         reason,
         leases: vec![],
+        power: Default::default(),
     }
 }
 

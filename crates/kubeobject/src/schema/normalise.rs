@@ -5,7 +5,7 @@ use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
 use serde_json::{Map, Value, json};
 
 use super::{Field, Flag, Shape, Type, count_struct};
-use crate::failure::{Failure, Result};
+use crate::failure::{Failure, Result, WrongType};
 use crate::quantity;
 use crate::resource::Resource;
 
@@ -97,7 +97,9 @@ impl Walk<'_> {
         };
         let (kind, version, path) = (self.resource.kind.as_str(), self.resource.version(), self.path.concat());
         let place = path.strip_prefix('.').unwrap_or("the body");
-        Failure::bad_request(format!("{kind} in version {version:?} cannot be handled as a {kind}: {place} must be {expected}"))
+        let message = format!("{kind} in version {version:?} cannot be handled as a {kind}: {place} must be {expected}");
+        let wrong = WrongType { field: place.to_owned(), expected, expects_string: matches!(shape, Shape::String) };
+        Failure { wrong_type: Some(Box::new(wrong)), ..Failure::bad_request(message) }
     }
 }
 

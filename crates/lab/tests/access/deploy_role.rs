@@ -66,5 +66,5 @@ fn a_copied_configuration_gives_no_layer_access(lab: &Lab, token: &str, admin: &
     let put = ["-X", "PUT", "-H", MANIFEST_TYPE, "--data-binary", &forged.to_string(), &format!("{own}/manifests/forged")];
     assert_eq!(curl(lab, token, &put).0, 201);
     let out = lab.roost(&words("run --rm team/web:forged /key"));
-    assert!(out.stderr.contains("is not what the image's configuration says"), "{out}");
+    assert!(out.stderr.contains("does not match the image's configuration"), "{out}");
 }

@@ -129,7 +129,10 @@ fn check_user_roles(lab: &Lab, admin: &str) {
         let (statuses, bodies) = send_calls(lab, &add_context(lab, role, &format!("--user {role}")), &calls);
         assert_eq!(bodies.contains(CANARY), table["secrets"][column] == "yes", "{role}");
         for (Call { method, url, verb, .. }, status) in calls.iter().zip(statuses) {
-            assert_eq!(status == 403, table[verb.as_str()][column] == "no", "{role}: {method} {url} got {status}");
+            // An owner reads one project's entries, but a verification covers the whole log.
+            let cell = table[verb.as_str()][column];
+            let is_denied = cell == "no" || cell == "own" && url.contains("/v1/audit/verify");
+            assert_eq!(status == 403, is_denied, "{role}: {method} {url} got {status}");
         }
     }
     laptop(lab, "--context operator exec web/1 true").run().assert_code(0);

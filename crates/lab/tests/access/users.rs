@@ -21,7 +21,11 @@ fn a_user_works_in_one_project_until_the_role_ends() {
         assert!(!alice(line).run().assert_code(0).stdout.contains("foreign"), "{line}");
     }
     assert!(alice("whoami").run().assert_code(0).stdout.contains("shop=deployer"));
-    assert_fails(laptop(&lab, "--context alice ls").run(), api::Kind::NotFound.exit_code().into(), "no project default");
+    assert_fails(
+        laptop(&lab, "--context alice --project default ls").run(),
+        api::Kind::NotFound.exit_code().into(),
+        "no project default",
+    );
 
     let sleeps = || lab.processes("s1").iter().any(|process| process.argv == ["sleep", "4321"]);
     let watch = alice("events -f").start();

@@ -176,8 +176,10 @@ fn a_server_lists_its_containers_shows_their_logs_and_runs_commands_in_them() {
     lab.ok(&["run", "-d", "--name", "s2:own", "--label", "a=b", "tiny", "/bin/sh", "-c", "echo hello; exec sleep 600"]);
     lab.ok(&words("create --name s2:idle tiny /bin/true"));
     let list = || serde_json::from_str::<Vec<ContainerView>>(&run_on(lab, "s2", "ls s2: -o json").assert_code(0).stdout).unwrap();
-    let expected: Vec<_> =
-        list().into_iter().map(|view| ContainerView { created: None, revision: 0, metadata: None, ..view }).collect();
+    let expected: Vec<_> = list()
+        .into_iter()
+        .map(|view| ContainerView { created: None, revision: 0, metadata: None, diagnosis: None, ..view })
+        .collect();
     lab.sandbox(&["kill", "s1"]).run().assert_code(0);
 
     let listed = run_on(lab, "s2", "ls").assert_code(0);

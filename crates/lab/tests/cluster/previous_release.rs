@@ -1,34 +1,15 @@
 //! Tests a cluster in the middle of an upgrade: the manager is new, and s2 runs an earlier release.
 
-use lab::{Lab, command_line::ok, eventually};
+use lab::{
+    Lab,
+    command_line::ok,
+    eventually,
+    release::{FIRST, PREVIOUS, Release, install},
+};
 use nix::sys::signal::Signal;
-use std::{fs, path::Path, time::Duration};
+use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A release that `.ci/release` builds from its commit.
-pub struct Release {
-    commit: &'static str,
-    /// The format of its stored data.
-    pub format: u32,
-}
-
-pub const FIRST: Release = Release { commit: "befae8b", format: 1 };
-pub const PREVIOUS: Release = Release { commit: "972971a0", format: 4 };
-
-impl Release {
-    pub fn binary(&self) -> String {
-        let file = format!("{}/releases/{}/roost", env!("CARGO_TARGET_TMPDIR"), self.commit);
-        assert!(Path::new(&file).exists(), "{file} is missing: run `make releases`");
-        file
-    }
-}
-
-/// Replaces a binary that may be running, as a package does.
-pub fn install(from: impl AsRef<Path>, to: &Path) {
-    fs::copy(from, to.with_extension("new")).unwrap();
-    fs::rename(to.with_extension("new"), to).unwrap();
-}
 
 /// Scales the job `web`, and waits until both servers resolve its instances and s2 forwards its port.
 #[track_caller]

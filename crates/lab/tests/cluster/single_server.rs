@@ -100,7 +100,10 @@ fn up_run_curl_down() {
         assert!(during.difference(&before).any(|line| line.starts_with(kind)), "nothing of {kind} while it runs\n{out}");
     }
     assert!(section(&out, "down").starts_with("exit 0\n"), "{out}");
-    assert_eq!(section_lines(&out, "after"), before, "{out}");
+    // The namespace inherits the mounts of other tests, and loses one when that test deletes the directory.
+    let is_deleted = |line: &str| line.strip_prefix("mount ").is_some_and(|path| !Path::new(path).exists());
+    let after = section_lines(&out, "after");
+    assert!(after.is_subset(&before) && before.difference(&after).all(|line| is_deleted(line)), "{out}");
     assert!(section(&out, "again").starts_with("web\nexit 0\nexit 0\n"), "{out}");
     let forced = section_lines(&out, "forced");
     let left: Vec<_> = forced.difference(&before).filter(|line| !line.starts_with("exit ")).collect();

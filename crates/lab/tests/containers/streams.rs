@@ -240,7 +240,7 @@ fn idle_streams_never_block_containers_or_dns() {
             opened += some.len();
             some.retain_mut(|one| match one.rejection() {
                 Some(why) => {
-                    full |= why.contains("end some first") || why.contains("end one of them first");
+                    full |= why.contains("end some first") || why.contains("detach one first");
                     false
                 }
                 None => true,
@@ -262,7 +262,7 @@ fn idle_streams_never_block_containers_or_dns() {
     let refused = lab.fails(&["exec", "c1", "--", "/bin/true"], 4);
     assert_eq!(
         refused.stderr,
-        "error: 128 commands run in containers for root on this server, and no more may: end some first\n"
+        "error: 128 commands run in containers for root on this server, which is the limit: end some first\n"
     );
     drop(held);
     eventually(TIMEOUT, "exec is accepted again", || lab.roost(&["exec", "c1", "--", "/bin/true"]).code == 0);

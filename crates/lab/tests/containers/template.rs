@@ -251,7 +251,7 @@ fn the_containers_of_a_pod_start_in_order() {
     eventually(TIMEOUT, "neighbours reach each other", || instances.iter().all(|one| logged(one, "side") == "tiny\n"));
     // Invalid templates are rejected before anything is created.
     let mut wrong = template("sleep 600", &json!({"init_container": true}), &json!({}));
-    assert!(create_rejected(&lab, "x", &wrong).contains("put init containers behind it"));
+    assert!(create_rejected(&lab, "x", &wrong).contains("list init containers after it"));
     wrong["containers"] = json!([container("main", SERVE, &json!({})), container("early", "true", &up),]);
     wrong["containers"][1]["init_container"] = true.into();
     assert!(create_rejected(&lab, "x", &wrong).contains("init container early has health checks or probes"));

@@ -193,5 +193,5 @@ fn a_dangling_symlink_can_be_a_mount_target() {
     let out = shell(&lab, &format!("docker run --rm {flags} linked sh -c 'touch /nowhere/data/x; cat /etc/localtime'")).run();
     assert_eq!(out.assert_code(0).stdout, "UTC\n");
     let refused = shell(&lab, "docker run --rm -w /link/new linked pwd").run().assert_code(125).stderr;
-    assert!(refused.contains("/link is a link that leads to nothing"), "{refused}");
+    assert!(refused.contains("/link is a symbolic link whose target does not exist"), "{refused}");
 }

@@ -100,6 +100,7 @@ const PROSE: &[&str] = &[
     "docs/performance.md",
     "docs/pods.md",
     "docs/reference/commands.md",
+    "docs/reference/compose-differences.md",
     "docs/reference/compose-keys.md",
     "docs/reference/files.md",
     "docs/reference/flat-commands.md",

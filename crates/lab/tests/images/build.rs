@@ -341,7 +341,7 @@ fn downloads_are_verified_and_unpacked_only_on_request() {
     let shop = shop.file("file.txt", "two");
     assert_eq!(folder.build(&lab, &[]).stderr.matches("(cached)").count(), 1, "the downloaded file has changed");
     let out = folder.build_fails(&lab, &["--no-cache"], 2);
-    assert!(out.stderr.contains("Dockerfile line 2: ") && out.stderr.contains("is not what its checksum says"), "{out}");
+    assert!(out.stderr.contains("Dockerfile line 2: ") && out.stderr.contains("does not match its checksum"), "{out}");
     fs::remove_file(shop.0.join("file.txt")).unwrap();
     let out = folder.build_fails(&lab, &[], 1);
     assert!(out.stderr.contains("Dockerfile line 3: ") && out.stderr.contains("404"), "{out}");
@@ -481,4 +481,15 @@ fn a_recipe_becomes_an_app_or_a_system() {
     folder.build(&lab, &["-t", "whole", "--type", "system"]);
     assert_eq!(lab.json(&["image", "show", "whole"])["config"]["kind"], "system");
     assert!(fs::metadata(folder.0.join("page")).unwrap().size() > 0);
+}
+
+#[test]
+fn a_build_is_limited_to_half_of_the_free_quota() {
+    let lab = Lab::with_tiny(1);
+    lab.ok(&["project", "set", "default", "--memory", "128M"]);
+    let text = "FROM tiny\nRUN /bin/busybox dd if=/dev/zero of=/dev/null bs=80M count=1\n";
+    let folder = BuildDir::new(&lab, "large").file("Dockerfile", text);
+    lab.fails(&["build", &folder.path()], 1);
+    lab.fails(&["build", &folder.path(), "--memory", "129M"], 4);
+    lab.ok(&["build", &folder.path(), "--memory", "128M"]);
 }

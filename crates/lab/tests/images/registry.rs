@@ -335,7 +335,7 @@ fn uploads_can_be_chunked_and_resumed() {
     };
     let first = piece("hello, ", "0-6").assert_status(202);
     assert_eq!((first.header("Range"), first.header("Location")), (Some("0-6"), Some(place.as_str())));
-    assert!(piece("world", "8-12").assert_error(416, "BLOB_UPLOAD_INVALID").contains("the next one is 7"));
+    assert!(piece("world", "8-12").assert_error(416, "BLOB_UPLOAD_INVALID").contains("continues at byte 7"));
     piece("world", "7-99").assert_error(416, "BLOB_UPLOAD_INVALID");
     // A client that lost its connection can query the upload's progress, even after the agent has restarted.
     let agent = fixture.lab.roost_process("s1", "agent").unwrap();

@@ -190,7 +190,7 @@ fn ports_in_use_on_the_server_are_rejected(lab: &Lab) {
     let page = || lab.exec_on(OUTSIDE, &["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "http://10.200.0.2:9100/"]).run();
     eventually(TIMEOUT, "the server's own program answers", || page().text() == "404");
     let before = lab.containers();
-    let own = ["7443", "7444", "7445", "7443/udp", "4789/udp", "51820/udp"].map(|port| (port, "Roost's own"));
+    let own = ["7443", "7444", "7445", "7443/udp", "4789/udp"].map(|port| (port, "Roost's own"));
     for (port, who) in own.into_iter().chain([("9100", "busybox"), ("9100/udp", "perl")]) {
         let (number, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
         let publish = format!("{number}:80/{protocol}");

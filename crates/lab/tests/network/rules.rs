@@ -87,7 +87,7 @@ fn a_rule_can_cover_one_port_and_deny_overrides_allow() {
     assert!(lab.fails(&["network", "delete", "empty"], 4).stderr.contains("empty-vxlan"));
     for (words, code, why) in [
         (&["allow", "vxlan", "blue"][..], 3, "no network blue"),
-        (&["allow", "vxlan", "vxlan"], 2, "between two networks"),
+        (&["allow", "vxlan", "vxlan"], 2, "two different networks"),
         (&["allow", "vxlan", "routed", "0"], 2, "1 to 65535"),
         (&["allow", "vxlan", "routed", "http"], 2, "5432 or 53/udp"),
         (&["allow", "vxlan", "safe"], 4, "one encrypts its traffic"),

@@ -27,7 +27,7 @@ fn a_container_gets_a_static_address_and_keeps_its_files() {
     assert!(lab.ok(&["exec", "client", "cat", "/etc/hosts"]).stdout.contains("10.9.0.60"));
     for (line, code, why) in [
         ("ip set web 10.0.2.50", 2, "use one of 10.0.1.0/24"),
-        ("ip set web 10.0.1.1", 2, "the network's own"),
+        ("ip set web 10.0.1.1", 2, "reserved by the network"),
         ("ip set web 10.9.0.60", 4, "taken by client"),
         ("ip set web 10.8.0.5 --network red", 3, "not in network red"),
         ("ip set client 10.0.2.5 --network default", 3, "not in network default"),

@@ -126,6 +126,8 @@ impl Application {
             fs::set_permissions(&path, fs::Permissions::from_mode(if content.starts_with(b"#!") { 0o755 } else { 0o644 }))
                 .unwrap();
         }
+        // A service that is not root writes here.
+        fs::set_permissions(self.directory(lab).join("public"), fs::Permissions::from_mode(0o777)).unwrap();
     }
 
     fn compose(&self, lab: &Lab, args: &[&str]) -> Output {
@@ -159,7 +161,9 @@ fn run(lab: &Lab, applications: &[Application]) {
     applications.iter().for_each(|application| drop(application.compose(lab, &words("up -d")).assert_code(0)));
     let changed: Vec<String> =
         processes().into_iter().filter(|(name, own)| before.get(name) != Some(own)).map(|(name, _)| name).collect();
-    assert_eq!(changed, ["site-proxy/1"]);
+    // Each `up` also runs the one-off services again.
+    let is_applied = |name: &&str| applications.iter().any(|application| name.starts_with(application.name));
+    assert_eq!(changed, Vec::from_iter(["blog-migrate/1", "queue-setup/1", "site-proxy/1"].into_iter().filter(is_applied)));
     site.assert_works(lab, &site.output.replace("=1", "=2"));
 
     let once = site.compose(lab, &["run", "--rm", "proxy", "sh", "-c", "wget -qO- http://web/; exit 3"]).assert_code(3);

@@ -2,7 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+mod addresses;
 mod compose;
+mod compose_edits;
+mod compose_lifecycle;
+mod directories;
+mod docker_recordings;
 mod files;
 mod logs;
 mod names;

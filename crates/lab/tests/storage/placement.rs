@@ -1,7 +1,7 @@
 //! Tests the directories and files of a server that containers mount.
 
 use lab::Lab;
-use std::fs;
+use std::{fs, path::Path};
 
 #[test]
 fn bind_sources_outlive_their_container_and_are_remounted_when_replaced() {
@@ -32,5 +32,9 @@ fn bind_sources_outlive_their_container_and_are_remounted_when_replaced() {
     lab.ok(&["start", "c2"]);
     assert_eq!(lab.ok(&["exec", "c2", "cat", "/etc/conf"]).stdout, "late");
     lab.ok(&["rm", "-f", "c1", "c2"]);
-    assert_eq!((mounts(), fs::read_to_string(folder.join("file")).unwrap()), (before, "second".to_owned()));
+    // The server inherits the mounts of other tests, and loses one when that test deletes the directory.
+    let after = mounts();
+    let is_deleted = |line: &str| !after.contains(line) && !Path::new(line.split(' ').nth(1).unwrap()).exists();
+    assert_eq!(after.lines().collect::<Vec<_>>(), before.lines().filter(|line| !is_deleted(line)).collect::<Vec<_>>());
+    assert_eq!(fs::read_to_string(folder.join("file")).unwrap(), "second");
 }

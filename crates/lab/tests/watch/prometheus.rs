@@ -101,6 +101,7 @@ fn metric_names(text: &str) -> BTreeSet<&str> {
 }
 
 fn names_are_clean_and_documented(lab: &Lab) {
+    ok(lab, "project set default --instances 1000");
     let pages = ["metrics", "metrics s1", "metrics s2"].map(|line| ok(lab, line).stdout);
     for page in &pages {
         let checked = host_command(&["promtool", "check", "metrics"]).stdin(page.as_str()).run().assert_code(0);
@@ -124,7 +125,7 @@ fn values_are_correct(lab: &Lab) {
         "container_memory_rss{name='whole'} > 0",
         "sum(container_threads{roost_job='web'}) == 2",
         "roost_job_instances{name='web',state='running'} == 2",
-        "count(roost_job_instances{name='web'} == 0) == 16",
+        "count(roost_job_instances{name='web'} == 0) == 17",
         "roost_api_requests_total{operation='server_metrics',code='404'} == 1",
         "800 < (roost_certificate_expiry_timestamp_seconds{host='a.example'} - time()) / 86400 < 826",
     ] {

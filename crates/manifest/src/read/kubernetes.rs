@@ -164,10 +164,9 @@ fn normalised(resource: &Resource, document: Value, node: &Node, subject: &str) 
     let refuse = |path: &str, why: &str| node.position(&steps(path)).error(sanitise_message(format!("{subject}: {why}")));
     let mut document = convert::to_preferred(resource, document).map_err(|failure| refuse("spec", &failure.message))?;
     let unknown = schema::normalise(resource.kind.preferred(), &mut document).map_err(|failure| {
-        // The message ends as in `: spec.replicas must be a 32-bit integer`.
-        let why = failure.message.split_once(": ").map_or(failure.message.as_str(), |(_, why)| why);
-        let error = refuse(why.split(' ').next().unwrap_or_default(), why);
-        if why.ends_with("must be a string") { error.hint("put the value in quotes") } else { error }
+        let Some(wrong) = failure.wrong_type else { return refuse("", &failure.message) };
+        let error = refuse(&wrong.field, &format!("{} must be {}", wrong.field, wrong.expected));
+        if wrong.expects_string { error.hint("put the value in quotes") } else { error }
     })?;
     unknown.first().map_or(Ok(document), |path| Err(unknown_field(resource.kind, path, node, subject)))
 }

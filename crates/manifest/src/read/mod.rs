@@ -263,7 +263,7 @@ impl Loader<'_> {
 fn unknown_section(key: &str, node: &Node) -> Error {
     let error = node.at.error(format!("the file has the unknown key {}", node.at.quote(key)));
     match key {
-        "name" => error.hint("did you mean stack?"),
+        "name" => error.did_you_mean(&["stack"]),
         "services" | "include" => error.hint("a stack has either Compose files or stack files, not both"),
         "shares" | "pools" => error.hint("shares and pools are not part of stacks; see: roost share add, roost pool add"),
         _ => error.suggest(key, sections().iter().map(|section| section.key).chain([NAME_KEY])),

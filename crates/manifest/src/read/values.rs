@@ -115,8 +115,8 @@ fn unknown_key(key: &str, node: &Node, fields: &[Field], subject: &str) -> Error
     let synonym = SYNONYMS.iter().find(|(other, own)| *other == key && known().any(|known| known == *own));
     let parent = fields.iter().find(|field| field.shape.fields().iter().any(|inner| inner.key == key));
     match (synonym, parent) {
-        (Some((_, own)), _) => error.hint(format!("did you mean {own}?")),
-        (None, Some(parent)) => error.hint(format!("did you mean {key} under {}?", parent.key)),
+        (Some((_, own)), _) => error.did_you_mean(&[*own]),
+        (None, Some(parent)) => error.did_you_mean(&[format!("{key} under {}", parent.key)]),
         (None, None) => error.suggest(key, known()),
     }
 }
@@ -182,7 +182,7 @@ fn word(node: &Node, words: &[String], variants: &Record, subject: &str) -> Resu
     }
     let all: Vec<_> = words.iter().cloned().chain(variants.fields.iter().map(|field| format!("{{{}: …}}", field.key))).collect();
     let error = wrong(node, subject, &format!("one of {}", all.join(", ")));
-    Err(Error { hint: suggest::did_you_mean(&suggest::similar(&given, words.iter().map(String::as_str))), ..error })
+    Err(Error { hint: None, ..error }.did_you_mean(&suggest::similar(&given, words.iter().map(String::as_str))))
 }
 
 fn short(node: &Node, form: &Form, long: Option<&Shape>, subject: &str) -> Result<Value> {

@@ -6,10 +6,6 @@ use super::{Encoding, Field, Form, Implied, Origin, Record, Shape, forms};
 use api::{resource::frontend::https::LETS_ENCRYPT, spec::Follow};
 use serde_json::{Value, json};
 
-/// The start of the image name that stands for the image which Roost builds for an app of its catalogue, as in `store nginx`. The
-/// caller of [`crate::load`] replaces such names, and [`crate::export`] leaves them out.
-pub const DEFAULT_IMAGE_PREFIX: &str = "store ";
-
 /// Returns the shape of a string with this JSON Schema format.
 pub fn text(format: Option<&str>) -> Shape {
     match format {
@@ -102,18 +98,11 @@ pub fn field(owner: &str, field: Field) -> Option<Field> {
 fn implied(owner: &str, key: &str) -> Option<Implied> {
     let implied: Implied = match (owner, key) {
         ("Account" | "FloatingIp", "password") | ("Db", "replication") => |_| Some(json!({})),
-        ("Db", "image") => |db| Some(default_image(if db["engine"] == "mysql" { "mariadb" } else { "postgresql" })),
         ("Db", "databases") => databases_of_users,
         ("Db", "tls") => |_| Some(json!({"mode": "on"})),
         ("DbTls", "mode") => |_| Some(json!("on")),
-        ("FloatingIp", "image") => |_| Some(default_image("keepalived")),
-        ("Lb", "image") => |lb| match lb["engine"].as_str().unwrap_or("haproxy") {
-            "l4" => Some(Value::Null),
-            engine => Some(default_image(engine)),
-        },
         ("Lb", "port") => |_| Some(json!(80)),
         ("Lb", "protocol") => |lb| Some(json!(if lb["engine"] == "l4" { "tcp" } else { "http" })),
-        ("Webserver", "image") => |_| Some(default_image("nginx")),
         ("Webserver", "publish") => |_| Some(json!([{"host": 80, "container": 80}, {"host": 443, "container": 443}])),
         ("Webserver", "server") => |webserver| webserver["servers"].get(0).cloned(),
         ("Acme", "url") => |_| Some(json!(LETS_ENCRYPT)),
@@ -122,10 +111,6 @@ fn implied(owner: &str, key: &str) -> Option<Implied> {
         _ => return None,
     };
     Some(implied)
-}
-
-fn default_image(app: &str) -> Value {
-    json!({"name": format!("{DEFAULT_IMAGE_PREFIX}{app}")})
 }
 
 fn databases_of_users(db: &Value) -> Option<Value> {

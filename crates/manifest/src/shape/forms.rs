@@ -6,7 +6,7 @@ use api::{
     Bytes, Cpu, Name, Percent, Span,
     backup::Subject,
     resource::{Backend, DbClient, db::TlsMode},
-    spec::{Condition, HostEntry, Mount, Protocol, PublishedPort, validate::is_volume_name},
+    spec::{Condition, HostEntry, Mount, Portion, PublishedPort, validate::is_volume_name},
 };
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
@@ -50,10 +50,7 @@ pub const TARGET_PORT: Form = Form {
 };
 pub const PORTION: Form = Form {
     expected: "a number of instances, or a percentage such as 25%",
-    parse: |text| match text.strip_suffix('%') {
-        Some(percent) => Some(json!({"percent": percent.parse::<u32>().ok()?})),
-        None => Some(json!({"count": text.parse::<u32>().ok()?})),
-    },
+    parse: |text| Some(json!(Portion::parse(text)?)),
     print: |value| value.get("count").map(Value::to_string).or_else(|| Some(format!("{}%", value.get("percent")?))),
 };
 pub const MODE: Form = Form {
@@ -183,27 +180,10 @@ fn print_bytes(value: &Value) -> Option<String> {
     Some(unit.map_or_else(|| bytes.to_string(), |(unit, bits)| format!("{}{unit}", bytes >> bits)))
 }
 
-/// Returns the first port and the length of a range such as `8000-8010`.
-fn parse_range(text: &str) -> Option<(u16, u16)> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let (first, last) = (first.parse::<u16>().ok().filter(|port| *port > 0)?, last.parse::<u16>().ok()?);
-    Some((first, last.checked_sub(first)? + 1))
-}
-
 /// Parses a published port. Unlike `--publish 80`, a port without a host port is never moved to a free one, so that a file always
 /// means the same.
 fn parse_port(text: &str) -> Option<Value> {
-    let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let protocol = Protocol::deserialize(&json!(protocol)).ok()?;
-    let (address, host, container) = match ports.split(':').collect::<Vec<_>>()[..] {
-        [port] => (None, port, port),
-        [host, container] => (None, host, container),
-        [address, host, container] => (Some(address.parse::<Ipv4Addr>().ok()?), host, container),
-        _ => return None,
-    };
-    let ((host, count), (container, container_count)) = (parse_range(host)?, parse_range(container)?);
-    let address = address.filter(|address| !address.is_unspecified());
-    (count == container_count).then(|| json!(PublishedPort { host, container, count, protocol, address }))
+    Some(json!(text.parse::<PublishedPort>().ok()?.with_default_host_port()))
 }
 
 fn print_port(value: &Value) -> Option<String> {

@@ -5,7 +5,6 @@ mod convert;
 mod forms;
 mod sections;
 
-pub use adjust::DEFAULT_IMAGE_PREFIX;
 pub use sections::{ANNOTATIONS, LABELS, Section, pod, sections};
 
 use serde_json::Value;

@@ -38,7 +38,8 @@ fn defaults_follow_the_command_line() {
     let scopes = ["job/web", "job/pod", "container/cache"].map(|path| spec(&stack, path)["template"]["stack"].clone());
     assert_eq!(scopes, [json!({"name": "shop"}), Value::Null, Value::Null]);
     let db = spec(&stack, "db/main");
-    assert_eq!([&db["image"]["name"], &db["tls"]["mode"], &db["databases"][0]], ["store postgresql", "on", "shop"]);
+    assert_eq!([&db["tls"]["mode"], &db["databases"][0]], ["on", "shop"]);
+    assert_eq!(db["image"]["name"].as_str().unwrap_or_default(), "");
     assert_eq!((&spec(&stack, "lb/front")["port"], &spec(&stack, "lb/kernel")["image"]), (&json!(80), &Value::Null));
     assert_eq!(spec(&stack, "webserver/edge")["publish"][1]["host"], 443);
 }

@@ -133,9 +133,9 @@ pub struct PodAssignment {
     pub leases: Vec<Lease>,
     /// The desired lifecycle state of the pod.
     pub wanted: Wanted,
-    /// The desired power state of a standalone container: on, off or frozen. Always on for a job's instance.
+    /// The desired power state: on, off or frozen. A job's instance is always on unless it is persistent.
     pub power: Power,
-    /// The number of restarts requested for a standalone container.
+    /// The number of restarts requested for a standalone container or a persistent instance.
     pub restarts: u32,
     /// The grace period for stopping the pod, if it overrides the template's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -265,6 +265,9 @@ pub struct NameTable {
     /// while it has no address, and has the addresses of instances that are not ready while it has no others.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stacks: BTreeMap<Name, BTreeMap<String, Vec<Ipv4Addr>>>,
+    /// The addresses that the names of each stack have had, each with the address that its connections go to now.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub redirects: StackRedirects,
     /// The records of all virtual services, even in a partial table. Absent if queries for `cluster.local` are forwarded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<BTreeMap<Name, vservices::VserviceNames>>")]
@@ -277,6 +280,9 @@ pub struct NameTable {
     #[serde(skip)]
     pub clients: Option<Arc<DnsClients>>,
 }
+
+/// The present address for each former address of a service, by stack.
+pub type StackRedirects = BTreeMap<Name, BTreeMap<Ipv4Addr, Ipv4Addr>>;
 
 /// A pod that resolves the names of a stack.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -19,6 +19,8 @@ pub const NAMES: &str = "names";
 pub const FILES: &str = "files";
 /// The section for volumes.
 pub const VOLUMES: &str = "volumes";
+/// The key in the report of [`VOLUMES`] that has the size limits of slots' volumes, by name. No volume can have this name.
+pub const SLOT_VOLUME_SIZES: &str = ".sizes";
 /// The section for shares and pools.
 pub const SHARES: &str = "shares";
 /// The section for the images of the server's pods.
@@ -98,6 +100,7 @@ impl Assignment {
                 self.network != other.network
                     || self.networks != other.networks
                     || self.routes != other.routes
+                    || self.names.redirects != other.names.redirects
                     || self.allow_lists().ne(other.allow_lists())
             }
             NAMES => self.names != other.names || self.network != other.network,
@@ -123,7 +126,7 @@ impl Assignment {
 
     fn image_digests(&self) -> BTreeSet<&str> {
         let containers = self.templates.values().flat_map(|template| &template.containers);
-        containers.filter_map(|container| container.image.digest.as_deref()).collect()
+        containers.flat_map(|container| container.images()).filter_map(|image| image.digest.as_deref()).collect()
     }
 }
 

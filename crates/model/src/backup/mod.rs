@@ -12,7 +12,7 @@ pub use restore_point::{Point, ResticSnapshot, Series};
 pub use retention::{Hold, Loss, Period};
 pub use stats::VolumeStats;
 
-use crate::{Bytes, Error, Name, Result, Span, Timestamp};
+use crate::{Bytes, Error, Name, Result, Span, Timestamp, reader::content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
@@ -159,6 +159,7 @@ pub struct Outcome {
     /// A summary of what was done.
     pub summary: Option<String>,
     /// The error, if the operation failed.
+    #[serde(serialize_with = "content::error_with_logs")]
     pub error: Option<Error>,
     /// Warnings about data that was skipped or needs attention, although the operation succeeded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -118,7 +118,7 @@ impl Point {
     /// Returns the restore point with this id. Without an id, returns the newest, unless it is incomplete or the points come from
     /// several clusters.
     pub fn choose(all: &[Self], id: Option<&str>) -> Result<Self> {
-        let newest = all.last().ok_or_else(|| Error::not_found("the repository has no restore point of this"))?;
+        let newest = all.last().ok_or_else(|| Error::not_found("the repository has no matching restore point"))?;
         let error = match id {
             Some(id) => match all.iter().find(|point| point.id == id) {
                 Some(point) => return Ok(point.clone()),

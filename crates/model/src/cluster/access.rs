@@ -18,7 +18,7 @@ const FINGERPRINT_LEN: usize = 64;
 const HOST_MAX: usize = 253;
 
 /// The permissions of a caller. A token without a user is `admin`, `auditor`, `read`, `metrics` or `deploy:<job>`. A user's token
-/// is `user`, or is limited to `viewer`, `operator`, `deployer`, `owner` or `auditor`.
+/// is `user`, or is limited to `viewer`, `operator`, `deployer`, `owner`, `auditor` or `deploy:<job>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 #[schemars(extend(
@@ -31,7 +31,7 @@ pub enum Role {
     Read,
     /// Access to the endpoints that Prometheus needs.
     Metrics,
-    /// Permission to push images for this job and to upgrade it.
+    /// Permission to push images for this job or stack, and to deploy it. The manager stores the name with its project.
     Deploy(Name),
     /// Read access to the audit log and to all projects, without secret values.
     Auditor,
@@ -47,8 +47,16 @@ impl Role {
         match (self, other) {
             (Self::User, _) => true,
             (Self::Project(own), Self::Project(other)) => own >= other,
+            (Self::Project(own), Self::Deploy(_)) => *own >= ProjectRole::Deployer,
             _ => self == other,
         }
+    }
+
+    /// Returns the role as users see it, without a project's prefix.
+    #[must_use]
+    pub fn local(&self) -> Self {
+        let Self::Deploy(target) = self else { return self.clone() };
+        Self::Deploy(target.local().parse().unwrap_or_else(|_| target.clone()))
     }
 }
 
@@ -174,6 +182,12 @@ impl ApiGrant {
 pub struct ApiToken {
     /// The token's role and scope.
     pub grant: ApiGrant,
+    /// The project of a `deploy` role, unless it is the default one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+    /// Whether a `deploy` role names a stack instead of a job.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stack: bool,
     /// When a request last used the token.
     pub last_used: Option<Timestamp>,
     /// The connection link for `roost context add`. Present only in the response that creates the token.

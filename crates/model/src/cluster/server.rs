@@ -6,6 +6,7 @@ use crate::{
         name::Name,
         quantity::{Bytes, Cpu, Timestamp},
     },
+    reader::content,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -42,7 +43,7 @@ pub struct ServerSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cordoned: bool,
     /// Labels for placement constraints.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::user_text")]
     pub labels: BTreeMap<String, String>,
     /// The SHA-256 of the public key in the server's certificate, in hex. Only this key authenticates as the server.
     pub key_fingerprint: String,

@@ -109,9 +109,28 @@ pub enum Reason {
     RevisionTooOld,
     /// The calling agent runs on a clone of its server's disk.
     Cloned,
+    /// The manager answers, but has no quorum.
+    NoQuorum,
+    /// The object has changed since the client read it. Read it again before repeating the request.
+    Outdated,
+    /// An operation failed or was cancelled, and some of its steps could not be undone.
+    NotUndone,
+    /// An instance of a job failed, and the job tries again.
+    Retrying,
     /// A reason added by a later version.
     #[serde(other)]
     Unknown,
+}
+
+/// The part of a request that an error is about.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RequestPart {
+    /// The kind of the object in a stack, such as `backup`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
+    /// The line of the command that failed in a Dockerfile or recipe.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line: Option<u32>,
 }
 
 /// A user-facing error: a kind, a one-sentence message, details and a hint.
@@ -127,14 +146,20 @@ pub struct Error {
     /// A suggestion for what to do next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
+    /// Whether `hint` proposes other spellings of a name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub misspelt: bool,
     /// A machine-readable cause, for cases where the kind is not specific enough.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
+    /// The part of the request that caused the error, if the request has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part: Option<Box<RequestPart>>,
 }
 
 impl Error {
     pub fn new(kind: Kind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), details: Vec::new(), hint: None, reason: None }
+        Self { kind, message: message.into(), details: Vec::new(), hint: None, misspelt: false, reason: None, part: None }
     }
     /// Creates an error for an operation that was attempted and failed.
     pub fn failed(message: impl Into<String>) -> Self {
@@ -173,13 +198,18 @@ impl Error {
     /// Sets the suggestion for what to do next.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
-        self.hint = Some(hint.into());
+        (self.hint, self.misspelt) = (Some(hint.into()), false);
         self
     }
     /// Sets the machine-readable reason.
     #[must_use]
     pub fn with_reason(self, reason: Reason) -> Self {
         Self { reason: Some(reason), ..self }
+    }
+    /// Sets the part of the request that caused the error.
+    #[must_use]
+    pub fn with_part(self, part: RequestPart) -> Self {
+        Self { part: Some(Box::new(part)), ..self }
     }
     /// Creates an error with one detail line for each error in the `source` chain.
     pub fn from_chain(kind: Kind, message: impl Into<String>, source: &dyn std::error::Error) -> Self {

@@ -60,25 +60,27 @@ pub fn similar<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<
     ranked.into_iter().take_while(|(rank, _)| Some(*rank) == best).take(SUGGESTIONS_MAX).map(|(_, other)| other).collect()
 }
 
-/// Returns a hint that suggests these words, or `None` if there are none.
-pub fn did_you_mean(words: &[&str]) -> Option<String> {
-    (!words.is_empty()).then(|| format!("did you mean {}?", words.join(", ")))
-}
-
 impl Error {
+    /// Sets a hint that proposes these words. If there are none, the hint is unchanged.
+    #[must_use]
+    pub fn did_you_mean(self, words: &[impl std::borrow::Borrow<str>]) -> Self {
+        if words.is_empty() {
+            return self;
+        }
+        Self { hint: Some(format!("did you mean {}?", words.join(", "))), misspelt: true, ..self }
+    }
+
     /// Sets the hint to the known names that are close to `name`, or else to a list of the known names. If `known` is empty, the
     /// hint is unchanged.
     #[must_use]
     pub fn suggest<'a>(self, name: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
         let known: Vec<&str> = known.into_iter().filter(|other| ProjectId::of(name).owns(other)).collect();
-        if let Some(hint) = did_you_mean(&similar(name, known.iter().copied())) {
-            return self.hint(hint);
-        }
-        match known.split_at(known.len().min(LISTED_MAX)) {
+        let listed = match known.split_at(known.len().min(LISTED_MAX)) {
             ([], _) => self,
             (all, []) => self.hint(format!("these exist: {}", all.join(", "))),
             (first, rest) => self.hint(format!("these exist: {}, and {} more", first.join(", "), rest.len())),
-        }
+        };
+        listed.did_you_mean(&similar(name, known))
     }
 }
 

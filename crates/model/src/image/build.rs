@@ -65,9 +65,15 @@ pub struct BuildRequest {
     /// The build's project, if the cluster has several. The manager fills it in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<ProjectId>,
+    /// The stack whose token has started the build. Its builds have a cache of their own. The manager fills it in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stack: Option<String>,
     /// Whether the build's commands are kept from all pods and the cluster's DNS. The manager fills it in.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confined: bool,
+    /// Builds one stage at a time, so that the limits of a command hold for the whole build. The manager fills it in.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sequential: bool,
     /// The addresses that pulls of base images must not reach. The manager fills them in.
     #[serde(default, skip_serializing_if = "EgressLimits::is_unlimited")]
     pub egress: EgressLimits,

@@ -11,6 +11,7 @@ use crate::{
     error::{Error, Result, sanitise_message},
     primitives::quantity::{Bytes, Timestamp},
     project::{ProjectId, local_name},
+    reader::content,
     spec::{ContainerKind, HealthCheck},
 };
 use schemars::JsonSchema;
@@ -86,13 +87,13 @@ pub struct ImageConfig {
     #[serde(default)]
     pub kind: ContainerKind,
     /// Program and first arguments.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::sensitive")]
     pub entrypoint: Vec<String>,
     /// The arguments that follow the entrypoint.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::sensitive")]
     pub command: Vec<String>,
     /// Environment, in order, `KEY=value`.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::assignments")]
     pub env: Vec<String>,
     /// User to run as.
     #[serde(default)]
@@ -113,7 +114,7 @@ pub struct ImageConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<HealthCheck>,
     /// The image's labels.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::labels")]
     pub labels: BTreeMap<String, String>,
     /// The architecture from the image configuration, such as `amd64` or `arm64`.
     #[serde(default)]
@@ -195,7 +196,7 @@ pub struct ConfigChange {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryLine {
     /// The instruction that created the entry, such as a line of a build file.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::sensitive")]
     pub created_by: String,
     /// A free-text comment.
     #[serde(default)]
@@ -230,7 +231,7 @@ fn normalise_local(text: &str) -> Result<String> {
         return bad(&format!("use 1 to {MAX_NAME_LEN} characters"));
     }
     if let Some(c) = text.chars().find(|c| !(c.is_ascii_alphanumeric() || "._-/:@".contains(*c))) {
-        return bad(&format!("{c:?} cannot be part of one"));
+        return bad(&format!("{c:?} is not allowed in an image name"));
     }
     let (path, digest) = text.split_once('@').map_or((text, None), |(path, digest)| (path, Some(digest)));
     if digest.is_some_and(|digest| !is_digest(digest)) {
@@ -294,6 +295,7 @@ pub enum ImageProgress {
         /// The total number of steps.
         of: u32,
         /// The instruction as written in the build file.
+        #[serde(serialize_with = "content::user_text")]
         text: String,
         /// Whether the result came from the cache.
         cached: bool,
@@ -303,6 +305,7 @@ pub enum ImageProgress {
         /// The step's number, counted from 1.
         number: u32,
         /// The line of output.
+        #[serde(serialize_with = "content::user_text")]
         line: String,
     },
     /// Final message: the image is in the cluster.

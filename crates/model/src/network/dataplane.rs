@@ -7,7 +7,7 @@ pub use crate::network::segment::{
 pub use crate::network::wireguard::{TUNNEL_RANGE, tunnel_address};
 
 use crate::{
-    assignment::Route,
+    assignment::{Route, StackRedirects},
     network::{
         ipv6::Prefix,
         mesh::Mesh,
@@ -15,7 +15,7 @@ use crate::{
         wireguard::{self, PublicKey},
     },
     path::{AGENT_PORT, MANAGER_PORT, REGISTRY_PORT},
-    primitives::name::InstanceId,
+    primitives::name::{InstanceId, Name},
     spec::{NetworkMode, Protocol},
 };
 use serde::{Deserialize, Serialize};
@@ -59,6 +59,9 @@ pub struct Dataplane {
     /// Whether the managers serve the web console at their addresses. Its port is then closed to containers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exposed_console: bool,
+    /// The former addresses of services, from which their peers are redirected.
+    #[serde(default, skip_serializing_if = "StackRedirects::is_empty")]
+    pub redirects: StackRedirects,
 }
 
 impl Dataplane {
@@ -152,6 +155,9 @@ pub struct PodLink {
     /// the namespace is created.
     #[serde(default)]
     pub delegated: bool,
+    /// The stack whose names the pod resolves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stack: Option<Name>,
 }
 
 /// A pod's link to an additional network.
@@ -210,7 +216,8 @@ pub const VXLAN_PORT: u16 = 4789;
 pub const BGP_PORT: u16 = 179;
 /// The server ports that Roost itself uses, each with its purpose. Forwarding one to a pod would partition the cluster.
 ///
-/// The store's port is not listed, because a cluster with one manager may publish it.
+/// The store's port is not listed, because a cluster with one manager may publish it. WireGuard's port may be published
+/// while no network is encrypted.
 pub const RESERVED_PORTS: [(u16, Protocol, &str); 7] = [
     (MANAGER_PORT, Protocol::Tcp, "the cluster's API"),
     (MANAGER_PORT, Protocol::Udp, "the servers' heartbeats"),

@@ -77,6 +77,9 @@ pub struct Link {
     pub detail: String,
     /// The reason why the hop is failing, if it is.
     pub fault: Option<String>,
+    /// Whether the hop has its fault only because it is still starting.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub starting: bool,
 }
 
 /// The kinds of hops, in the order in which a request passes through them.
@@ -109,7 +112,7 @@ pub enum Part {
 impl Link {
     /// Creates a hop that has no fault.
     pub fn new(part: Part, name: impl ToString, detail: impl Into<String>) -> Self {
-        Self { part, name: name.to_string(), detail: detail.into(), fault: None }
+        Self { part, name: name.to_string(), detail: detail.into(), fault: None, starting: false }
     }
 
     /// Sets the reason why the hop is failing. `None` marks the hop as working.

@@ -30,7 +30,7 @@ pub enum ObjectKind {
     Operation,
     /// A stack.
     Stack,
-    /// A site that a stack has on a web server which it does not own. Only stacks list it: it is stored in its web server.
+    /// A host name on a web server.
     Site,
     /// A project.
     Project,
@@ -61,7 +61,7 @@ impl ObjectKind {
 
     /// Returns every kind that has metadata.
     pub fn all() -> impl Iterator<Item = Self> {
-        Self::with_events().chain([Self::App, Self::Token, Self::Operation])
+        Self::with_events().chain([Self::Site, Self::App, Self::Token, Self::Operation])
     }
 
     /// Returns the name that users see and type.
@@ -101,8 +101,7 @@ impl fmt::Display for ObjectKind {
 impl<'de> Deserialize<'de> for ObjectKind {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let word = String::deserialize(deserializer)?;
-        let parsed = if word == Self::Site.as_str() { Ok(Self::Site) } else { word.parse::<Self>() };
-        parsed.map_err(|error| de::Error::custom(format!("{}: {}", error.message, error.details.join(", "))))
+        word.parse::<Self>().map_err(|error| de::Error::custom(format!("{}: {}", error.message, error.details.join(", "))))
     }
 }
 

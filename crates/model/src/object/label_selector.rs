@@ -1,5 +1,6 @@
 //! Label selectors as they are stored in specs.
 
+use crate::reader::content;
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
@@ -13,12 +14,13 @@ pub struct LabelSelector(pub Vec<LabelRequirement>);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct LabelRequirement {
     /// The label's key.
+    #[serde(serialize_with = "content::user_text")]
     pub key: String,
     /// How the label is compared. Default: `in`.
     #[serde(default)]
     pub operator: LabelOperator,
     /// The values that the label is compared with.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty", serialize_with = "content::user_text")]
     pub values: Vec<String>,
 }
 

@@ -13,7 +13,7 @@ pub use label_selector::{LabelOperator, LabelRequirement, LabelSelector};
 pub use selector::Selector;
 pub use uid::Uid;
 
-use crate::{Name, Timestamp, cluster::store_key};
+use crate::{Name, Timestamp, cluster::store_key, reader::content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, ops::Deref};
@@ -113,10 +113,10 @@ pub struct ObjectMeta {
     /// The identity of the object. An object that is deleted and created again has a new UID.
     pub uid: Uid,
     /// Short values by which objects are selected. They include the labels of a server, a volume or a pod template.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::user_text")]
     pub labels: BTreeMap<String, String>,
     /// Notes for users and programs, which Roost does not interpret.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::user_text")]
     pub annotations: BTreeMap<String, String>,
     /// The object that this one was created for, such as an instance's job or a container's app.
     #[serde(default)]

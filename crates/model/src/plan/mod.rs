@@ -16,14 +16,18 @@ use crate::{
         name::{InstanceId, Name},
         quantity::{Span, Timestamp},
     },
-    spec::NetworkMode,
+    reader::content,
+    spec::{JobSpec, NetworkMode},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeSet, net::Ipv4Addr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+};
 
-/// The server and address of one instance. Only `wanted`, `leases` and, for a standalone container, `address` change during the
-/// instance's life.
+/// The server and address of one instance. Only `wanted`, `leases`, `power` and, for a standalone container, `address` change
+/// during the instance's life.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
     /// The instance's id, which is never reused.
@@ -45,6 +49,36 @@ pub struct Placement {
     /// leaves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leases: Vec<Lease>,
+    #[serde(default, skip_serializing_if = "InstancePower::is_default")]
+    pub power: InstancePower,
+}
+
+/// The stops and starts that the planner has ordered for a job's persistent instance.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InstancePower {
+    /// Whether the instance is stopped, and keeps its files.
+    pub off: bool,
+    /// The agent starts the instance again if it was last started with a lower count.
+    pub restarts: u32,
+}
+
+impl InstancePower {
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Whether a start has been ordered, and a report with the restart count `asked` still describes the run before it.
+    pub fn is_ahead_of(&self, asked: Option<u32>) -> bool {
+        !self.off && asked.unwrap_or(0) < self.restarts
+    }
+}
+
+impl JobSpec {
+    /// Whether an instance has to be started again, and the planner has not ordered that yet.
+    pub fn awaits_start(&self, one: &Placement) -> bool {
+        let is_requested = || self.request_for(one.id).is_some_and(|request| request.restarts > one.power.restarts);
+        !self.stopped && one.wanted == Wanted::Run && (one.power.off || is_requested())
+    }
 }
 
 impl Placement {
@@ -186,6 +220,9 @@ pub struct JobPlan {
     /// The earlier revision at which instances start in the job's partition, or while its upgrade is paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_revision: Option<u32>,
+    /// For a service of a stack: the addresses that its instances have or had, each with its slot.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub addresses: BTreeMap<Ipv4Addr, u32>,
 }
 
 /// An instance that the planner has seen ready.
@@ -209,6 +246,7 @@ pub struct Hold {
     /// The revision that the instances run meanwhile.
     pub from: u32,
     /// What the rollout waits for, such as `it comes after db, which is not healthy yet`.
+    #[serde(serialize_with = "content::message_with_logs")]
     pub reason: String,
 }
 
@@ -227,7 +265,7 @@ pub struct TaskStatus {
     /// Once the task has ended, the server of its latest instance, or of the one that made it fail.
     pub server: Option<Name>,
     /// Why the task failed: a message, then the last lines of output.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "content::message_with_logs")]
     pub failure: Option<String>,
     /// Whether the task failed because its deadline passed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -324,7 +362,7 @@ pub struct Rollout {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub suspended: bool,
     /// The reason for the failure, with the last log lines if there are any.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::message_with_logs")]
     pub message: Option<String>,
 }
 

@@ -4,8 +4,8 @@
 //! differences from the row before.
 
 use super::{
-    Completed, Home, JobPlan, Lease, Placement, PlacementReason, ReadyInstance, SlotFailures, WaitReason, WaitReasons, Waiting,
-    Wanted,
+    Completed, Home, InstancePower, JobPlan, Lease, Placement, PlacementReason, ReadyInstance, SlotFailures, WaitReason,
+    WaitReasons, Waiting, Wanted,
 };
 use crate::{InstanceId, Name, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,9 @@ struct Rows {
     /// The placement's position, the position in `names` of the network, the interface number and the address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     leases: Vec<(usize, usize, u8, u32)>,
+    /// The placement's position, whether it is off, and its restart count.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    power: Vec<(usize, bool, u32)>,
     /// The slot, the positions in `waits` of its reasons, the position in `names` of its dependency, and whether it is paused.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     waiting: Vec<(u32, Vec<usize>, Option<usize>, bool)>,
@@ -83,7 +86,8 @@ impl From<&JobPlan> for Rows {
         };
         let (mut last_id, mut last_time) = (0, 0);
         for (row, placement) in plan.placements.iter().enumerate() {
-            let Placement { id, slot, server, address, revision, wanted, placed, reason, leases } = placement;
+            let Placement { id, slot, server, address, revision, wanted, placed, reason, leases, power } = placement;
+            rows.power.extend((!power.is_default()).then_some((row, power.off, power.restarts)));
             let (id_step, time_step) = (id.0.wrapping_sub(last_id), placed.0.wrapping_sub(last_time) as i64);
             (last_id, last_time) = (id.0, placed.0);
             let (wanted, reason) = (*wanted as usize, intern(&mut rows.reasons, reason));
@@ -119,7 +123,11 @@ impl TryFrom<Rows> for PlanPiece {
         for (id_step, slot, server, address, revision, wanted, time_step, reason) in rows.placements {
             (id.0, placed.0) = (id.0.wrapping_add(id_step), placed.0.wrapping_add_signed(time_step));
             let (address, wanted, reason) = (address.into(), look_up(&WANTED, wanted)?, look_up(&rows.reasons, reason)?);
-            plan.placements.push(Placement { id, slot, server, address, revision, wanted, placed, reason, leases: Vec::new() });
+            let (leases, power) = Default::default();
+            plan.placements.push(Placement { id, slot, server, address, revision, wanted, placed, reason, leases, power });
+        }
+        for (row, off, restarts) in rows.power {
+            plan.placements.get_mut(row).ok_or(BAD_POSITION)?.power = InstancePower { off, restarts };
         }
         for (row, network, number, address) in rows.leases {
             let lease = Lease { network: look_up(&rows.names, network)?, number, address: address.into() };

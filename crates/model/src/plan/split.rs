@@ -53,6 +53,7 @@ macro_rules! lists {
                     task: self.task.clone(),
                     hold: self.hold.clone(),
                     kept_revision: self.kept_revision,
+                    addresses: self.addresses.clone(),
                 }
             }
 

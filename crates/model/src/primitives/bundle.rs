@@ -10,13 +10,6 @@ pub type Entries = BTreeMap<String, Vec<u8>>;
 pub const BYTES_MAX: usize = 3 << 19;
 /// The maximum length of a key, which must fit into a file name.
 const KEY_MAX: usize = 253;
-/// The start of the message of an instance that cannot start until a bundle is created or corrected.
-pub const WAITING_PREFIX: &str = "waits for a bundle: ";
-
-/// Returns the reason, if an instance's message says that it waits for a bundle.
-pub fn waiting_reason(message: &str) -> Option<&str> {
-    message.strip_prefix(WAITING_PREFIX)
-}
 
 /// Whether the text can be a key. Every key is a valid name for a file and for an environment variable.
 pub fn is_key(text: &str) -> bool {

@@ -1,8 +1,10 @@
-//! Basic values that users type: names, quantities with units, credentials, and text files in any encoding.
+//! Basic values that users type: names, quantities with units, ports, credentials, and text files in any encoding.
 
 pub mod bundle;
 pub mod credentials;
 pub mod diff;
+pub mod duration;
 pub mod name;
+pub mod port;
 pub mod quantity;
 pub mod text;

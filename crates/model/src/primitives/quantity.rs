@@ -1,5 +1,6 @@
 //! Quantities with units: memory, CPU, percentages, spans of time, points in time.
 
+use super::duration::{Dialect, MILLISECOND};
 use crate::error::{Error, Result};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -120,33 +121,10 @@ impl Span {
 impl FromStr for Span {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
-        parse_duration_ms(text).map(Self).ok_or_else(|| {
+        let millis = Dialect::Roost.nanoseconds(text).and_then(|nanos| u64::try_from(nanos / MILLISECOND).ok());
+        millis.map(Self).ok_or_else(|| {
             Error::usage(format!("{text:?} is not a duration: write seconds, or a number and ms, s, m, h or d, as in 20s"))
         })
-    }
-}
-
-/// Parses a duration such as `1m30s` into milliseconds. A number without a unit means seconds, and cannot be combined with other
-/// parts.
-fn parse_duration_ms(text: &str) -> Option<u64> {
-    let (mut rest, mut sum) = (text, 0_u64);
-    loop {
-        let (digits, behind) = rest.split_at(rest.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(rest.len()));
-        let (unit, next) = behind.split_at(behind.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(behind.len()));
-        let factor = match unit {
-            "ms" => 1,
-            "" if rest == text => 1_000,
-            "s" => 1_000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            _ => return None,
-        };
-        sum = sum.checked_add(scale_decimal(digits, factor)?)?;
-        if next.is_empty() {
-            return Some(sum);
-        }
-        rest = next;
     }
 }
 

@@ -121,11 +121,10 @@ impl Name {
 }
 
 /// The projects that a request is about.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProjectScope {
     /// The whole cluster. Names are in their stored form.
-    #[default]
     All,
     /// One project.
     One(ProjectId),

@@ -39,6 +39,20 @@ pub struct Quota {
     pub ports: Option<u64>,
 }
 
+impl Quota {
+    /// The largest default size of a volume, because its server allocates all the space at once.
+    const DEFAULT_VOLUME_MAX: Bytes = Bytes(10 << 30);
+    /// The minimum size of a volume. A smaller file system has no space left beside its own metadata.
+    pub const VOLUME_MIN: Bytes = Bytes(32 << 20);
+
+    /// Returns the size of a new volume, or `None` without a quota for storage. The default is a tenth of the quota.
+    pub fn volume_size(self, requested: Option<Bytes>) -> Option<Bytes> {
+        const MIB: u64 = 1 << 20;
+        let default = Bytes(self.storage?.0 / 10 / MIB * MIB).min(Self::DEFAULT_VOLUME_MAX);
+        Some(requested.map_or(default, |size| Bytes(size.0.div_ceil(MIB).saturating_mul(MIB))).max(Self::VOLUME_MIN))
+    }
+}
+
 /// The shared things that a project may use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]

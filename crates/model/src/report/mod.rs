@@ -11,6 +11,7 @@ use crate::{
         name::{InstanceId, Name},
         quantity::{Bytes, Timestamp},
     },
+    reader::content,
     spec::{Limits, Protocol},
 };
 use imbl::OrdMap;
@@ -118,7 +119,7 @@ pub struct InstanceReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// The last lines of output. Present in the phase `Failed` and while checks are failing.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty", serialize_with = "content::log_lines")]
     pub last_lines: Vec<String>,
     /// The PID of the first container's main process, in the server's PID namespace.
     #[serde(default)]
@@ -137,7 +138,7 @@ pub struct InstanceReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked: Option<u32>,
     /// The number of processes in the current run that the OOM killer has killed. If the instance is still running, these were
-    /// not its main process.
+    /// not its main process. After the run it is 1 if such a kill ended the run, and otherwise 0.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub starved: u64,
     /// The limits in force while the instance runs, for each container in pod order. Empty if they are unknown.
@@ -152,6 +153,9 @@ pub struct InstanceReport {
     /// Whether the agent failed to write new projected files or to notify the program of them. `message` has the reason.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undelivered: bool,
+    /// Whether the instance cannot start until a bundle is created or corrected. `message` names it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_bundle: bool,
     /// The latest run that ended by itself with an exit code other than 0. It stays after an automatic restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_crash: Option<Crash>,

@@ -1,7 +1,7 @@
 //! The secret resource: a value that only the containers which mount it can read.
 
 use super::{Resource, Seal};
-use crate::primitives::bundle;
+use crate::{primitives::bundle, reader::content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
@@ -14,7 +14,7 @@ const VALUE_MAX: usize = 1 << 20;
 #[serde(deny_unknown_fields)]
 pub struct Secret {
     /// The value in Base64, at most 1 MiB after encoding, or 2 MiB for a bundle. Responses omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "content::sensitive")]
     pub value: Option<String>,
     /// The stored value, encrypted by the manager. Requests and responses omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

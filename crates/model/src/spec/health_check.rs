@@ -1,6 +1,6 @@
 //! Health checks and probes.
 
-use crate::primitives::quantity::Span;
+use crate::{primitives::quantity::Span, reader::content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -107,7 +107,7 @@ impl CheckTiming {
 #[serde(rename_all = "snake_case")]
 pub enum Probe {
     /// A command in the container; healthy when it exits 0.
-    Command(Vec<String>),
+    Command(#[serde(serialize_with = "content::sensitive")] Vec<String>),
     /// A TCP connection to this port.
     Tcp(u16),
     /// An HTTP GET; healthy on status 200 to 399.
@@ -115,6 +115,7 @@ pub enum Probe {
         /// Port to connect to.
         port: u16,
         /// Path, beginning with `/`.
+        #[serde(serialize_with = "content::url")]
         path: String,
         /// The `Host` header. Default: the instance's address.
         #[serde(default)]
@@ -152,16 +153,18 @@ pub struct HttpOptions {
     /// Uses HTTPS. As in Kubernetes, the certificate is not verified, because the request never leaves the server.
     pub tls: bool,
     /// Headers of the request, by name.
+    #[serde(serialize_with = "content::sensitive")]
     pub headers: std::collections::BTreeMap<String, String>,
     /// Status codes that pass, 100 to 599. Default: 200 to 399.
     pub status: Vec<u16>,
     /// Text that the first 64 KiB of the body must contain.
+    #[serde(serialize_with = "content::user_text")]
     pub body: Option<String>,
     /// The request method. Default: `GET`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub method: Option<String>,
     /// The request body, at most 64 KiB.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "content::sensitive")]
     pub data: Option<String>,
 }
 

@@ -9,6 +9,7 @@ mod instance_name;
 mod named_port;
 mod namespaces;
 mod offers;
+mod persistence;
 mod ports;
 mod rebalancing;
 mod restricted;
@@ -27,6 +28,7 @@ pub use affinity::{InstanceAffinity, ServerPreference, TopologySpread};
 pub use container::bundles::{BundleItem, BundleMount, BundleRef, BundleSource, Variable};
 pub use container::disk_io::{DeviceIoLimits, DiskIoLimits};
 pub use container::extended::EXTENDED_PODS;
+pub use container::image_mount::ImageMount;
 pub use container::launch::{Foreground, ImageRef, Restart};
 pub use container::lifecycle::{ContainerHook, ContainerHooks, ScratchDirectory};
 pub use container::logging::Logging;
@@ -42,6 +44,7 @@ pub use instance_name::{InstanceFact, InstanceName, NameSuffix, instance_uid};
 pub use named_port::NamedPort;
 pub use namespaces::{Attachment, DnsOptions, HostEntry, HostNamespaces, NetworkMode};
 pub use offers::{Offer, OfferChange, Offers};
+pub use persistence::InstanceRequest;
 pub use ports::{FIRST_EPHEMERAL_PORT, PortRange, normalize_ports, validate_ports};
 pub(crate) use ports::{is_one_port, one_port};
 pub use rebalancing::{InstanceMove, Rebalancing};
@@ -60,6 +63,7 @@ use crate::{
         name::Name,
         quantity::{Span, Timestamp},
     },
+    reader::content,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -213,6 +217,9 @@ pub struct JobSpec {
     /// The instances that a user has asked to replace.
     #[serde(default, skip_serializing_if = "is_default")]
     pub replaced: Vec<crate::InstanceId>,
+    /// What users have asked of persistent instances, in the order of the instances' ids.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub requests: Vec<InstanceRequest>,
     /// A virtual address that balances connections across all instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vip: Option<Vip>,
@@ -261,6 +268,7 @@ impl JobSpec {
             follow: None,
             emptied: Vec::new(),
             replaced: Vec::new(),
+            requests: Vec::new(),
             vip: None,
             offers: Offers::default(),
             task: None,
@@ -329,7 +337,7 @@ pub struct PlacementRules {
     #[serde(default)]
     pub per_server: Option<u32>,
     /// The labels that a server must have, with their values.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::user_text")]
     pub require: BTreeMap<String, String>,
     /// Jobs and containers whose instances must not share a server with this job.
     #[serde(default)]

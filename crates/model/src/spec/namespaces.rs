@@ -81,9 +81,9 @@ impl DnsOptions {
         let hosts = hosts.map(|entry| format!("{:?} is not a host name for /etc/hosts", entry.name));
         let words = self.search.iter().chain(&self.options);
         let words = words.filter(|word| word.is_empty() || word.contains(|c: char| c.is_whitespace() || c.is_control()));
-        let words = words.map(|word| format!("{word:?} is not one word, as resolv.conf has them: give several one by one"));
+        let words = words.map(|word| format!("{word:?} is not a single word for resolv.conf: give each value separately"));
         let servers = (self.servers.len() > SERVERS_MAX)
-            .then(|| format!("{} DNS servers are too many: no more than {SERVERS_MAX} are ever asked", self.servers.len()));
+            .then(|| format!("{} DNS servers are too many: no more than {SERVERS_MAX} are used", self.servers.len()));
         let most = [self.hosts.len(), self.aliases.len(), self.search.len(), self.options.len()].into_iter().max();
         let many = most.filter(|most| *most > ENTRIES_MAX);
         let many = many.map(|most| format!("{most} names of one kind are too many: at most {ENTRIES_MAX}"));

@@ -2,7 +2,7 @@
 //! template, because they can change while instances run.
 
 use super::{HealthCheck, Probe, invalid_tags, is_default};
-use crate::{Error, Name, Result, primitives::quantity::Span};
+use crate::{Error, Name, Result, primitives::quantity::Span, reader::content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ pub struct Offer {
     /// The service's port, at least 1.
     pub port: u16,
     /// Free text for clients, such as `primary` or a Traefik rule: at most 256 tags of 4096 bytes each, and 32 KiB together.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty", serialize_with = "content::user_text")]
     pub tags: Vec<String>,
 }
 

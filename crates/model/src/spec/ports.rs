@@ -75,6 +75,12 @@ impl fmt::Display for PortRange {
 }
 
 impl PublishedPort {
+    /// Returns the mapping with the container's ports as its host ports, if it has none.
+    #[must_use]
+    pub const fn with_default_host_port(self) -> Self {
+        if self.host == 0 { Self { host: self.container, ..self } } else { self }
+    }
+
     /// The ports on the server.
     pub const fn host_ports(&self) -> PortRange {
         PortRange::new(self.host, self.count, self.protocol)

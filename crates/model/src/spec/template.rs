@@ -11,6 +11,7 @@ use crate::{
         name::Name,
         quantity::{Bytes, Cpu, Span},
     },
+    reader::content,
     spec::system::SystemRules,
 };
 use schemars::JsonSchema;
@@ -41,8 +42,11 @@ pub struct PodTemplate {
     /// Keeps a job's instance that is unhealthy or keeps crashing, instead of replacing it. Its restart policy applies without limit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restart_in_place: bool,
+    /// Keeps a job's instance with its files when its program exits or the job is stopped, as for a Compose service.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub persistent: bool,
     /// User-defined labels, for `--filter label=`.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::labels")]
     pub labels: BTreeMap<String, String>,
     /// The containers and jobs that must meet a condition before the pod is placed.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -60,7 +64,7 @@ pub struct PodTemplate {
     #[serde(default, skip_serializing_if = "is_default")]
     pub naming: DnsOptions,
     /// The rule for the instances' own names, which are their default host names.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "content::user_text")]
     pub instance_name: Option<InstanceName>,
     /// The server's namespaces that the pod uses.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -106,6 +110,7 @@ impl PodTemplate {
             drain_timeout: default_drain(),
             healthy_deadline: default_healthy(),
             restart_in_place: false,
+            persistent: false,
             labels: BTreeMap::new(),
             after: Vec::new(),
             network: NetworkMode::default(),
@@ -173,17 +178,17 @@ pub struct ContainerTemplate {
     #[serde(default)]
     pub kind: ContainerKind,
     /// Replaces the image's entrypoint, when given.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::sensitive")]
     pub entrypoint: Option<Vec<String>>,
     /// Replaces the image's command, when given.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::sensitive")]
     pub command: Option<Vec<String>>,
     /// Added to the image's environment.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::sensitive")]
     pub env: BTreeMap<String, String>,
     /// Variables in which `${NAME}` stands for the value of the secret NAME, which the container must also mount. They are filled
     /// in when the container starts. An entry of `env` with the same name wins.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", serialize_with = "content::sensitive_with_names")]
     pub secret_env: BTreeMap<String, String>,
     /// Variables that are resolved in this order at each start. Each replaces an earlier one, or one of `env`, with its name.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -195,7 +200,7 @@ pub struct ContainerTemplate {
     #[serde(default)]
     pub user: Option<String>,
     /// Replaces the image's working directory.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::user_text")]
     pub workdir: Option<String>,
     /// Host directories or named volumes mounted into the container.
     #[serde(default)]
@@ -285,9 +290,15 @@ pub struct ContainerTemplate {
     /// Mounts whose sources are names of the pod's scratch directories.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scratch_mounts: Vec<Mount>,
+    /// Read-only mounts of files that are too large for configs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub image_mounts: Vec<super::ImageMount>,
     /// Mounts of volumes of which each slot of the job has its own. They start empty, and are kept when the job is deleted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub slot_mounts: Vec<Mount>,
+    /// The initial sizes of a slot's volumes under a quota for storage, by path or by source in `slot_mounts`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volume_sizes: BTreeMap<String, Bytes>,
     /// Removes the anonymous volumes together with a job's instance, so that they do not tie it to a server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub temporary_volumes: bool,
@@ -348,7 +359,9 @@ impl ContainerTemplate {
             system: SystemRules::default(),
             hooks: super::ContainerHooks::default(),
             scratch_mounts: Vec::new(),
+            image_mounts: Vec::new(),
             slot_mounts: Vec::new(),
+            volume_sizes: BTreeMap::new(),
             temporary_volumes: false,
             temporary_root: false,
             group: None,
@@ -381,6 +394,7 @@ pub struct Mount {
     /// Absolute path on the server, or a volume's name: letters, digits and `._-`.
     pub source: String,
     /// Absolute path in the container.
+    #[serde(serialize_with = "content::user_text")]
     pub target: String,
     /// Whether the mount is read-only.
     #[serde(default)]
@@ -390,7 +404,7 @@ pub struct Mount {
     #[serde(default, skip_serializing_if = "is_default")]
     pub create: bool,
     /// Mount only this path of the volume. It is created as a directory if it is missing.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(default, skip_serializing_if = "is_default", serialize_with = "content::user_text")]
     pub subpath: Option<String>,
     /// Does not copy the image's files at the target into a new volume.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -1,7 +1,7 @@
 //! The rules by which a job's instances are replaced.
 
 use super::{ContainerTemplate, HealthCheck, PodTemplate, is_default};
-use crate::primitives::quantity::Span;
+use crate::primitives::quantity::{Percent, Span};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -109,6 +109,11 @@ pub enum Portion {
 }
 
 impl Portion {
+    /// Parses a count such as `2`, or a percentage such as `25%`.
+    pub fn parse(text: &str) -> Option<Self> {
+        text.parse().map(Self::Count).or_else(|_| text.parse().map(|Percent(percent)| Self::Percent(percent))).ok()
+    }
+
     /// Returns the number of instances out of `all`, rounded up.
     pub const fn rounded_up(self, all: u32) -> u32 {
         match self {

@@ -14,7 +14,7 @@ const WEIGHT_MAX: u16 = 100;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Vip {
-    /// The address. It is in the first subnet of the cluster's range, which is not allocated to any server. If a request omits
+    /// The address. It is in the first subnet or the last eighth of the cluster's range, on no server. If a request omits
     /// the address, the next free one is allocated.
     #[serde(default)]
     pub address: Option<Ipv4Addr>,

@@ -5,7 +5,7 @@
 
 pub mod job_logs;
 
-use crate::primitives::quantity::Timestamp;
+use crate::{primitives::quantity::Timestamp, reader::content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -152,6 +152,22 @@ pub enum ChangeKind {
     Deleted,
 }
 
+/// A process of a container. Its ids are those of the server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ContainerProcess {
+    /// The process id.
+    pub pid: i32,
+    /// The id of the parent process.
+    pub parent: i32,
+    /// The effective user id.
+    pub uid: u32,
+    /// The CPU time used so far, in seconds.
+    pub cpu_seconds: u64,
+    /// The first 4 KiB of the command line.
+    #[serde(serialize_with = "content::user_text")]
+    pub command: String,
+}
+
 /// Selects one container of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ContainerQuery {
@@ -222,7 +238,7 @@ pub struct LogLine {
     #[serde(rename = "e", default, skip_serializing_if = "std::ops::Not::not")]
     pub stderr: bool,
     /// The line without its line feed; invalid UTF-8 replaced.
-    #[serde(rename = "m")]
+    #[serde(rename = "m", serialize_with = "content::user_text")]
     pub message: String,
     /// Whether the line continues in the next entry of the same stream. This happens for unfinished and very long lines.
     #[serde(rename = "p", default, skip_serializing_if = "std::ops::Not::not")]

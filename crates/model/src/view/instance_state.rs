@@ -32,6 +32,8 @@ pub enum InstanceState {
     Draining,
     /// The program exited, and will be restarted after a delay.
     BackOff,
+    /// The instance was started again after a failure, and has not run for long enough. Only a diagnosis has this state.
+    Recovering,
     /// The instance is being stopped.
     Stopping,
     /// The instance was stopped, or never started.
@@ -47,7 +49,7 @@ pub enum InstanceState {
 }
 
 impl InstanceState {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Waiting,
         Self::Placed,
         Self::Pending,
@@ -59,6 +61,7 @@ impl InstanceState {
         Self::Frozen,
         Self::Draining,
         Self::BackOff,
+        Self::Recovering,
         Self::Stopping,
         Self::Stopped,
         Self::Exited,
@@ -81,6 +84,7 @@ impl InstanceState {
             Self::Frozen => "frozen",
             Self::Draining => "draining",
             Self::BackOff => "back-off",
+            Self::Recovering => "recovering",
             Self::Stopping => "stopping",
             Self::Stopped => "stopped",
             Self::Exited => "exited",
@@ -105,7 +109,7 @@ mod tests {
     fn display_names_match_the_json_names() {
         let schema = schemars::schema_for!(InstanceState);
         let variants = schema.get("oneOf").and_then(|all| all.as_array()).unwrap();
-        assert_eq!(variants.len(), 17);
+        assert_eq!(variants.len(), 18);
         for variant in variants {
             let word = variant["const"].as_str().unwrap();
             let state: InstanceState = crate::json::from_value(serde_json::Value::from(word)).unwrap();

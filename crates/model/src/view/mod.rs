@@ -1,10 +1,12 @@
 //! The bodies of the API that an agent reads or returns too.
 
+mod diagnosis;
 mod hello;
 mod image;
 mod instance_state;
 mod start_outcome;
 
+pub use diagnosis::{InstanceDiagnosis, Problem};
 pub use hello::{Hello, HelloResponse};
 pub use image::{
     ArchiveFormat, BootstrapRequest, CloneRequest, CommitOrder, CommitRequest, Login, LoginRequest, Pruned, PullRequest,
@@ -20,6 +22,7 @@ use crate::{
         name::{InstanceId, Name},
         quantity::{Bytes, Timestamp},
     },
+    reader::content,
     report::{Health, InstanceStats, Phase, Sample},
     spec::{ContainerKind, Limits, PodTemplate, PublishedPort},
 };
@@ -48,8 +51,11 @@ pub struct ContainerView {
     pub server: Option<Name>,
     /// The container's IPv4 address.
     pub address: Option<Ipv4Addr>,
-    /// The state shown in lists, such as `running`, `waiting` or `pulling`. It is `unknown` if the server does not respond.
+    /// The state at this moment, such as `running`, `waiting` or `pulling`. It is `unknown` if the server does not respond.
     pub state: InstanceState,
+    /// The state that lists show, and what is wrong. Only a manager sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diagnosis: Option<InstanceDiagnosis>,
     /// The lifecycle phase that the agent reports.
     pub phase: Option<Phase>,
     /// The lifecycle state that the scheduler wants the instance to be in.
@@ -62,14 +68,14 @@ pub struct ContainerView {
     /// Whether the container cannot start without the user's intervention, because a container that it depends on has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stuck: bool,
-    /// Whether the container follows a failed start or an early crash, and is not ready or has run for less than 10 s. Only a
+    /// Whether the container follows a failed start or an early crash, and is not ready or has not run for long enough. Only a
     /// manager sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recovering: bool,
     /// A message that explains the state or health.
     pub message: Option<String>,
     /// Last lines of output after a failure.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty", serialize_with = "content::log_lines")]
     pub last_lines: Vec<String>,
     /// The id of the main process on the server.
     pub pid: Option<u32>,
@@ -80,6 +86,9 @@ pub struct ContainerView {
     pub started: Option<Timestamp>,
     /// Exit code of the last run that ended.
     pub exit_code: Option<i32>,
+    /// Whether the last run ended because a container was killed for lack of memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub oom_killed: bool,
     /// The number of restarts.
     pub restarts: u32,
     /// The job revision that the instance runs. It is 0 for a standalone container.
@@ -87,6 +96,7 @@ pub struct ContainerView {
     /// Published ports.
     pub publish: Vec<PublishedPort>,
     /// The container's labels.
+    #[serde(serialize_with = "content::user_text")]
     pub labels: BTreeMap<String, String>,
     /// The requested resource limits.
     #[serde(default)]

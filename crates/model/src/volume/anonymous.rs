@@ -4,6 +4,7 @@
 //! is named after the job and the slot (replica number). The manager and the agents both derive these names here.
 
 use crate::{
+    Bytes,
     collections::CollectMap as _,
     spec::{ContainerTemplate, Mount},
 };
@@ -51,6 +52,7 @@ pub fn is_covered(container: &ContainerTemplate, path: &str) -> bool {
     let mounts =
         container.mounts.iter().chain(&container.scratch_mounts).chain(&container.slot_mounts).map(|mount| &mount.target);
     let mounts = mounts.chain(container.bundle_mounts.iter().map(|mount| &mount.target));
+    let mounts = mounts.chain(container.image_mounts.iter().map(|mount| &mount.target));
     let copies = container.copied_volumes.iter().map(|copy| &copy.path);
     mounts.chain(copies).chain(container.tuning.tmpfs.keys()).chain(&container.folders).any(|target| is_within(path, target))
 }
@@ -64,6 +66,11 @@ pub fn paths<'a>(container: &'a ContainerTemplate, declared: &'a [String]) -> Ve
     let all = container.volumes.iter().chain(declared.iter().filter(|path| !is_temporary(path)));
     let data = all.filter(|path| clean(path) != "/" && !is_kernel_path(path) && !is_covered(container, path));
     data.map(|path| (clean(path), path.as_str())).collect_map::<BTreeMap<_, _>>().into_values().collect()
+}
+
+/// Returns the key in [`ContainerTemplate::volume_sizes`] of each volume that a container has in a slot.
+pub fn size_keys(container: &ContainerTemplate) -> impl Iterator<Item = &str> {
+    paths(container, &[]).into_iter().chain(container.slot_mounts.iter().map(|mount| mount.source.as_str()))
 }
 
 /// One slot of a job: a numbered replica, which keeps its volumes when its instance is replaced.
@@ -114,6 +121,12 @@ impl<'a> Slot<'a> {
             ..mount.clone()
         });
         paths(container, declared).into_iter().map(|path| self.mount(container.name.as_str(), path)).chain(named).collect()
+    }
+
+    /// Returns the name and size of each volume with a size limit that a container has in this slot.
+    pub fn sizes(self, container: &ContainerTemplate) -> Vec<(String, Bytes)> {
+        let all = self.mounts(container, &[]).into_iter().zip(size_keys(container));
+        all.filter_map(|(mount, key)| Some((mount.source, *container.volume_sizes.get(key)?))).collect()
     }
 }
 

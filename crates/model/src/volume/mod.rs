@@ -10,7 +10,7 @@ pub mod request;
 pub mod shared_health;
 pub mod shared_storage;
 
-use crate::{Bytes, Error, Name, Span, Timestamp};
+use crate::{Bytes, Error, Name, Span, Timestamp, reader::content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -139,6 +139,7 @@ pub struct Volume {
     /// The driver and storage settings.
     pub storage: Storage,
     /// User-defined labels.
+    #[serde(serialize_with = "content::user_text")]
     pub labels: BTreeMap<String, String>,
     /// The server that has the live data. Absent for a shared volume, and for one that no container has used yet.
     pub holder: Option<Name>,

@@ -1,7 +1,7 @@
 //! The public API's requests and responses for volumes.
 
 use super::{Capabilities, Schedule, Storage, VolumeSnapshot};
-use crate::{Bytes, Name, Span, Timestamp, cluster::transfer::TransferProgress, view::VolumeView};
+use crate::{Bytes, Name, Span, Timestamp, cluster::transfer::TransferProgress, reader::content, view::VolumeView};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -103,6 +103,7 @@ pub struct VolumeDetails {
     /// The features that the volume's driver supports.
     pub capabilities: Capabilities,
     /// The path of the data on the volume's server.
+    #[serde(serialize_with = "content::user_text")]
     pub path: Option<String>,
     /// The free space that is available to the volume.
     pub free: Option<Bytes>,

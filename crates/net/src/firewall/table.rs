@@ -166,7 +166,9 @@ impl Table {
     /// Returns a warning if the anti-spoofing rules for the bridge could not be loaded.
     pub fn problem(&self) -> Option<String> {
         let why = self.bridge_error.as_ref()?;
-        Some(format!("containers of this server can pose as each other, for this kernel has no nftables for bridges: {why}"))
+        Some(format!(
+            "containers of this server can spoof each other's addresses, because this kernel has no nftables for bridges: {why}"
+        ))
     }
 
     /// Removes Roost's nftables tables.

@@ -3,6 +3,7 @@
 
 pub mod events;
 pub mod ipv6;
+pub mod nat_table;
 pub mod netfilter;
 pub mod netlink;
 pub mod queries;

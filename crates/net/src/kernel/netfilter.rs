@@ -1,12 +1,18 @@
-//! Direct netfilter queries for two things that `nft` cannot do quickly: detecting that the rules have changed, and deleting UDP
-//! conntrack entries that point to an outdated backend.
+//! Direct netfilter requests for what `nft` cannot do quickly: detecting that the rules have changed, loading a pod's rules, and
+//! deleting UDP conntrack entries that point to an outdated backend.
 
 use crate::{
     error::{Error, Result},
-    kernel::raw_netlink::{NESTED, NLM_F_ACK, NLM_F_DUMP, NLMSG_ERROR, RawSocket, attribute, attributes, nested},
+    kernel::raw_netlink::{
+        Message, NESTED, NLM_F_ACK, NLM_F_DUMP, NLMSG_ERROR, RawSocket, attribute, attributes, nested, parse_error,
+    },
 };
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
-use std::{collections::BTreeMap, io, net::SocketAddrV4};
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{IpAddr, SocketAddrV4},
+};
 
 // Constants from `linux/netfilter/nfnetlink.h`, `nf_tables.h` and `nfnetlink_conntrack.h`.
 const NFT_MSG_GETTABLE: u16 = (10 << 8) | 1;
@@ -51,12 +57,12 @@ impl Netfilter {
                 return Ok(u32::from_be_bytes(id));
             }
         }
-        Err(failed(io::Error::other("no answer that can be understood")))
+        Err(failed(io::Error::other("the kernel's answer cannot be parsed")))
     }
 
     /// Returns the kernel's handle for a table of the family `inet`, or `None` if the table does not exist.
     pub fn table_handle(&mut self, name: &str) -> Result<Option<u64>> {
-        let failed = |e| Error::kernel("look for our rules", e);
+        let failed = |e| Error::kernel("list Roost's firewall rules", e);
         let name = attribute(NFTA_TABLE_NAME, &[name.as_bytes(), &[0]].concat());
         self.0.send(NFT_MSG_GETTABLE, 0, [INET, 0, 0, 0], &name).map_err(failed)?;
         let answers = self.0.receive().map_err(failed)?;
@@ -71,11 +77,29 @@ impl Netfilter {
         if ports.is_empty() {
             return Ok(0);
         }
+        self.delete_flows(&|flow| flow.is_stale(ports))
+    }
+
+    /// Deletes the entries of IPv4 UDP flows to these addresses that do not lead to the address's target.
+    pub fn delete_misdirected_flows(&mut self, targets: &BTreeMap<IpAddr, IpAddr>) -> Result<usize> {
+        self.delete_flows(&|flow| targets.get(&IpAddr::V4(*flow.to.ip())).is_some_and(|to| to != flow.translated_to.ip()))
+    }
+
+    /// Runs an nftables transaction whose last command asks for an acknowledgement. Any error arrives before that.
+    pub fn commit(&mut self, transaction: &[Message]) -> Result<()> {
+        let failed = |e| Error::kernel("load firewall rules", e);
+        self.0.send_all(transaction).map_err(failed)?;
+        let answers = self.0.receive().map_err(failed)?;
+        let mut errors = answers.iter().filter(|(kind, _)| *kind == NLMSG_ERROR).map(|(_, body)| parse_error(body));
+        errors.find(|error| error.raw_os_error() != Some(0)).map_or(Ok(()), |error| Err(failed(error)))
+    }
+
+    fn delete_flows(&mut self, is_stale: &dyn Fn(Flow) -> bool) -> Result<usize> {
         let failed = |e| Error::kernel("delete stale UDP flows", e);
         // Kernels before 5.8 cannot filter, so fall back to listing all flows.
         let flows = self.flows(&udp_filter()).or_else(|_| self.flows(&[])).map_err(failed)?;
         let mut count = 0;
-        for body in flows.iter().filter(|body| Flow::read(body).is_some_and(|flow| flow.is_stale(ports))) {
+        for body in flows.iter().filter(|body| Flow::read(body).is_some_and(is_stale)) {
             let Some((_, own)) = attributes(body).find(|(kind, _)| *kind == CTA_TUPLE_ORIG) else { continue };
             self.send(CT_DELETE, NLM_F_ACK, &attribute(CTA_TUPLE_ORIG | NESTED, own)).map_err(failed)?;
             // Ignore the response: the entry may have expired in the meantime.

@@ -30,6 +30,14 @@ const BUFFER_BYTES: usize = 64 * 1024;
 /// The receive timeout. Except in dumps, the kernel responds before `send` returns, so a longer wait indicates a fault.
 const RECEIVE_TIMEOUT_SECS: i64 = 10;
 
+/// A request with its type, its protocol's header and its encoded attributes.
+pub struct Message {
+    pub kind: u16,
+    pub flags: u16,
+    pub second: [u8; SECOND_HEADER],
+    pub attributes: Vec<u8>,
+}
+
 /// A netlink socket in the namespace in which it was opened.
 pub struct RawSocket {
     socket: Socket,
@@ -49,15 +57,28 @@ impl RawSocket {
 
     /// Sends a request of the type `kind`, with the protocol header `second` and the encoded attributes.
     pub fn send(&mut self, kind: u16, flags: u16, second: [u8; SECOND_HEADER], attributes: &[u8]) -> io::Result<()> {
+        self.send_all(&[Message { kind, flags, second, attributes: attributes.to_vec() }])
+    }
+
+    /// Sends several requests in one datagram. They share a sequence number.
+    pub fn send_all(&mut self, messages: &[Message]) -> io::Result<()> {
         self.sequence = self.sequence.wrapping_add(1);
-        let mut bytes = Vec::with_capacity(HEADER + SECOND_HEADER + attributes.len());
-        bytes.extend(((HEADER + SECOND_HEADER + attributes.len()) as u32).to_ne_bytes());
-        bytes.extend(kind.to_ne_bytes());
-        bytes.extend((flags | NLM_F_REQUEST).to_ne_bytes());
-        bytes.extend(self.sequence.to_ne_bytes());
-        bytes.extend([0; 4]);
-        bytes.extend(second);
-        bytes.extend(attributes);
+        let mut bytes = Vec::new();
+        for Message { kind, flags, second, attributes } in messages {
+            bytes.extend(((HEADER + SECOND_HEADER + attributes.len()) as u32).to_ne_bytes());
+            bytes.extend(kind.to_ne_bytes());
+            bytes.extend((flags | NLM_F_REQUEST).to_ne_bytes());
+            bytes.extend(self.sequence.to_ne_bytes());
+            bytes.extend([0_u8; 4]);
+            bytes.extend(second);
+            bytes.extend(attributes);
+        }
+        if bytes.len() > BUFFER_BYTES {
+            // SAFETY: the descriptor belongs to `self.socket`, which outlives this borrow.
+            let fd = unsafe { BorrowedFd::borrow_raw(self.socket.as_raw_fd()) };
+            // Without the privilege for this, the default size may still be enough.
+            let _ = setsockopt(&fd, sockopt::SndBufForce, &bytes.len());
+        }
         self.socket.send(&bytes, 0).map(|_| ())
     }
 

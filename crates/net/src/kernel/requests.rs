@@ -251,3 +251,19 @@ pub fn check_interface(name: &str) -> Result<()> {
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'));
     if fine { Ok(()) } else { Err(Error::BadInterface(name.to_owned())) }
 }
+
+/// Builds the request that makes connections to the loopback address `to` come from `source`. They can then be redirected out of
+/// the namespace without `route_localnet`, which would open its loopback services to its neighbours.
+pub fn loopback_source_request(index: u32, to: Ipv4Addr, source: Ipv4Addr) -> Request {
+    let mut message = RouteMessage::default();
+    message.header.address_family = AddressFamily::Inet;
+    message.header.destination_prefix_length = 32;
+    message.header.table = libc::RT_TABLE_LOCAL;
+    message.header.protocol = RouteProtocol::Boot;
+    message.header.scope = RouteScope::Host;
+    message.header.kind = RouteType::Local;
+    message.attributes.push(RouteAttribute::Destination(RouteAddress::Inet(to)));
+    message.attributes.push(RouteAttribute::PrefSource(RouteAddress::Inet(source)));
+    message.attributes.push(RouteAttribute::Oif(index));
+    Change::Add.request(&format!("route to {to}"), RouteNetlinkMessage::NewRoute(message))
+}

@@ -5,6 +5,7 @@ pub mod delegated;
 pub mod interfaces;
 pub mod lan;
 pub mod namespace;
+pub mod redirects;
 
 use crate::{
     error::{Error, Result},
@@ -16,8 +17,8 @@ use crate::{
         netlink::{Netlink, Request},
         queries::Link,
         requests::{
-            Change, address_request, default_route_request, link_request, new_link, path_request, policy_request,
-            port_address_request, remove_link_request, set_up_flag,
+            Change, address_request, default_route_request, link_request, loopback_source_request, new_link, path_request,
+            policy_request, port_address_request, remove_link_request, set_up_flag,
         },
     },
     links::{
@@ -111,6 +112,9 @@ impl Pods<'_> {
                 .iter()
                 .filter(|interface| interface.is_additional())
                 .try_for_each(|interface| remove_old_routes(&namespace.netlink, interface))?;
+        }
+        if let Some(first) = wires.first().filter(|_| pod.stack.is_some()) {
+            namespace.netlink.batch(vec![loopback_source_request(LOOPBACK, redirects::DOCKER_RESOLVER, first.address)])?;
         }
         let sources: BTreeSet<Policy> = wires.iter().filter_map(PodInterface::source_rule).collect();
         if !(namespace.new && sources.is_empty()) {

@@ -11,7 +11,11 @@ use crate::{
     ports::listeners::ListenerCache,
 };
 use base::sync::IgnorePoison as _;
-use model::{network::dataplane::reserved_port_purpose, report::HeldPort, spec::Protocol};
+use model::{
+    network::{dataplane::reserved_port_purpose, wireguard},
+    report::HeldPort,
+    spec::Protocol,
+};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, socket};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,10 +40,11 @@ impl driver::Ports for ServerPorts {
     fn reserve(&self, wanted: &BTreeSet<(u16, Protocol)>) -> Vec<HeldPort> {
         let mut kept = self.reserved.lock().ignore_poison();
         kept.retain(|port, _| wanted.contains(port));
+        // While Roost uses WireGuard's port, it has a socket there like any other program.
         let (own, others): (BTreeSet<_>, BTreeSet<_>) = wanted
             .iter()
             .filter(|port| !kept.contains_key(port))
-            .partition(|(port, protocol)| reserved_port_purpose(*port, *protocol).is_some());
+            .partition(|(port, protocol)| *port != wireguard::PORT && reserved_port_purpose(*port, *protocol).is_some());
         let mut open = BTreeSet::new();
         for (port, protocol) in others {
             match reserve_port(port, protocol) {

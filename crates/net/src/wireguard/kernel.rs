@@ -100,7 +100,7 @@ fn family(socket: &mut RawSocket) -> io::Result<u16> {
         return Err(parse_error(body));
     }
     let id = answers.iter().find_map(|(_, body)| Some(find(body, FAMILY_ID)?.try_into().ok().map(u16::from_ne_bytes)));
-    id.flatten().ok_or_else(|| io::Error::other("no answer that can be understood"))
+    id.flatten().ok_or_else(|| io::Error::other("the kernel's answer cannot be parsed"))
 }
 
 fn find(body: &[u8], wanted: u16) -> Option<&[u8]> {

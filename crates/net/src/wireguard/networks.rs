@@ -108,6 +108,7 @@ mod tests {
             policies: Default::default(),
             replicated_store: false,
             exposed_console: false,
+            redirects: Default::default(),
             fences: Default::default(),
             projects: None,
             bridge,

@@ -210,6 +210,7 @@ pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
         policies: Default::default(),
         replicated_store: false,
         exposed_console: false,
+        redirects: Default::default(),
         fences: Default::default(),
         projects: None,
         bridge: Bridge { name: BRIDGE.into(), address: [10, 88, number as u8, 1].into(), subnet: subnet(number) },
@@ -234,6 +235,7 @@ pub fn pod(server: u16, host: u16) -> PodLink {
         network: NetworkMode::Cluster,
         further: Vec::new(),
         delegated: false,
+        stack: None,
     }
 }
 

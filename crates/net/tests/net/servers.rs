@@ -582,11 +582,11 @@ fn invalid_configurations_give_clear_errors() {
         wrong.overlay.as_mut().unwrap().local = Ipv4Addr::new(10, 9, 9, 9).into();
         let error = net.ensure(&wrong).unwrap_err();
         assert!(
-            error.retryable && error.message == "no interface of this server has the address 10.9.9.9 that its tunnel shall use",
+            error.retryable && error.message == "no interface of this server has the address 10.9.9.9 that its tunnel needs",
             "{error}"
         );
         let error = net.ensure_pod(&pod(1, 2)).unwrap_err();
-        assert!(error.retryable && error.message.starts_with("bridge roost0 is not there"), "{error}");
+        assert!(error.retryable && error.message.starts_with("bridge roost0 does not exist"), "{error}");
         wrong.bridge.name = "a\"b".into();
         assert!(!net.ensure(&wrong).unwrap_err().retryable);
     });

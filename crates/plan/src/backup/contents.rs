@@ -137,7 +137,7 @@ pub fn template<'a>(state: &'a ClusterState, owner: Owner<'_>, at: &Placement) -
 
 /// The digests of a template's images.
 pub fn digests(template: &PodTemplate) -> impl Iterator<Item = String> {
-    template.containers.iter().filter_map(|member| member.image.digest.clone())
+    template.images().filter_map(|used| used.digest.clone())
 }
 
 /// Returns the images that are needed to restore `subject`, including in a test restore.

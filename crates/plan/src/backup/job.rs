@@ -169,7 +169,7 @@ impl Request<'_> {
         };
         candidates.into_iter().find(is_free).cloned().ok_or_else(|| {
             Error::conflict(format!(
-                "job {} had volumes of one name on several servers, and those of {origin} find no place",
+                "job {} had volumes of one name on several servers, and those of {origin} cannot be assigned to a server",
                 self.name
             ))
             .hint(format!("restore it on as many servers, or one volume with --only volume/NAME --from {origin} --as NAME"))

@@ -150,7 +150,7 @@ impl<'a> Rehearsal<'a> {
     }
 
     fn start_obstacle(&self, template: &PodTemplate) -> Option<(LossCause, String)> {
-        let mut images = template.containers.iter().map(|container| &container.image);
+        let mut images = template.images();
         if let Some(image) = images.find(|image| image.digest.as_deref().is_some_and(|digest| self.only_images.contains(digest)))
         {
             return Some((LossCause::Image, format!("only {} has its image {}", self.server, image.name)));
@@ -227,6 +227,7 @@ fn instance_report(phase: Phase, health: Health) -> InstanceReport {
         checks: BTreeMap::new(),
         started_with: BTreeMap::new(),
         undelivered: false,
+        awaits_bundle: false,
         last_crash: None,
         previous_start: None,
         containers: Default::default(),

@@ -1,6 +1,7 @@
 //! Adds to `roost why` what is special about tasks, schedules, and stopped, held or global jobs.
 
-use super::why;
+use super::why::{self, split_failure};
+use crate::diagnosis::failed_run;
 use crate::workload::{cron, slots::Slots, template::task_status};
 use api::{ClusterState, Result, Target, Timestamp, spec::JobSpec, view::Explanation};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ pub fn why(state: &ClusterState, target: &Target, now: Timestamp) -> Result<Expl
         if let Some(slot) = target.slot.filter(|slot| !slots.contains(*slot)) {
             let answer =
                 format!("{target} should not run: job {} is global, and server number {slot} is not eligible", spec.name);
-            return Ok(Explanation { answer, facts: Vec::new(), fix: Some("see: roost server list".to_owned()) });
+            return Ok(Explanation::new(answer, Vec::new(), Some("see: roost server list".to_owned())));
         }
         seen.jobs.insert(spec.name.clone(), Arc::new(JobSpec { count, ..JobSpec::clone(spec) }));
     }
@@ -40,14 +41,19 @@ fn explain_inactive(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> Opt
     let name = &spec.name;
     if spec.stopped && spec.run.is_none() {
         let answer = format!("{name} is stopped");
-        return Some(Explanation { answer, facts: Vec::new(), fix: Some(format!("roost job start {name}")) });
+        return Some(Explanation::new(answer, Vec::new(), Some(format!("roost job start {name}"))));
     }
     let handled = spec.timetable.as_ref().map_or(now, |timetable| timetable.handled);
     let mut facts = cron::describe(spec.schedule.as_ref()?, handled);
+    let fix = Some(format!("see: roost job runs {name}"));
+    if let Some((run, failure)) = failed_run(state, spec) {
+        let (message, last_lines) = split_failure(failure);
+        facts.insert(0, format!("{run}: {message}"));
+        return Some(Explanation { answer: format!("the latest run of {name} failed"), facts, last_lines, fix });
+    }
     let latest = crate::workload::runs::list(state, spec).pop();
-    facts.extend(latest.and_then(|run| Some(format!("the run of {}: {}", run.at, run.message?))));
-    let answer = format!("{name} runs on a schedule, and has no instances of its own");
-    Some(Explanation { answer, facts, fix: Some(format!("see: roost job runs {name}")) })
+    facts.extend(latest.and_then(|run| Some(format!("the run of {}: {}", run.at, split_failure(&run.message?).0))));
+    Some(Explanation::new(format!("{name} runs on a schedule, and has no instances of its own"), facts, fix))
 }
 
 /// Explains a task that has ended. An instance that still exists is explained like any other.
@@ -57,10 +63,9 @@ fn explain_task(state: &ClusterState, spec: &JobSpec, target: &Target) -> Option
     let has_instance = state.job_plans.get(name)?.placements.iter().any(|one| Some(one.slot) == target.slot);
     let Some(failure) = status.failure.as_ref().filter(|_| !has_instance) else {
         let answer = format!("task {name} has completed, on revision {}", spec.revision);
-        return target.slot.is_none().then_some(Explanation { answer, facts: Vec::new(), fix: None });
+        return target.slot.is_none().then_some(Explanation::new(answer, Vec::new(), None));
     };
-    let mut lines = failure.lines().map(str::to_owned);
-    let answer = format!("task {name} has failed: {}", lines.next().unwrap_or_default());
+    let (message, last_lines) = split_failure(failure);
     let fix = spec.run.is_none().then(|| format!("to run it again: roost job restart {name}"));
-    Some(Explanation { answer, facts: lines.collect(), fix })
+    Some(Explanation { answer: format!("task {name} has failed: {message}"), facts: Vec::new(), last_lines, fix })
 }

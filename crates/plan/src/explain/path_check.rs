@@ -84,7 +84,7 @@ impl<'a> PathEnd<'a> {
         let placed = explain::instances(state, target);
         let placement = placed.min_by_key(|(_, placement)| (placement.wanted != Wanted::Run, !state.is_ready(placement)));
         let (owner, placement) =
-            placement.ok_or_else(|| Error::not_found(format!("no server and no container {target} that is placed")))?;
+            placement.ok_or_else(|| Error::not_found(format!("{target} is neither a server nor a placed container")))?;
         let server = state.servers.get(&placement.server);
         let server = server.ok_or_else(|| Error::not_found(format!("{name} is on {}, which is gone", placement.server)))?;
         Ok(Self { target, name, server, container: Some(placement), owner: Some(owner) })
@@ -121,7 +121,7 @@ impl<'a> PathEnd<'a> {
         let (from, far) = (self.server, to.server);
         let (hop, message, port) = match network.kind {
             NetworkType::Wireguard => {
-                let message = format!("the encrypted link from {} to {} carries nothing", from.name, far.name);
+                let message = format!("the encrypted link from {} to {} passes no traffic", from.name, far.name);
                 (Hop::Udp, message, format!("UDP port {PORT}"))
             }
             NetworkType::Bgp => {
@@ -313,7 +313,7 @@ fn mtu_step(attempt: ConnectivityProbe, from: &Name, to: &Name) -> Step {
         attempt,
         hop: Hop::Mtu,
         message: format!("long packets from {from} do not arrive at {to}, short ones do"),
-        hint: "give the interfaces between them one MTU, or the servers' the smallest there is".to_owned(),
+        hint: "use the same MTU along the path, or lower the servers' MTU to the smallest on it".to_owned(),
         proves: false,
     }
 }
@@ -328,7 +328,7 @@ fn between_servers(cluster: &ClusterState, from: &ServerSpec, to: &ServerSpec) -
             attempt: ping(address, false),
             hop: Hop::Link,
             message: format!("no packet from {} arrives at {} ({address}){state}", from.name, to.name),
-            hint: format!("see that {} is on, and its cable, and the firewalls between them", to.name),
+            hint: format!("check that {} is on and connected, and check the firewalls between the servers", to.name),
             proves: false,
         }),
         IpAddr::V6(_) => None,

@@ -11,7 +11,7 @@ use crate::resource::{
     },
 };
 use api::{
-    ClusterState, Name,
+    ClusterState, Name, Timestamp,
     cluster::server::Liveness,
     network::{
         connectivity::Outcome,
@@ -24,6 +24,7 @@ use api::{
         webserver::Destination,
     },
     spec::NetworkMode,
+    view::{InstanceState, JobState},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -48,6 +49,7 @@ pub struct ChainBuilder<'a> {
     pub runs: &'a [ResourceContainer],
     /// If set, only the site with this host name is included.
     pub host: Option<&'a str>,
+    pub now: Timestamp,
 }
 
 /// A destination of requests: a whole site of a web server, or one path of that site.
@@ -125,6 +127,9 @@ impl ChainBuilder<'_> {
             _ => Some("several servers hold it: let VRRP (IP protocol 112) pass between them"),
         };
         chain.links.insert(0, Link::new(Part::Address, vip.address, "floating").with_fault(fault.map(str::to_owned)));
+        let mut unhealthy = self.runs.iter().map(ResourceContainer::diagnosed).filter(|one| !one.is_healthy()).peekable();
+        let is_starting = unhealthy.peek().is_some() && unhealthy.all(|one| one.is_starting());
+        chain.links.iter_mut().for_each(|link| link.starting = is_starting && link.fault.is_some());
         chain
     }
 
@@ -226,7 +231,10 @@ impl ChainBuilder<'_> {
                 }
                 _ => "it has no healthy instance".to_owned(),
             };
-            return vec![Link::new(Part::Backend, backend, "").with_fault(Some(why))];
+            let job = autoscaled::named_job(self.state, backend);
+            let starting =
+                job.is_some_and(|(job, _)| crate::diagnosis::of_job(self.state, job, self.now).state == JobState::Starting);
+            return vec![Link { starting, ..Link::new(Part::Backend, backend, "").with_fault(Some(why)) }];
         }
         let link = |member: &Member| {
             let detail = if backend.place.to_string() == member.target { String::new() } else { format!("at {}", member.target) };
@@ -275,7 +283,11 @@ fn backend_fault(member: &Member, found: &ProbeResults) -> Option<String> {
 }
 
 fn container_fault(runs: &ResourceContainer) -> Option<String> {
-    runs.message.clone().or_else(|| (!runs.serves).then(|| format!("it does not serve: its state is {}", runs.state)))
+    runs.message.clone().or_else(|| match runs.diagnosed().state {
+        InstanceState::Running => None,
+        InstanceState::Recovering => Some("it has not recovered from a failure".to_owned()),
+        state => Some(format!("it does not serve: its state is {state}")),
+    })
 }
 
 fn container_link(runs: &ResourceContainer, status: Option<&Status>) -> Link {
@@ -287,5 +299,6 @@ fn container_link(runs: &ResourceContainer, status: Option<&Status>) -> Link {
         status.is_some_and(|status| status.replicating == Some(false)).then(|| "it receives nothing from the primary".to_owned());
     let refused = status.is_some_and(|status| status.settings_refused);
     let cut = cut.or_else(|| refused.then(|| "it refused its settings and runs with the last good ones: see its log".to_owned()));
-    Link::new(Part::Container, &runs.name, detail).with_fault(container_fault(runs).or(cut))
+    let link = Link::new(Part::Container, &runs.name, detail).with_fault(container_fault(runs).or(cut));
+    Link { starting: runs.diagnosed().is_starting(), ..link }
 }

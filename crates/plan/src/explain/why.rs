@@ -1,6 +1,7 @@
 //! Generates the explanations that `roost why` prints for containers, jobs, instances and servers.
 
 use crate::{
+    diagnosis::{self, Finding},
     network::dns_names::address,
     planner::{
         capacity::{Pending, build_fleet},
@@ -21,7 +22,7 @@ use api::{
     plan::{JobPlan, Placement, RolloutState, Wanted},
     report::{InstanceReport, Phase, describe_exit_code},
     spec::{ContainerSpec, JobSpec, StartDependency},
-    view::Explanation,
+    view::{Explanation, InstanceState, Problem},
 };
 use std::net::Ipv4Addr;
 
@@ -63,7 +64,7 @@ fn no_server(state: &ClusterState, server: &Name) -> Error {
 
 fn not_found(state: &ClusterState, name: &Name) -> Error {
     if state.job_plans.contains_key(name) || state.container_plans.contains_key(name) {
-        return Error::not_found(format!("{name} was removed; its last instances are going"));
+        return Error::not_found(format!("{name} was removed; its last instances are stopping"));
     }
     Error::not_found(format!("no container, job or server {name}")).hint("see: roost ls")
 }
@@ -83,20 +84,17 @@ fn explain_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32) -> Result<Exp
     }
     let done = is_completed(&plan, slot, effective_revision(spec, Some(&plan)));
     if done && !own.iter().any(|one| one.wanted == Wanted::Run) {
-        return Ok(Explanation {
-            answer: format!("{display} has done its work, and its instance is gone"),
-            facts: Vec::new(),
-            fix: None,
-        });
+        return Ok(Explanation::new(format!("{display} has completed, and its instance was removed"), Vec::new(), None));
     }
     let waits = plan.waiting.iter().any(|waiting| waiting.slot == slot);
     Ok(match newest(&|wanted| wanted == Wanted::Run).filter(|_| !waits) {
         Some(one) => {
-            let mut why = explain_placed(view, &display, one);
+            let found = diagnosis::of_instance(view.state, &plan, one, view.now);
+            let mut why = explain_placed(view, &display, one, found);
             why.facts.extend(own.iter().filter(|other| other.id != one.id).map(|other| describe_other_instance(view, other)));
             why.facts.extend(leaving_facts(view, spec, &plan, one));
             why.facts.extend(rollout_fact(spec, &plan));
-            why
+            if plan.failures.iter().any(|failures| failures.slot == slot) { with_last_failure(why, &plan) } else { why }
         }
         None => explain_waiting_slot(view, Job { spec, plan: &plan }, slot),
     })
@@ -109,10 +107,10 @@ fn explain_surplus_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32, last:
     let fix = format!("roost job scale {name} {slot}");
     let Some(last) = last else {
         let error = Error::not_found(format!("{display} does not exist: job {name} asks for {count}"));
-        return Err(error.hint(format!("have more: {fix}")));
+        return Err(error.hint(format!("to add instances: {fix}")));
     };
     let answer = format!("{display} is leaving: job {name} asks for {count}");
-    Ok(Explanation { answer, facts: vec![describe_other_instance(view, last)], fix: Some(fix) })
+    Ok(Explanation::new(answer, vec![describe_other_instance(view, last)], Some(fix)))
 }
 
 /// Explains a slot that is waiting: for its back-off after a failure, for a dependency, or for a server to run on.
@@ -129,8 +127,7 @@ fn explain_waiting_slot(view: &ClusterView<'_>, job @ Job { spec, plan }: Job<'_
     if let Some(failures) = failures.filter(|failures| view.now < job::retry_at(spec, failures)) {
         let next = job::retry_at(spec, failures).since(view.now);
         let answer = format!("{display} is waiting: it failed {}, next try in {next}", times(failures.count));
-        facts.extend(last_failure(plan));
-        return Explanation { answer, facts, fix: Some(format!("roost logs {display}")) };
+        return with_last_failure(Explanation::new(answer, facts, Some(format!("roost logs {display}"))), plan);
     }
     let template = template_of(spec, effective_revision(spec, Some(plan))).unwrap_or(&spec.template);
     if let Some(after) = start_order::unmet_dependency(view, template) {
@@ -145,20 +142,20 @@ fn explain_waiting_slot(view: &ClusterView<'_>, job @ Job { spec, plan }: Job<'_
             None => format!("bring {server} back, or give that data up: roost job start-empty {display}"),
         };
         let answer = format!("{display} is waiting for {server}, which has its data: {}", summary(&reasons));
-        return Explanation { answer, facts: [reasons, facts].concat(), fix: Some(fix) };
+        return Explanation::new(answer, [reasons, facts].concat(), Some(fix));
     }
     if reasons.is_empty() || reasons.len() == view.servers.len() && reasons.iter().all(String::is_empty) {
-        return Explanation { answer: format!("{display} is about to be placed"), facts, fix: None };
+        return Explanation::new(format!("{display} is about to be placed"), facts, None);
     }
     explain_server_limit(view, spec, display, &reasons).unwrap_or_else(|| {
         let answer = format!("{display} is waiting: {}", summary(&reasons));
-        Explanation { answer, facts: [reasons, facts].concat(), fix }
+        Explanation::new(answer, [reasons, facts].concat(), fix)
     })
 }
 
 fn explain_dependency(view: &ClusterView<'_>, display: &str, after: &StartDependency, facts: Vec<String>) -> Explanation {
     let answer = format!("{display} is waiting: {}", start_order::waiting_reason(view, after));
-    Explanation { answer, facts, fix: Some(format!("see: roost why {}", after.name)) }
+    Explanation::new(answer, facts, Some(format!("see: roost why {}", after.name)))
 }
 
 /// Explains a slot that is waiting because the job's per-server limit is too low for the number of available servers.
@@ -171,7 +168,7 @@ fn explain_server_limit(view: &ClusterView<'_>, spec: &JobSpec, display: &str, r
         format!("{display} is waiting: job {name} asks for {count}, at most {most} per server (-r {most}), and {servers}");
     let enough = count.div_ceil(u32::try_from(up).unwrap_or(u32::MAX).max(1));
     let fix = format!("roost job scale {name} {count} --per-server {enough}, or {ADD_SERVER}");
-    Some(Explanation { answer, facts: reasons.to_vec(), fix: Some(fix) })
+    Some(Explanation::new(answer, reasons.to_vec(), Some(fix)))
 }
 
 fn times(count: u32) -> String {
@@ -186,24 +183,30 @@ fn instance_address(view: &ClusterView<'_>, one: &Placement) -> Option<Ipv4Addr>
 }
 
 /// Explains an instance that is placed and meant to run.
-fn explain_placed(view: &ClusterView<'_>, display: &str, one: &Placement) -> Explanation {
+fn explain_placed(view: &ClusterView<'_>, display: &str, one: &Placement, found: Finding<'_>) -> Explanation {
     let (server, address) = (&one.server, instance_address(view, one).unwrap_or(one.address));
     let report = view.report(one);
-    let state = match (view.observe(one), report) {
-        (ObservedState::NoServer, _) => format!("was on {server}, which is no longer in the cluster"),
-        (ObservedState::Lost, _) => format!("is on {server}, which is lost: its state is unknown"),
-        (ObservedState::Serving, _) => format!("runs on {server} at {address}, healthy"),
-        (ObservedState::Unhealthy, _) => format!("runs on {server} at {address}, unhealthy"),
-        (ObservedState::Ended | ObservedState::Completed, Some(report)) => format!("{} on {server}", describe_exit(report)),
-        (_, Some(report)) => format!("{} on {server} at {address}", describe_phase(report)),
-        (_, None) => format!("is placed on {server} at {address}, and its agent has not started it yet"),
+    let place = format!("on {server} at {address}");
+    let state = match (found.diagnosis.state, report) {
+        _ if view.server(server).is_none() => format!("was on {server}, which is no longer in the cluster"),
+        (InstanceState::Unknown, _) => format!("is on {server}, which is lost: its state is unknown"),
+        (InstanceState::Running, _) => format!("runs {place}, healthy"),
+        (state @ (InstanceState::Unhealthy | InstanceState::NotReady), _) => format!("runs {place}, {state}"),
+        (InstanceState::Recovering, _) => format!("is failing: it was started again {place}, and has not recovered yet"),
+        (InstanceState::Exited | InstanceState::Failed, Some(report)) => format!("{} on {server}", describe_exit(report)),
+        (InstanceState::Stopped, _) => format!("is stopped on {server}"),
+        (InstanceState::BackOff, _) => format!("is failing: it ended {place}, and will be started again after a pause"),
+        (InstanceState::Placed, _) => format!("is placed {place}, and its agent has not started it yet"),
+        (InstanceState::Pending, _) => format!("waits to be started {place}"),
+        (InstanceState::Pulling, _) => format!("is fetching its image {place}"),
+        (state, _) => format!("is {state} {place}"),
     };
     let mut facts = vec![format!("placed {} ago: {}", view.now.since(one.placed), one.reason)];
     facts.extend(report.and_then(|report| report.message.clone()));
     facts.extend(report.and_then(|report| describe_crash(view, report)).map(|crash| format!("it {crash}")));
-    facts.extend(report.into_iter().flat_map(|report| report.last_lines.iter().cloned()));
     facts.extend(server_fact(view, server));
-    Explanation { answer: format!("{display} {state}"), facts, fix: None }
+    let last_lines = report.map(|report| report.last_lines.clone()).unwrap_or_default();
+    Explanation { answer: format!("{display} {state}"), facts, last_lines, fix: None }
 }
 
 fn describe_exit(report: &InstanceReport) -> String {
@@ -218,20 +221,6 @@ fn describe_crash(view: &ClusterView<'_>, report: &InstanceReport) -> Option<Str
     let cause = crash.message.as_ref().filter(|_| crash.message != report.message);
     let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
     Some(format!("last crashed {} ago with {}{cause}", view.now.since(crash.at), describe_exit_code(crash.exit_code)))
-}
-
-fn describe_phase(report: &InstanceReport) -> &'static str {
-    match report.phase {
-        Phase::Pending => "waits for its turn",
-        Phase::Pulling => "is fetching its image",
-        Phase::Starting => "is starting",
-        Phase::Running => "runs, and its first checks are not through,",
-        Phase::Frozen => "is frozen",
-        Phase::BackOff => "ended and will be started again after a pause",
-        Phase::Stopping => "is being stopped",
-        Phase::Exited => "has ended",
-        Phase::Failed => "failed",
-    }
 }
 
 fn server_fact(view: &ClusterView<'_>, server: &Name) -> Option<String> {
@@ -271,7 +260,7 @@ fn leaving_facts(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan, one: &P
 
 fn rollout_fact(spec: &JobSpec, plan: &JobPlan) -> Option<String> {
     let rollout = plan.rollout.as_ref().filter(|rollout| rollout.to == spec.revision)?;
-    let because = rollout.message.as_deref().map(|message| format!(": {message}")).unwrap_or_default();
+    let because = rollout.message.as_deref().map(|message| format!(": {}", split_failure(message).0)).unwrap_or_default();
     match rollout.state {
         RolloutState::Done => None,
         RolloutState::Running => Some(format!("an upgrade from revision {} to {} is under way", rollout.from, rollout.to)),
@@ -284,8 +273,13 @@ fn rollout_fact(spec: &JobSpec, plan: &JobPlan) -> Option<String> {
 
 fn explain_job(view: &ClusterView<'_>, spec: &JobSpec) -> Explanation {
     let plan = plan_of(view.state, &spec.name);
-    let healthy = crate::network::dns_names::routable_by_slot(view, &plan.placements).len();
-    let (name, count) = (&spec.name, spec.count);
+    let mut unhealthy = Vec::new();
+    let found = diagnosis::of_job_visiting(view.state, spec, view.now, &mut |one, found| {
+        unhealthy.extend((found.is_expected && !found.diagnosis.is_healthy()).then_some((one, found)));
+    });
+    unhealthy.sort_by_key(|(_, found)| (found.diagnosis.problem.is_none(), found.diagnosis.problem));
+    unhealthy.truncate(MAX_LISTED_INSTANCES);
+    let (name, count, healthy) = (&spec.name, spec.count, found.healthy);
     let revision = effective_revision(spec, Some(&plan));
     let mut facts: Vec<String> = rollout_fact(spec, &plan).into_iter().collect();
     let mut slots_by_reason = std::collections::BTreeMap::<String, Vec<u32>>::new();
@@ -293,27 +287,39 @@ fn explain_job(view: &ClusterView<'_>, spec: &JobSpec) -> Explanation {
         slots_by_reason.entry(summary(&waiting.reasons)).or_default().push(waiting.slot);
     }
     facts.extend(slots_by_reason.iter().map(|(reasons, slots)| format!("{} waiting: {reasons}", list_slots(name, slots))));
-    let bad = |one: &&Placement| {
-        one.wanted == Wanted::Run
-            && !matches!(view.observe(one), ObservedState::Serving | ObservedState::Lost | ObservedState::Completed)
-    };
-    let bad = plan.placements.iter().filter(bad).take(MAX_LISTED_INSTANCES);
-    facts.extend(bad.map(|one| {
+    facts.extend(unhealthy.iter().map(|&(one, found)| {
         let said = view.report(one).and_then(|report| report.message.as_ref()).map(|message| format!(": {message}"));
-        explain_placed(view, &format!("{name}/{}", one.slot), one).answer + &said.unwrap_or_default()
+        explain_placed(view, &format!("{name}/{}", one.slot), one, found).answer + &said.unwrap_or_default()
     }));
     let crash = |one: &Placement| Some(format!("{name}/{} {}", one.slot, describe_crash(view, view.report(one)?)?));
     facts.extend(plan.placements.iter().filter_map(crash).take(MAX_LISTED_INSTANCES));
-    facts.extend(last_failure(&plan));
     let placeless = plan.waiting.iter().find(|waiting| waiting.after.is_none() && !waiting.paused);
     let fix = placeless.and_then(|waiting| placement_failure(view, Job { spec, plan: &plan }, waiting.slot).fix);
-    Explanation { answer: format!("{name} has {healthy} of {count} instances healthy, on revision {revision}"), facts, fix }
+    let answer = match found.problem {
+        Some(Problem::Failing) => format!("{name} is failing: {healthy} of {count} instances work, on revision {revision}"),
+        _ => format!("{name} has {healthy} of {count} instances healthy, on revision {revision}"),
+    };
+    let mut outputs = unhealthy.iter().filter_map(|(_, found)| Some(found.report?.last_lines.clone()));
+    let last_lines = outputs.find(|lines| !lines.is_empty()).unwrap_or_default();
+    let mut why = with_last_failure(Explanation { answer, facts, last_lines, fix }, &plan);
+    let rollout = plan.rollout.iter().find(|rollout| rollout.to == spec.revision && why.last_lines.is_empty());
+    if let Some(failure) = rollout.and_then(|rollout| rollout.message.as_deref()) {
+        why.last_lines = split_failure(failure).1;
+    }
+    why
 }
 
-/// Returns lines that describe the job's most recent instance failure, including its last log lines.
-fn last_failure(plan: &JobPlan) -> impl Iterator<Item = String> {
-    let lines = plan.last_failure.iter().flat_map(|failure| failure.lines()).enumerate();
-    lines.map(|(at, line)| if at == 0 { format!("failed last: {line}") } else { format!("  {line}") })
+/// Adds the job's most recent instance failure. Its log lines are used unless those of a current instance are shown.
+fn with_last_failure(mut why: Explanation, plan: &JobPlan) -> Explanation {
+    let Some((message, lines)) = plan.last_failure.as_deref().map(split_failure) else { return why };
+    why.facts.push(format!("last failure: {message}"));
+    if why.last_lines.is_empty() { Explanation { last_lines: lines, ..why } } else { why }
+}
+
+/// Splits a stored failure into its message and the instance's last log lines.
+pub(super) fn split_failure(failure: &str) -> (&str, Vec<String>) {
+    let mut lines = failure.lines();
+    (lines.next().unwrap_or_default(), lines.map(str::to_owned).collect())
 }
 
 /// The maximum number of instances that one explanation lists individually.
@@ -352,11 +358,11 @@ fn explain_container(view: &ClusterView<'_>, spec: &ContainerSpec, one: Option<&
             None => container::explain_unplaced(view, &build_fleet(view, &Pending::default(), 0), spec),
         };
         if reasons.is_empty() {
-            return Explanation { answer: format!("{name} is about to be placed"), facts: Vec::new(), fix: None };
+            return Explanation::new(format!("{name} is about to be placed"), Vec::new(), None);
         }
-        return Explanation { answer: format!("{name} is waiting: {}", summary(&reasons)), fix, facts: reasons.lines() };
+        return Explanation::new(format!("{name} is waiting: {}", summary(&reasons)), reasons.lines(), fix);
     };
-    let mut why = explain_placed(view, name.as_str(), one);
+    let mut why = explain_placed(view, name.as_str(), one, diagnosis::of_container(view.state, spec, view.now));
     let moved = view.server(&one.server).is_some_and(|server| server.spec.draining || server.liveness == Liveness::Lost);
     if moved {
         why.facts.extend(
@@ -410,5 +416,5 @@ fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
     lines.extend(seen.report.into_iter().flat_map(|report| report.problems.iter().cloned()));
     let uncordon = seen.spec.cordoned.then(|| format!("roost server uncordon {name}"));
     let fix = uncordon.or_else(|| seen.spec.draining.then(|| format!("roost server undrain {name}")));
-    Explanation { answer: format!("{name} {state}"), facts: lines, fix }
+    Explanation::new(format!("{name} {state}"), lines, fix)
 }

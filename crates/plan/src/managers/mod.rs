@@ -5,7 +5,7 @@ mod step;
 #[cfg(test)]
 mod tests;
 
-pub use status::{size_warning, status};
+pub use status::status;
 pub use step::{Step, next_step};
 
 use api::{

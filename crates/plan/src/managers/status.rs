@@ -4,7 +4,7 @@ use super::{Observed, ObservedStore, next_step, requested};
 use api::{
     ClusterState, Name,
     cluster::managers::{
-        MemberRole,
+        MemberRole, size_warning,
         status::{ClusterStatus, MemberState, MemberView, StoreKind},
     },
 };
@@ -59,15 +59,6 @@ fn member_state(state: &ClusterState, observed: &Observed, name: &Name, role: Me
         Some(member) if !member.is_learner => MemberState::Follower,
         Some(_) if state.membership.members.len() == 2 => MemberState::Standby,
         Some(_) => MemberState::Joining,
-    }
-}
-
-/// Returns the warning for a number of members that survives no more failures than a smaller one.
-pub fn size_warning(members: usize) -> Option<String> {
-    match members {
-        2 => Some("two managers survive no failure, because the second only keeps a copy: add a third, or a witness".to_owned()),
-        4 | 6 => Some(format!("{members} members survive no more failures than {}", members - 1)),
-        _ => None,
     }
 }
 

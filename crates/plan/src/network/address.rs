@@ -108,11 +108,13 @@ impl AddressPool {
     /// Picks a free address for a new instance. The search starts at an offset derived from the instance id, so a recently
     /// released address is not reused until allocation has wrapped around the subnet.
     pub fn choose(&self, id: InstanceId) -> Option<Ipv4Addr> {
-        if self.free == 0 {
-            return None;
-        }
-        let start = u32::try_from(id.0.saturating_sub(1) % u64::from(self.size)).unwrap_or(0);
-        let turn = (start..self.size).chain(0..start);
-        turn.map(|offset| Ipv4Addr::from(self.first + offset)).find(|address| !self.is_taken(*address))
+        self.free_from(id.0.saturating_sub(1)).next()
+    }
+
+    /// Returns all free addresses, starting at an offset and wrapping around.
+    pub fn free_from(&self, offset: u64) -> impl Iterator<Item = Ipv4Addr> {
+        let start = u32::try_from(offset % u64::from(self.size.max(1))).unwrap_or(0);
+        let all = (start..self.size).chain(0..start).map(|offset| Ipv4Addr::from(self.first + offset));
+        all.filter(|address| !self.is_taken(*address)).take(self.free as usize)
     }
 }

@@ -1,8 +1,8 @@
 //! Moves a placed container to the static address that its spec requests. It remains the same instance, so it keeps its files.
 
 use crate::{
-    network::{address::is_usable, lease::set_plan},
-    planner::proposal::{Proposal, apply},
+    network::address::is_usable,
+    planner::proposal::{Proposal, apply, set_plan},
 };
 use api::{
     ClusterState, Name,

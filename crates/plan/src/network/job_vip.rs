@@ -27,16 +27,22 @@ pub fn virtual_address(state: &ClusterState, mut vip: Vip, template: &PodTemplat
 
 /// Returns the address that was asked for if it is free, or the next free one if none was.
 pub(crate) fn free_address(state: &ClusterState, asked: Option<Ipv4Addr>) -> Result<Ipv4Addr> {
-    let home = vip_subnet(state)?;
+    let [home, overflow] = vip_subnets(state)?;
     let of_services: BTreeSet<Ipv4Addr> = Vservice::all(&state.records).filter_map(|(_, spec)| spec.address).collect();
     let taken: BTreeSet<Ipv4Addr> = state.jobs.values().filter_map(|job| job.vip.as_ref()?.address).collect();
+    let subnets = state.servers.values().map(|server| server.subnet);
+    let subnets = Ipv4Net::aggregate(&subnets.filter(|own| overflow.contains(own) || own.contains(&overflow)).collect());
+    let is_on_server = |address: &Ipv4Addr| subnets.iter().any(|subnet| subnet.contains(address));
     Ok(match asked {
-        Some(address) if !home.contains(&address) => {
-            return Err(Error::usage(format!("virtual address {address} is outside of {home}"))
+        Some(address) if !home.contains(&address) && !overflow.contains(&address) => {
+            return Err(Error::usage(format!("virtual address {address} is outside of {home} and {overflow}"))
                 .hint("leave it out, and the next free one is taken"));
         }
+        Some(address) if is_on_server(&address) => {
+            return Err(Error::conflict(format!("virtual address {address} is in the subnet of a server")));
+        }
         Some(address) if taken.contains(&address) => {
-            return Err(Error::conflict(format!("virtual address {address} is another job's")));
+            return Err(Error::conflict(format!("virtual address {address} is taken by another job")));
         }
         Some(address) if of_services.contains(&address) => {
             return Err(Error::conflict(format!("virtual address {address} is taken by a vservice")));
@@ -44,27 +50,37 @@ pub(crate) fn free_address(state: &ClusterState, asked: Option<Ipv4Addr>) -> Res
         Some(address) => address,
         None => home
             .hosts()
+            .chain(overflow.hosts().rev().filter(|address| !is_on_server(address)))
             .find(|address| !taken.contains(address) && !of_services.contains(address))
-            .ok_or_else(|| exhausted(home))?,
+            .ok_or_else(|| exhausted(taken.len() + of_services.len()))?,
     })
 }
 
-fn exhausted(home: Ipv4Net) -> Error {
-    let count = home.hosts().count();
-    Error::conflict(format!("no virtual address is left in {home}: the services and jobs of all projects share {count}")).hint(
+fn exhausted(count: usize) -> Error {
+    Error::conflict(format!("no virtual address is left: the services and jobs of all projects share {count}")).hint(
         "delete an unused service, or use a headless one (clusterIP: None in Kubernetes), which needs no address; \
-         a new cluster has more addresses with a shorter --prefix",
+         a new cluster has more addresses with a larger --range",
     )
 }
 
-/// Returns the subnet for virtual addresses. This is the first subnet of the cluster's range, which a server gets only when no
-/// other is left. Fails if a server uses it.
-fn vip_subnet(state: &ClusterState) -> Result<Ipv4Net> {
+/// Returns the virtual addresses of all jobs and virtual services.
+pub fn virtual_addresses(state: &ClusterState) -> BTreeSet<Ipv4Addr> {
+    let index = state.index();
+    let of_jobs = index.claimants().filter_map(|one| state.jobs.get(one.job()?)?.vip.as_ref()?.address);
+    Vservice::all(&state.records).filter_map(|(_, spec)| spec.address).chain(of_jobs).collect()
+}
+
+/// Returns the subnets for virtual addresses: the first subnet of the cluster's range, and the last eighth of that range. Servers
+/// get both last. Fails if a server uses the first.
+fn vip_subnets(state: &ClusterState) -> Result<[Ipv4Net; 2]> {
     let cluster = state.cluster.as_ref().ok_or_else(|| Error::failed("the cluster has not been started: run roost up"))?;
     let first = Ipv4Net::new(cluster.range.network(), cluster.server_prefix).map_err(|error| Error::failed(error.to_string()))?;
     match state.servers.values().find(|server| server.subnet.contains(&first) || first.contains(&server.subnet)) {
         Some(server) => Err(Error::conflict(format!("virtual addresses would be in {first}, which server {} has", server.name))
             .hint(format!("give it another: roost server set-subnet {} <subnet>", server.name))),
-        None => Ok(first),
+        None => Ok([
+            first,
+            Ipv4Net::new(cluster.range.broadcast(), cluster.range.prefix_len() + 3).map_or(first, |last| last.trunc()),
+        ]),
     }
 }

@@ -22,7 +22,9 @@ pub(crate) fn pool(state: &ClusterState, lan: &Lan, subnet: Ipv4Net) -> AddressP
 /// range.
 pub(crate) fn check(state: &ClusterState, lan: &Lan, subnet: Ipv4Net, address: Ipv4Addr) -> Result<()> {
     if [subnet.network(), subnet.broadcast(), lan.router(subnet)].contains(&address) {
-        return Err(Error::usage(format!("address {address} is the LAN's own or its gateway's: use another of {subnet}")));
+        return Err(Error::usage(format!(
+            "address {address} is reserved by the LAN or its gateway: use another address in {subnet}"
+        )));
     }
     match state.servers.values().find(|server| server.address == address) {
         Some(server) => Err(Error::conflict(format!("address {address} is taken by server {}", server.name))),

@@ -2,10 +2,15 @@
 //! placement, and are updated when the template changes while the instance runs.
 
 use crate::{
-    network::{address::AddressPool, lan},
+    network::{
+        address::AddressPool,
+        compose,
+        kept_addresses::{Replica, spare},
+        lan,
+    },
     planner::{
         cluster_view::ClusterView,
-        proposal::{Proposal, apply},
+        proposal::{Proposal, apply, set_plan},
     },
     resource::network,
     schedule::fleet::ServerSet,
@@ -29,7 +34,7 @@ use std::{
 /// Returns the workloads whose leases change or are incomplete.
 pub(crate) fn update_leases(state: &ClusterState, scope: &BTreeSet<WorkloadId>, proposal: &mut Proposal) -> BTreeSet<WorkloadId> {
     let mut unsettled = BTreeSet::new();
-    let mut may_change = state.records.of_kind(Kind::Network).next().is_some();
+    let mut may_change = state.records.of_kind(Kind::Network).next().is_some() || state.index().networks().next().is_some();
     while may_change {
         let next = apply(state, proposal);
         let mut allocator = Allocator::new(&next);
@@ -52,21 +57,13 @@ pub(crate) fn update_leases(state: &ClusterState, scope: &BTreeSet<WorkloadId>, 
     unsettled
 }
 
-/// Inserts or replaces the plan for `name` in a proposal's list of plans.
-pub(crate) fn set_plan<P>(plans: &mut Vec<(Name, Option<P>)>, name: &Name, plan: P) {
-    match plans.iter_mut().find(|(known, _)| known == name) {
-        Some((_, known)) => *known = Some(plan),
-        None => plans.push((name.clone(), Some(plan))),
-    }
-}
-
 /// Tracks which addresses are in use in each network's subnets, and allocates new ones.
 struct Allocator<'a> {
     state: &'a ClusterState,
     pools: HashMap<Ipv4Net, AddressPool>,
     stored: OnceCell<PlacementIndex>,
     /// The addresses that this allocator has given out, with their networks.
-    given: HashSet<(&'a Name, Ipv4Addr)>,
+    given: HashSet<(Name, Ipv4Addr)>,
     /// The addresses that strays have kept after a recovery.
     strays: BTreeSet<Ipv4Addr>,
     /// Whether any address was released. This allocator still treats released addresses as in use.
@@ -93,7 +90,7 @@ impl<'a> Allocator<'a> {
     fn container_plan(&mut self, name: &Name) -> Option<ContainerPlan> {
         let (spec, plan) = (self.state.containers.get(name)?, self.state.container_plans.get(name)?);
         let placement = plan.placement.as_ref().filter(|placement| placement.belongs_to(spec.created))?;
-        let leases = self.updated_leases(&spec.template, placement)?;
+        let leases = self.updated_leases(&spec.template, placement, None)?;
         Some(ContainerPlan { placement: Some(Placement { leases, ..placement.clone() }), ..plan.as_ref().clone() })
     }
 
@@ -102,16 +99,19 @@ impl<'a> Allocator<'a> {
         let (spec, plan) = (self.state.jobs.get(name)?, self.state.job_plans.get(name)?);
         let mut fresh = None;
         for (at, placement) in plan.placements.iter().enumerate().filter(|(_, placement)| placement.belongs_to(spec.created)) {
-            if let Some(leases) = template_of(spec, placement.revision).and_then(|own| self.updated_leases(own, placement)) {
+            let replica = Replica::of(spec, plan, placement.slot);
+            if let Some(leases) =
+                template_of(spec, placement.revision).and_then(|own| self.updated_leases(own, placement, replica))
+            {
                 fresh.get_or_insert_with(|| JobPlan::clone(plan)).placements[at].leases = leases;
             }
         }
         fresh
     }
 
-    fn is_taken(&self, name: &'a Name, address: Ipv4Addr) -> bool {
+    fn is_taken(&self, name: &Name, address: Ipv4Addr) -> bool {
         let stored = self.stored.get_or_init(|| self.state.index());
-        self.given.contains(&(name, address))
+        self.given.contains(&(name.clone(), address))
             || self.strays.contains(&address)
             || stored.leases(name, address.into()).next().is_some()
     }
@@ -129,21 +129,38 @@ impl<'a> Allocator<'a> {
 
     /// Allocates the attachment's requested address, or any free one if it has none. On a LAN, a requested address may be outside
     /// the pool.
-    fn allocate(&mut self, attachment: &'a Attachment, part: Ipv4Net, placement: &Placement) -> Option<Ipv4Addr> {
+    fn allocate(
+        &mut self,
+        attachment: &Attachment,
+        part: Ipv4Net,
+        placement: &Placement,
+        replica: Option<Replica<'_>>,
+    ) -> Option<Ipv4Addr> {
         let name = &attachment.network;
         let address = match attachment.address {
             Some(asked) if self.is_taken(name, asked) => return None,
             Some(asked) => asked,
-            None => self.pool(name, part).choose(placement.id)?,
+            None => {
+                let stored = self.stored.get_or_init(|| self.state.index()).clone();
+                let pool = self.pool(name, part);
+                spare(pool, &stored, replica, placement.id).or_else(|| pool.choose(placement.id))?
+            }
         };
         self.pool(name, part).reserve(address);
-        self.given.insert((name, address));
+        self.given.insert((name.clone(), address));
         Some(address)
     }
 
     /// Returns the leases (addresses in additional networks) that an instance should have, or `None` if they are unchanged.
-    fn updated_leases(&mut self, template: &'a PodTemplate, placement: &Placement) -> Option<Vec<Lease>> {
-        let idle = template.attachments.is_empty() && placement.leases.is_empty();
+    fn updated_leases(
+        &mut self,
+        template: &PodTemplate,
+        placement: &Placement,
+        replica: Option<Replica<'_>>,
+    ) -> Option<Vec<Lease>> {
+        let implied = compose::implied_attachment(self.state, template, &placement.server);
+        let attachments = template.attachments.iter().chain(&implied);
+        let idle = template.attachments.is_empty() && implied.is_none() && placement.leases.is_empty();
         if idle || placement.wanted != Wanted::Run {
             return None;
         }
@@ -152,23 +169,23 @@ impl<'a> Allocator<'a> {
         let part = |attachment: &Attachment| network::by_name(state, &attachment.network)?.server_subnet(number);
         let kept = |lease: &&Lease| {
             let fits = |own: &&Attachment| own.network == lease.network && own.address.is_none_or(|asked| asked == lease.address);
-            template.attachments.iter().find(fits).and_then(part).is_some_and(|part| part.contains(&lease.address))
+            attachments.clone().find(fits).and_then(part).is_some_and(|part| part.contains(&lease.address))
         };
         let mut leases: Vec<Lease> = placement.leases.iter().filter(kept).cloned().collect();
         self.has_released |= leases.len() < placement.leases.len();
-        for attachment in &template.attachments {
+        for attachment in attachments.clone() {
             if leases.iter().any(|lease| lease.network == attachment.network) {
                 continue;
             }
             let Some(part) = part(attachment) else { continue };
-            let Some(address) = self.allocate(attachment, part, placement) else { continue };
+            let Some(address) = self.allocate(attachment, part, placement, replica) else { continue };
             // An interface keeps its name when its address changes.
             let former = placement.leases.iter().find(|lease| lease.network == attachment.network).map(|lease| lease.number);
             let former = former.filter(|number| leases.iter().all(|lease| lease.number != *number));
             let number = former.unwrap_or_else(|| free_interface_number(template.network, &leases));
             leases.push(Lease { network: attachment.network.clone(), number, address });
         }
-        self.has_refused |= leases.len() < template.attachments.len();
+        self.has_refused |= leases.len() < attachments.count();
         leases.sort_by_key(|lease| lease.number);
         (leases != placement.leases).then_some(leases)
     }
@@ -274,7 +291,7 @@ fn validate_address(
     if let Some(lan) = &network.lan {
         lan::check(state, lan, part, address)?;
     } else if !AddressPool::for_subnet(part).contains(address) {
-        return Err(Error::usage(format!("address {address} is network {name}'s own: use another of {part}")));
+        return Err(Error::usage(format!("address {address} is reserved by network {name}: use another address in {part}")));
     }
     let has = |placement: &Placement| placement.leases.iter().any(|lease| lease.network == *name && lease.address == address);
     match state.placements().find(|(owner, placement)| *owner != workload && has(placement)) {

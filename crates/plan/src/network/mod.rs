@@ -2,10 +2,12 @@
 
 pub(crate) mod address;
 pub(crate) mod address_change;
+pub(crate) mod compose;
 pub(crate) mod dns_names;
 pub(crate) mod ipv6;
 pub(crate) mod isolation;
 pub(crate) mod job_vip;
+pub(crate) mod kept_addresses;
 pub mod key_rotation;
 pub(crate) mod lan;
 pub(crate) mod lease;

@@ -6,10 +6,10 @@ use crate::workload::{PortScope, claimants};
 use api::{
     ClusterState, Name,
     cluster::server::Liveness,
-    network::dataplane::RESERVED_PORTS,
+    network::{dataplane::RESERVED_PORTS, wireguard},
     path::STORE_PORT,
     report::Phase,
-    resource::Vservice,
+    resource::{Kind, NetworkType, Spec, Vservice},
     spec::{FIRST_EPHEMERAL_PORT, PodTemplate, PortRange, Protocol, PublishedPort},
 };
 
@@ -43,6 +43,22 @@ pub fn port_publisher(state: &ClusterState, port: u16) -> Option<Name> {
     let balancer = state.forwards.iter().find(|(_, own)| own.route.vip.is_none() && own.route.ports().overlap(port).is_some());
     let workload = claimants(state, &index).find(|owner| overlapping(owner.template(), port).is_some());
     balancer.map(|(name, _)| name.clone()).or_else(|| workload.map(|owner| owner.name.clone()))
+}
+
+/// Whether any network is encrypted.
+fn uses_wireguard(state: &ClusterState) -> bool {
+    let is_encrypted = |spec: &Spec| matches!(spec, Spec::Network(network) if network.kind == NetworkType::Wireguard);
+    state.cluster.as_ref().is_some_and(|cluster| cluster.network == NetworkType::Wireguard)
+        || state.records.of_kind(Kind::Network).any(|record| is_encrypted(&record.spec))
+}
+
+/// Returns an object that publishes WireGuard's port. A port range does not count, because it skips that port.
+pub fn wireguard_port_publisher(state: &ClusterState) -> Option<Name> {
+    let (port, index) = (PortRange::new(wireguard::PORT, 1, Protocol::Udp), state.index());
+    let balancers = state.forwards.iter().filter(|(_, own)| own.route.ports() == port).map(|(name, _)| name);
+    let services = Vservice::all(&state.records).filter(|(_, spec)| spec.host_ports().any(|own| own == port));
+    let workloads = claimants(state, &index).filter(|owner| overlapping(owner.template(), port) == Some(port));
+    balancers.chain(services.map(|(name, _)| name)).chain(workloads.map(|owner| owner.name)).next().cloned()
 }
 
 /// A conflict between requested ports and ports that already have an owner.
@@ -110,6 +126,7 @@ fn host_conflicts(state: &ClusterState, wanted: PortRange, reach: PortScope<'_>)
     let conflict = |port, cause| Conflict { wanted, other: PortRange::new(port, 1, wanted.protocol), cause };
     let store = (state.membership.members.len() > 1).then_some((STORE_PORT, Protocol::Tcp, "the store of several managers"));
     let own = RESERVED_PORTS.iter().chain(&store).filter(|(port, protocol, _)| wanted.is_blocked_by(*port, *protocol));
+    let own = own.filter(|(port, ..)| *port != wireguard::PORT || uses_wireguard(state));
     let mut out: Vec<_> = own.map(|(port, _, what)| conflict(*port, format!("Roost's own, for {what}:"))).collect();
     let there = state.reports.values().filter(|report| state.liveness(&report.server) != Liveness::Lost);
     for report in there.filter(|report| reach.includes(Some(&report.server))) {
@@ -125,6 +142,8 @@ const LAST_EPHEMERAL_PORT: u16 = 60_999;
 
 /// Assigns a host port to each published port whose host port is 0: the container's port if that is free, or else the lowest free
 /// ephemeral port or port of the project's ranges. A port range stays contiguous.
+///
+/// As in Docker, a pod of a stack does not get the container's port, which another service may be about to publish.
 pub fn choose_ports(state: &ClusterState, template: &mut PodTemplate, name: &Name, reach: PortScope<'_>) {
     let is_default = name.project().is_default();
     let ephemeral = [[FIRST_EPHEMERAL_PORT, LAST_EPHEMERAL_PORT]];
@@ -145,7 +164,8 @@ pub fn choose_ports(state: &ClusterState, template: &mut PodTemplate, name: &Nam
             std::iter::successors(Some(first), |host| obstacle(*host)?.checked_add(1))
                 .take_while(move |host| host.saturating_add(port.count.saturating_sub(1)) <= last)
         });
-        let chosen = std::iter::once(port.container).chain(later).find(|host| obstacle(*host).is_none());
+        let chosen =
+            template.stack.is_none().then_some(port.container).into_iter().chain(later).find(|host| obstacle(*host).is_none());
         // In a project without a free port, admission refuses the first one and says why.
         let refused = if is_default { 0 } else { ranges.first().map_or(port.container, |range| range[0]) };
         template.publish[index].host = chosen.unwrap_or(refused);

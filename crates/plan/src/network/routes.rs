@@ -12,6 +12,7 @@ use api::{
     ClusterState, Name, Timestamp,
     assignment::{Backend, Route},
     plan::{Owner, Placement, Wanted, WorkloadId},
+    report::Phase,
     spec::{JobSpec, NetworkMode, PodTemplate, PortRange, Power, Spread, Vip},
 };
 use std::{
@@ -148,7 +149,7 @@ fn job_routes(view: &ClusterView<'_>, spec: &JobSpec) -> RouteTable {
         claim(&mut table, job, template);
     }
     let mut behind = Vec::new();
-    for placement in plan.iter().flat_map(|plan| routable_by_slot(view, &plan.placements).into_values()) {
+    for placement in plan.iter().flat_map(|plan| backends(view, spec, &plan.placements)) {
         if let Some(template) = template_of(spec, placement.revision) {
             claim(&mut table, job, template);
             add_targets(&mut table, job, template, placement);
@@ -157,6 +158,21 @@ fn job_routes(view: &ClusterView<'_>, spec: &JobSpec) -> RouteTable {
     }
     table.extend(spec.vip.iter().flat_map(|vip| vip_routes(job, vip, &behind)));
     table
+}
+
+/// Returns the instances that a job's ports lead to. Nothing replaces a persistent instance whose check fails, so those that run
+/// are used while none is ready.
+fn backends<'a>(view: &ClusterView<'_>, spec: &JobSpec, placements: &'a [Placement]) -> Vec<&'a Placement> {
+    let ready = routable_by_slot(view, placements);
+    if !ready.is_empty() || !spec.is_persistent() {
+        return ready.into_values().collect();
+    }
+    let runs = |one: &&Placement| {
+        one.wanted == Wanted::Run
+            && matches!(view.observe(one), ObservedState::Pending | ObservedState::Unhealthy)
+            && view.report(one).is_some_and(|report| report.phase == Phase::Running)
+    };
+    placements.iter().filter(runs).collect()
 }
 
 /// Returns the ports of a job's virtual address, each with all the job's ready instances as targets.

@@ -17,10 +17,14 @@ pub fn next_subnet(state: &ClusterState) -> Result<Ipv4Net> {
     let taken: BTreeMap<Ipv4Addr, Ipv4Addr> =
         state.servers.values().map(|server| (server.subnet.network(), server.subnet.broadcast())).collect();
     let first = range.subnets(prefix).into_iter().flatten().next();
-    subnets.skip(1).chain(first).find(|subnet| is_free(&taken, subnet)).ok_or_else(|| {
+    let in_use = super::job_vip::virtual_addresses(state);
+    let mut unused =
+        subnets.skip(1).chain(first).filter(|subnet| in_use.range(subnet.network()..=subnet.broadcast()).next().is_none());
+    unused.find(|subnet| is_free(&taken, subnet)).ok_or_else(|| {
         Error::conflict(format!(
-            "no /{prefix} is left in the cluster's range {range}: each belongs to one of its {} servers",
-            taken.len()
+            "no /{prefix} is left in the cluster's range {range}: each belongs to one of its {} servers{}",
+            taken.len(),
+            if in_use.is_empty() { "" } else { " or has virtual addresses" }
         ))
         .hint("delete a server, or create the cluster again with a larger range: roost up --range 10.0.0.0/11")
     })

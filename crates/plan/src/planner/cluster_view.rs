@@ -45,7 +45,7 @@ pub(crate) enum ObservedState {
     Lost,
     /// The instance is ready, or was ready in the last report of a server that has stopped reporting.
     Serving,
-    /// The instance is starting or frozen, or its server is not reporting at the moment.
+    /// The instance is starting, frozen or stopped in place, or its server is not reporting at the moment.
     Pending,
     /// The instance is running, but its health checks fail.
     Unhealthy,
@@ -72,11 +72,11 @@ fn server_views(state: &ClusterState) -> Vec<ServerView<'_>> {
     servers
 }
 
-/// Whether a revision of a job runs to completion, as tasks and those with the restart policy `on-failure` do. The policy `no`
-/// alone does not count: a job created from a container usually inherits it, and must still keep running.
+/// Whether a revision of a job runs to completion, as tasks, persistent jobs and those with the restart policy `on-failure` do.
+/// The policy `no` alone does not count: a job created from a container usually inherits it, and must still keep running.
 pub(crate) fn runs_to_completion(spec: &JobSpec, revision: u32) -> bool {
     let ends = |template: &PodTemplate| template.containers.first().is_some_and(|main| main.restart == Restart::OnFailure);
-    spec.is_task_at(revision) || template_of(spec, revision).is_some_and(|own| ends(own))
+    spec.is_task_at(revision) || template_of(spec, revision).is_some_and(|own| own.persistent || ends(own))
 }
 
 impl<'a> ClusterView<'a> {
@@ -140,6 +140,11 @@ impl<'a> ClusterView<'a> {
         let report = server.report.and_then(|report| report.instances.get(&placement.id));
         match (server.liveness, report) {
             (Liveness::Lost, _) => ObservedState::Lost,
+            (_, Some(report))
+                if placement.wanted == Wanted::Run && (placement.power.off || placement.power.is_ahead_of(report.asked)) =>
+            {
+                ObservedState::Pending
+            }
             (_, Some(report)) if report.is_ready() => ObservedState::Serving,
             (Liveness::Unknown | Liveness::AgentAway, _) => ObservedState::Pending,
             (Liveness::Alive, Some(report)) if report.has_completed() && self.runs_to_completion(placement) => {

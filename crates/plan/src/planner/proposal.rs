@@ -66,3 +66,11 @@ pub fn apply(state: &ClusterState, proposal: &Proposal) -> ClusterState {
     next.next_instance = proposal.next_instance;
     next
 }
+
+/// Inserts or replaces the plan for `name` in a proposal's list of plans.
+pub(crate) fn set_plan<P>(plans: &mut Vec<(Name, Option<P>)>, name: &Name, plan: P) {
+    match plans.iter_mut().find(|(known, _)| known == name) {
+        Some((_, known)) => *known = Some(plan),
+        None => plans.push((name.clone(), Some(plan))),
+    }
+}

@@ -53,6 +53,7 @@ pub fn propose_with_baseline(state: &ClusterState, now: Timestamp, seed: u64) ->
     let mut proposal = drafts.finish(&view, next_instance);
     crate::network::address_change::apply_address_changes(state, &mut proposal);
     unsettled.extend(lease::update_leases(state, &scope, &mut proposal));
+    crate::network::kept_addresses::record(state, &mut proposal);
     (proposal, Baseline { state: ClusterState { baseline: None, ..state.clone() }, unsettled })
 }
 

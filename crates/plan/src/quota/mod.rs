@@ -3,15 +3,23 @@
 mod usage;
 
 pub use crate::network::port_ranges::{check_new_ports, check_ranges_in_use};
-pub use usage::usage;
+pub use usage::{has_exited, slot_volume_size, usage};
 
 use api::{
-    ClusterState, Error, Result,
-    project::{Project, ProjectId, Quota},
+    Bytes, ClusterState, Cpu, Error, Result,
+    project::{Project, ProjectId, Quota, Reservation},
     spec::JobSpec,
 };
 use std::{fmt::Display, sync::Arc};
 use usage::Tally;
+
+/// The least CPU and memory that a build reserves under a quota. With less, its commands could hardly start.
+const BUILD_MIN: (Cpu, Bytes) = (Cpu(10), Bytes(16 << 20));
+
+/// Returns a project's quota, which is empty if it has none.
+pub fn of(state: &ClusterState, id: ProjectId) -> Quota {
+    state.projects.get(id).map(|project| project.settings.quota).unwrap_or_default()
+}
 
 /// Checks that a change keeps a project within its quota.
 pub fn check(before: &ClusterState, after: &ClusterState, id: ProjectId) -> Result<()> {
@@ -50,6 +58,30 @@ pub fn limit_count(state: &ClusterState, spec: &JobSpec, wanted: u32) -> Option<
         }
     }
     Some((allowed, reason.message))
+}
+
+/// Returns the limits of a new build, or `None` if no quota applies. Unless it requests a limit, a build gets half of what is free,
+/// so that the project can still deploy, or the default limit if that is more.
+pub fn reserve_build(state: &ClusterState, mut build: Reservation) -> Result<Option<Reservation>> {
+    let Some(project) = state.projects.get(build.project) else { return Ok(None) };
+    let (used, settings, quota) = (usage(state, project.id), &project.settings, project.settings.quota);
+    if let Some(free) = quota.cpu.map(|limit| limit.0.saturating_sub(used.cpu.0)) {
+        let share = Cpu(settings.default_cpu.unwrap_or_default().0.clamp(free / 2, free));
+        let cpu = *build.cpu.insert(build.cpu.unwrap_or(share).max(BUILD_MIN.0));
+        check_amount(project, "CPU", quota.cpu, [Cpu(0), Cpu(used.cpu.0.saturating_add(cpu.0))])?;
+    }
+    if let Some(free) = quota.memory.map(|limit| limit.0.saturating_sub(used.memory.0)) {
+        let share = Bytes(settings.default_memory.unwrap_or_default().0.clamp(free / 2, free));
+        let memory = *build.memory.insert(build.memory.unwrap_or(share).max(BUILD_MIN.1));
+        check_amount(project, "memory", quota.memory, [Bytes(0), Bytes(used.memory.0.saturating_add(memory.0))])?;
+    }
+    Ok((quota.cpu.is_some() || quota.memory.is_some()).then_some(build))
+}
+
+/// Checks that a project's storage, with what is reserved, is within its quota.
+pub fn check_storage(state: &ClusterState, id: ProjectId) -> Result<()> {
+    let Some(project) = state.projects.get(id) else { return Ok(()) };
+    check_amount(project, "storage", project.settings.quota.storage, [Bytes(0), usage(state, id).storage])
 }
 
 fn check_amount<T: Ord + Display>(project: &Project, what: &str, limit: Option<T>, [old, new]: [T; 2]) -> Result<()> {

@@ -6,7 +6,7 @@ use super::{
 };
 use api::{assignment::ProjectedText, network::connectivity::PathCheckQuery};
 use serde_json::json;
-use std::net::Ipv4Addr;
+use std::{net::Ipv4Addr, sync::Arc};
 
 fn cluster(commands: &str) -> World {
     world(&format!("server s1 8G 4\nserver s2 8G 4\nnetwork blue subnet=10.9.0.0/20\n{commands}\nsettle"))
@@ -81,6 +81,9 @@ fn why_and_the_network_check_name_the_range_that_blocks_an_instance() {
     let world = &mut cluster("job web 2 strategy=spread");
     allow(world, &[]).unwrap();
     let [near, far] = if world.server_of("web/1").unwrap() == "s1" { ["web/1", "web/2"] } else { ["web/2", "web/1"] };
+    assert!(!world.why(far).contains("database"), "nothing shows that the job is a client");
+    let template = Arc::make_mut(&mut Arc::make_mut(world.state.jobs.get_mut("web").unwrap()).template);
+    template.containers[0].env.insert("URL".to_owned(), "postgres://ann@db:5432/shop".to_owned());
     let checked = |from: &str| {
         let ways = crate::path_checks(&world.state, &PathCheckQuery { from: from.parse().ok(), to: "db".parse().ok() }).unwrap();
         ways.iter().filter_map(|check| check.diagnose(Some(&[])).message).collect::<String>()

@@ -175,14 +175,14 @@ fn answers_to_why() {
     ? web/1
     web/1 is waiting: it failed once, next try in 50ms
       instance 2 on s1 at 10.0.1.3 (revision 1) is being stopped and removed
-      failed last: web/1 on s1 at 10.0.1.3: its program ended with exit code 1
+      last failure: web/1 on s1 at 10.0.1.3: its program ended with exit code 1
         nginx: [emerg] unknown directive
     fix: roost logs web/1
 
     ? web
-    web has 2 of 3 instances healthy, on revision 1
+    web is failing: 2 of 3 instances work, on revision 1
       web/1 waiting: failed once: tried again after a pause of 250ms
-      failed last: web/1 on s1 at 10.0.1.3: its program ended with exit code 1
+      last failure: web/1 on s1 at 10.0.1.3: its program ended with exit code 1
         nginx: [emerg] unknown directive
 
     ? web/1
@@ -209,6 +209,6 @@ fn answers_to_why() {
       revision 2 failed, 1 runs again: web/1 on s1 at 10.0.1.8: not healthy after 30s
 
     ? web
-    error: web was removed; its last instances are going
+    error: web was removed; its last instances are stopping
     ");
 }

@@ -519,6 +519,7 @@ impl World {
             hold: None,
             ready: Vec::new(),
             kept_revision: None,
+            addresses: std::collections::BTreeMap::new(),
         };
         self.state.job_plans.get(job).map_or(&NONE, AsRef::as_ref)
     }
@@ -543,9 +544,9 @@ impl World {
         match why {
             Ok(why) => {
                 let fix = why.fix.map(|fix| format!("fix: {fix}"));
-                [vec![why.answer], why.facts.iter().map(|fact| format!("  {fact}")).collect(), fix.into_iter().collect()]
-                    .concat()
-                    .join("\n")
+                let facts = why.facts.iter().map(|fact| format!("  {fact}"));
+                let log = why.last_lines.iter().map(|line| format!("    {line}"));
+                Vec::from_iter([why.answer].into_iter().chain(facts).chain(log).chain(fix)).join("\n")
             }
             Err(error) => format!("error: {error}"),
         }
@@ -590,6 +591,7 @@ pub fn report(phase: Phase, health: Health) -> InstanceReport {
         checks: BTreeMap::new(),
         started_with: BTreeMap::new(),
         undelivered: false,
+        awaits_bundle: false,
         last_crash: None,
         previous_start: None,
         containers: Default::default(),

@@ -123,6 +123,7 @@ impl<'a> Draft<'a> {
             placed,
             reason: choice.into(),
             leases: Vec::new(),
+            power: Default::default(),
         };
         fleet.add_placement(server, &placement, request.resources);
         fleet.reserve_ports(server, self.name.as_str(), &spec.template);

@@ -6,6 +6,7 @@ pub(crate) mod container;
 pub mod cron;
 pub mod follow_tag;
 pub(crate) mod job;
+pub mod power;
 pub(crate) mod projected_files;
 pub(crate) mod rolling_restart;
 pub mod runs;
@@ -147,9 +148,15 @@ impl<'a> Workload<'a> {
         matches!(self.kind, WorkloadKind::Container(spec, _) if !placement.belongs_to(spec.created))
     }
 
-    /// Whether the workload is a standalone container that the user has stopped.
+    /// Whether the workload is a standalone container or a persistent job that the user has stopped.
     pub fn is_powered_off(self) -> bool {
-        matches!(self.kind, WorkloadKind::Container(spec, _) if spec.power == Power::Off)
+        match self.kind {
+            WorkloadKind::Container(spec, _) => spec.power == Power::Off,
+            // The job serves its dependants until they have stopped.
+            WorkloadKind::Job(spec, _) => {
+                spec.stopped && spec.is_persistent() && self.placements().iter().all(|one| one.power.off)
+            }
+        }
     }
 
     /// Whether the instance belongs to a task, so that its program must not be started a second time.

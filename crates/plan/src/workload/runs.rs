@@ -9,15 +9,20 @@ use api::{
     spec::{JobSpec, Run},
     view::{RunState, RunView},
 };
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::{cmp::Reverse, collections::BTreeSet, ops::Bound};
 
 /// The number of completed runs that are kept for a job by default. As many failed ones are kept.
 const KEPT: usize = 10;
+/// The length of the longest suffix that [`name_of`] adds to a job's name.
+const SUFFIX_MAX: usize = 16;
 
 /// Returns the runs of one job.
 pub fn of_job<'a>(state: &'a ClusterState, job: &Name) -> Vec<&'a JobSpec> {
-    job.project()
-        .entries(&state.jobs)
+    let stem = job.as_str().get(..JobSpec::NAME_MAX - SUFFIX_MAX).unwrap_or(job.as_str());
+    state
+        .jobs
+        .range::<_, str>((Bound::Included(stem), Bound::Unbounded))
+        .take_while(|(name, _)| name.as_str().starts_with(stem))
         .map(|(_, spec)| &**spec)
         .filter(|spec| spec.run.as_ref().is_some_and(|run| run.job == *job))
         .collect()
@@ -75,6 +80,7 @@ pub fn build(state: &ClusterState, job: &JobSpec, trigger: Trigger, now: Timesta
     let scheduled = matches!(trigger, Trigger::Schedule(_));
     let (definition, plan) = (effective_definition(state, job), state.job_plans.get(&job.name));
     let (mut template, mut placement) = (definition.template, definition.placement);
+    template.clear_persistence();
     (template.publish, template.naming.aliases) = Default::default();
     template.attachments.iter_mut().for_each(|own| (own.address, own.aliases) = Default::default());
     template.stack.iter_mut().for_each(|scope| scope.names.clear());

@@ -4,6 +4,7 @@
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
     workload::{
+        power,
         slots::Slots,
         template::{effective_revision, is_completed, is_rollout_finished, task_status},
     },
@@ -28,6 +29,20 @@ pub(crate) fn awaited_by_revision<'s>(view: &ClusterView<'_>, spec: &'s JobSpec)
     let is_pending =
         |after: &StartDependency| is_upgrading(view.state, after) || failed_together(view.state, spec, after).is_some();
     spec.template.after.iter().find(|after| is_pending(after) || !is_met(view, after))
+}
+
+/// Like [`unmet_dependency`], but a persistent job does not wait for a dependency that is stopped, has failed or was removed.
+pub(crate) fn awaited_by_replacement<'t>(view: &ClusterView<'_>, template: &'t PodTemplate) -> Option<&'t StartDependency> {
+    let counts = |after: &StartDependency| {
+        !template.persistent || exists(view.state, &after.name) && dead_end(view.state, after).is_none()
+    };
+    template.after.iter().find(|after| counts(after) && !is_met(view, after))
+}
+
+/// Returns the first dependency that a persistent instance waits for before it starts again. Stopped and removed jobs do not count.
+pub(crate) fn awaited_by_start<'s>(view: &ClusterView<'_>, spec: &'s JobSpec) -> Option<&'s StartDependency> {
+    let counts = |after: &StartDependency| view.state.jobs.get(&after.name).is_some_and(|job| !job.stopped);
+    spec.template.after.iter().find(|after| counts(after) && (is_upgrading(view.state, after) || !is_met(view, after)))
 }
 
 /// Returns a deleted job that still has an instance on data which this template of a stack mounts. That is the case after a
@@ -106,8 +121,18 @@ fn dead_end(state: &ClusterState, after: &StartDependency) -> Option<String> {
         _ if spec.schedule.is_some() => Some("runs on a schedule, and has no instances of its own".to_owned()),
         Some((None, Some(_))) => None,
         _ if spec.stopped => Some("is stopped".to_owned()),
+        _ if after.is == Condition::Healthy && has_failed_for_good(state, spec) => Some("has exited with an error".to_owned()),
         _ => (after.is == Condition::Completed && !can_complete).then(|| "is not a task, and so never completes".to_owned()),
     }
+}
+
+/// Whether a persistent instance of a job's newest revision has exited with an error, and stays so.
+fn has_failed_for_good(state: &ClusterState, spec: &JobSpec) -> bool {
+    let has_failed = |one: &Placement| {
+        let is_current = one.wanted == Wanted::Run && one.revision == spec.revision && !spec.awaits_start(one);
+        is_current && power::has_ended(state, one) && state.report_of(one).is_some_and(|report| !report.has_completed())
+    };
+    spec.is_persistent() && state.job_plans.get(&spec.name).is_some_and(|plan| plan.placements.iter().any(has_failed))
 }
 
 /// Returns the report of a dependency that has ended without meeting its condition and will not be restarted.
@@ -170,6 +195,9 @@ fn all_slots_meet(view: &ClusterView<'_>, spec: &JobSpec, condition: Condition) 
     let none = JobPlan::default();
     let plan = view.state.job_plans.get(&spec.name).map_or(&none, |plan| plan.as_ref());
     let revision = effective_revision(spec, Some(plan));
+    if plan.placements.iter().any(|one| spec.awaits_start(one)) {
+        return false;
+    }
     // An older revision still serves during an upgrade, but its work is not that of the new one.
     let counts = |one: &Placement| one.revision == revision || (condition != Condition::Completed && !spec.is_task());
     let own = plan.placements.iter().filter(|one| one.belongs_to(spec.created) && counts(one));
@@ -178,7 +206,12 @@ fn all_slots_meet(view: &ClusterView<'_>, spec: &JobSpec, condition: Condition) 
 }
 
 fn meets_condition(view: &ClusterView<'_>, placement: &Placement, condition: Condition) -> bool {
-    let report = view.report(placement);
+    // Until an instance that is started again runs, its report has the times of its previous run.
+    let is_due = |report: &InstanceReport| {
+        placement.power.is_ahead_of(report.asked)
+            || placement.power.restarts > 0 && matches!(report.phase, Phase::Pending | Phase::Starting)
+    };
+    let report = view.report(placement).filter(|report| !is_due(report));
     placement.wanted == Wanted::Run
         && match condition {
             Condition::Started => report.is_some_and(InstanceReport::has_run),

@@ -29,7 +29,7 @@ pub enum ExpandError {
     OpenBrace { text: String },
     #[error("{text} has a ${{ without a name: write ${{name}}, or {escape}$ if a dollar is meant")]
     NoName { text: String, escape: char },
-    #[error("{text} has {modifier} after a variable's name, which means nothing: there are :- - :+ + :? ? # ## % %% / //")]
+    #[error("{text} has {modifier} after a variable's name, which is not a modifier: use one of :- - :+ + :? ? # ## % %% / //")]
     Modifier { text: String, modifier: String },
     #[error("{text} lacks the second /: write ${{name/pattern/replacement}}")]
     NoReplacement { text: String },
@@ -39,9 +39,9 @@ pub enum ExpandError {
     RequiredVariable { name: String, message: String },
     #[error("{text} is nested deeper than {max}")]
     TooDeep { text: String, max: usize },
-    #[error("a text expands to more than {max} bytes: does a variable contain itself again and again?")]
+    #[error("a text expands to more than {max} bytes: check for variables that repeat their own value")]
     TooLong { max: usize },
-    #[error("a pattern of {pattern} characters is looked for in {value}, which is too much: make one of them shorter")]
+    #[error("a pattern of {pattern} characters is too slow to match against a value of length {value}: make one of them shorter")]
     MatchTooExpensive { pattern: usize, value: usize },
 }
 

@@ -69,12 +69,15 @@ fn names() {
         ("${:-x}", "! ${:-x} has a ${ without a name: write ${name}, or \\$ if a dollar is meant"),
         ("${HOME", "! ${HOME has an open ${: add }"),
         ("${", "! ${ has an open ${: add }"),
-        ("${HOME=x}", "! ${HOME=x} has = after a variable's name, which means nothing: there are :- - :+ + :? ? # ## % %% / //"),
+        (
+            "${HOME=x}",
+            "! ${HOME=x} has = after a variable's name, which is not a modifier: use one of :- - :+ + :? ? # ## % %% / //",
+        ),
         (
             "${HOME:=x}",
-            "! ${HOME:=x} has := after a variable's name, which means nothing: there are :- - :+ + :? ? # ## % %% / //",
+            "! ${HOME:=x} has := after a variable's name, which is not a modifier: use one of :- - :+ + :? ? # ## % %% / //",
         ),
-        ("${.}", "! ${.} has . after a variable's name, which means nothing: there are :- - :+ + :? ? # ## % %% / //"),
+        ("${.}", "! ${.} has . after a variable's name, which is not a modifier: use one of :- - :+ + :? ? # ## % %% / //"),
     ] {
         assert_eq!(expand_or_error(text), expected, "{text}");
     }
@@ -120,7 +123,7 @@ fn patterns() {
         ("${FILE#\\x}", "! \\x has \\x in a pattern: only \\*, \\?, \\\\, \\} and \\/ are possible"),
         (
             "${FILE:#x}",
-            "! ${FILE:#x} has :# after a variable's name, which means nothing: there are :- - :+ + :? ? # ## % %% / //",
+            "! ${FILE:#x} has :# after a variable's name, which is not a modifier: use one of :- - :+ + :? ? # ## % %% / //",
         ),
     ] {
         assert_eq!(expand_or_error(text), expected, "{text}");

@@ -5,7 +5,6 @@ use crate::{
     lexer::words,
     parse::{RawInstruction, command, unknown},
     suggest,
-    value::port,
 };
 use model::spec::{ContainerKind, Limits, Probe};
 
@@ -72,7 +71,7 @@ fn argv(line: &crate::dockerfile::instruction::CommandLine) -> Vec<String> {
 }
 
 fn parse_port(text: &str) -> Result<u16, Problem> {
-    port::parse_number(text).ok_or_else(|| Problem::Port { word: text.to_owned() })
+    model::primitives::port::number(text).ok_or_else(|| Problem::Port { word: text.to_owned() })
 }
 
 pub fn parse_service(text: &RawInstruction<'_>) -> Result<super::Service, Problem> {

@@ -120,7 +120,7 @@ fn invalid_recipes_are_rejected() {
         ("FROM x\nSTART a\nSTART b", "recipe line 3: START appears a second time, first in line 2: remove one"),
         (
             "FROM x\nPORT 70000",
-            "recipe line 2: 70000 is no port: write a number from 1 to 65535, as in 80 or 53/udp, or a range, as in 8000-8010",
+            "recipe line 2: 70000 is not a port: write a number from 1 to 65535, as in 80 or 53/udp, or a range, as in 8000-8010",
         ),
         ("FROM x\nPORT", "recipe line 2: PORT needs an argument: write PORT 80, or PORT 53/udp"),
         (

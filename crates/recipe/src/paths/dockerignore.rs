@@ -121,9 +121,9 @@ mod tests {
     #[test]
     fn invalid_patterns_are_rejected() {
         let says = |text: &str| Ignore::parse(text).unwrap_err().to_string();
-        assert_eq!(says("a\n!"), ".dockerignore line 2: ! is no pattern: nothing follows the !");
-        assert_eq!(says("[a"), ".dockerignore line 1: [a is no pattern: a [ is not closed");
-        assert_eq!(says("[\u{1b}[2J"), ".dockerignore line 1: [\\u{1b}[2J is no pattern: a [ is not closed");
+        assert_eq!(says("a\n!"), ".dockerignore line 2: ! is not a valid pattern: nothing follows the !");
+        assert_eq!(says("[a"), ".dockerignore line 1: [a is not a valid pattern: a [ is not closed");
+        assert_eq!(says("[\u{1b}[2J"), ".dockerignore line 1: [\\u{1b}[2J is not a valid pattern: a [ is not closed");
         assert_eq!(says(&"a\n".repeat(10_001)), ".dockerignore line 10001: there are more than 10000 patterns");
     }
 

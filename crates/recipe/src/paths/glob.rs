@@ -54,7 +54,7 @@ impl Pattern {
         let wrong = |why| Problem::Pattern { pattern: text.to_owned(), why };
         if text.len() > MAX_PATTERN_BYTES {
             let pattern = text.chars().take(40).chain(['…']).collect();
-            return Err(Problem::Pattern { pattern, why: "it has more than 4096 bytes, as no path has" });
+            return Err(Problem::Pattern { pattern, why: "it has more than 4096 bytes, which is the limit for a path" });
         }
         let mut tokens = Vec::new();
         let mut letters = text.chars().peekable();

@@ -78,16 +78,16 @@ fn ports_signals_checks() {
     assert_rejected(&[
         (
             "FROM x\nEXPOSE 70000",
-            "Dockerfile line 2: 70000 is no port: write a number from 1 to 65535, as in 80 or 53/udp, or a range, as in 8000-8010",
+            "Dockerfile line 2: 70000 is not a port: write a number from 1 to 65535, as in 80 or 53/udp, or a range, as in 8000-8010",
         ),
         (
             "FROM x\nENV p=0\nEXPOSE $p",
-            "Dockerfile line 3: 0 is no port: write a number from 1 to 65535, as in 80 or 53/udp, or a range, as in 8000-8010",
+            "Dockerfile line 3: 0 is not a port: write a number from 1 to 65535, as in 80 or 53/udp, or a range, as in 8000-8010",
         ),
         ("FROM x\nEXPOSE 80/tpc", "Dockerfile line 2: EXPOSE 80/tpc is unknown: did you mean tcp?"),
         (
             "FROM x\nSTOPSIGNAL SIGTREM",
-            "Dockerfile line 2: SIGTREM is no signal: write a number from 1 to 64, or a name, as in SIGTERM",
+            "Dockerfile line 2: SIGTREM is not a signal: write a number from 1 to 64, or a name, as in SIGTERM",
         ),
         ("FROM x\nSTOPSIGNAL $s", "Dockerfile line 2: STOPSIGNAL $s is empty once its variables are known: give them values"),
         ("FROM x\nHEALTHCHECK curl", "Dockerfile line 2: HEALTHCHECK curl is unknown: there are CMD, NONE"),
@@ -105,7 +105,7 @@ fn ports_signals_checks() {
         ),
         (
             "FROM x\nHEALTHCHECK --interval=5 CMD x",
-            "Dockerfile line 2: --interval=5 is no duration: write a number with its unit, as in 30s or 1m30s",
+            "Dockerfile line 2: --interval=5 is not a duration: write a number with its unit, as in 30s or 1m30s",
         ),
         (
             "FROM x\nHEALTHCHECK --timeout=5us CMD x",
@@ -113,7 +113,7 @@ fn ports_signals_checks() {
         ),
         (
             "FROM x\nHEALTHCHECK --retries=-1 CMD x",
-            "Dockerfile line 2: --retries=-1 is no number: write how many failures in a row make it unhealthy, as in 3",
+            "Dockerfile line 2: --retries=-1 is not a number: write how many failures in a row make it unhealthy, as in 3",
         ),
         (
             "FROM x\nONBUILD FROM y",
@@ -156,7 +156,7 @@ fn files() {
         ),
         (
             "FROM x\nCOPY --chmod=9 a b",
-            "Dockerfile line 2: 9 are no permissions: write octal digits up to 7777, as in 755, or symbols, as in u=rwX,go=rX",
+            "Dockerfile line 2: 9 is not a file mode: write octal digits up to 7777, as in 755, or symbols, as in u=rwX,go=rX",
         ),
         (
             "FROM x\nCOPY a <<E\nE",
@@ -174,11 +174,11 @@ fn files() {
             "FROM x\nCOPY <<a <<\u{c}b /c/\na",
             "Dockerfile line 2: COPY has a heredoc whose name is not one plain word: write it like <<file.txt",
         ),
-        ("FROM x\nCOPY [a /b", "Dockerfile line 2: [a is no pattern: a [ is not closed"),
-        ("FROM x\nCOPY --exclude=[a b /b", "Dockerfile line 2: [a is no pattern: a [ is not closed"),
+        ("FROM x\nCOPY [a /b", "Dockerfile line 2: [a is not a valid pattern: a [ is not closed"),
+        ("FROM x\nCOPY --exclude=[a b /b", "Dockerfile line 2: [a is not a valid pattern: a [ is not closed"),
         (
             "FROM x\nADD --checksum=sha256:00 https://example.com/a /b",
-            "Dockerfile line 2: sha256:00 is no checksum: write sha256: and 64 hexadecimal digits",
+            "Dockerfile line 2: sha256:00 is not a checksum: write sha256: and 64 hexadecimal digits",
         ),
         (
             "FROM x\nADD --checksum=sha256:00 a /b",
@@ -186,7 +186,7 @@ fn files() {
         ),
         (
             "FROM x\nADD --checksum=x https://example.com/a.git /b",
-            "Dockerfile line 2: x is no commit: write its hexadecimal digits",
+            "Dockerfile line 2: x is not a commit id: write its hexadecimal digits",
         ),
     ]);
 }
@@ -218,7 +218,7 @@ fn stages() {
         ),
         (
             "FROM a:b:c",
-            "Dockerfile line 1: FROM a:b:c is no image: \"a:b:c\" is not an image name: a tag has 1 to 128 characters",
+            "Dockerfile line 1: FROM a:b:c is not valid: \"a:b:c\" is not an image name: a tag has 1 to 128 characters",
         ),
         (
             "FROM a AS build\nFROM b\nCOPY --from=buil/ x y",
@@ -230,7 +230,7 @@ fn stages() {
         ),
         (
             "FROM a\nFROM b\nCOPY --from=2 x y",
-            "Dockerfile line 3: COPY --from=2 is no stage: they are numbered from 0, and there are 2",
+            "Dockerfile line 3: COPY --from=2 is not a stage: stages are numbered from 0, and there are 2",
         ),
         (
             "FROM a\nCOPY --from=$b x y",

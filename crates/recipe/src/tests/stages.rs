@@ -106,7 +106,7 @@ fn platforms() {
     let plan = Plan::new(&parse("FROM --platform=$BUILDPLATFORM a\nCOPY --from=b . .").unwrap(), &cross).unwrap();
     let images: Vec<String> = plan.images().into_iter().map(|(name, platform)| format!("{name} {platform}")).collect();
     assert_eq!(images, ["a:latest linux/amd64", "b:latest linux/arm64"]);
-    assert_snapshot!(render_plan("FROM --platform=$NO a", &cross), @r#"Dockerfile line 1: "" is no platform: write it like linux/amd64 or linux/arm64"#);
+    assert_snapshot!(render_plan("FROM --platform=$NO a", &cross), @r#"Dockerfile line 1: "" is not a platform: write it like linux/amd64 or linux/arm64"#);
     assert_snapshot!(render_plan("FROM --platform=windows/amd64 a", &cross), @r#"Dockerfile line 1: "windows/amd64" is a platform Roost does not build for: use linux/…"#);
     assert_snapshot!(render_with("FROM a\nARG TARGETPLATFORM BUILDARCH TARGETSTAGE\nRUN x", &cross), @r#"
     run ["/bin/sh","-c","x"] with BUILDARCH=amd64 TARGETPLATFORM=linux/arm64 TARGETSTAGE=default

@@ -1,45 +1,10 @@
 //! Parses and formats durations in Docker's notation: `30s`, `1m30s`, `1.5h`, `100ms`.
 
-/// The duration units, longest name first, with their lengths in nanoseconds.
-const UNITS: [(&str, u64); 8] = [
-    ("ns", 1),
-    ("us", 1_000),
-    ("µs", 1_000),
-    ("μs", 1_000),
-    ("ms", 1_000_000),
-    ("s", 1_000_000_000),
-    ("m", 60_000_000_000),
-    ("h", 3_600_000_000_000),
-];
+use model::primitives::duration::Dialect;
 
-/// Parses a duration into nanoseconds. Returns `None` if the text is invalid or the value overflows.
+/// Parses a duration into nanoseconds. Returns `None` if the text is invalid or the value exceeds Docker's 63 bits.
 pub fn parse_nanoseconds(text: &str) -> Option<u64> {
-    if text == "0" {
-        return Some(0);
-    }
-    let mut rest = text;
-    let mut total = 0u64;
-    while !rest.is_empty() {
-        let number = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (digits, unit) = rest.split_at(number);
-        let (name, scale) = UNITS.iter().find(|(name, _)| unit.starts_with(name))?;
-        total = total.checked_add(parse_scaled(digits, *scale)?)?;
-        rest = &unit[name.len()..];
-    }
-    (!text.is_empty()).then_some(total)
-}
-
-/// Parses a decimal number, which may have a fraction, and multiplies it by `scale`.
-fn parse_scaled(digits: &str, scale: u64) -> Option<u64> {
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let plain = |part: &str| part.len() <= 18 && part.bytes().all(|b| b.is_ascii_digit());
-    if !plain(whole) || !plain(fraction) || (whole.is_empty() && fraction.is_empty()) {
-        return None;
-    }
-    let number = |part: &str| if part.is_empty() { Some(0) } else { part.parse::<u128>().ok() };
-    let parts = 10u128.pow(u32::try_from(fraction.len()).ok()?);
-    let value = number(whole)? * u128::from(scale) + number(fraction)? * u128::from(scale) / parts;
-    u64::try_from(value).ok().filter(|value| i64::try_from(*value).is_ok())
+    i64::try_from(Dialect::Dockerfile.nanoseconds(text)?).ok().map(i64::unsigned_abs)
 }
 
 /// Formats a duration in Dockerfile notation, with whole units and the largest unit first.

@@ -155,7 +155,7 @@ mod tests {
         }
         assert_eq!(
             Mode::parse("899").unwrap_err().to_string(),
-            "899 are no permissions: write octal digits up to 7777, as in 755, or symbols, as in u=rwX,go=rX"
+            "899 is not a file mode: write octal digits up to 7777, as in 755, or symbols, as in u=rwX,go=rX"
         );
     }
 }

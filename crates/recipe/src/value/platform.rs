@@ -114,11 +114,11 @@ mod tests {
             ("linux/future", "linux/future"),
             ("windows/amd64", "\"windows/amd64\" is a platform Roost does not build for: use linux/…"),
             ("windows", "\"windows\" is a platform Roost does not build for: use linux/…"),
-            ("linux", "\"linux\" is no platform: write it like linux/amd64 or linux/arm64"),
-            ("abacus", "\"abacus\" is no platform: write it like linux/amd64 or linux/arm64"),
-            ("linux//x", "\"linux//x\" is no platform: write it like linux/amd64 or linux/arm64"),
-            ("", "\"\" is no platform: write it like linux/amd64 or linux/arm64"),
-            ("a/b/c/d", "\"a/b/c/d\" is no platform: write it like linux/amd64 or linux/arm64"),
+            ("linux", "\"linux\" is not a platform: write it like linux/amd64 or linux/arm64"),
+            ("abacus", "\"abacus\" is not a platform: write it like linux/amd64 or linux/arm64"),
+            ("linux//x", "\"linux//x\" is not a platform: write it like linux/amd64 or linux/arm64"),
+            ("", "\"\" is not a platform: write it like linux/amd64 or linux/arm64"),
+            ("a/b/c/d", "\"a/b/c/d\" is not a platform: write it like linux/amd64 or linux/arm64"),
         ] {
             assert_eq!(normal(text), expected, "{text}");
         }

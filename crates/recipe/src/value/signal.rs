@@ -50,7 +50,7 @@ mod tests {
         }
         assert_eq!(
             check("SIGTREM").unwrap_err().to_string(),
-            "SIGTREM is no signal: write a number from 1 to 64, or a name, as in SIGTERM"
+            "SIGTREM is not a signal: write a number from 1 to 64, or a name, as in SIGTERM"
         );
         for bad in ["0", "65", "", "SIG", "RTMIN+99", "999"] {
             assert!(check(bad).is_err(), "{bad}");

@@ -23,7 +23,7 @@ impl Task {
             SyncRequest { volumes: [(volume.name.clone(), volume.epoch)].into(), to: to.clone(), cargo: SyncPayload::Copy };
         let ended = tokio::select! {
             biased;
-            () = self.wait_until(|now| self.volume_if_needed(now).is_none()) => Err(Error::conflict("it is not wanted any more")),
+            () = self.wait_until(|now| self.volume_if_needed(now).is_none()) => Err(Error::conflict("the copy is no longer needed")),
             error = self.volumes.wait_until_lost([from, to]) => Err(error),
             outcome = Box::pin(self.run_rounds(from, &order)) => outcome,
         };

@@ -57,7 +57,7 @@ fn located_settings(layout: &CgroupLayout, path: &str, disks: &DiskIoLimits) -> 
     if *disks == DiskIoLimits::default() {
         return Ok(Vec::new());
     }
-    let missing = || Error::text("this server's kernel has no cgroups of blkio, which limits of disks need");
+    let missing = || Error::text("this server's kernel has no blkio cgroup controller, which disk limits need");
     let directory = layout.hierarchy("blkio").ok_or_else(missing)?.join(path);
     let each = disks.each.iter().map(|(disk, share)| Ok((device_number(disk)?, share))).collect::<Result<Vec<_>>>()?;
     let repeated = settings(layout, None, &each).into_iter().filter(|setting| !layout.is_v2() && setting.description == LIMIT);
@@ -83,7 +83,7 @@ fn write_setting(directory: &Path, setting: &IoSetting) -> Result<()> {
         match fs::write(directory.join(file), value) {
             Ok(()) => outcome = Ok(()),
             Err(error) if outcome.is_err() => {
-                outcome = Err(Error::text(format!("the kernel does not take {value:?} in {file}: {error}")));
+                outcome = Err(Error::text(format!("the kernel rejects {value:?} in {file}: {error}")));
             }
             Err(_) => {}
         }
@@ -152,7 +152,7 @@ fn device_number(path: &str) -> Result<String> {
     let number = format!("{}:{}", libc::major(found.rdev()), libc::minor(found.rdev()));
     // Reject a partition here with a clear message. The kernel would only report "no such device".
     if Path::new("/sys/dev/block").join(&number).join("partition").exists() {
-        return Err(Error::text(format!("{path} is a part of a disk, and only whole disks can be limited: name the disk")));
+        return Err(Error::text(format!("{path} is a partition, and only whole disks can be limited: name the disk")));
     }
     Ok(number)
 }
@@ -206,7 +206,7 @@ mod tests {
         assert_eq!(fs::read_to_string(directory.path().join("io.max")).unwrap(), "1");
         fs::create_dir(directory.path().join("io.other")).unwrap();
         write_setting(directory.path(), &order("io.max")).unwrap();
-        assert!(write_setting(directory.path(), &order("none")).unwrap_err().to_string().contains("does not take"));
+        assert!(write_setting(directory.path(), &order("none")).unwrap_err().to_string().contains("the kernel rejects"));
         fs::remove_dir(directory.path().join("io.other")).unwrap();
         assert!(
             write_setting(directory.path(), &order("none"))

@@ -72,7 +72,7 @@ pub fn apply(layout: &CgroupLayout, path: &str, allowed: &[DeviceRule]) -> Resul
     if rules.iter().filter(covers_its_kind).count() == 2 {
         return Ok(());
     }
-    let root = layout.hierarchy("devices").ok_or_else(|| Error::text("this server's kernel has no cgroups of devices"))?;
+    let root = layout.hierarchy("devices").ok_or_else(|| Error::text("this server's kernel has no devices cgroup controller"))?;
     let directory = root.join(path);
     if layout.is_v2() {
         return attach(&directory, &compile(&rules));

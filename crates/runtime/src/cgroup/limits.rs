@@ -75,7 +75,7 @@ pub fn check(layout: &CgroupLayout, limits: &Limits) -> Result<()> {
     }
     match limits.swappiness {
         Some(swappiness @ 1..) if v2 => Err(Error::text(format!(
-            "this server's kernel has one swappiness for all (cgroups v2), and none of {swappiness} for a container: limit its swap with --memory-swap"
+            "this server's kernel cannot set a swappiness of {swappiness} for one container (cgroups v2): limit its swap with --memory-swap"
         ))),
         _ => Ok(()),
     }
@@ -111,16 +111,14 @@ pub fn apply_initial(layout: &CgroupLayout, path: &str, limits: &Limits) -> Resu
     for setting in initial_settings(layout, limits) {
         let (controller, file, value) = &setting;
         if layout.hierarchy(controller).is_none() {
-            return Err(Error::text(format!("this server's kernel has no cgroups of {controller}, which {file} needs")));
+            return Err(Error::text(format!("this server's kernel has no {controller} cgroup controller, which {file} needs")));
         }
         match write(layout, path, &setting) {
             Err((_, cause)) if *file == CPUS_FILE => return Err(Error::text(missing_cores_message(value, &cause))),
             Err((_, cause)) if *file == MEMS_FILE => {
                 return Err(Error::text(format!("this server does not have the memory nodes {value}: {cause}")));
             }
-            other => {
-                other.map_err(|(file, cause)| Error::text(format!("the kernel does not take {value} in {file}: {cause}")))?
-            }
+            other => other.map_err(|(file, cause)| Error::text(format!("the kernel rejects {value} in {file}: {cause}")))?,
         }
     }
     Ok(())
@@ -160,7 +158,7 @@ pub fn apply(layout: &CgroupLayout, path: &str, limits: &Limits) -> Result<()> {
         (Some((CPUS_FILE, cause)), _) => {
             Err(Error::Retryable(missing_cores_message(limits.cpuset.as_deref().unwrap_or("above it"), &cause)))
         }
-        (Some((file, cause)), _) => Err(Error::Retryable(format!("the kernel does not take the limit in {file}: {cause}"))),
+        (Some((file, cause)), _) => Err(Error::Retryable(format!("the kernel rejects the limit in {file}: {cause}"))),
     }
 }
 
@@ -191,7 +189,7 @@ fn parent_cores(layout: &CgroupLayout, path: &str) -> Option<String> {
 
 /// Writes one setting to the cgroup `path`.
 pub fn write_setting(layout: &CgroupLayout, path: &str, setting: &Setting) -> Result<()> {
-    let refused = |(file, cause)| Error::Retryable(format!("the kernel does not take {} in {file}: {cause}", setting.2));
+    let refused = |(file, cause)| Error::Retryable(format!("the kernel rejects {} in {file}: {cause}", setting.2));
     write(layout, path, setting).map_err(refused)
 }
 

@@ -88,7 +88,8 @@ fn is_service(cgroups: &str) -> bool {
 
 /// Creates a cgroup at the top of the hierarchy that has the CPU controller, unless it exists.
 fn create(layout: &CgroupLayout, name: &str) -> Result<PathBuf> {
-    let directory = layout.hierarchy("cpu").ok_or_else(|| Error::text("this server's kernel has no cgroups of cpu"))?.join(name);
+    let directory =
+        layout.hierarchy("cpu").ok_or_else(|| Error::text("this server's kernel has no cpu cgroup controller"))?.join(name);
     match fs::create_dir(&directory) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(Error::io("create", &directory, error)),
         _ => Ok(directory),

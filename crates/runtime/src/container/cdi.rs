@@ -142,7 +142,7 @@ fn resolve_edits(names: &[String], specs: &[CdiSpec]) -> Result<Vec<Edits>> {
         let of_kind: Vec<&CdiSpec> = specs.iter().filter(|description| is_kind(&description.kind)).collect();
         if of_kind.is_empty() {
             return Err(Error::text(format!(
-                "this server has no description of {kind} in /etc/cdi: let its maker's tool write one, or name the devices with --device /dev/…"
+                "this server has no description of {kind} in /etc/cdi: generate one with the vendor's tool, or name the devices with --device /dev/…"
             )));
         }
         let named = of_kind

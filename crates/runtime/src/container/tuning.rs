@@ -39,7 +39,7 @@ pub fn apply(pid: i32, tuning: &Tuning) -> Result<()> {
     }
     tuning.sysctls.iter().try_for_each(|(key, value)| {
         std::fs::write(sysctl_path(key), value)
-            .map_err(|e| Error::text(format!("the kernel does not take {value:?} as its parameter {key}: {e}")))
+            .map_err(|e| Error::text(format!("the kernel rejects {value:?} as its parameter {key}: {e}")))
     })
 }
 

@@ -9,17 +9,21 @@ use crate::{
     rootfs::{self, Rootfs},
     security::idmap,
     shim::control::{ConsoleInfo, Request, Response},
+    sys::procfs,
 };
 use driver::{
     counters::{Meter, Reading},
     image::{IdRange, Upper},
     runtime::{Console, ContainerRun, Inspect, PodRun, PodUsage},
 };
-use model::{InstanceId, Name, report::InstanceStats};
+use model::{InstanceId, Name, report::InstanceStats, stream::ContainerProcess};
 use std::{
     os::fd::{AsFd as _, OwnedFd},
     path::PathBuf,
 };
+
+/// The maximum number of processes that are listed for one container, which bounds the response.
+const PROCESSES_MAX: usize = 4096;
 
 /// Implements [`Inspect`] for pods of application and system containers.
 pub struct Inspector {
@@ -60,7 +64,7 @@ impl Inspector {
             shim_client::connect(&paths.run).and_then(|connection| shim_client::send_request(connection, &Request::Status));
         if let Ok((_, Response::Running(running))) = asked {
             let pid = running.containers.iter().find(|c| c.name == container.name).and_then(|c| c.pid);
-            let pid = pid.ok_or_else(|| Error::Retryable(format!("container {} is just ending", container.name)))?;
+            let pid = pid.ok_or_else(|| Error::Retryable(format!("container {} is exiting", container.name)))?;
             return Ok(PathBuf::from(format!("/proc/{pid}/root")));
         }
         let view = paths.container(&container.name).view();
@@ -104,6 +108,11 @@ fn mount_stopped_root(container: &ContainerRun, paths: &PodPaths) -> Result<()> 
 impl Meter for Inspector {
     fn reading(&self, id: InstanceId, container: &Name) -> driver::Result<Reading> {
         self.layout.metrics(&format!("{}/{id}/{container}", self.options.cgroup_parent)).ok_or_else(|| not_running(id))
+    }
+
+    fn processes(&self, id: InstanceId, container: &Name) -> Vec<ContainerProcess> {
+        let pids = self.layout.processes(&format!("{}/{id}/{container}", self.options.cgroup_parent));
+        pids.into_iter().filter_map(procfs::describe).take(PROCESSES_MAX).collect()
     }
 }
 

@@ -297,6 +297,7 @@ impl EngineState {
             pid: running.containers.first().and_then(|c| c.pid).and_then(|pid| u32::try_from(pid).ok()),
             started: Some(running.started),
             exit_code: None,
+            oom_killed: false,
             message: None,
         }
     }
@@ -336,6 +337,7 @@ impl EngineState {
             pid: None,
             started: record.started,
             exit_code: Some(record.exit_code),
+            oom_killed: record.oom_killed,
             message: record.message,
         }
     }
@@ -426,5 +428,14 @@ fn not_running(id: InstanceId) -> Error {
 }
 
 const fn stopped(id: InstanceId, message: Option<String>) -> PodStatus {
-    PodStatus { id, state: PodState::Stopped, turns: BTreeMap::new(), pid: None, started: None, exit_code: None, message }
+    PodStatus {
+        id,
+        state: PodState::Stopped,
+        turns: BTreeMap::new(),
+        pid: None,
+        started: None,
+        exit_code: None,
+        oom_killed: false,
+        message,
+    }
 }

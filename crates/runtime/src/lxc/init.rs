@@ -192,7 +192,7 @@ fn first_error(log: &str) -> Option<&str> {
 pub fn check_program(root: &Path, argv: &[String], env: &[String], volumes: &[MountRun]) -> Result<(), StartFailure> {
     let name = argv.first().map(String::as_str).unwrap_or_default();
     if name.is_empty() {
-        return Err(StartFailure::permanent(127, "there is no program to run: give one behind the image"));
+        return Err(StartFailure::permanent(127, "there is no program to run: give a command after the image"));
     }
     let search = env.iter().find_map(|entry| entry.strip_prefix("PATH=")).unwrap_or("/usr/sbin:/usr/bin:/sbin:/bin");
     let places: Vec<String> = if name.contains('/') {
@@ -216,7 +216,7 @@ pub fn check_program(root: &Path, argv: &[String], env: &[String], volumes: &[Mo
     let file = fs::metadata(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&found)));
     match file.map_err(|e| Error::call("stat the program", e)) {
         Ok(file) if file.is_file() && file.mode() & 0o111 != 0 => Ok(()),
-        Ok(_) => Err(StartFailure::permanent(126, format!("program {name:?} cannot be executed: it is no program"))),
+        Ok(_) => Err(StartFailure::permanent(126, format!("program {name:?} cannot be executed: it is not an executable file"))),
         Err(error) => Err(error.into()),
     }
 }

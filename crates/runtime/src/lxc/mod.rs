@@ -51,7 +51,9 @@ impl Runtime for Lxc {
 
     fn ensure(&self, pod: &PodRun) -> driver::Result<PodStatus> {
         if pod.containers.iter().any(|c| c.kind != ContainerKind::System) {
-            return Err(Error::text(format!("instance {} has application containers: LXC runs whole systems", pod.id)).into());
+            return Err(
+                Error::text(format!("instance {} has application containers: LXC runs only system containers", pod.id)).into()
+            );
         }
         Ok(self.engine.ensure(pod)?)
     }

@@ -91,7 +91,10 @@ pub fn check_required_paths(root: BorrowedFd<'_>, container: &ContainerRun) -> R
     for place in KERNEL_DIRS.iter().map(Path::new) {
         let is_there = |flags| sys::open_in_root(root, place, OFlag::O_PATH | OFlag::O_NOFOLLOW | flags).is_ok();
         if is_there(OFlag::empty()) && !is_there(OFlag::O_DIRECTORY) {
-            return Err(Error::text(format!("{} is no directory in the image, and every container needs it", place.display())));
+            return Err(Error::text(format!(
+                "{} is not a directory in the image, and every container needs it",
+                place.display()
+            )));
         }
     }
     let memory = container.tuning.tmpfs.keys().map(Path::new);
@@ -101,7 +104,7 @@ pub fn check_required_paths(root: BorrowedFd<'_>, container: &ContainerRun) -> R
         if let Some(link) = find_dangling_link(root, path) {
             let (link, path) = (link.display(), path.display());
             return Err(Error::text(format!(
-                "{path} cannot be made in the container: {link} is a link that leads to nothing there"
+                "{path} cannot be made in the container: {link} is a symbolic link whose target does not exist"
             )));
         }
     }
@@ -151,7 +154,7 @@ fn resolve_path(root: BorrowedFd<'_>, path: &Path) -> Result<PathBuf> {
                 if let Some(to) = link.and_then(|link| readlinkat(&link, "").ok()) {
                     links += 1;
                     if links > LINKS_MAX {
-                        return Err(Error::text(format!("{} leads in a circle in the container", path.display())));
+                        return Err(Error::text(format!("{} is a loop of symbolic links in the container", path.display())));
                     }
                     at.pop();
                     left.push(to.into());
@@ -305,10 +308,10 @@ mod tests {
             check_required_paths(directory.as_fd(), &container).map_err(|error| error.to_string())
         };
         assert_eq!(check("/new"), Ok(()));
-        let lost = "/lost/a cannot be made in the container: /lost is a link that leads to nothing there";
+        let lost = "/lost/a cannot be made in the container: /lost is a symbolic link whose target does not exist";
         assert_eq!(check("/lost/a"), Err(lost.to_owned()));
         fs::write(top.path().join("proc"), "").unwrap();
-        assert_eq!(check("/"), Err("/proc is no directory in the image, and every container needs it".to_owned()));
+        assert_eq!(check("/"), Err("/proc is not a directory in the image, and every container needs it".to_owned()));
     }
 
     #[test]
@@ -336,7 +339,7 @@ mod tests {
         ] {
             assert_eq!(led(target), Ok(place.to_owned()), "{target}");
         }
-        assert_eq!(led("/round/x"), Err("/round/x leads in a circle in the container".to_owned()));
+        assert_eq!(led("/round/x"), Err("/round/x is a loop of symbolic links in the container".to_owned()));
     }
 
     #[test]

@@ -67,7 +67,7 @@ pub fn create_namespace() -> Result<OwnedFd> {
 fn write_maps(child: i32, ready_pipe: &OwnedFd) -> Result<OwnedFd> {
     let mut byte = [0];
     if sys::read_some(ready_pipe, &mut byte).unwrap_or(0) != 1 || byte[0] != 1 {
-        return Err(Error::text("this server's kernel does not let us make user namespaces (see user.max_user_namespaces)"));
+        return Err(Error::text("this server's kernel does not allow new user namespaces (see user.max_user_namespaces)"));
     }
     for file in ["uid_map", "gid_map"] {
         let path = std::path::PathBuf::from(format!("/proc/{child}/{file}"));

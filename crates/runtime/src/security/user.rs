@@ -31,7 +31,7 @@ pub fn lookup(root: BorrowedFd<'_>, text: &str, extra_groups: &[String]) -> Resu
         }
     }
     match [user.uid, user.gid].iter().chain(&user.groups).find(|number| **number == UNCHANGED) {
-        Some(_) => Err(Error::text(format!("{UNCHANGED} is no user and no group: use 0 to {}", UNCHANGED - 1))),
+        Some(_) => Err(Error::text(format!("{UNCHANGED} is not a valid user or group id: use 0 to {}", UNCHANGED - 1))),
         None => Ok(user),
     }
 }
@@ -152,7 +152,7 @@ mod tests {
         let root = sys::open_directory(root.path()).unwrap();
         for text in ["4294967295", "1000:4294967295", "n", "g", "0:all"] {
             let error = lookup(root.as_fd(), text, &[]).unwrap_err().to_string();
-            assert_eq!(error, "4294967295 is no user and no group: use 0 to 4294967294", "{text}");
+            assert_eq!(error, "4294967295 is not a valid user or group id: use 0 to 4294967294", "{text}");
         }
         assert!(lookup(root.as_fd(), "0", &["all".to_owned()]).is_err());
         assert_eq!(lookup(root.as_fd(), "4294967294", &[]).unwrap().uid, 4_294_967_294);

@@ -304,10 +304,10 @@ fn create_streams(container: &ContainerRun) -> Result<(Streams, ShimStreams)> {
 /// readiness socket.
 fn receive_terminal(socket: &UnixStream) -> Result<(OwnedFd, Option<OwnedFd>, Option<OwnedFd>)> {
     if !sys::wait_readable(socket.as_fd(), CREATE_TIMEOUT_MS)? {
-        return Err(Error::text("the container's terminal did not come in time"));
+        return Err(Error::text("the container's terminal was not received in time"));
     }
     let mut all = fd_passing::receive(socket.as_fd(), &mut [0; 8])?.1.into_iter();
-    let ours = all.next().ok_or_else(|| Error::text("the container's terminal did not come"))?;
+    let ours = all.next().ok_or_else(|| Error::text("the container's terminal was not received"))?;
     Ok((ours, all.next(), all.next()))
 }
 

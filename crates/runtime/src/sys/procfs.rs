@@ -1,6 +1,36 @@
 //! Reads process information from `/proc` (proc_pid_status(5)). All pids are in the host's PID namespace.
 
-use std::fs;
+use model::stream::ContainerProcess;
+use std::{fs, io::Read as _};
+
+/// The number of bytes of a command line that are read. The process chooses its length.
+const COMMAND_MAX: u64 = 4096;
+/// The unit of the times in `/proc`, which is the same on all supported architectures.
+const TICKS_PER_SECOND: u64 = 100;
+
+/// Describes a process, unless it has gone.
+pub fn describe(pid: i32) -> Option<ContainerProcess> {
+    const PARENT: usize = 4;
+    const USER_TIME: usize = 14;
+    const SYSTEM_TIME: usize = 15;
+    // The program's name need not be UTF-8.
+    let read = |file: &str| {
+        let mut bytes = Vec::new();
+        fs::File::open(format!("/proc/{pid}/{file}")).ok()?.take(COMMAND_MAX).read_to_end(&mut bytes).ok()?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    };
+    let (stat, status, line) = (read("stat")?, read("status")?, read("cmdline")?.replace('\0', " "));
+    let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
+    let field = |number: usize| fields.split_whitespace().nth(number - 3)?.parse::<u64>().ok();
+    let uid = status.lines().find_map(|line| line.strip_prefix("Uid:"))?.split_whitespace().nth(1)?.parse().ok()?;
+    Some(ContainerProcess {
+        pid,
+        parent: i32::try_from(field(PARENT)?).ok()?,
+        uid,
+        cpu_seconds: (field(USER_TIME)? + field(SYSTEM_TIME)?) / TICKS_PER_SECOND,
+        command: if line.is_empty() { format!("[{name}]") } else { line.trim_end().to_owned() },
+    })
+}
 
 /// Returns the children of all threads of a process. On a kernel without `CONFIG_PROC_CHILDREN`, this scans the parent pids of all
 /// processes.

@@ -299,7 +299,7 @@ fn the_console_limit_does_not_lock_out_the_agent() {
     let inspector = bed.inspector();
     let held: Vec<Console> = (0..16).map(|_| inspector.attach(pod.id, None, false).unwrap()).collect();
     let refused = inspector.attach(pod.id, None, false).err().unwrap();
-    assert_eq!(refused.message, "16 are attached to it already: end one of them first");
+    assert_eq!(refused.message, "16 clients are attached to the container already: detach one first");
     assert_eq!(bed.status(pod.id).state, PodState::Running);
     drop(held);
     until("a console can attach again", || inspector.attach(pod.id, None, false).is_ok());

@@ -13,7 +13,7 @@ fn exceeding_the_memory_limit_is_reported_as_an_oom_kill() {
     pod.containers[0].limits = Limits { memory: Some(Bytes(32 << 20)), ..Limits::default() };
     let (code, message) = bed.run(&pod);
     assert_eq!(code, Some(137));
-    assert_eq!(message.as_deref(), Some("container main was killed for want of memory: it reached its limit of 32M"));
+    assert_eq!(message.as_deref(), Some("container main was killed for lack of memory: it reached its limit of 32M"));
     // The earlier OOM kill must not be reported again after a restart.
     let calm = driver::runtime::PodRun { containers: vec![bed.container("main", "exit 1")], ..pod };
     assert_eq!(bed.run(&calm), (Some(1), None));

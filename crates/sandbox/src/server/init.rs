@@ -183,7 +183,8 @@ impl ServerDir {
     }
 
     fn start(&self, argv: Vec<OsString>) -> io::Result<i32> {
-        let (program, rest) = argv.split_first().ok_or_else(|| io::Error::other("the boot file is empty"))?;
+        let (program, rest) =
+            argv.split_first().ok_or_else(|| io::Error::other("the file with the server's boot command names no program"))?;
         let mut command = Command::new(program);
         command.args(rest).stdin(Stdio::null()).stdout(self.console.try_clone()?).stderr(self.console.try_clone()?);
         if std::env::var_os("PATH").is_none() {

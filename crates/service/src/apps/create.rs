@@ -3,20 +3,24 @@
 use super::{
     Apps,
     data::{Created, Data, Obtained, Private},
-    images::ProgressSender,
     managed::{self, Managed, Site},
     record,
-    request::{InstallRequest, colocation_notes, has_several_servers, random_alphanumeric},
+    request::{InstallRequest, colocation_notes, has_several_servers},
+};
+use crate::{
+    images::apps::ProgressSender,
+    stacks::{Change, Owner, Purpose, random_alphanumeric},
 };
 use api::{
     ClusterState, Error, Result,
     cluster::app::{AppRecord, GetProgress, Origin},
     operation::OperationProgress,
     spec::ContainerSpec,
+    stack::StackRequest,
 };
 use base::sync::IgnorePoison as _;
 use catalogue::{ConfiguredPart, Installation, Part};
-use cluster::{Cluster, Transaction};
+use cluster::clock;
 use operation::Context;
 use std::collections::BTreeMap;
 use tokio::sync::mpsc;
@@ -69,7 +73,7 @@ impl<'a> Creation<'a> {
         let parts = order.parts()?;
         let existing = order.existing_containers(&parts, |name| state.containers.contains_key(name))?;
         let mut obtained = Obtained { previous: order.record.map(|record| record.generation), existing, ..Obtained::default() };
-        let provider = self.apps.image_provider(self.ctx.actor(), &self.wanted.request.logins, &self.progress);
+        let provider = self.apps.stacks.images.provider(self.ctx.actor(), &self.wanted.request.logins, &self.progress);
         for part in parts {
             self.ctx.progress(OperationProgress::message(format!("obtain the image of {}", part.app.id)));
             let origin = order.origin(&part)?;
@@ -91,28 +95,38 @@ impl<'a> Creation<'a> {
 
     /// Stores the app's record and creates its containers and managed services, in one commit.
     pub async fn create(&self, obtained: &Obtained) -> Result<()> {
-        let (cluster, state) = (&self.apps.cluster, self.apps.cluster.state());
+        let (Apps { cluster, stacks, .. }, actor, state) = (self.apps, self.ctx.actor(), self.apps.cluster.state());
         let objects = AppObjects::new(&state, &self.wanted.order(&state), obtained)?;
-        let prepared = self.while_connected(async {
-            self.tell(GetProgress::Begun { generation: objects.record.generation, secrets: objects.secrets.clone() }).await;
+        let (record, here, options) = (&objects.record, actor.server(&state), StackRequest::default());
+        let mut change = Change::new(Owner::App(record), &options, Purpose::Apply);
+        let prepared = self.while_connected(Box::pin(async {
+            self.tell(GetProgress::Begun { generation: record.generation, secrets: objects.secrets.clone() }).await;
             for spec in &objects.requested {
-                self.apps.agents.refresh_ports(&spec.template.publish, spec.server.as_ref()).await;
-                cluster.wait_until_name_free(&spec.name).await;
+                stacks.containers.prepare_create(spec).await;
             }
+            let state = cluster.state_with_liveness().await;
+            let placed = record::place_containers(&state, &objects.requested, here.as_ref(), clock::now())?;
+            let items = placed.iter().map(|spec| objects.managed.item(spec)).collect();
+            stacks.prepare(actor, &mut change, items, false).await.map(|()| placed)
+        }));
+        let placed = prepared.await?;
+        let committed = self.ctx.transact(|txn, data| {
+            let (before, site) = (txn.state(), objects.managed.site.as_ref());
+            record::admit(&before, record)?;
+            stacks.stage_items(txn, &change)?;
+            // The web server is shared with other apps, so this one does not own it.
+            site.iter().try_for_each(|site| site.stage_publish(txn, cluster, &record::reference(&record.name)))?;
+            let exists = |volume: &&String| !admit::volume::views_named(&before, volume).is_empty();
+            let earlier_volumes = record::volumes_of(record).filter(exists).cloned().collect();
+            let created = Created::of(&txn.state(), record, site.map(|site| site.host.clone()))?;
+            data.created = created.map(|created| Created { earlier_volumes, ..created });
             Ok(())
         });
-        prepared.await?;
-        let committed = self.ctx.transact(|txn, data| {
-            let admitted = objects.stage(txn, cluster)?;
-            let site = objects.managed.site.as_ref().map(|site| site.host.clone());
-            data.created = Created::of(&txn.state(), &objects.record, site)?;
-            Ok(admitted)
-        });
-        let admitted = committed.await?;
-        for message in colocation_notes(&objects.requested, &admitted) {
+        committed.await?;
+        for message in colocation_notes(&objects.requested, &placed) {
             self.tell(GetProgress::Note(message)).await;
         }
-        self.tell(GetProgress::Made(admitted.into_iter().map(|spec| spec.name).collect())).await;
+        self.tell(GetProgress::Made(placed.into_iter().map(|spec| spec.name).collect())).await;
         Ok(())
     }
 }
@@ -140,20 +154,7 @@ impl AppObjects {
         }
         let requested = order.containers(&parts, &obtained.existing, has_several_servers(state))?;
         let secrets = parts.last().map(ConfiguredPart::generated_secrets).unwrap_or_default();
-        Ok(Self { record: order.record(&parts, &requested), requested, managed, secrets })
-    }
-
-    /// Stages the objects, with the app as the owner of its containers and databases. Returns the admitted containers.
-    fn stage(&self, txn: &mut Transaction, cluster: &Cluster) -> Result<Vec<ContainerSpec>> {
-        let state = txn.state();
-        let (record, here) = (record::admit(&state, &self.record)?, txn.actor().server(&state));
-        let admitted = record::admit_containers(&state, &self.requested, here.as_ref(), txn.now())?;
-        let parts = admitted.iter().map(|spec| self.managed.stage_part(txn, cluster, spec)).collect::<Result<Vec<_>>>()?;
-        // The web server is shared with other apps, so this one does not own it.
-        self.managed.site.iter().try_for_each(|site| site.stage_publish(txn, cluster, here.as_ref()))?;
-        txn.put(&record)?;
-        parts.iter().try_for_each(|part| txn.set_owner(part, &record::reference(&record.name)))?;
-        Ok(admitted)
+        Ok(Self { record: record::admit(state, &order.record(&parts, &requested))?, requested, managed, secrets })
     }
 }
 

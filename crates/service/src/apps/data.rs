@@ -75,19 +75,28 @@ pub struct Obtained {
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Created {
     /// The app's UID. An app that is deleted and installed again repeats its generations.
-    uid: Uid,
+    pub uid: Uid,
     /// The generation of the app's record.
     pub generation: u64,
     pub making: PendingInstall,
     /// The host name of the app's site on a managed web server.
     pub site: Option<String>,
+    /// The app's volumes that existed before the installation. A rollback keeps them.
+    #[serde(default)]
+    pub earlier_volumes: Vec<String>,
 }
 
 impl Created {
     /// Describes the installation that a stored or staged record marks as in progress, if it marks one.
     pub fn of(state: &ClusterState, record: &AppRecord, site: Option<String>) -> Result<Option<Self>> {
         let uid = state.find_metadata(&record::reference(&record.name))?.uid;
-        Ok(record.making.clone().map(|making| Self { uid, generation: record.generation, making, site }))
+        Ok(record.making.clone().map(|making| Self {
+            uid,
+            generation: record.generation,
+            making,
+            site,
+            earlier_volumes: Vec::new(),
+        }))
     }
 
     /// Returns the app's record, unless it has been deleted or replaced by another installation.

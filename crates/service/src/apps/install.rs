@@ -4,11 +4,10 @@
 use super::{
     Apps, Local,
     data::{Data, Private},
-    images::ProgressSender,
     procedure,
     request::InstallRequest,
 };
-use crate::images::PROGRESS_BUFFER;
+use crate::images::{PROGRESS_BUFFER, apps::ProgressSender};
 use admit::Actor;
 use api::{
     Error, Name, Result,

@@ -1,17 +1,21 @@
 //! The managed services of an app: its site on a web server, and its database. They are written in the app's own commit.
 
-use crate::records::stage_upsert;
+use crate::{
+    sites::staging::{self, HTTP, HTTPS},
+    stacks::Item,
+};
+use admit::sites::{Unplaced, is_at_port_80};
 use api::{
     ClusterState, Error, Name, Result,
     cluster::app::AppRecord,
-    object::{ObjectKind, ObjectRef},
+    object::{ObjectRef, site},
     primitives::name::database_volume,
     project::ProjectId,
     resource::{
-        Acme, Db, Kind, Secret, Tls, Webserver,
+        Acme, Db, Secret, Webserver,
         db::{Account, Engine},
     },
-    spec::{ContainerSpec, ImageRef, Protocol, PublishedPort},
+    spec::{ContainerSpec, ImageRef},
 };
 use base64::Engine as _;
 use catalogue::{Address, ConfiguredPart, UrlPart};
@@ -41,15 +45,10 @@ fn secret(value: impl AsRef<[u8]>) -> Secret {
     Secret { value: Some(base64::engine::general_purpose::STANDARD.encode(value)), sealed: None }
 }
 
-const fn port(port: u16) -> PublishedPort {
-    PublishedPort { host: port, container: port, count: 1, protocol: Protocol::Tcp, address: None }
-}
-
-/// Returns the web server that has a site for `host`, or else the first that publishes port 80.
+/// Returns the web server for `host`. An app's URL has no port, so a project's own web server at another port takes no new app.
 pub fn webserver<'a>(state: &'a ClusterState, project: ProjectId, host: &str) -> Option<(&'a Name, &'a Webserver)> {
-    let usable = admit::sites::candidates(state, project, host);
-    let has = usable.iter().copied().find(|(_, own)| own.sites.contains_key(host));
-    has.or_else(|| usable.iter().copied().find(|(name, own)| name.project() != project || own.publish.contains(&port(80))))
+    let chosen = Unplaced::new(project, host).choose(state).ok();
+    chosen.filter(|(name, own)| own.sites.contains_key(host) || name.project() != project || is_at_port_80(own))
 }
 
 /// Converts one of an app's containers (parts) to a managed database, and records the database's volume in the part.
@@ -94,47 +93,26 @@ pub fn database(state: &ClusterState, one: &mut ConfiguredPart, before: Option<&
 }
 
 impl Managed {
-    /// Stages one of an app's containers, as a managed database or a plain container. Returns the staged object.
-    pub fn stage_part(&self, txn: &mut Transaction, cluster: &Cluster, spec: &ContainerSpec) -> Result<ObjectRef> {
-        let Some(db) = self.databases.get(&spec.name) else {
-            txn.put(spec)?;
-            return Ok(ObjectRef::new(ObjectKind::Container, &spec.name));
-        };
-        let db = Db { server: spec.server.clone().unwrap_or(db.server.clone()), ..db.clone() };
-        stage_upsert(txn, cluster, &spec.name, db.into())?;
-        Ok(ObjectRef::new(Kind::Db, &spec.name))
+    /// Returns one of an app's placed containers as a managed database or a plain container.
+    pub fn item(&self, spec: &ContainerSpec) -> Item {
+        let Some(db) = self.databases.get(&spec.name) else { return Item::new_container(spec.clone()) };
+        Item::resource(&spec.name, Db { server: spec.server.clone().unwrap_or(db.server.clone()), ..db.clone() }.into())
     }
 }
 
 impl Site {
-    /// Adds the site to a web server. A new web server goes to the first server with free ports, preferring `here`.
-    pub fn stage_publish(&self, txn: &mut Transaction, cluster: &Cluster, here: Option<&Name>) -> Result<()> {
-        let state = &txn.state();
-        if let Some((name, own)) = webserver(state, self.project, &self.host) {
-            return stage_upsert(txn, cluster, name, self.add_to_webserver(name, own.clone())?.into());
-        }
-        let gone = || Error::conflict("the web server was deleted meanwhile").hint("repeat the command");
-        let image = ImageRef { name: self.image.clone().ok_or_else(gone)?, digest: None };
-        let mut names =
-            (1..=u16::MAX).filter_map(|number| format!("{}nginx{number}", self.project.prefix()).parse::<Name>().ok());
-        let name = names.find(|name| admit::container::check_name_available(state, name).is_ok()).ok_or_else(gone)?;
-        let mut on = |server: &Name, ports: &[u16]| {
-            let publish = ports.iter().copied().map(port).collect();
-            let new = Webserver {
-                server: server.clone(),
-                servers: Vec::new(),
-                vip: None,
-                image: image.clone(),
-                publish,
-                sites: BTreeMap::new(),
-                trusted_proxies: Vec::new(),
-                quiet: false,
-            };
-            stage_upsert(txn, cluster, &name, self.add_to_webserver(&name, new)?.into())
+    /// Adds the site to a web server, which is created if there is none. The app owns the site unless another object does.
+    pub fn stage_publish(&self, txn: &mut Transaction, cluster: &Cluster, app: &ObjectRef) -> Result<()> {
+        let name = match (webserver(&txn.state(), self.project, &self.host), &self.image) {
+            (Some((name, _)), _) => name.clone(),
+            (None, Some(image)) if self.https => staging::create_webserver(txn, cluster, image, &[&[HTTP, HTTPS]])?,
+            (None, Some(image)) => staging::create_webserver(txn, cluster, image, &[&[HTTP, HTTPS], &[HTTP]])?,
+            (None, None) => return Err(Error::conflict("the web server was deleted meanwhile").hint("repeat the command")),
         };
-        let mut tries =
-            here.into_iter().chain(state.servers.keys()).map(|server| on(server, &[80, 443]).or_else(|_| on(server, &[80])));
-        tries.next().ok_or_else(gone)?.or_else(|first| tries.flatten().next().ok_or(first))
+        let edited = self.add_to_webserver(&name, staging::spec_of(&txn.state(), &name)?)?;
+        staging::store(txn, cluster, &name, edited)?;
+        let site = site::reference(self.project, &self.host);
+        if txn.state().metadata_of(&site).is_some_and(|own| own.owner.is_none()) { txn.set_owner(&site, app) } else { Ok(()) }
     }
 
     fn add_to_webserver(&self, name: &Name, mut own: Webserver) -> Result<Webserver> {
@@ -147,11 +125,10 @@ impl Site {
         site.project = admit::sites::tenant(name, self.project);
         (site.backend, site.acme) = (backend.clone(), self.acme.clone().or(site.acme.take()));
         if self.https && site.tls.is_none() && site.acme.is_none() {
-            let (certificate, key) = wire::certificates::site::self_signed(host)?;
-            site.tls = Some(Tls { certificate: certificate.into(), key: secret(key) });
+            site.tls = Some(staging::self_signed(host)?);
         }
-        if self.https && name.project() == self.project && !own.publish.contains(&port(443)) {
-            own.publish.push(port(443));
+        if self.https && name.project() == self.project && !own.publish.contains(&HTTPS) {
+            own.publish.push(HTTPS);
         }
         Ok(own)
     }
@@ -162,15 +139,12 @@ pub fn host_of(record: &AppRecord) -> String {
     record.url.as_deref().and_then(Address::parse).map(|address| address.part(UrlPart::Host)).unwrap_or_default()
 }
 
-/// Stages the removal of a deleted app's site. The web server stays for other sites.
-pub fn stage_unpublish(txn: &mut Transaction, cluster: &Cluster, record: &AppRecord) -> Result<()> {
-    let (state, host) = (txn.state(), host_of(record));
-    let Some((name, own)) = webserver(&state, record.name.project(), &host) else { return Ok(()) };
-    let mut own = own.clone();
-    match own.sites.remove(&host) {
-        Some(site) if site.backend.starts_with(&format!("{}.app:", record.name)) && site.paths.is_empty() => {
-            stage_upsert(txn, cluster, name, own.into())
-        }
-        _ => Ok(()),
-    }
+/// Stages the removal of the sites that an app owns. A site stays if the user has given it other destinations.
+pub fn stage_unpublish(txn: &mut Transaction, app: &Name) -> Result<()> {
+    let (state, backend) = (txn.state(), format!("{app}.app:"));
+    let owner = |host: &str| Some(state.metadata_of(&site::reference(app.project(), host))?.owner?.path());
+    let own = Some(super::record::reference(app).path());
+    staging::remove_where(txn, app.project(), &|host, site| {
+        site.backend.starts_with(&backend) && site.paths.is_empty() && owner(host) == own
+    })
 }

@@ -1,13 +1,12 @@
 //! Apps installed from the app store. Their records are retained, so that an app can be installed again with its data and
 //! passwords.
 //!
-//! `catalogue` decides what an app consists of. An app's containers are created in the same commit as its record, so the app
-//! exists completely or not at all, even after a crash. An update of a record must have the next generation, and a record cannot
-//! be deleted while its containers exist.
+//! `catalogue` decides what an app consists of, and `stacks` stores, awaits and removes those objects. They are created in the
+//! same commit as the app's record, so the app exists completely or not at all, even after a crash. An update of a record must
+//! have the next generation, and a record cannot be deleted while its containers exist.
 
 mod create;
 mod data;
-mod images;
 mod install;
 mod managed;
 mod procedure;
@@ -20,29 +19,29 @@ mod tests;
 pub use install::InstallStream;
 
 use crate::{
-    agents::Agents,
-    containers::Containers,
-    images::{Images, stream_task},
-    volumes::Volumes,
+    images::{
+        apps::{ProgressSender, catalogue},
+        stream_task,
+    },
+    stacks::Stacks,
 };
 use admit::Actor;
 use api::{
     ClusterState, Error, Name, Result,
     cluster::{
-        app::{AppImageRequest, AppPart, AppRecord, GetProgress},
+        app::{AppImageRequest, AppPart, AppRecord, GetProgress, Origin},
         server::Liveness,
     },
     collections::CollectMap as _,
     image::ImageProgress,
     object::{ObjectRef, WithMetadata},
-    path,
-    project::{ProjectId, ProjectScope},
-    view::{ChangeSummary, Login},
+    project::{ProjectScope, local_name},
+    view::ChangeSummary,
+    volume::Volume,
 };
-use base::{supervise::Scope, sync::IgnorePoison as _};
+use base::supervise::Scope;
 use catalogue::Packages;
 use cluster::{Cluster, Transaction};
-use images::{ImageProvider, ProgressSender};
 use operation::Operations;
 use std::{
     collections::BTreeMap,
@@ -55,10 +54,7 @@ use tokio::sync::mpsc;
 pub struct Apps {
     pub(crate) cluster: Cluster,
     pub(crate) operations: Operations,
-    pub(crate) agents: Agents,
-    pub(crate) images: Images,
-    pub(crate) volumes: Volumes,
-    pub(crate) containers: Containers,
+    pub(crate) stacks: Stacks,
     pub(crate) scope: Scope,
     pub(crate) local: Arc<Local>,
 }
@@ -68,17 +64,6 @@ pub struct Apps {
 pub(crate) struct Local {
     /// The progress streams of the clients that wait for an installation, by the key in the operation's data.
     clients: Mutex<BTreeMap<String, ProgressSender>>,
-    /// See [`ImageProvider::base_in_use`].
-    bases_in_use: Mutex<BTreeMap<ProjectId, Arc<tokio::sync::Mutex<()>>>>,
-}
-
-impl Local {
-    /// Returns the lock of a project's base image, and forgets the unused locks.
-    fn base_lock(&self, project: ProjectId) -> Arc<tokio::sync::Mutex<()>> {
-        let mut all = self.bases_in_use.lock().ignore_poison();
-        all.retain(|_, lock| Arc::strong_count(lock) > 1);
-        Arc::clone(all.entry(project).or_default())
-    }
 }
 
 impl Apps {
@@ -116,10 +101,9 @@ impl Apps {
 
     /// Deletes an app's record and its site, and its volumes unless they are to be kept.
     pub async fn delete(&self, actor: &Actor, name: &Name, keep_volumes: bool, dry_run: bool) -> Result<ChangeSummary> {
-        let cached = self.cluster.cached();
-        let record = record::find_unused_record(&cached, name)?;
+        let record = record::find_unused_record(&self.cluster.cached(), name)?;
         if !dry_run && !keep_volumes {
-            self.remove_volumes(actor, &cached.state, &record).await?;
+            self.remove_volumes(actor, &record, &[]).await?;
         }
         let deleted = self.cluster.transact(actor, dry_run, |txn| {
             let now = record::find_unused_record(&txn.cached(), name)?;
@@ -127,53 +111,54 @@ impl Apps {
                 return Err(Error::conflict(format!("app {name} is being installed by another request")));
             }
             txn.note(format!("forget app {name}"));
+            managed::stage_unpublish(txn, name)?;
             stage_disown(txn, name)?;
-            txn.remove(&now)?;
-            managed::stage_unpublish(txn, &self.cluster, &now)
+            txn.remove(&now)
         });
         deleted.await
     }
 
-    /// Pulls or builds an app's image. The last line of the progress stream is the image.
-    pub fn stream_image(&self, actor: &Actor, request: AppImageRequest) -> Result<mpsc::Receiver<GetProgress>> {
-        let mut app = images::catalogue(&request.files)?.find(&request.app).map_err(Error::from)?.clone();
+    /// Pulls or builds an app's image. The last line of the progress stream is the image, or its source for a job or a dry run.
+    pub fn stream_image(&self, actor: &Actor, request: AppImageRequest, dry_run: bool) -> Result<mpsc::Receiver<GetProgress>> {
+        let mut app = catalogue(&request.files)?.find(&request.app).map_err(Error::from)?.clone();
         if let Some((packages, asked)) = app.packages.as_mut().zip(request.release) {
             let unknown =
                 || Error::usage(format!("images are made from {}, not from {asked:?}", Packages::RELEASES.join(" or ")));
             packages.release = Packages::RELEASES.into_iter().find(|release| *release == asked).ok_or_else(unknown)?;
         }
         let logins = request.login.into_iter().map(|login| (app.image.clone(), login)).collect_map();
-        let (apps, actor, from) = (self.clone(), actor.clone(), request.from);
+        let source = |is_packaged| if is_packaged { Origin::Packages } else { Origin::Image };
+        let (state, job) = (self.cluster.state(), request.job.map(|job| actor.scope.project().qualify_name(&job)).transpose()?);
+        let running = job.as_ref().and_then(|job| state.jobs.get(job)?.template.containers.first());
+        let before = running.map(|container| source(local_name(&container.image.name).starts_with("app/")));
+        let from = catalogue::choose_origin(&app, request.dependency, request.from, job.as_ref().zip(before))?;
+        let (apps, actor) = (self.clone(), actor.clone());
         Ok(stream_task(&self.scope, GetProgress::Failed, move |progress| async move {
-            let name = apps.image_provider(&actor, &logins, &progress).image(&app, from).await?;
+            if dry_run {
+                return Ok(GetProgress::Chosen(from.unwrap_or(Origin::Image)));
+            }
+            let provider = apps.stacks.images.provider(&actor, &logins, &progress);
+            if job.is_some() {
+                return provider.obtain(&app, from).await.map(source).map(GetProgress::Chosen);
+            }
+            let name = provider.image(&app, from).await?;
             let image = admit::image::find(&apps.cluster.state(), &name)?.clone();
             Ok(GetProgress::Image { name, progress: ImageProgress::Done { image: Box::new(image) } })
         }))
     }
 
-    fn image_provider<'a>(
-        &'a self,
-        actor: &'a Actor,
-        logins: &'a BTreeMap<String, Login>,
-        progress: &'a ProgressSender,
-    ) -> ImageProvider<'a> {
-        let base_in_use = self.local.base_lock(actor.scope.project());
-        ImageProvider { cluster: &self.cluster, images: &self.images, actor, base_in_use, logins, progress }
-    }
-
-    /// Deletes an app's volumes from their servers. Skips servers that have left the cluster.
-    async fn remove_volumes(&self, actor: &Actor, state: &ClusterState, record: &AppRecord) -> Result<()> {
+    /// Deletes an app's volumes, except those in `kept`. Skips servers that have left the cluster.
+    async fn remove_volumes(&self, actor: &Actor, record: &AppRecord, kept: &[String]) -> Result<()> {
+        let volumes = &self.stacks.volumes;
         for part in &record.parts {
-            for server in data_servers(state, part) {
-                let agent = self.agents.of(state, &server)?;
-                for volume in part.volumes.keys() {
-                    if self.cluster.state().volumes.contains_key(volume) {
-                        Box::pin(self.volumes.delete_volume(actor, volume, None, false)).await?;
-                        continue;
-                    }
-                    let gone = agent.delete::<(), ()>(&format!("{}/{}", path::VOLUMES, path::segment(volume)), &()).await;
-                    gone.map_err(|error| Error { message: format!("volume {volume} on {server}: {}", error.message), ..error })?;
+            let servers = data_servers(&self.cluster.state(), part);
+            for name in part.volumes.keys().filter(|name| !servers.is_empty() && !kept.contains(name)) {
+                if self.cluster.state().volumes.contains_key(name) {
+                    Box::pin(volumes.delete_volume(actor, name, None, false)).await?;
+                    continue;
                 }
+                let gone = volumes.destroy_data(&Volume { name: name.clone(), ..Volume::default() }, &servers).await;
+                gone.map_err(|error| Error { message: format!("volume {name}: {}", error.message), ..error })?;
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The rules for an app's record and the admission of its containers. Does no I/O.
+//! The rules for an app's record and the placement of its containers. Does no I/O.
 
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
@@ -25,8 +25,8 @@ pub fn find<'a>(state: &'a ClusterState, name: &Name) -> Result<&'a Arc<AppRecor
     })
 }
 
-/// Admits an app's containers in order, each as if the earlier ones already existed.
-pub fn admit_containers(
+/// Chooses the servers of an app's containers in order, each as if the earlier ones already existed.
+pub fn place_containers(
     state: &ClusterState,
     requested: &[ContainerSpec],
     here: Option<&Name>,
@@ -34,16 +34,16 @@ pub fn admit_containers(
 ) -> Result<Vec<ContainerSpec>> {
     let mut seen = state.clone();
     let mut out = Vec::new();
-    for spec in requested {
+    for wanted in requested {
         let create = |spec: &ContainerSpec| admit::container::create_near(&seen, spec, here, now);
-        let spec = match create(spec) {
-            Err(error) if error.kind == api::Kind::NotPlaced && !spec.avoid.is_empty() => {
-                create(&ContainerSpec { avoid: Vec::new(), ..spec.clone() })?
+        let spec = match create(wanted) {
+            Err(error) if error.kind == api::Kind::NotPlaced && !wanted.avoid.is_empty() => {
+                create(&ContainerSpec { avoid: Vec::new(), ..wanted.clone() })?
             }
             other => other?,
         };
         seen.containers.insert(spec.name.clone(), spec.clone().into());
-        out.push(spec);
+        out.push(ContainerSpec { server: spec.server, avoid: spec.avoid, ..wanted.clone() });
     }
     // Pin each container to its predicted server. The planner places them one after the other, and an earlier one must not take
     // the only server that fits a later one.
@@ -74,7 +74,7 @@ pub fn admit(state: &ClusterState, record: &AppRecord) -> Result<AppRecord> {
     Ok(AppRecord { got: Timestamp(base::env::now_millis()), ..record.clone() })
 }
 
-fn volumes_of(record: &AppRecord) -> impl Iterator<Item = &String> + Clone {
+pub fn volumes_of(record: &AppRecord) -> impl Iterator<Item = &String> + Clone {
     record.parts.iter().flat_map(|part| part.volumes.keys())
 }
 

@@ -1,6 +1,6 @@
 //! Interprets a request to install an app against the cluster's state. Does no I/O.
 
-use super::images::catalogue;
+use crate::{images::apps::catalogue, stacks::random_alphanumeric};
 use api::{
     ClusterState, Error, Name, Result,
     cluster::{
@@ -93,29 +93,4 @@ pub fn colocation_notes(requested: &[ContainerSpec], made: &[ContainerSpec]) -> 
     let kept: BTreeSet<&Name> = made.iter().filter(|spec| !spec.avoid.is_empty()).map(|spec| &spec.name).collect();
     let together = requested.iter().filter(|spec| !spec.avoid.is_empty() && !kept.contains(&spec.name));
     together.map(|spec| format!("no other server takes {}: it shares one with its database", spec.name)).collect()
-}
-
-/// Returns `length` random letters and digits.
-pub fn random_alphanumeric(length: usize) -> String {
-    const LETTERS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
-    let mut text = String::with_capacity(length);
-    while text.len() < length {
-        let [byte] = base::env::random_bytes::<1>();
-        // Discard bytes above the largest multiple of the alphabet's size, which would make the first letters more likely.
-        if usize::from(byte) < 256 / LETTERS.len() * LETTERS.len() {
-            text.push(char::from(LETTERS[usize::from(byte) % LETTERS.len()]));
-        }
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn secrets_are_letters_and_digits_and_never_the_same() {
-        let (one, other) = (random_alphanumeric(24), random_alphanumeric(24));
-        assert!(one.len() == 24 && one.bytes().all(|b| b.is_ascii_alphanumeric()) && one != other);
-    }
 }

@@ -3,16 +3,18 @@
 use super::{
     Apps,
     data::{Created, Data},
-    managed,
+    managed, record,
 };
-use crate::view;
+use crate::{
+    objects::members::is_stopping,
+    stacks::{Awaited, Leftovers},
+    view,
+};
 use admit::Actor;
 use api::{
     Error, Kind, Name, Result,
-    cluster::{
-        app::{AppRecord, PendingInstall},
-        store_key,
-    },
+    cluster::app::AppRecord,
+    object::{ObjectKind, ObjectRef},
     operation::OperationProgress,
     resource::{self, ResourceContainer},
 };
@@ -21,10 +23,6 @@ use operation::Context;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long a server may be silent before the installation fails. A busy server can be silent for a moment too.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest wait for a container to be removed during a rollback.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest wait for a new web server, whose image may have to be copied.
 const WEB_SERVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The delay before retrying to store the end of an installation.
@@ -38,40 +36,13 @@ impl Apps {
         let record = created.record(&self.cluster.state(), app).cloned();
         for name in &created.making.containers {
             ctx.progress(OperationProgress::message(format!("wait until {name} is healthy")));
-            let waited = timeout(created.making.timeout.duration(), self.wait_for_container(name)).await;
-            let outcome = waited.unwrap_or_else(|_| Err(self.timeout_error(name, &created.making)));
+            let time_limit = Some((base::env::timer(), created.making.timeout));
+            let awaited = Awaited { time_limit, ..Awaited::new(ObjectRef::new(ObjectKind::Container, name)) };
+            let outcome = self.stacks.wait_until_ready(vec![awaited], drop).await;
             outcome.map_err(|error| without_secrets(error, record.as_deref()))?;
         }
         settle(ctx, created).await;
         Ok(())
-    }
-
-    async fn wait_for_container(&self, name: &Name) -> Result<()> {
-        let mut updates = self.cluster.subscribe();
-        loop {
-            let state = updates.borrow_and_update().state.clone();
-            let seen = state.containers.get(name).map(|spec| view::container(&state, spec));
-            let seen = seen.ok_or_else(|| Error::failed(format!("container {name} was removed while it was made")))?;
-            if let Some(outcome) = seen.outcome() {
-                return outcome;
-            }
-            let changed = updates.changed();
-            if !seen.is_server_lost() {
-                let _ = changed.await;
-            } else if timeout(SILENCE_TIMEOUT, changed).await.is_err() {
-                let server = seen.server.as_ref().map_or("its server", Name::as_str);
-                return Err(Error::unreachable(format!("{server} does not answer: it is unknown whether {name} runs")));
-            }
-        }
-    }
-
-    fn timeout_error(&self, name: &Name, making: &PendingInstall) -> Error {
-        let error = Error::not_placed(format!("{name} is not healthy after {} s", making.timeout.duration().as_secs()));
-        let state = self.cluster.state();
-        match state.containers.get(name).map(|spec| view::container(&state, spec)) {
-            Some(seen) => error.detail(format!("so far: {}", seen.message.unwrap_or_else(|| seen.state.to_string()))),
-            None => error,
-        }
     }
 
     /// Waits until the web server of a site is ready and routes requests to the app.
@@ -83,7 +54,7 @@ impl Apps {
             containers.iter().flatten().all(ResourceContainer::is_ready_or_lost).then_some(())
         };
         let _ = timeout(WEB_SERVER_TIMEOUT, self.cluster.wait_for(serves)).await;
-        self.agents.wait_until_applied().await;
+        self.stacks.agents.wait_until_applied().await;
     }
 
     /// Rolls back a failed installation, and adds to the operation's error whether anything is left.
@@ -93,7 +64,7 @@ impl Apps {
             (None, true) => vec![format!("another installation of {app} has taken over what had been made")],
             // A record can be deleted only after its containers, so a container that has such a name now is another one.
             (None, false) => Vec::new(),
-            (Some(_), _) => self.remove_created(ctx.actor(), app, &created.making).await,
+            (Some(_), _) => self.remove_created(ctx.actor(), app, created).await,
         };
         let details = if details.is_empty() { vec!["what had been made of it was removed again".to_owned()] } else { details };
         let amended = ctx.amend_error(|error| {
@@ -106,34 +77,24 @@ impl Apps {
         outcome
     }
 
-    /// Removes an installation's containers in reverse order. A first installation also loses its volumes and its record. Returns
-    /// one line for each thing that could not be removed.
-    async fn remove_created(&self, actor: &Actor, app: &Name, making: &PendingInstall) -> Vec<String> {
-        let mut left = Vec::new();
-        for name in making.containers.iter().rev() {
-            if let Err(why) = self.remove_part(actor, name).await {
-                left.push(format!("container {name} is still there: {why}"));
-            }
-        }
-        if making.first
-            && let Err(why) = self.delete(actor, app, false, false).await.map(drop).or_else(ignore_not_found)
-        {
-            left.push(format!("what is remembered of it is still there: {why}; see: roost apps got"));
+    /// Removes an installation's containers and databases in reverse order. A first installation also loses its new volumes and
+    /// its record. Returns one line for each thing that could not be removed.
+    async fn remove_created(&self, actor: &Actor, app: &Name, Created { making, earlier_volumes, .. }: &Created) -> Vec<String> {
+        let objects = |name: &Name| [ObjectRef::new(resource::Kind::Db, name), ObjectRef::new(ObjectKind::Container, name)];
+        let leftovers = Leftovers { pending: making.containers.iter().rev().flat_map(objects).collect(), ..Leftovers::default() };
+        let mut left = self.stacks.clean_up(actor, &record::reference(app), &leftovers).await;
+        let stopping = making.containers.iter().filter(|name| is_stopping(&self.cluster.state(), name.as_str()));
+        left.extend(stopping.map(|name| format!("the server of container {name} has not removed it yet")));
+        let deleted = async {
+            let record = record::find_unused_record(&self.cluster.cached(), app)?;
+            self.remove_volumes(actor, &record, earlier_volumes).await?;
+            self.delete(actor, app, true, false).await
+        };
+        if making.first {
+            let error = deleted.await.err().filter(|error| error.kind != Kind::NotFound);
+            left.extend(error.map(|error| format!("app {app} was not deleted: {error}; see: roost apps got")));
         }
         left
-    }
-
-    async fn remove_part(&self, actor: &Actor, name: &Name) -> Result<()> {
-        if self.cluster.state().records.get(resource::Kind::Db, name).is_some() {
-            self.cluster.transact(actor, false, |txn| txn.delete(store_key::for_resource(resource::Kind::Db, name))).await?;
-        }
-        let target = name.as_str().parse()?;
-        self.containers.remove(actor, &target, true, false).await.map(drop).or_else(ignore_not_found)?;
-        let gone = |cached: &CachedState| {
-            (!cached.state.containers.contains_key(name) && !cached.state.container_plans.contains_key(name)).then_some(())
-        };
-        let late = |_| Error::unreachable(format!("its server has not removed it after {} s", REMOVAL_TIMEOUT.as_secs()));
-        timeout(REMOVAL_TIMEOUT, self.cluster.wait_for(gone)).await.map_err(late)
     }
 }
 
@@ -161,8 +122,4 @@ pub fn without_secrets(mut error: Error, record: Option<&AppRecord>) -> Error {
         }
     }
     error
-}
-
-fn ignore_not_found(error: Error) -> Result<()> {
-    if error.kind == Kind::NotFound { Ok(()) } else { Err(error) }
 }

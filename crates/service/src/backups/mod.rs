@@ -73,17 +73,10 @@ impl Backups {
         runner.with(run::BackupRun(self.clone())).with(run::Proof(self.clone())).with(restore::RestoreRun::new(self))
     }
 
-    /// Returns the API view of every backup.
-    pub fn views(&self) -> Vec<BackupView> {
-        let cached = self.cluster.cached();
-        self.all(&cached.state).into_iter().map(|job| job.view(&cached)).collect()
-    }
-
-    /// Like [`Self::views`], for the backups in a scope.
+    /// Returns the API view of every backup in a scope.
     pub fn views_in(&self, scope: ProjectScope) -> Vec<BackupView> {
         let cached = self.cluster.cached();
-        let jobs = cached.state.records.in_scope(Kind::Backup, scope).filter_map(|record| self.context_of(record));
-        jobs.map(|job| job.view(&cached)).collect()
+        self.in_scope(&cached.state, scope).into_iter().map(|job| job.view(&cached)).collect()
     }
 
     /// Lists the restore points of the object that a backup saves, oldest first.
@@ -123,8 +116,8 @@ impl Backups {
         found.ok_or_else(|| admit::references::no_resource(state, Kind::Backup, name))
     }
 
-    fn all(&self, state: &ClusterState) -> Vec<BackupContext> {
-        state.records.of_kind(Kind::Backup).filter_map(|record| self.context_of(record)).collect()
+    fn in_scope(&self, state: &ClusterState, scope: ProjectScope) -> Vec<BackupContext> {
+        state.records.in_scope(Kind::Backup, scope).filter_map(|record| self.context_of(record)).collect()
     }
 
     /// Describes what a backup is doing, or returns `None` if it is idle.

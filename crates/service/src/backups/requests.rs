@@ -12,6 +12,7 @@ use api::{
     backup::{BackupRestore, KEY_PREFIX},
     object::ObjectRef,
     operation::OperationKind,
+    project::ProjectScope,
     resource::Kind,
     view::ChangeSummary,
 };
@@ -83,7 +84,7 @@ impl Backups {
     /// Starts the runs and proofs that are due. Returns the time until the next run of an idle backup, if there is one.
     pub async fn start_due(&self) -> Result<Option<Duration>> {
         let (cached, mut waits) = (self.cluster.cached(), Vec::new());
-        for job in self.all(&cached.state) {
+        for job in self.in_scope(&cached.state, ProjectScope::All) {
             match job.due(&cached) {
                 Some(Due::After(wait)) => waits.push(wait),
                 Some(Due::Run | Due::Proof) => {

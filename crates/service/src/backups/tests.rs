@@ -63,7 +63,7 @@ impl Manager {
     }
 
     pub fn view(&self) -> BackupView {
-        self.backups.views().remove(0)
+        self.backups.views_in(ProjectScope::All).remove(0)
     }
 
     async fn run(&self) -> String {

@@ -228,8 +228,10 @@ fn stage_events(txn: &mut Transaction, backup: &Name, phase: Phase, outcome: &Ou
         (None, Phase::Restore) => EventReason::Restored,
         (None, _) => EventReason::BackupSucceeded,
     };
+    // The details of a failed proof are its container's last lines, which not every reader of events may see.
+    let details = |error: &api::Error| if phase == Phase::Proof { Vec::new() } else { error.details.clone() };
     let failure =
-        outcome.error.as_ref().map(|error| [vec![format!("{phase} failed: {error}")], error.details.clone()].concat().join("; "));
+        outcome.error.as_ref().map(|error| [vec![format!("{phase} failed: {error}")], details(error)].concat().join("; "));
     // A proof (test restore) would only repeat the warnings of the backup run that it checks.
     let warned = outcome.warnings.iter().filter(|_| phase != Phase::Proof).map(|warning| format!("warning: {warning}"));
     for message in failure.or(outcome.summary.clone()).into_iter().chain(warned) {

@@ -4,34 +4,42 @@ use super::{Accepted, Commits};
 use crate::{
     containers::find_standalone,
     images::{
-        Progress,
+        Images, Started,
         commit::{Subject, readable_subject},
+        creation::{Task, Work},
     },
-    transfers,
+    transfers, volumes,
 };
 use admit::{Actor, committed_image};
 use api::{
-    ClusterState, Error, Result, Target,
-    cluster::{
-        event::EventReason,
-        transfer::{Transfer, TransferRequest},
-    },
+    ClusterState, Error, Name, Result, Target,
+    cluster::transfer::{Transfer, TransferRequest},
     image::ImageRecord,
+    object::{ObjectKind, ObjectRef},
+    operation::OperationKind,
     spec::{ContainerSpec, Offers, Power},
     view::CloneRequest,
-    volume::{agent_request::Origin, request::NewVolume},
+    volume::{
+        Volume,
+        agent_request::{Create, Origin},
+        request::NewVolume,
+    },
 };
-use cluster::{CachedState, clock::now};
+use cluster::{CachedState, Transaction, clock::now};
+use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// A requested clone, with the spec and volume names derived from the original.
-struct ClonePlan {
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct ClonePlan {
     subject: Subject,
     request: CloneRequest,
     /// The spec of the new container, before its image exists.
     spec: ContainerSpec,
     /// Maps the name of each of the original's volumes to the name of its copy.
     volumes: BTreeMap<String, String>,
+    /// The copies that may have data by now. Their records are stored together with the container.
+    copies: BTreeMap<String, Volume>,
 }
 
 impl Commits {
@@ -48,75 +56,99 @@ impl Commits {
         if clone.request.dry_run {
             return Ok(Accepted::dry_run(clone.summary(&state)));
         }
-        let (commits, actor) = (self.clone(), actor.clone());
-        Ok(Accepted::Started(self.images.stream_image_task(|progress| async move {
-            if by_transfer {
-                Box::pin(commits.clone_by_transfer(&actor, &clone)).await
-            } else {
-                Box::pin(commits.clone_by_commit(&actor, &clone, &progress)).await
-            }
-        })))
+        let started = match by_transfer {
+            true => Box::pin(self.clone_by_transfer(actor, &clone)).await,
+            false => Box::pin(self.images.start_creation(actor, clone, None)).await,
+        };
+        started.map(Accepted::Started)
     }
 
-    /// Clones the container by running a transfer to completion. Returns the original's image, which the clone uses too.
-    async fn clone_by_transfer(&self, actor: &Actor, clone: &ClonePlan) -> Result<ImageRecord> {
-        let state = self.cluster.state();
+    /// Starts a transfer that clones the container. Its last line has the original's image, which the clone uses too.
+    async fn clone_by_transfer(&self, actor: &Actor, clone: &ClonePlan) -> Result<Started> {
+        let (image, transfers) = (image_of(&self.cluster.state(), &clone.subject)?, self.transfers.clone());
         let started = self.cluster.transact_with(actor, false, |txn| {
             let removed = || Error::conflict(format!("{} is just being removed", clone.subject.name));
             let transfer = clone.transfer(&txn.cached())?.ok_or_else(removed)?;
-            transfers::stage_start(txn, &transfer)?;
-            Ok(transfer.view.id)
+            Ok((transfers::stage_start(txn, &transfer)?, transfer.view.id))
         });
-        let (id, _) = started.await?;
-        self.transfers.outcome(id).await?;
-        image_of(&state, &clone.subject)
+        let (operation, id) = started.await?.0;
+        let lines = self.images.stream_image_task(|_| async move { transfers.outcome(id).await.map(|()| image) });
+        Ok(Started { operation, lines })
+    }
+}
+
+impl Work for ClonePlan {
+    const KIND: OperationKind = OperationKind::Clone;
+    type Service = Commits;
+
+    fn describe(&self) -> (ObjectRef, String) {
+        (ObjectRef::new(ObjectKind::Container, &self.spec.name), format!("clone {} as {}", self.subject.name, self.spec.name))
     }
 
-    /// Commits the original to an image and clones its volumes on its server. On failure, the copied volumes are deleted.
-    async fn clone_by_commit(&self, actor: &Actor, clone: &ClonePlan, progress: &Progress) -> Result<ImageRecord> {
-        let _blocker = self.images.block_pruning().await;
-        let image = self.images.commit_with_generated_name(&clone.subject, clone.request.pause, progress).await?;
-        let mut copies = Vec::new();
-        let mut outcome = self.copy_volumes(actor, clone, &mut copies).await;
-        if outcome.is_ok() {
-            outcome = self.store_clone(actor, &clone.spec, &image).await;
-        }
-        let Err(failure) = outcome else { return Ok(image) };
-        for copy in &copies {
-            if let Err(error) = self.volumes.delete_volume(actor, copy, None, false).await {
-                self.volumes.record_event(actor, copy, EventReason::CleanupFailed, format!("is left of a failed clone: {error}"));
-            }
-        }
-        Err(failure)
+    fn server(&self) -> &Name {
+        &self.subject.server
     }
 
-    async fn copy_volumes(&self, actor: &Actor, clone: &ClonePlan, copies: &mut Vec<String>) -> Result<()> {
-        let server = &clone.subject.server;
-        for (original, copy) in &clone.volumes {
-            let storage = self.volumes.inspect(server, original).await?.storage;
-            let new = NewVolume { name: copy.clone(), server: Some(server.clone()), storage, ..NewVolume::default() };
-            self.volumes.create_volume(actor, &new, Some(Origin { volume: original.clone(), snapshot: None }), false).await?;
-            copies.push(copy.clone());
+    /// Two clones of one name would write and delete each other's volumes.
+    fn admit(&self, txn: &mut Transaction, id: &str) -> Result<()> {
+        let (cached, name) = (txn.cached(), &self.spec.name);
+        if operation::in_progress(&cached, Self::KIND).any(|one| one.view.id != id && one.view.target.name == name.as_str()) {
+            return Err(Error::conflict(format!("a clone named {name} is being created already")));
         }
         Ok(())
     }
 
-    /// Stores the clone and its image in one commit.
-    async fn store_clone(&self, actor: &Actor, spec: &ContainerSpec, image: &ImageRecord) -> Result<()> {
-        let spec = ContainerSpec { template: committed_image::with_image(&spec.template, image), ..spec.clone() };
-        let stored = self.cluster.transact(actor, false, |txn| {
-            txn.put(image)?;
-            let spec = admit::container::prepare(&txn.state(), spec.clone(), txn.now())?;
-            txn.require_placement(&spec.name);
-            txn.put(&spec)
-        });
-        stored.await?;
-        self.cluster.wait_until_planned(&spec.name).await;
+    async fn create(&self, commits: &Commits, task: &Task<'_, Self>) -> Result<ImageRecord> {
+        let (id, progress) = (Some(task.ctx.id()), task.progress());
+        let image = commits.images.commit_with_generated_name(&self.subject, self.request.pause, id, &progress).await?;
+        self.undo(commits).await?;
+        for (original, copy) in &self.volumes {
+            let storage = commits.volumes.inspect(self.server(), original).await?.storage;
+            let new = NewVolume { name: copy.clone(), server: Some(self.server().clone()), storage, ..NewVolume::default() };
+            let recorded = task.ctx.transact(|txn, data| {
+                data.work.copies.insert(copy.clone(), admit::volume::new(&txn.state(), &new, txn.now())?);
+                // The quota and the caller's rights are checked before the server allocates the space.
+                txn.rehearse(txn.state(), |trial| data.work.stage_copies(trial))
+            });
+            recorded.await?;
+            let from = Some(Origin { volume: original.clone(), snapshot: None });
+            commits
+                .volumes
+                .call_agent::<()>(self.server(), "create", &Create { name: new.name, storage: new.storage, from })
+                .await?;
+        }
+        Ok(image)
+    }
+
+    fn stage(&self, txn: &mut Transaction, image: &ImageRecord) -> Result<()> {
+        self.stage_copies(txn)?;
+        txn.put(image)?;
+        let spec = ContainerSpec { template: committed_image::with_image(&self.spec.template, image), ..self.spec.clone() };
+        let spec = admit::container::prepare(&txn.state(), spec, txn.now())?;
+        txn.require_placement(&spec.name);
+        txn.put(&spec)
+    }
+
+    async fn wait(&self, images: &Images, _: &ImageRecord) {
+        images.cluster.wait_until_planned(&self.spec.name).await;
+    }
+
+    async fn undo(&self, commits: &Commits) -> Result<()> {
+        for (name, copy) in &self.copies {
+            // A volume with a record belongs to the finished clone, or to another request.
+            if !commits.cluster.state().volumes.contains_key(name) {
+                commits.volumes.destroy_data(copy, std::slice::from_ref(self.server())).await?;
+            }
+        }
         Ok(())
     }
 }
 
 impl ClonePlan {
+    fn stage_copies(&self, txn: &mut Transaction) -> Result<()> {
+        self.copies.values().try_for_each(|copy| volumes::stage_created(txn, copy))
+    }
+
     fn new(state: &ClusterState, subject: Subject, request: CloneRequest) -> Self {
         let mut template = subject.template.as_ref().clone();
         // A host port can route to only one container, so the original keeps its ports.
@@ -147,7 +179,7 @@ impl ClonePlan {
             remove_on_exit: false,
             created: now(),
         };
-        Self { subject, request, spec, volumes }
+        Self { subject, request, spec, volumes, copies: BTreeMap::new() }
     }
 
     fn summary(&self, state: &ClusterState) -> Vec<String> {

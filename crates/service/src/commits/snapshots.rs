@@ -4,25 +4,29 @@ use super::{Accepted, Commits};
 use crate::{
     containers::find_standalone,
     images::{
-        Progress,
+        Images,
         commit::{Subject, commit_order, readable_subject},
-        no_progress, with_metadata,
+        creation::{Task, Work},
+        with_metadata,
     },
 };
 use admit::{Actor, access::Protected, committed_image};
 use api::{
     Name, Result, Target,
     cluster::store_key,
-    image::{EXPIRE_LABEL, ImageRecord, VOLUMES_LABEL},
-    object::WithMetadata,
+    image::{EXPIRE_LABEL, ImageProgress, ImageRecord, VOLUMES_LABEL},
+    object::{ObjectKind, ObjectRef, WithMetadata},
+    operation::OperationKind,
     view::{ChangeSummary, CommitOrder, SnapshotRequest},
     volume::request::ContainerSchedule,
 };
-use cluster::CachedState;
+use cluster::{CachedState, Transaction};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// An admitted request for a snapshot that has not been taken yet.
-struct PendingSnapshot {
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct PendingSnapshot {
     container: Name,
     name: String,
     subject: Subject,
@@ -46,6 +50,31 @@ impl PendingSnapshot {
     }
 }
 
+impl Work for PendingSnapshot {
+    const KIND: OperationKind = OperationKind::Snapshot;
+    // The agent would still finish the snapshots of the volumes, and nothing would refer to them.
+    const IS_CANCELLABLE: bool = false;
+    type Service = Images;
+
+    fn describe(&self) -> (ObjectRef, String) {
+        (ObjectRef::new(ObjectKind::Container, &self.container), format!("make snapshot {} of {}", self.name, self.container))
+    }
+
+    fn server(&self) -> &Name {
+        &self.subject.server
+    }
+
+    async fn create(&self, images: &Images, task: &Task<'_, Self>) -> Result<ImageRecord> {
+        let image = images.commit(&self.subject, &self.order, Some(task.ctx.id()), &task.progress()).await?;
+        Ok(ImageRecord { name: committed_image::snapshot_name(&self.container, &self.name), ..image })
+    }
+
+    fn stage(&self, txn: &mut Transaction, image: &ImageRecord) -> Result<()> {
+        admit::snapshot::choose_name(&txn.state(), &self.container, Some(&self.name))?;
+        txn.put(image)
+    }
+}
+
 impl Commits {
     /// Lists the snapshots of a container, which may have been removed since.
     pub fn snapshots(&self, target: &Target) -> Result<Vec<WithMetadata<ImageRecord>>> {
@@ -58,34 +87,26 @@ impl Commits {
     }
 
     /// Starts taking a snapshot of a container.
-    pub fn start_snapshot(&self, actor: &Actor, target: &Target, request: &SnapshotRequest) -> Result<Accepted> {
+    pub async fn start_snapshot(&self, actor: &Actor, target: &Target, request: &SnapshotRequest) -> Result<Accepted> {
         let pending = PendingSnapshot::admit(&self.cluster.cached(), actor, target, request)?;
         if request.dry_run {
-            return Ok(Accepted::dry_run(vec![format!("make snapshot {} of {}", pending.name, pending.container)]));
+            return Ok(Accepted::dry_run(vec![pending.describe().1]));
         }
-        let (commits, actor) = (self.clone(), actor.clone());
-        let work = |progress: Progress| async move { commits.create_snapshot(&actor, &pending, &progress).await };
-        Ok(Accepted::Started(self.images.stream_image_task(work)))
+        self.images.start_creation(actor, pending, None).await.map(Accepted::Started)
     }
 
-    /// Takes a snapshot of a container, and returns once it is stored.
-    pub async fn take_snapshot(&self, actor: &Actor, target: &Target, request: &SnapshotRequest) -> Result<ImageRecord> {
+    /// Takes a scheduled snapshot, and returns once its operation has ended.
+    pub async fn take_snapshot(&self, actor: &Actor, target: &Target, request: &SnapshotRequest) -> Result<()> {
+        // A new leader knows the volumes only from the servers' reports.
+        self.cluster.wait_for_reports().await;
         let pending = PendingSnapshot::admit(&self.cluster.cached(), actor, target, request)?;
-        self.create_snapshot(actor, &pending, &no_progress()).await
-    }
-
-    async fn create_snapshot(&self, actor: &Actor, pending: &PendingSnapshot, progress: &Progress) -> Result<ImageRecord> {
-        let PendingSnapshot { container, name, subject, order } = pending;
-        let _blocker = self.images.block_pruning().await;
-        let image = self.images.commit(subject, order, progress).await?;
-        let image = ImageRecord { name: committed_image::snapshot_name(container, name), ..image };
-        let stored = self.cluster.transact(actor, false, |txn| {
-            admit::snapshot::choose_name(&txn.state(), container, Some(name))?;
-            txn.put(&image)
-        });
-        stored.await?;
-        self.images.wait_for_second_copies(std::slice::from_ref(&image)).await;
-        Ok(image)
+        let mut lines = self.images.start_creation(actor, pending, None).await?.lines;
+        while let Some(line) = lines.recv().await {
+            if let ImageProgress::Failed { error } = line {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// Like [`Self::delete_snapshot`], for a container's snapshot of this name.

@@ -84,8 +84,9 @@ fn stage_power(txn: &mut Transaction, target: &Target, power: Power) -> Result<(
     // If the container's program exited by itself, its spec still says running (or frozen), so starting it counts as a restart.
     let ended = find_view(&txn.state(), target)
         .is_ok_and(|view| matches!(view.phase, Some(Phase::Exited | Phase::Failed | Phase::BackOff)));
+    let state = txn.state();
     stage_edit(txn, if power == Power::Frozen { "freeze" } else { "start" }, target, |spec| {
-        if power == Power::On && spec.power != Power::Off && ended {
+        if power == Power::On && (spec.power != Power::Off && ended || plan::quota::has_exited(&state, spec)) {
             spec.restarts += 1;
         }
         spec.power = power;

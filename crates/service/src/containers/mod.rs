@@ -72,14 +72,12 @@ impl Containers {
         find_view(&self.cluster.state(), target)
     }
 
-    /// Returns a container with its template, hiding the values that the actor may not read.
-    pub async fn detail(&self, actor: &Actor, target: &Target) -> Result<ContainerDetail> {
+    /// Returns a container with its template.
+    pub async fn detail(&self, target: &Target) -> Result<ContainerDetail> {
         self.cluster.wait_for_reports().await;
         let state = self.cluster.state();
         let detail = view::detail(&state, find_view(&state, target)?);
-        let mut detail = detail.ok_or_else(|| Error::not_found(format!("container {target} is being removed")))?;
-        actor.redact(&mut detail.template);
-        Ok(detail)
+        detail.ok_or_else(|| Error::not_found(format!("container {target} is being removed")))
     }
 
     /// Creates a container, and waits until the planner has processed it.

@@ -120,10 +120,9 @@ fn apply_to_managed(state: &ClusterState, record: &Record, target: &Target, requ
         admit::target::resolve(state, target)?;
     }
     let mut fresh = record.clone();
-    let ports = fresh
-        .spec
-        .ports()
-        .ok_or_else(|| Error::usage(format!("{target} has no ports of its own: all ports of its holder answer at it")))?;
+    let ports = fresh.spec.ports().ok_or_else(|| {
+        Error::usage(format!("{target} has no ports of its own: it reaches every port of the server that holds it"))
+    })?;
     request.apply(ports);
     if request.remove && fresh == *record {
         return Err(Error::not_found(format!("{} is not published for {target}", request.port.host_ports().describe())));

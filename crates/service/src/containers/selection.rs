@@ -19,6 +19,12 @@ pub enum ContainerRef {
 }
 
 impl ContainerRef {
+    /// Returns the name of the standalone container or of the job.
+    pub const fn workload(&self) -> &Name {
+        let (Self::Standalone(name) | Self::Instance(name, ..)) = self;
+        name
+    }
+
     /// Builds the view, or returns `None` if the container or instance is not in the cluster state.
     pub fn view(&self, state: &ClusterState) -> Option<ContainerView> {
         match self {
@@ -35,12 +41,11 @@ impl ContainerRef {
         }
     }
 
-    /// Returns the state that the view has.
+    /// Returns the state of the view's diagnosis.
     pub fn state(&self, state: &ClusterState) -> Option<InstanceState> {
-        match self.job_placement(state) {
-            Some(one) => Some(view::instance_state(state.liveness(&one.server), one.wanted, state.report_of(one))),
-            None => Some(self.view(state)?.state),
-        }
+        let Self::Instance(job, _, at) = self else { return Some(self.view(state)?.diagnosed().state) };
+        let plan = state.job_plans.get(job)?;
+        Some(plan::diagnosis::of_instance(state, plan, plan.placements.get(*at)?, cluster::clock::now()).diagnosis.state)
     }
 
     /// Returns the server that the view has.
@@ -54,8 +59,7 @@ impl ContainerRef {
     }
 }
 
-/// The containers and instances that a list is about. The default is all.
-#[derive(Default)]
+/// The containers and instances that a list is about.
 pub struct Selection {
     /// The projects that are listed if `workloads` is absent.
     pub scope: ProjectScope,
@@ -68,6 +72,11 @@ pub struct Selection {
 }
 
 impl Selection {
+    /// Selects everything in a scope.
+    pub fn all(scope: ProjectScope) -> Self {
+        Self::of(scope, None, None)
+    }
+
     /// Selects the workloads in a list that is separated by commas, or all. An invalid name selects nothing, like an unknown one.
     pub fn of(scope: ProjectScope, names: Option<&str>, server: Option<Name>) -> Self {
         let workloads =
@@ -129,7 +138,7 @@ mod tests {
     #[tokio::test]
     async fn a_reference_agrees_with_its_view() {
         let state = cluster::sample::cluster().await.state();
-        let all = Selection::default().list(&state);
+        let all = Selection::all(ProjectScope::All).list(&state);
         assert!(matches!(all[..], [ContainerRef::Standalone(_), .., ContainerRef::Instance(..)]));
         for one in all {
             let view = one.view(&state).unwrap();
@@ -144,10 +153,11 @@ mod tests {
         let on = |slot: u32| Placement { slot, server: name(if slot == 7 { "s9" } else { "s1" }), ..plan.placements[0].clone() };
         plan.placements = (1..=50_001).map(on).collect();
         let names = |selection: Selection| selection.list(&state).iter().map(|one| one.name().into_owned()).collect::<Vec<_>>();
-        assert!(names(Selection::default()).contains(&"web/50001".to_owned()));
-        let lone = names(Selection { standalone: true, ..Selection::default() });
+        assert!(names(Selection::all(ProjectScope::All)).contains(&"web/50001".to_owned()));
+        let lone = names(Selection { standalone: true, ..Selection::all(ProjectScope::All) });
         assert!(lone.iter().all(|name| !name.contains('/')));
-        let of = |text: &str| Selection { workloads: Some([name(text), name("unknown")].into()), ..Selection::default() };
+        let of =
+            |text: &str| Selection { workloads: Some([name(text), name("unknown")].into()), ..Selection::all(ProjectScope::All) };
         assert_eq!(names(of(&lone[0])), lone[..1]);
         assert_eq!(names(Selection { server: Some(name("s9")), ..of("web") }), ["web/7"]);
     }

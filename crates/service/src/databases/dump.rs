@@ -90,7 +90,12 @@ impl Procedure for Dumping {
         let (message, mut size) = (format!("reading {database} of {instance}"), 0);
         let counting = InspectWriter::new(client, |written: &[u8]| {
             size += written.len() as u64;
-            ctx.progress(OperationProgress { message: message.clone(), done: Some(api::Bytes(size)), total: None });
+            ctx.progress(OperationProgress {
+                message: message.clone(),
+                done: Some(api::Bytes(size)),
+                total: None,
+                blocked: false,
+            });
         });
         let stream = self.0.open_script(&instance, &["dump", &database]).await?;
         let ended = wire::framing::exec::run(stream, io::empty(), counting).await?;

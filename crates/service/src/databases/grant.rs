@@ -1,15 +1,17 @@
-//! Gives a user all privileges on a database, and creates both if they do not exist.
+//! Gives a user all privileges on a database, and creates both if they do not exist. Also changes passwords.
 
 use super::{Databases, db_ref, find_db, require_running, stage_change_operation};
-use crate::records;
+use crate::records::{
+    self,
+    defaults::{PASSWORD, generate, secret},
+};
 use admit::Actor;
 use api::{
     Error, Name, Result,
     cluster::event::EventReason,
-    resource::{Db, Secret, db::Account},
+    resource::{Db, db::Account},
     view::ChangeSummary,
 };
-use base64::Engine as _;
 use cluster::Transaction;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -17,8 +19,6 @@ use sqldump::Locale;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The number of letters and digits in a generated password.
-const PASSWORD_LENGTH: usize = 24;
 /// The longest wait for the engine to create a database. Clients time out after five minutes.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -47,7 +47,7 @@ pub struct GrantRequest {
 
 impl GrantRequest {
     fn applied_to(&self, mut db: Db) -> Db {
-        let generated = || Account { password: secret(generate_password()), unseen: true, ..Account::default() };
+        let generated = || Account { password: secret(&generate(PASSWORD)), unseen: true, ..Account::default() };
         let account = db.users.entry(self.user.clone()).or_insert_with(generated);
         if let Some(password) = &self.password {
             (account.password, account.unseen) = (secret(password), false);
@@ -58,14 +58,16 @@ impl GrantRequest {
     }
 }
 
-fn secret(value: impl AsRef<[u8]>) -> Secret {
-    Secret { value: Some(base64::engine::general_purpose::STANDARD.encode(value)), sealed: None }
-}
-
-/// Generates a password that never needs quoting.
-fn generate_password() -> Vec<u8> {
-    let random = std::iter::repeat_with(base::env::random_bytes::<64>).flatten();
-    random.filter(u8::is_ascii_alphanumeric).take(PASSWORD_LENGTH).collect()
+/// A request to give a user a new password.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "DbPasswordRequest")]
+pub struct PasswordRequest {
+    /// The user, which must exist.
+    pub user: String,
+    /// The new password, as plain text. Default: a generated one, which can be shown once.
+    #[serde(default)]
+    pub password: Option<String>,
 }
 
 impl Databases {
@@ -86,10 +88,35 @@ impl Databases {
         self.cluster.transact(actor, request.dry_run, |txn| self.stage_grant(txn, name, request)).await
     }
 
+    /// Stores a user's new password. The summary names the operation that waits until the instance has applied it.
+    pub async fn set_password(
+        &self,
+        actor: &Actor,
+        name: &Name,
+        request: &PasswordRequest,
+        dry_run: bool,
+    ) -> Result<ChangeSummary> {
+        let PasswordRequest { user, password } = request;
+        self.cluster.wait_for_liveness().await;
+        let stored = self.cluster.transact(actor, dry_run, |txn| {
+            let mut db = find_db(&txn.state(), name)?.clone();
+            let account = db.users.get_mut(user).ok_or_else(|| Error::not_found(format!("{name} has no user {user}")))?;
+            account.password = secret(&password.clone().unwrap_or_else(|| generate(PASSWORD)));
+            account.unseen = password.is_none();
+            self.stage_users(txn, name, db)
+        });
+        stored.await
+    }
+
     fn stage_grant(&self, txn: &mut Transaction, name: &Name, request: &GrantRequest) -> Result<()> {
+        let db = request.applied_to(find_db(&txn.state(), name)?.clone());
+        self.stage_users(txn, name, db)
+    }
+
+    fn stage_users(&self, txn: &mut Transaction, name: &Name, db: Db) -> Result<()> {
         let state = txn.state();
         let before = find_db(&state, name)?;
-        let record = records::upserted(&self.cluster, &state, name, request.applied_to(before.clone()).into())?;
+        let record = records::upserted(&self.cluster, &state, name, db.into())?;
         if records::db_spec(&record) == Some(before) {
             txn.note(format!("db {name} needs no change"));
             return Ok(());

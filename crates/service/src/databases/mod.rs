@@ -18,7 +18,7 @@ mod upgrade;
 pub(crate) use change::stage_change_operation;
 pub use dump::Dump;
 pub(crate) use existing_data::check_existing_data;
-pub use grant::GrantRequest;
+pub use grant::{GrantRequest, PasswordRequest};
 pub use restore::RestoreOptions;
 pub(crate) use settings::Restart;
 pub(crate) use upgrade::stage_upgrade_operation;

@@ -1,37 +1,88 @@
 //! Image builds. The client sends a tar archive whose first entry is the build request. The manager adds the list of the
 //! cluster's images to that request, and forwards the archive to an agent.
 
-use super::{Images, Progress, ProgressLines, PruneBlocker, egress, names::by_local_name};
-use crate::agents::{ImageGrant, with_server_name};
-use admit::{Actor, Verb};
+use super::{
+    Images, Progress, Started,
+    creation::{self, Task, Upload, Work},
+    egress,
+    names::by_local_name,
+};
+use crate::agents::with_server_name;
+use admit::{Actor, Verb, access::BUILT_FOR};
 use api::{
-    ClusterState, Error, Kind, Name, Result,
+    ClusterState, Error, Name, Result,
     collections::CollectMap as _,
     image::{
         ImageProgress, ImageRecord,
         build::{BLOCK, BuildRequest, REQUEST_MEMBER, SERVER_APT_SECRET, encode_request_member, member_size, padding},
         normalise,
     },
+    object::{ObjectKind, ObjectRef},
+    operation::OperationKind,
     path,
-    project::{ObjectNames as _, ProjectId},
+    project::{ObjectNames as _, ProjectId, Reservation},
     spec::{ContainerTemplate, ImageRef, PodTemplate},
 };
-use std::{collections::BTreeMap, io::Cursor, sync::Arc};
+use base::sync::IgnorePoison as _;
+use cluster::Transaction;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, io::Cursor};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
-use wire::client::Lines;
 
-/// A build that is running on an agent.
-struct RunningBuild {
-    _prune_blocker: PruneBlocker,
-    _grant: Arc<ImageGrant>,
+/// The input of a `build` operation. The request and the context are not stored, so a new leader can only follow the agent.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Build {
     name: String,
     server: Name,
-    lines: Lines<ImageProgress>,
+    /// The limits that the client has set.
+    requested: Reservation,
+}
+
+impl Work for Build {
+    const KIND: OperationKind = OperationKind::Build;
+    type Service = Images;
+
+    fn describe(&self) -> (ObjectRef, String) {
+        (ObjectRef::new(ObjectKind::Image, &self.name), format!("build image {}", self.name))
+    }
+
+    fn server(&self) -> &Name {
+        &self.server
+    }
+
+    fn admit(&self, txn: &mut Transaction, id: &str) -> Result<()> {
+        txn.actor().may_build(&txn.state(), &self.name)?;
+        let reserved = plan::quota::reserve_build(&txn.state(), self.requested)?;
+        reserved.map_or(Ok(()), |reserved| operation::reserve(txn, id, reserved))
+    }
+
+    fn stage(&self, txn: &mut Transaction, image: &ImageRecord) -> Result<()> {
+        txn.actor().may_build(&txn.state(), &self.name)?;
+        super::stage_image(txn, image)?;
+        let Some(mark) = txn.actor().build_mark(image) else { return Ok(()) };
+        txn.edit_metadata(&self.describe().0, |metadata| drop(metadata.annotations.insert(BUILT_FOR.to_owned(), mark)))
+    }
+
+    async fn create(&self, images: &Images, task: &Task<'_, Self>) -> Result<ImageRecord> {
+        let upload = task.client.as_ref().and_then(|client| client.upload.lock().ignore_poison().take());
+        let built = async {
+            match upload {
+                Some(upload) => self.send(images, task, upload).await,
+                None => self.resume(images, task).await,
+            }
+        };
+        let progress = task.progress();
+        tokio::select! {
+            biased;
+            () = progress.closed(), if task.client.is_some() => Err(Error::failed("the build was given up")),
+            image = built => Ok(ImageRecord { name: self.name.clone(), ..image? }),
+        }
+    }
 }
 
 impl Images {
     /// Builds an image on the manager's server and stores its name. `files` is the archive with the build context. The build is
-    /// cancelled when the receiver of `progress` is dropped.
+    /// cancelled when the future is dropped.
     pub async fn build(
         &self,
         actor: &Actor,
@@ -39,57 +90,80 @@ impl Images {
         files: impl AsyncRead + Send + Unpin + 'static,
         progress: &Progress,
     ) -> Result<ImageRecord> {
-        let running = self.start_build(actor, None, request.qualified(actor.scope)?, files).await?;
-        self.finish_build(actor, running, progress).await
+        let mut lines = self.start_build(actor, None, request.qualified(actor.scope)?, files).await?.lines;
+        loop {
+            match lines.recv().await.ok_or_else(|| Error::unreachable("the manager is being stopped"))? {
+                ImageProgress::Done { image } => return Ok(*image),
+                ImageProgress::Failed { error } => return Err(error),
+                line => drop(progress.send(line).await),
+            }
+        }
     }
 
-    /// Like [`Self::build`], in a task of its own, for an archive that starts with the request.
+    /// Starts a build from an archive that begins with the request. It is cancelled when its progress lines are dropped.
     pub async fn stream_build(
         &self,
         actor: &Actor,
         server: Option<&Name>,
         mut archive: impl AsyncRead + Send + Unpin + 'static,
-    ) -> Result<ProgressLines> {
+    ) -> Result<Started> {
         let request = read_request(&mut archive).await?.qualified(actor.scope)?;
         check_privileges(actor, &request)?;
-        let running = self.start_build(actor, server, request, archive).await?;
-        let (images, actor) = (self.clone(), actor.clone());
-        Ok(self.stream_image_task(|progress| async move { images.finish_build(&actor, running, &progress).await }))
+        self.start_build(actor, server, request, archive).await
     }
 
     async fn start_build(
         &self,
         actor: &Actor,
         server: Option<&Name>,
-        mut request: BuildRequest,
+        request: BuildRequest,
         files: impl AsyncRead + Send + Unpin + 'static,
-    ) -> Result<RunningBuild> {
+    ) -> Result<Started> {
         let name = normalise(&request.name)?;
         api::spec::validate::check(request.commands.validate())?;
-        let blocker = self.block_pruning().await;
-        let cached = self.cluster.cached();
-        let server = self.server_for(&cached.state, &name, server)?.clone();
-        let agent = self.agents.of(&cached.state, &server)?;
-        let project = ProjectId::of(&name);
-        request.project = cached.state.projects.has_others().then_some(project);
+        let server = self.server_for(&self.cluster.state(), &name, server)?.clone();
+        let (project, limits) = (ProjectId::of(&name), &request.commands.limits);
+        let build =
+            Build { name, server, requested: Reservation { project, cpu: limits.cpu, memory: limits.memory, storage: None } };
+        let upload: Upload = (request, Box::new(files));
+        self.start_creation(actor, build, Some(upload)).await
+    }
+}
+
+impl Build {
+    /// Completes the request, sends it to the agent with the context, and follows the build.
+    async fn send(&self, images: &Images, task: &Task<'_, Self>, (mut request, files): Upload) -> Result<ImageRecord> {
+        let (cached, actor, server) = (images.cluster.cached(), task.ctx.actor(), &self.server);
+        let agent = images.agents.of(&cached.state, server)?;
+        if let Some(reserved) = cached.state.reservations.get(task.ctx.id()) {
+            (request.commands.limits.cpu, request.commands.limits.memory) = (reserved.cpu, reserved.memory);
+            request.sequential = true;
+        }
+        let project = ProjectId::of(&self.name);
+        request.stack = actor.stack().map(|stack| stack.local().to_owned());
+        request.project = (cached.state.projects.has_others() || request.stack.is_some()).then_some(project);
         // Other servers take a build for the server that it runs on, which may connect to every project.
         request.confined = request.project.is_some() && egress::is_confined(actor, project);
         request.egress = egress::limits(&cached, request.confined);
-        request.images = runnable_images(&cached.state, project);
-        let snapshots = actor.protected_snapshots(&cached.state, project);
-        request.images.retain(|_, digest| !snapshots.contains_key(digest.as_str()));
-        let grant = self.agents.images.grant(&server, request.images.values().cloned().collect());
+        request.images = usable_images(&cached.state, actor, &self.name);
+        let _grant = images.agents.images.grant(server, request.images.values().cloned().collect());
         request.registries = cached.registry;
         let archive = Cursor::new(encode_request_member(&cluster::codec::encode(&request)?)?).chain(files);
-        let target = format!("{}:build", path::IMAGES);
-        let lines = agent.post_upload(&target, archive).await.map_err(|error| with_server_name(&server, error))?;
-        Ok(RunningBuild { _prune_blocker: blocker, _grant: grant, name, server, lines })
+        let target = format!("{}:build?operation={}", path::IMAGES, task.ctx.id());
+        let lines = agent.post_upload(&target, archive).await.map_err(|error| with_server_name(server, error))?;
+        creation::forward(lines, server, &task.progress()).await
     }
 
-    /// Forwards the build's progress, then stores the resulting image under its name.
-    async fn finish_build(&self, actor: &Actor, running: RunningBuild, progress: &Progress) -> Result<ImageRecord> {
-        let image = forward_progress(running.lines, &running.server, progress).await?;
-        self.store_record(actor, ImageRecord { name: running.name, ..image }).await
+    /// Follows a build that an earlier attempt has sent.
+    async fn resume(&self, images: &Images, task: &Task<'_, Self>) -> Result<ImageRecord> {
+        let (state, server) = (images.cluster.state(), &self.server);
+        let _grant =
+            images.agents.images.grant(server, usable_images(&state, task.ctx.actor(), &self.name).into_values().collect());
+        let lost = |error: Error| {
+            Error::unreachable(format!("the build was interrupted, and cannot be resumed: {error}")).hint("repeat the command")
+        };
+        let lines = images.agents.of(&state, server)?.get_lines(&creation::task_path(task.ctx.id())).await.map_err(lost)?;
+        creation::forward(lines, server, &task.progress()).await
     }
 }
 
@@ -117,29 +191,14 @@ async fn read_request(reader: &mut (impl AsyncRead + Unpin)) -> Result<BuildRequ
     serde_json::from_slice(json).map_err(|error| Error::usage(format!("what was sent is no build: {REQUEST_MEMBER}: {error}")))
 }
 
-/// Returns the digest of every image that a project can run, by local name.
-fn runnable_images(state: &ClusterState, project: ProjectId) -> BTreeMap<String, String> {
-    let usable = by_local_name(state, project).into_iter().filter(|(_, record)| record.unusable.is_none());
-    usable.map(|(name, record)| (name.to_owned(), record.digest.clone())).collect_map()
-}
-
-/// Forwards the agent's progress lines. If the client disconnects, the stream from the agent is dropped, which cancels the build.
-async fn forward_progress(mut lines: Lines<ImageProgress>, server: &Name, progress: &Progress) -> Result<ImageRecord> {
-    loop {
-        let line = tokio::select! {
-            line = lines.next() => line,
-            () = progress.closed() => return Err(Error::failed("the build was given up")),
-        };
-        let Some(line) = line else { break };
-        match line.map_err(|error| with_server_name(server, error))? {
-            ImageProgress::Done { image } => return Ok(*image),
-            ImageProgress::Failed { error } => return Err(error),
-            line @ (ImageProgress::Step { .. } | ImageProgress::Output { .. }) => drop(progress.send(line).await),
-            // A slow client misses some progress lines, but never the final result.
-            line => drop(progress.try_send(line)),
-        }
-    }
-    Err(Error::new(Kind::Unreachable, format!("server {server} went away while it was building")))
+/// Returns the digest of every image that the actor's build of `image` may use, by local name.
+fn usable_images(state: &ClusterState, actor: &Actor, image: &str) -> BTreeMap<String, String> {
+    let project = ProjectId::of(image);
+    let (all, snapshots) = (by_local_name(state, project), actor.protected_snapshots(state, project));
+    let usable =
+        all.into_iter().filter(|(_, record)| record.unusable.is_none() && !snapshots.contains_key(record.digest.as_str()));
+    let is_permitted = actor.image_filter(state);
+    usable.filter(|(_, record)| is_permitted(record)).map(|(name, record)| (name.to_owned(), record.digest.clone())).collect_map()
 }
 
 #[cfg(test)]

@@ -1,20 +1,21 @@
 //! Commits containers to images: sends the request to the container's server and names the resulting image.
 
-use super::{Images, Progress};
+use super::{Images, Progress, creation};
 use crate::{agents::with_server_name, view};
 use admit::{Actor, access::Protected, committed_image::commit_image_name};
 use api::{
-    ClusterState, Error, InstanceId, Kind, Name, Result, Target,
+    ClusterState, Error, InstanceId, Name, Result, Target,
     cluster::server::Liveness,
-    image::{COMMIT_LABEL, ConfigChange, HistoryLine, ImageProgress, ImageRecord, SNAPSHOT_LABEL},
+    image::{COMMIT_LABEL, ConfigChange, HistoryLine, ImageRecord, SNAPSHOT_LABEL},
     path,
     spec::PodTemplate,
     view::CommitOrder,
 };
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// A container that is to be committed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Subject {
     /// The container's display name, such as `c1` or `web/3`.
     pub name: String,
@@ -63,25 +64,30 @@ pub fn commit_order(subject: &Subject, snapshot: Option<&str>, pause: bool) -> C
 
 impl Images {
     /// Asks the container's server to create an image from it. The returned record has no name yet, so the caller must block
-    /// pruning until it has stored one.
-    pub async fn commit(&self, subject: &Subject, order: &CommitOrder, progress: &Progress) -> Result<ImageRecord> {
+    /// pruning until it has stored one. Repeating the call for the same `operation` returns the same image.
+    pub async fn commit(
+        &self,
+        subject: &Subject,
+        order: &CommitOrder,
+        operation: Option<&str>,
+        progress: &Progress,
+    ) -> Result<ImageRecord> {
         let agent = self.agents.of(&self.cluster.state(), &subject.server)?;
-        let path = format!("{}/{}/commit", path::INSTANCES, subject.id);
-        let mut lines = agent.post_lines(&path, order).await.map_err(|error| with_server_name(&subject.server, error))?;
-        while let Some(line) = lines.next().await {
-            match line.map_err(|error| with_server_name(&subject.server, error))? {
-                ImageProgress::Done { image } => return Ok(*image),
-                ImageProgress::Failed { error } => return Err(error),
-                // A slow reader misses some progress lines, but never the final result.
-                line => drop(progress.try_send(line)),
-            }
-        }
-        Err(Error::new(Kind::Unreachable, format!("server {} went away while {} was read", subject.server, subject.name)))
+        let query = operation.map(|id| format!("?operation={id}")).unwrap_or_default();
+        let path = format!("{}/{}/commit{query}", path::INSTANCES, subject.id);
+        let lines = agent.post_lines(&path, order).await.map_err(|error| with_server_name(&subject.server, error))?;
+        creation::forward(lines, &subject.server, progress).await
     }
 
     /// Like [`Self::commit`], and gives the record a generated name.
-    pub async fn commit_with_generated_name(&self, subject: &Subject, pause: bool, progress: &Progress) -> Result<ImageRecord> {
-        let record = self.commit(subject, &commit_order(subject, None, pause), progress).await?;
+    pub async fn commit_with_generated_name(
+        &self,
+        subject: &Subject,
+        pause: bool,
+        operation: Option<&str>,
+        progress: &Progress,
+    ) -> Result<ImageRecord> {
+        let record = self.commit(subject, &commit_order(subject, None, pause), operation, progress).await?;
         Ok(ImageRecord { name: commit_image_name(&subject.name, &record.digest), ..record })
     }
 

@@ -76,5 +76,5 @@ pub(super) fn needed_digests(cached: &CachedState) -> BTreeSet<String> {
 }
 
 fn digests(template: &PodTemplate) -> impl Iterator<Item = String> + '_ {
-    template.containers.iter().filter_map(|container| container.image.digest.clone())
+    template.images().filter_map(|used| used.digest.clone())
 }

@@ -1,9 +1,12 @@
 //! The cluster's images. An image's content is in the content stores of agents, and its name is a record in the cluster's store.
 
+pub(crate) mod apps;
 mod build;
 pub mod commit;
 mod content;
 mod copy;
+pub(crate) mod creation;
+pub mod defaults;
 pub mod egress;
 mod export;
 mod follow;
@@ -17,8 +20,10 @@ mod task;
 mod tests;
 mod uploads;
 
+pub(crate) use build::Build;
 pub use content::PruneBlocker;
 pub use copy::SECOND_COPY_TIMEOUT;
+pub use creation::Started;
 pub use export::ExportSource;
 pub use follow::follow_fetch;
 pub use incoming::{is_temporary, with_registry_settings};
@@ -39,12 +44,20 @@ use wire::client::Lines;
 /// The service for images. Cheap to clone.
 #[derive(Clone)]
 pub struct Images {
-    cluster: Cluster,
+    pub(crate) cluster: Cluster,
     agents: Agents,
     scope: Scope,
+    base_locks: Arc<apps::BaseLocks>,
     /// Held for reading while content arrives that has no name yet, and for writing while unused content is removed.
     prune_lock: Arc<RwLock<()>>,
     pub(crate) uploads: Arc<uploads::RecentUploads>,
+    clients: Arc<creation::Clients>,
+}
+
+impl AsRef<Self> for Images {
+    fn as_ref(&self) -> &Self {
+        self
+    }
 }
 
 impl Images {
@@ -54,8 +67,10 @@ impl Images {
             cluster: cluster.clone(),
             agents: agents.clone(),
             scope: scope.clone(),
+            base_locks: Arc::default(),
             prune_lock: Arc::default(),
             uploads: Arc::default(),
+            clients: Arc::default(),
         }
     }
 

@@ -19,9 +19,17 @@ impl Images {
     pub fn list(&self, scope: ProjectScope) -> Vec<WithMetadata<ImageRecord>> {
         let state = self.cluster.state();
         let ProjectScope::One(project) = scope else {
-            return state.images.values().map(|record| with_metadata(&state, record)).collect();
+            return scope.entries(&state.images).map(|(_, record)| with_metadata(&state, record)).collect();
         };
         by_local_name(&state, project).into_values().map(|record| with_metadata(&state, record)).collect()
+    }
+
+    /// Like [`Self::list`], with only the images that the caller may see.
+    pub fn list_for(&self, actor: &Actor) -> Vec<WithMetadata<ImageRecord>> {
+        let (state, mut all) = (self.cluster.state(), self.list(actor.scope));
+        let is_permitted = actor.image_filter(&state);
+        all.retain(|image| is_permitted(&image.object));
+        all
     }
 
     /// Returns the number of live servers that hold each image of a scope, by digest.

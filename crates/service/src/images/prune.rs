@@ -38,7 +38,11 @@ pub type PruneLock = OwnedRwLockWriteGuard<()>;
 impl Images {
     /// Takes the prune lock if no image is arriving.
     pub fn try_lock_for_pruning(&self) -> Option<PruneLock> {
-        Arc::clone(&self.prune_lock).try_write_owned().ok()
+        use api::operation::OperationKind as Kind;
+        // After a change of leader, these operations have content without a name before they hold the lock again.
+        let (cached, kinds) = (self.cluster.cached(), [Kind::Build, Kind::Commit, Kind::Clone, Kind::Snapshot]);
+        let is_creating = kinds.into_iter().any(|kind| operation::in_progress(&cached, kind).next().is_some());
+        Arc::clone(&self.prune_lock).try_write_owned().ok().filter(|_| !is_creating)
     }
 
     /// Takes the prune lock at a moment when no image is arriving. It polls, so that images that arrive meanwhile are not

@@ -17,7 +17,7 @@ pub type Progress = mpsc::Sender<ImageProgress>;
 /// The progress of work on an image. The last line is its result or its error.
 pub type ProgressLines = mpsc::Receiver<ImageProgress>;
 
-/// Returns a progress channel that discards everything sent to it. A build treats it as a client that has disconnected.
+/// Returns a progress channel that discards everything sent to it.
 pub fn no_progress() -> Progress {
     mpsc::channel(1).0
 }

@@ -131,7 +131,7 @@ impl Instances {
         }
         match self.find_previous_instance(&state, target).await {
             Some((server, id)) => Ok(Destination { server, path: format!("{}/{id}/logs", path::PREVIOUS_LOGS), template: None }),
-            None if query.previous => Err(Error::not_found(format!("no log is kept of an instance that was {target} before"))),
+            None if query.previous => Err(Error::not_found(format!("no log is kept of an earlier instance of {target}"))),
             None => self.locate(target, "logs"),
         }
     }

@@ -1,13 +1,12 @@
 //! Counts a job's instances, and selects those that its view lists.
 
-use crate::recovery::expectation;
 use api::{
     ClusterState, Name,
-    cluster::server::Liveness,
     collections::{CollectMap as _, Order as _},
     plan::{JobPlan, Placement, Waiting, Wanted},
     report::{Health, InstanceReport, Phase},
-    view::JobTotals,
+    spec::JobSpec,
+    view::{InstanceState, JobDiagnosis, JobTotals},
 };
 use std::collections::{BTreeSet, HashMap};
 
@@ -54,27 +53,27 @@ pub(crate) struct Census<'a> {
 }
 
 impl<'a> Census<'a> {
-    pub fn take(state: &ClusterState, plan: &'a JobPlan, revision: u32, listed: Listed) -> Self {
+    pub fn take(state: &'a ClusterState, spec: &JobSpec, listed: Listed) -> (Self, JobDiagnosis) {
         let (mut census, mut servers, mut examples) = (Self::default(), HashMap::new(), Vec::new());
-        let now = cluster::clock::now();
-        for one in &plan.placements {
-            let look_up = || (state.liveness(&one.server) == Liveness::Lost, state.reports.get(&one.server), 0);
-            let (is_lost, report, count) = servers.entry(&one.server).or_insert_with(look_up);
-            let report = report.and_then(|report| report.instances.get(&one.id));
-            *count += usize::from(one.wanted == Wanted::Run);
-            if one.wanted == Wanted::Run && !*is_lost && report.is_some_and(InstanceReport::is_ready) {
+        let plan = state.job_plans.get(&spec.name).map(AsRef::as_ref);
+        let revision = plan::effective_revision(spec, plan);
+        let diagnosis = plan::diagnosis::of_job_visiting(state, spec, cluster::clock::now(), &mut |one, found| {
+            let is_lost = found.reported == InstanceState::Unknown;
+            *servers.entry(&one.server).or_insert(0) += usize::from(one.wanted == Wanted::Run);
+            if one.wanted == Wanted::Run && !is_lost && found.report.is_some_and(InstanceReport::is_ready) {
                 census.running += 1;
                 census.healthy += u32::from(one.revision == revision);
             }
-            census.recovering |= !*is_lost && expectation(plan, one.slot).is_recovering(one, report, now);
-            let reported = report.map(|report| (report.phase, report.health, report.exit_code == Some(0)));
-            keep_first(&mut examples, Condition { wanted: one.wanted, revision: one.revision, is_lost: *is_lost, reported }, one);
-        }
+            census.recovering |= found.is_recovering;
+            let reported = found.report.map(|report| (report.phase, report.health, report.exit_code == Some(0)));
+            keep_first(&mut examples, Condition { wanted: one.wanted, revision: one.revision, is_lost, reported }, one);
+        });
+        let Some(plan) = plan else { return (census, diagnosis) };
         census.select(plan, listed, examples);
         if census.placements.len() < plan.placements.len() || census.waiting.len() < plan.waiting.len() {
-            census.totals = Some(totals(plan, servers.into_iter().map(|(name, (_, _, count))| (name, count)).collect()));
+            census.totals = Some(totals(plan, servers.into_iter().collect()));
         }
-        census
+        (census, diagnosis)
     }
 
     fn select(&mut self, plan: &'a JobPlan, listed: Listed, examples: Vec<(Condition, &'a Placement)>) {
@@ -123,7 +122,7 @@ fn totals(plan: &JobPlan, mut servers: Vec<(&Name, usize)>) -> JobTotals {
 mod tests {
     use super::*;
     use crate::view;
-    use api::{InstanceId, view::JobChange};
+    use api::{InstanceId, cluster::server::Liveness, view::JobChange};
     use std::sync::Arc;
 
     /// Returns the sample cluster with 200 slots of `web`. Each bit of `troubles` gives some of them one kind of trouble.

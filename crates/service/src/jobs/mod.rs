@@ -49,7 +49,8 @@ pub struct Jobs {
 
 /// Returns the error for an unknown job, with suggestions from the existing ones.
 pub fn no_job(state: &ClusterState, name: &Name) -> Error {
-    Error::not_found(format!("no job {name}")).suggest(name.as_str(), state.jobs.keys().map(Name::as_str))
+    let known = name.project().entries(&state.jobs).map(|(other, _)| other.as_str());
+    Error::not_found(format!("no job {name}")).suggest(name.as_str(), known)
 }
 
 /// Returns the error for an unknown job. Suggests other job names only to an actor that may list jobs.
@@ -60,15 +61,6 @@ fn no_job_for_actor(actor: &Actor, state: &ClusterState, name: &Name) -> Error {
 
 fn find<'a>(state: &'a ClusterState, name: &Name) -> Result<&'a Arc<JobSpec>> {
     state.jobs.get(name).ok_or_else(|| no_job(state, name))
-}
-
-/// Returns the view of a job, hiding the values that the actor may not read.
-pub fn redacted_view(actor: &Actor, state: &ClusterState, name: &Name, listed: Listed) -> Option<JobView> {
-    let mut job = view::job_with(state, name, listed)?;
-    actor.redact(&mut job.spec.template);
-    job.spec.history.iter_mut().for_each(|former| actor.redact(&mut former.template));
-    job.spec.offers.checks.values_mut().for_each(|check| actor.redact_probe(&mut check.probe));
-    Some(job)
 }
 
 /// Validates a new job against the staged state, stages it, and adds it to the transaction's trial placement. Returns its spec.
@@ -108,6 +100,9 @@ fn wall_time() -> Timestamp {
 fn settings_notes(state: &ClusterState, before: Option<&JobSpec>, spec: &JobSpec) -> Vec<String> {
     let schedule = spec.schedule.as_ref().filter(|_| before.is_none_or(|before| before.schedule != spec.schedule));
     let mut lines = schedule.map(|schedule| plan::workload::cron::describe(schedule, wall_time())).unwrap_or_default();
+    if let Some(first) = lines.first_mut() {
+        *first = format!("job {} {first}", spec.name);
+    }
     if spec.placement.global && plan::eligible_servers(state, spec).is_empty() {
         lines.push(format!("no server meets the rules of job {} at present, so it has no instance", spec.name));
     }
@@ -149,11 +144,11 @@ impl Jobs {
         &self.cluster
     }
 
-    /// Returns a job with its instances, hiding the values that the actor may not read.
+    /// Returns a job with its instances.
     pub async fn show(&self, actor: &Actor, name: &Name, listed: Listed) -> Result<JobView> {
         self.cluster.wait_for_reports().await;
         let state = self.cluster.state();
-        redacted_view(actor, &state, name, listed).ok_or_else(|| no_job_for_actor(actor, &state, name))
+        view::job_with(&state, name, listed).ok_or_else(|| no_job_for_actor(actor, &state, name))
     }
 
     /// Brings the soft state that [`stage_create`] reads up to date. Hold the result until the transaction has ended.

@@ -3,7 +3,7 @@
 use api::{
     ClusterState, Result,
     image::ImageRecord,
-    spec::{Protocol, PublishedPort, normalize_ports},
+    spec::{PortRange, PublishedPort, normalize_ports},
     view::{LaunchRequest, LaunchWorkload},
 };
 use std::sync::Arc;
@@ -45,21 +45,13 @@ fn unpublished_ports(image: &ImageRecord, more: &[PublishedPort], published: &[P
 
 /// Parses an image's exposed port, such as `80`, `53/udp` or `8000-8010/tcp`. Its host port is left for admission to choose.
 fn parse_exposed(text: &str) -> Option<PublishedPort> {
-    let (ports, protocol) = match text.split_once('/') {
-        None => (text, Protocol::Tcp),
-        Some((ports, "tcp")) => (ports, Protocol::Tcp),
-        Some((ports, "udp")) => (ports, Protocol::Udp),
-        Some(_) => return None,
-    };
-    let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
-    let container = first.parse::<u16>().ok().filter(|port| *port > 0)?;
-    let count = last.parse::<u16>().ok()?.checked_sub(container)? + 1;
-    Some(PublishedPort { host: 0, container, count, protocol, address: None })
+    text.parse::<PortRange>().ok().map(PublishedPort::from)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use api::spec::Protocol;
 
     #[test]
     fn exposed_ports_are_parsed_and_unusable_ones_are_skipped() {

@@ -22,6 +22,12 @@ impl ManagedServices {
     /// Rejects a change to a managed service that its servers or its program would not accept, before anything is written.
     pub async fn check_with_servers(&self, state: &ClusterState, record: &Record) -> Result<()> {
         let before = state.records.get(record.spec.kind(), &record.name);
+        let earlier = before.map(|before| named_servers(&before.spec)).unwrap_or_default();
+        for server in named_servers(&record.spec) {
+            if !earlier.contains(&server) && !state.servers.contains_key(&server) {
+                return Err(admit::container::no_server(state, &server));
+            }
+        }
         let same_servers = before.filter(|before| before.spec.instance_servers() == record.spec.instance_servers());
         let known = same_servers.map(|before| wanted_ports(&before.spec)).unwrap_or_default();
         let new: Vec<_> = wanted_ports(&record.spec).into_iter().filter(|port| !known.contains(port)).collect();
@@ -52,7 +58,7 @@ impl ManagedServices {
     async fn check_configuration(&self, state: &ClusterState, record: &Record) -> Result<()> {
         let (runs, files, name) =
             (view::record_containers(state, record), plan::expand_record(state, record).checked, &record.name);
-        let picture = ChainBuilder { state, record, runs: &runs, host: None };
+        let picture = ChainBuilder { state, record, runs: &runs, host: None, now: cluster::clock::now() };
         let running: Vec<_> = picture.main_containers().filter(|runs| runs.serves && !files.is_empty()).collect();
         let unchecked = || Error::failed(format!("{name} cannot check its new configuration, so nothing was changed"));
         let Some(checked) = self.check_on_any(&running, &self.archive(files)?).await else { return Ok(()) };
@@ -105,6 +111,14 @@ impl ManagedServices {
             }
         }
         outcome
+    }
+}
+
+fn named_servers(spec: &Spec) -> Vec<Name> {
+    match spec {
+        Spec::Lb(lb) => lb.servers.clone(),
+        Spec::Db(db) => std::iter::once(db.server.clone()).chain(db.replica.clone()).collect(),
+        other => other.instance_servers().to_vec(),
     }
 }
 

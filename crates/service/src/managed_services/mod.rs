@@ -128,7 +128,7 @@ impl ManagedServices {
     /// Probes a managed service, and returns the state of each hop that a request to it passes through.
     pub async fn chain(&self, state: &ClusterState, record: &Record, host: Option<&str>) -> Chain {
         let runs = view::record_containers(state, record);
-        let picture = ChainBuilder { state, record, runs: &runs, host };
+        let picture = ChainBuilder { state, record, runs: &runs, host, now: cluster::clock::now() };
         let statuses = join_all(runs.iter().filter(|runs| runs.serves).map(|runs| self.status(&runs.name)));
         let (statuses, probes) = tokio::join!(statuses, self.probe_backends(&picture));
         picture.build(&ProbeResults { statuses: statuses.into_iter().flatten().collect(), probes: probes.unwrap_or_default() })

@@ -175,7 +175,7 @@ impl Managers {
             }
             txn.note(format!("make {name} a {role}"));
             txn.notes(notes.iter().cloned());
-            txn.notes(plan::managers::size_warning(fresh.members.len()).map(|warning| format!("warning: {warning}")));
+            txn.notes(api::cluster::managers::size_warning(fresh.members.len()).map(|warning| format!("warning: {warning}")));
             txn.event(ObjectRef::new(ObjectKind::Server, name), EventReason::Changed, format!("is promoted to a {role}"));
             stage_manager_flag(txn, name, role == MemberRole::Manager)?;
             txn.put(&fresh)
@@ -219,7 +219,7 @@ impl Managers {
                 return Ok(());
             }
             txn.note(format!("make {name} an ordinary server"));
-            txn.notes(plan::managers::size_warning(fresh.members.len()).map(|warning| format!("warning: {warning}")));
+            txn.notes(api::cluster::managers::size_warning(fresh.members.len()).map(|warning| format!("warning: {warning}")));
             txn.event(ObjectRef::new(ObjectKind::Server, name), EventReason::Changed, "is demoted");
             txn.put(&fresh)
         });

@@ -2,10 +2,13 @@
 
 use super::Manifests;
 use admit::access::{
-    Actor, HIDDEN, Verb,
+    Actor, Verb,
     kubernetes::{in_each_project, read_verb},
 };
-use api::project::{ProjectId, ProjectScope};
+use api::{
+    project::{ProjectId, ProjectScope},
+    reader::HIDDEN,
+};
 use cluster::clock;
 use kubeobject::Kind;
 use serde_json::Value;
@@ -41,7 +44,7 @@ pub fn needs_redaction(actor: &Actor) -> bool {
     actor.may(Verb::Secrets).is_err()
 }
 
-/// Hides what [`Actor::redact`] hides of a job: the values of variables, commands, and the requests of probes and hooks.
+/// Hides what is sensitive in a job too: the values of variables, commands, and the requests of probes and hooks.
 pub fn redact(kind: Kind, object: &mut Value) {
     let revision = (kind == Kind::ControllerRevision).then_some("/data/spec/template");
     let Some(template) = kind.pod_template().or(revision) else { return };

@@ -195,7 +195,7 @@ fn stage_run(txn: &mut Transaction, id: &ManifestId) -> Result<(), Failure> {
 }
 
 /// Finds the volume of the claim `<template>-<StatefulSet>-<ordinal>`, which outlives its StatefulSet.
-fn slot_volume(state: &ClusterState, id: &ManifestId) -> Option<String> {
+pub(super) fn slot_volume(state: &ClusterState, id: &ManifestId) -> Option<String> {
     let (both, ordinal) = id.name.rsplit_once('-')?;
     let number = ordinal.parse::<u32>().ok().filter(|number| number.to_string() == ordinal)?.checked_add(1)?;
     both.match_indices('-').find_map(|(at, _)| {

@@ -9,7 +9,8 @@ pub fn failure(error: Error) -> Failure {
         // For `Invalid`, kubectl prints only the causes, and Roost's errors name no field.
         api::Kind::Usage => Reason::BadRequest,
         api::Kind::NotFound => Reason::NotFound,
-        api::Kind::Conflict => Reason::Conflict,
+        api::Kind::Conflict if error.reason == Some(api::Reason::Outdated) => Reason::Conflict,
+        api::Kind::Conflict => Reason::Refused,
         api::Kind::NotAllowed | api::Kind::NotPlaced => Reason::Forbidden,
         api::Kind::Unreachable | api::Kind::Interrupted => Reason::ServiceUnavailable,
         api::Kind::Failed | api::Kind::RolledBack => Reason::InternalError,
@@ -22,7 +23,7 @@ pub fn failure(error: Error) -> Failure {
 pub fn api_error(failure: Failure) -> Error {
     let kind = match failure.reason {
         Reason::NotFound => api::Kind::NotFound,
-        Reason::AlreadyExists | Reason::Conflict => api::Kind::Conflict,
+        Reason::AlreadyExists | Reason::Conflict | Reason::Refused => api::Kind::Conflict,
         Reason::Unauthorized | Reason::Forbidden => api::Kind::NotAllowed,
         Reason::ServiceUnavailable => api::Kind::Unreachable,
         Reason::InternalError => api::Kind::Failed,
@@ -42,7 +43,9 @@ pub(super) fn derived(kind: Kind, name: &str) -> Failure {
         Kind::Pod => "follows the pod template of its workload, also in its labels and annotations: change the workload instead",
         Kind::ReplicaSet | Kind::ControllerRevision => "is a revision of a workload: change or delete the workload instead",
         Kind::Job => "is a run of a CronJob or one of Roost's own jobs: change the CronJob, or use Roost's commands",
-        Kind::PersistentVolumeClaim => "follows a claim template of a StatefulSet, and can only be deleted",
+        Kind::PersistentVolumeClaim => {
+            "follows a claim template of a StatefulSet, and can only be deleted, or enlarged if it has a size limit"
+        }
         Kind::PersistentVolume => "belongs to a claim: change or delete the claim instead",
         _ if kind.pod_template().is_some() => "is one of Roost's own jobs: change or delete it with Roost's commands",
         _ => "is derived from the cluster, and cannot be changed or deleted",

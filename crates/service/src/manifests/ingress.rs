@@ -4,28 +4,26 @@
 //! the Ingress, and never on the actor of the transaction.
 
 use super::Manifests;
-use crate::records;
+use crate::{
+    records,
+    sites::staging::{HTTPS, plain_tls, self_signed},
+};
 use admit::{
     resource_rights::SHARED_SITES_MAX,
-    sites::{is_given, is_shared, tenant},
+    sites::{Unplaced, may_add, tenant, with_default},
 };
 use api::{
     ClusterState, Error, Name, Result,
     cluster::event::EventReason,
-    object::ObjectRef,
+    object::{ObjectRef, site},
     primitives::bundle,
-    project::{ProjectId, ProjectScope},
-    resource::{Kind, Secret, Site, Spec, Tls, Webserver, webserver::ANY_HOST},
-    spec::{Protocol, PublishedPort},
+    project::ProjectId,
+    resource::{Kind, Site, Spec, Tls, Webserver},
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use cluster::{Cluster, Transaction, clock};
 use kubemap::compile::ingress::{self, Sites, WantedSite};
 use std::collections::BTreeSet;
 use wire::certificates::site::{self as certificate, CertificateFile};
-
-const HTTP_PORT: u16 = 80;
-const HTTPS: PublishedPort = PublishedPort { host: 443, container: 443, count: 1, protocol: Protocol::Tcp, address: None };
 
 impl Manifests {
     /// Stages the sites of a project's Ingresses, and returns a warning for each that is not served as it is written.
@@ -40,10 +38,20 @@ impl Manifests {
                 Err(why) => update.warnings.push(format!("the Ingress host {host} is not served yet: {why}")),
             }
         }
-        for (name, stored) in webservers(&state, project) {
+        for (name, stored) in with_default(&state, project) {
             let own: Vec<_> = placed.iter().filter(|one| one.webserver == name).collect();
             if !own.is_empty() || stored.sites.values().any(|site| is_own(site, name, project)) {
                 update.stage(txn, name, stored, &own)?;
+            }
+        }
+        let staged = txn.state();
+        for Placed { host, wanted, .. } in placed {
+            let object = site::reference(project, host);
+            let entries = staged.site_entries(&object.name);
+            // The same host name may be a stack's on another web server.
+            let is_own = !entries.is_empty() && entries.iter().all(|(_, site)| site.ingress) && ProjectId::DEFAULT.owns(host);
+            if let Some(owner) = wanted.owner.as_ref().filter(|_| is_own) {
+                txn.set_owner(&object, &ObjectRef::new(Kind::Manifest, owner))?;
             }
         }
         Ok(update.warnings)
@@ -65,53 +73,27 @@ impl Manifests {
     }
 }
 
-/// Returns the web servers of the default project, and then the project's own.
-fn webservers(state: &ClusterState, project: ProjectId) -> Vec<(&Name, &Webserver)> {
-    let scopes = BTreeSet::from([ProjectId::DEFAULT, project]).into_iter().map(ProjectScope::One);
-    let all = scopes.flat_map(|scope| state.records.in_scope(Kind::Webserver, scope));
-    all.filter_map(|record| if let Spec::Webserver(own) = &record.spec { Some((&record.name, own)) } else { None }).collect()
-}
-
 fn is_own(site: &Site, webserver: &Name, project: ProjectId) -> bool {
     site.ingress && site.project == tenant(webserver, project)
 }
 
-/// Whether a project may add a host name. The default project has those that were not given to another.
-fn may_add(state: &ClusterState, project: ProjectId, webserver: &Name, host: &str) -> bool {
-    let is_free = || match host {
-        ANY_HOST => !is_shared(state, webserver),
-        _ => !state.projects.all().any(|other| is_given(state, other.id, webserver, host)),
-    };
-    !webserver.project().is_default() || is_given(state, project, webserver, host) || project.is_default() && is_free()
-}
-
-/// Returns the web server that has the site, or else a permitted one, preferably at port 80.
+/// Returns the web server for an Ingress's host name, or the reason why it is not served.
 fn choose<'a>(
     state: &'a ClusterState,
     project: ProjectId,
     host: &str,
     is_approved: bool,
 ) -> std::result::Result<&'a Name, &'static str> {
-    let all = webservers(state, project);
-    if all.is_empty() {
-        return Err("the cluster has no web server; create one: roost webserver add <server>");
+    let is_permitted = |name: &Name| is_approved || may_add(state, project, name, host);
+    let chosen = Unplaced { project, host, is_approved, is_same: |site| site.ingress }.choose(state);
+    match chosen {
+        Ok((name, own)) if own.sites.get(host).map_or_else(|| is_permitted(name), |site| site.ingress) => Ok(name),
+        _ => Err(match with_default(state, project).map(|(name, _)| is_permitted(name)).max() {
+            None => "the cluster has no web server; create one: roost webserver add <server>",
+            Some(true) => "another site has this host name",
+            Some(false) => "an administrator must give this host name to the project, or write the Ingress",
+        }),
     }
-    let serving = all.iter().find(|(name, own)| own.sites.get(host).is_some_and(|site| is_own(site, name, project)));
-    if let Some(&(name, _)) = serving {
-        return Ok(name);
-    }
-    let permitted = all.into_iter().filter(|(name, _)| is_approved || may_add(state, project, name, host));
-    let best = permitted
-        .min_by_key(|(name, own)| (!may_add(state, project, name, host), own.publish.iter().all(|port| port.host != HTTP_PORT)));
-    match best {
-        Some((_, own)) if own.sites.contains_key(host) => Err("another site has this host name"),
-        Some((name, _)) => Ok(name),
-        None => Err("an administrator must give this host name to the project, or write the Ingress"),
-    }
-}
-
-fn plain_tls(chain: String, key: &str) -> Tls {
-    Tls { certificate: chain.into(), key: Secret { value: Some(STANDARD.encode(key)), sealed: None } }
 }
 
 /// A site with its web server.
@@ -152,8 +134,7 @@ impl Update<'_> {
         let (state, cluster) = (txn.state(), self.cluster);
         let admitted = |spec: Webserver| records::upserted(cluster, &state, name, spec.into());
         let secure = || sites.iter().filter(|one| one.wanted.secret.is_some());
-        // A web server without any published port is meant to be reached inside the cluster.
-        let lacks_https = !next.publish.is_empty() && next.publish.iter().all(|port| port.container != HTTPS.container);
+        let lacks_https = next.lacks_https();
         let mut record = None;
         if lacks_https && name.project().is_default() && secure().any(|one| one.wanted.is_approved) {
             let mut published = next.clone();
@@ -185,7 +166,7 @@ impl Update<'_> {
                     .push(format!("{host} has a self-signed or earlier certificate: Secret {secret}: {}", error.message));
             }
         }
-        known.map_or_else(|| certificate::self_signed(host).map(|(chain, key)| plain_tls(chain, &key)), Ok)
+        known.map_or_else(|| self_signed(host), Ok)
     }
 
     fn read_secret(&self, secret: &str) -> Result<Tls> {

@@ -4,6 +4,7 @@
 //! the caller that wrote it.
 
 mod access;
+mod claim_growth;
 mod cluster_objects;
 pub(crate) mod declared;
 mod delete;

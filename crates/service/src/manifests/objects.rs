@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     jobs::{self, DefineMode, scaling},
+    objects::members::needs_adoption,
     records,
     volumes::stage_declared,
 };
@@ -16,9 +17,9 @@ use api::{
     project::{NameAction, ObjectNames as _},
     resource::{self, Secret, Spec, Vservice},
     spec::{PodTemplate, Protocol},
-    volume::{Volume, request::NewVolume},
+    volume::Volume,
 };
-use cluster::{Cluster, Transaction, clock};
+use cluster::{Cluster, Transaction};
 use kubemap::{
     compile::{self, Compiled, CompiledJob, Input},
     names::HASH_LABEL,
@@ -53,8 +54,7 @@ impl Objects {
         for (name, spec) in &compiled.resources {
             compiled.warnings.extend(plan::network::policies::warnings(state, name, spec));
         }
-        let template = id.kind.pod_template().and_then(|pointer| document.pointer(pointer));
-        Ok(Self { id: id.clone(), compiled, pod: template.map(|template| template["spec"].clone()).unwrap_or_default() })
+        Ok(Self { id: id.clone(), compiled, pod: id.pod(document).clone() })
     }
 
     /// Allocates a Service's address and node ports, and writes them into its document.
@@ -78,14 +78,16 @@ impl Objects {
     /// Refuses to take over an object that something else has created.
     pub fn check_owners(&self, state: &ClusterState) -> Result<()> {
         for object in self.references() {
-            let Some(metadata) = state.metadata_of(&object) else { continue };
-            let origin = match metadata.owner {
-                Some(owner) if owner.path() == self.id.object().path() => continue,
-                None if object.kind == ObjectKind::Job && is_orphan(state, &object.name) => continue,
-                Some(owner) => format!("belongs to {owner}"),
-                None => "was created with Roost's own commands".to_owned(),
-            };
-            return Err(Error::conflict(format!("{object} exists already, and {origin}")).hint("delete it, or use another name"));
+            let taken =
+                |why: &str| Error::conflict(format!("{object} exists already, and {why}")).hint("delete it, or use another name");
+            let is_adopted = needs_adoption(state, &object, &self.id.object()).map_err(|error| taken(&error.message))?;
+            // The volume of a deleted claim keeps that claim as its owner.
+            let was_own =
+                state.metadata_of(&object).and_then(|own| own.owner).is_some_and(|own| own.path() == self.id.object().path());
+            let may_adopt = was_own || object.kind == ObjectKind::Job && is_orphan(state, &object.name);
+            if is_adopted && !may_adopt {
+                return Err(taken("was created with Roost's own commands"));
+            }
         }
         Ok(())
     }
@@ -108,7 +110,7 @@ impl Objects {
         let Some(asked) = &self.compiled.volume else { return Ok(()) };
         let state = txn.state();
         let is_new = prepared.is_none() && !state.volumes.contains_key(&asked.name);
-        let first = is_new.then(|| new_volume(&state, asked)).transpose()?;
+        let first = is_new.then(|| admit::volume::new_declared(&state, asked, txn.now())).transpose()?;
         stage_declared(txn, asked, prepared.or(first.as_ref())).map(drop)
     }
 }
@@ -179,12 +181,6 @@ pub(super) fn is_orphan(state: &ClusterState, job: &str) -> bool {
         && state.jobs.get(job).is_some_and(|spec| spec.run.is_none())
 }
 
-/// Returns the first record of a claim's volume, which workloads may name already.
-pub(super) fn new_volume(state: &ClusterState, asked: &NewVolume) -> Result<Volume> {
-    let unused = ClusterState { jobs: Default::default(), containers: Default::default(), ..state.clone() };
-    admit::volume::new(&unused, asked, clock::now())
-}
-
 fn stage_resource(txn: &mut Transaction, cluster: &Cluster, name: &Name, spec: &Spec) -> Result<()> {
     let state = txn.state();
     let before = state.records.get(spec.kind(), name).map(|record| &record.spec);
@@ -219,11 +215,8 @@ pub(super) fn stage_pruning(txn: &mut Transaction, id: &ManifestId, kept: &[Obje
         if kept.contains(&object) || owner_of(&state, &object).as_ref() != Some(&id.record) {
             continue;
         }
-        admit::resource_rights::check_removal(&state, txn.actor(), record)?;
         // Pods read bundles, which need not exist. Only a workload that mounts the whole resource counts as a user.
-        if let Some(user) = plan::resource_users(&state, kind, &record.name).first() {
-            return Err(Error::conflict(format!("{object} is used by {user}")));
-        }
+        records::check_removable(&state, txn.actor(), record)?;
         if kind == resource::Kind::Autoscaler {
             scaling::stage_release(txn, &record.name)?;
         }

@@ -1,13 +1,14 @@
 //! Decides whether the objects of a manifest must wait, and checks them as far as possible if they must.
 
 use super::{
-    objects::{Objects, has_same_source, new_volume},
-    stored::ManifestId,
+    objects::{Objects, has_same_source},
+    stored::{ManifestId, containers},
 };
+use crate::objects::members::{assumed_image, is_stopping, lacks_image};
 use admit::manifests::{is_released, owner_of};
 use api::{
-    ClusterState, Name, Reason, Result,
-    image::{ImageConfig, ImageRecord, normalise},
+    ClusterState, Result,
+    image::normalise,
     object::{ObjectKind, ObjectRef},
     project::local_name,
     resource::{
@@ -15,6 +16,7 @@ use api::{
         manifest::{ManifestWait, ManifestWaitCause},
     },
     spec::{ImageRef, JobSpec},
+    volume::Volume,
 };
 use cluster::{CachedState, Transaction};
 use serde_json::json;
@@ -29,7 +31,7 @@ pub(super) enum Obstacle {
     MissingImage(String),
     /// These images must be pulled.
     Pull(BTreeSet<String>),
-    /// A server must create or enlarge the volume.
+    /// A server must enlarge the volume.
     Volume,
 }
 
@@ -55,13 +57,7 @@ impl Obstacle {
 }
 
 fn is_missing(state: &ClusterState, image: &ImageRef) -> bool {
-    image.digest.is_none() && admit::image::find(state, &image.name).is_err_and(|error| error.reason == Some(Reason::NoImage))
-}
-
-/// Whether a deleted workload of this name still has instances.
-fn is_stopping(state: &ClusterState, name: &Name) -> bool {
-    (state.job_plans.contains_key(name) && !state.jobs.contains_key(name))
-        || (state.container_plans.contains_key(name) && !state.containers.contains_key(name))
+    image.digest.is_none() && lacks_image(state, &image.name)
 }
 
 /// Whether a server has a volume without a record. A claim that took it over would delete data that is not its own.
@@ -92,11 +88,8 @@ impl Objects {
         let dependency = self.dependency(state).map(Obstacle::Dependency);
         dependency.or_else(|| self.images(state, is_prepared)).or_else(|| {
             let asked = self.compiled.volume.as_ref().filter(|_| !is_prepared)?;
-            let needs_server = match state.volumes.get(&asked.name) {
-                Some(volume) => asked.settings.size.or(asked.storage.size).is_some_and(|size| volume.storage.size != Some(size)),
-                None => new_volume(state, asked).map_or(true, |new| new.holder.is_some() || new.storage.source.is_some()),
-            };
-            needs_server.then_some(Obstacle::Volume)
+            let volume = state.volumes.get(&asked.name).filter(|volume| volume.holder.is_some())?;
+            (volume.storage.size != asked.storage.size).then_some(Obstacle::Volume)
         })
     }
 
@@ -119,7 +112,7 @@ impl Objects {
         let mut rules = compiled.resources.iter().filter(|(_, spec)| matches!(spec, Spec::Autoscaler(_)));
         let message = if rules.any(|(job, _)| !state.jobs.contains_key(job)) {
             "the workload to scale does not exist"
-        } else if compiled.job.as_ref().is_some_and(|job| is_stopping(state, &job.name)) {
+        } else if compiled.job.as_ref().is_some_and(|job| is_stopping(state, job.name.as_str())) {
             "the pods of an earlier workload of this name are still stopping"
         } else if compiled.volume.as_ref().is_some_and(|volume| is_released(state, &volume.name)) {
             "the volume of an earlier claim of this name is deleted once no pod uses it"
@@ -153,8 +146,8 @@ impl Objects {
 
     /// Whether a container with this image has this pull policy.
     fn has_policy(&self, image: &str, policy: &str) -> bool {
-        let containers = ["initContainers", "containers"].into_iter().filter_map(|key| self.pod[key].as_array()).flatten();
-        let mut names = containers.filter(|one| one["imagePullPolicy"] == policy).filter_map(|one| one["image"].as_str());
+        let mut names =
+            containers(&self.pod).filter(|one| one["imagePullPolicy"] == policy).filter_map(|one| one["image"].as_str());
         names.any(|name| normalise(name.trim()).is_ok_and(|name| name == local_name(image)))
     }
 
@@ -166,7 +159,7 @@ impl Objects {
             return txn.rehearse(state, |trial| self.stage_volume(trial, None));
         }
         let Some(job) = &self.compiled.job else { return Ok(()) };
-        if is_stopping(&state, &job.name) {
+        if is_stopping(&state, job.name.as_str()) {
             state.job_plans.remove(&job.name);
             state.container_plans.remove(&job.name);
         }
@@ -174,11 +167,15 @@ impl Objects {
             if is_released(&state, volume) {
                 state.volumes.remove(volume);
             }
+            // A claim that does not exist yet will count against the quota when it is created.
+            if plan::quota::of(&state, self.id.project()).storage.is_some() && !state.volumes.contains_key(volume) {
+                state.volumes.insert(volume.to_owned(), Arc::new(Volume { name: volume.to_owned(), ..Volume::default() }));
+            }
         }
         for container in &job.definition.template.containers {
             if is_missing(&state, &container.image) {
-                let name = normalise(&container.image.name)?;
-                state.images.insert(name.clone(), Arc::new(placeholder(name)));
+                let image = assumed_image(&container.image.name)?;
+                state.images.insert(image.name.clone(), Arc::new(image));
             }
         }
         txn.rehearse(state, |trial| self.stage_job(trial))
@@ -197,11 +194,4 @@ impl Objects {
         let fresh = JobSpec { count: count.unwrap_or(spec.count), stopped, ..JobSpec::clone(spec) };
         if fresh == **spec { Ok(()) } else { txn.put(&fresh) }
     }
-}
-
-/// Returns a record that stands for a missing image during admission.
-fn placeholder(name: String) -> ImageRecord {
-    let config = ImageConfig { command: vec!["unknown".to_owned()], ..ImageConfig::default() };
-    let (digest, (size, created)) = (format!("sha256:{}", "0".repeat(64)), Default::default());
-    ImageRecord { name, digest, size, config, created, index: None, unusable: None, pulled: None, shared: false }
 }

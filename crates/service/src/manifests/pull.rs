@@ -1,17 +1,22 @@
 //! Pulls the images of a manifest, with the credentials that its pods name.
 
-use super::{Manifests, objects::Objects, stored::ManifestId};
+use super::{
+    Manifests,
+    objects::Objects,
+    stored::{ManifestId, secret_data},
+};
 use admit::Actor;
 use api::{
     ClusterState, Error, Result,
     cluster::event::EventReason,
     image::registry::external::{canonical_name, registry_of_image},
-    project::local_name,
+    project::{ProjectId, local_name},
     view::{Login, PullRequest},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use kubeobject::Kind;
-use serde_json::Value;
+use kubeobject::{Kind, defaults};
+use serde_json::{Value, json};
+use wire::encryption::Keys;
 
 impl Manifests {
     /// Pulls an image, unless it has been imported or built meanwhile. If a tag cannot be pulled again, its earlier image is used.
@@ -23,7 +28,9 @@ impl Manifests {
             Some(Some(earlier)) => (earlier.insecure, earlier.confined),
             None => (false, false),
         };
-        let request = PullRequest { insecure, login: self.login(&state, objects, image), ..PullRequest::new(image) };
+        let secrets = PullSecrets { state: &state, keys: self.cluster.keys(), unstored: Vec::new() };
+        let login = secrets.login(objects.id.project(), &objects.pod, image);
+        let request = PullRequest { insecure, login, ..PullRequest::new(image) };
         let Err(error) = self.images.pull_again(actor, request, confined).await else { return Ok(()) };
         let message = format!("cannot pull {}: {error}", local_name(image));
         if present.is_none() {
@@ -32,15 +39,29 @@ impl Manifests {
         self.cluster.record(actor, objects.id.object(), EventReason::Failed, format!("{message}; the earlier image is used"));
         Ok(())
     }
+}
 
-    /// Returns the first credentials for an image among the `imagePullSecrets` of the pods, or else of their ServiceAccount.
-    fn login(&self, state: &ClusterState, objects: &Objects, image: &str) -> Option<Login> {
-        let find = |kind: Kind, name: &str| ManifestId::new(objects.id.project(), kind, name).ok()?.manifest(state);
-        let account = find(Kind::ServiceAccount, objects.pod["serviceAccountName"].as_str().unwrap_or("default"));
-        let secrets = objects.pod["imagePullSecrets"].as_array().or_else(|| account?.document["imagePullSecrets"].as_array())?;
-        secrets.iter().find_map(|secret| {
-            let part = self.confidential(find(Kind::Secret, secret["name"].as_str()?)?).ok()?;
-            login_in(&part["data"], local_name(image))
+/// The Secrets and ServiceAccounts from which pods take their registry credentials.
+pub(super) struct PullSecrets<'a> {
+    pub state: &'a ClusterState,
+    pub keys: &'a Keys,
+    /// The documents that a stack is about to store. They take precedence over the stored ones.
+    pub unstored: Vec<(&'a ManifestId, &'a Value)>,
+}
+
+impl PullSecrets<'_> {
+    /// Returns the first credentials for an image among the `imagePullSecrets` of a pod, or else of its ServiceAccount.
+    pub fn login(&self, project: ProjectId, pod: &Value, image: &str) -> Option<Login> {
+        let own = |kind: Kind, name: &str| Some(self.unstored.iter().find(|(id, _)| id.kind == kind && id.name == name)?.1);
+        let stored = |kind: Kind, name: &str| ManifestId::new(project, kind, name).ok()?.manifest(self.state);
+        let name = pod["serviceAccountName"].as_str().unwrap_or("default");
+        let account = own(Kind::ServiceAccount, name).or_else(|| Some(&*stored(Kind::ServiceAccount, name)?.document));
+        let secrets = pod["imagePullSecrets"].as_array().or_else(|| account?["imagePullSecrets"].as_array())?;
+        secrets.iter().filter_map(|secret| secret["name"].as_str()).find_map(|name| {
+            let mut secret = own(Kind::Secret, name).cloned().unwrap_or_else(|| json!({}));
+            defaults::apply(Kind::Secret, &mut secret, None);
+            let data = secret.get("data").cloned().or_else(|| secret_data(stored(Kind::Secret, name)?, self.keys))?;
+            login_in(&data, local_name(image))
         })
     }
 }
@@ -50,7 +71,7 @@ fn decode(text: &Value) -> Option<String> {
 }
 
 /// Returns the most specific credentials for an image in the data of a Secret, which may have either of Docker's formats.
-pub(super) fn login_in(data: &Value, image: &str) -> Option<Login> {
+fn login_in(data: &Value, image: &str) -> Option<Login> {
     let file: Value = api::json::from_str(&decode(&data[".dockerconfigjson"]).or_else(|| decode(&data[".dockercfg"]))?).ok()?;
     let entries = file.get("auths").unwrap_or(&file).as_object()?;
     let (_, entry) = entries.iter().filter(|(key, _)| covers(key, image)).max_by_key(|(key, _)| key.len())?;
@@ -73,7 +94,6 @@ fn covers(key: &str, image: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn credentials_apply_only_to_their_registry_and_path() {

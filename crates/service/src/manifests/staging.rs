@@ -88,17 +88,14 @@ impl Manifests {
         Ok(warnings)
     }
 
-    /// Checks the quota before a server allocates a claim's space. The caller holds the guard until it has stored the volume, so
+    /// Checks the quota before a server enlarges a claim's volume. The caller holds the guard until it has stored the volume, so
     /// that claims which were accepted together cannot allocate more than the quota.
     pub(super) async fn reserve_space(&self, actor: &Actor, objects: &Objects) -> Result<Option<MutexGuard<'_, ()>>> {
-        let Some(asked) = objects.compiled.volume.as_ref().filter(|asked| asked.storage.size.is_some()) else { return Ok(None) };
-        let turn = self.allocating.lock().await;
-        let state = self.cluster.state();
-        // An attempt that was interrupted before its commit has allocated the space already.
-        let exists = !state.volumes.contains_key(&asked.name) && !admit::volume::views_named(&state, &asked.name).is_empty();
-        if !exists && objects.obstacle(&state, false) == Some(Obstacle::Volume) {
-            self.cluster.transact(actor, true, |txn| objects.rehearse(txn, &Obstacle::Volume)).await?;
+        if objects.obstacle(&self.cluster.state(), false) != Some(Obstacle::Volume) {
+            return Ok(None);
         }
+        let turn = self.allocating.lock().await;
+        self.cluster.transact(actor, true, |txn| objects.rehearse(txn, &Obstacle::Volume)).await?;
         Ok(Some(turn))
     }
 

@@ -19,9 +19,10 @@ use kubemap::{
     names::{self, VERSION_SHIFT},
     status::{self, Snapshot},
 };
-use kubeobject::{Failure, Kind, Reason};
+use kubeobject::{Failure, Kind, Reason, Resource};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use wire::encryption::Keys;
 
 /// Identifies a Kubernetes object, which need not exist.
 #[derive(Clone, Debug)]
@@ -41,6 +42,28 @@ impl ManifestId {
     pub fn of_record(state: &ClusterState, record: &Name) -> Option<Self> {
         let manifest = Manifest::of(state.records.get(resource::Kind::Manifest, record)?)?;
         Some(Self { kind: Kind::parse(manifest.kind())?, name: manifest.name().to_owned(), record: record.clone() })
+    }
+
+    /// Identifies the object in a document that is to be stored under the name `record`. Also returns the document's version.
+    pub fn of_document(record: &Name, document: &Value) -> Result<(Self, &'static Resource)> {
+        let text = |pointer: &str| document.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
+        let resource = Resource::find(text("/apiVersion"), text("/kind"));
+        let resource = resource.ok_or_else(|| Error::usage("the document needs an apiVersion and a kind that Roost serves"))?;
+        let id = Self::new(record.project(), resource.kind, text("/metadata/name"))?;
+        if id.name.is_empty() {
+            Err(Error::usage("the document needs metadata.name"))
+        } else if id.record != *record {
+            Err(Error::usage(format!("the manifest of this document must have the name {}", id.record.local())))
+        } else if id.kind == Kind::Namespace {
+            Err(Error::usage("a Namespace is a project, and cannot be stored as a resource"))
+        } else {
+            Ok((id, resource))
+        }
+    }
+
+    /// Returns the spec of the pods in this object's document, or null.
+    pub fn pod<'a>(&self, document: &'a Value) -> &'a Value {
+        self.kind.pod_template().and_then(|pointer| document.pointer(pointer)).map_or(&Value::Null, |template| &template["spec"])
     }
 
     pub fn project(&self) -> ProjectId {
@@ -102,6 +125,17 @@ impl ManifestId {
         }
         txn.put(&crate::records::next_version(self.stored(&state), &self.record, manifest.into(), None)?).map(|()| true)
     }
+}
+
+/// Returns all containers in the spec of a pod.
+pub(super) fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
+    ["initContainers", "containers"].into_iter().filter_map(|key| pod[key].as_array()).flatten()
+}
+
+/// Returns a Secret's data, unless its key has been abandoned.
+pub(super) fn secret_data(manifest: &Manifest, keys: &Keys) -> Option<Value> {
+    let part: Value = api::json::from_str(&decrypt_secret(manifest.confidential.as_ref()?, keys).ok()?).ok()?;
+    Some(part["data"].as_object().cloned().unwrap_or_default().into())
 }
 
 /// Sets a field, and creates the objects above it. Does nothing if the value is null.

@@ -9,7 +9,7 @@ use super::{
 };
 use admit::{Actor, Verb};
 use api::{ClusterState, Error, Name, Result, Timestamp, project::ProjectId, resource::Manifest};
-use cluster::Transaction;
+use cluster::{Transaction, clock};
 use kubemap::names::VERSION_SHIFT;
 use kubeobject::{
     Failure, Kind, Reason, Resource,
@@ -68,6 +68,14 @@ pub(super) fn authorise(actor: &Actor, kind: Kind) -> Result<()> {
     actor.may(if kind.preferred().is_namespaced { Verb::Deploy } else { Verb::Administer })
 }
 
+impl ManifestId {
+    /// Returns the document that a write makes of the `current` one, with its defaults, if it is valid.
+    pub(super) fn written(&self, state: &ClusterState, write: Write, current: Option<&Value>) -> Result<Written, Failure> {
+        let namespace = Some(self.snapshot(state).namespace.to_owned());
+        Write { name: Some(self.name.clone()), namespace, ..write }.apply(current, &rfc3339(clock::now()))
+    }
+}
+
 impl Manifests {
     /// Creates, replaces or patches an object in the actor's project. Returns once the cached state has the change.
     pub async fn write(&self, actor: &Actor, write: Write, dry_run: bool) -> Result<Outcome, Failure> {
@@ -80,6 +88,11 @@ impl Manifests {
             _ => {}
         }
         authorise(actor, kind).map_err(failure)?;
+        if kind == Kind::PersistentVolumeClaim
+            && let Some(grown) = Box::pin(self.grow_template_claim(actor, &write, dry_run)).await?
+        {
+            return Ok(grown);
+        }
         let _blocker = if kind.pod_template().is_some() { Some(self.images.block_pruning().await) } else { None };
         let written = self.transact(actor, dry_run, |txn| self.stage_write(txn, actor.scope.project(), &write));
         let (mut outcome, revision) = written.await?;
@@ -98,9 +111,7 @@ impl Manifests {
             None => built_in(&state, &id, &write.change)?,
             stored => stored,
         };
-        let namespace = Some(id.snapshot(&state).namespace.to_owned());
-        let named = Write { name: Some(id.name.clone()), namespace, ..write.clone() };
-        let Written { mut document, mut warnings } = named.apply(current.as_ref(), &rfc3339(txn.now()))?;
+        let Written { mut document, mut warnings } = id.written(&state, write.clone(), current.as_ref())?;
         id.check_version(txn, take(&mut document, "/metadata", "resourceVersion").as_ref().and_then(Value::as_str))?;
         let admitted = Admitted::new(&state, &id, document, current.as_ref())?;
         warnings.extend(self.stage_admitted(txn, admitted, None).map_err(failure)?);
@@ -112,18 +123,10 @@ impl Manifests {
     /// Stages a document in any served version as the record with this stored name, and adds the warnings to the summary. It is a
     /// forced server-side apply, so fields that only other clients have set stay. `revisions` and `waiting` are ignored.
     pub fn stage_document(&self, txn: &mut Transaction, name: &Name, given: &Manifest) -> Result<Outcome> {
-        let resource = given.document["apiVersion"].as_str().and_then(|version| Resource::find(version, given.kind()));
-        let resource = resource.ok_or_else(|| Error::usage("the document needs an apiVersion and a kind that Roost serves"))?;
-        let id = ManifestId::new(name.project(), resource.kind, given.name())?;
+        let (id, resource) = ManifestId::of_document(name, &given.document)?;
         authorise(txn.actor(), id.kind)?;
-        let complaints = [
-            (given.name().is_empty(), "the document needs metadata.name".to_owned()),
-            (id.record != *name, format!("the manifest of this document must have the name {}", id.record.local())),
-            (id.kind == Kind::Namespace, "a Namespace is a project, and cannot be stored as a resource".to_owned()),
-            (!resource.is_namespaced && !id.project().is_default(), "a kind without a namespace belongs in default".to_owned()),
-        ];
-        if let Some((_, complaint)) = complaints.into_iter().find(|(is_wrong, _)| *is_wrong) {
-            return Err(Error::usage(complaint));
+        if !resource.is_namespaced && !id.project().is_default() {
+            return Err(Error::usage("a kind without a namespace belongs in default"));
         }
         let (state, mut document) = (txn.state(), Value::clone(&given.document));
         take(&mut document, "/metadata", "managedFields");

@@ -4,9 +4,9 @@ use crate::{containers::Selection, view};
 use api::{
     ClusterState, InstanceId, Name,
     plan::{JobPlan, Owner, RolloutState},
+    project::ProjectScope,
     view::{InstanceState, JobView},
 };
-use std::collections::HashMap;
 use wire::metrics::Page;
 
 /// The number of instances up to which those that have never restarted have a series of restarts too.
@@ -32,15 +32,15 @@ impl Tally {
     }
 }
 
-pub(super) fn write_metrics(page: &mut Page, cluster: &ClusterState) {
+pub(super) fn write_metrics(page: &mut Page, cluster: &ClusterState, scope: ProjectScope) {
     let mut all = Tally::new();
-    let standalone = Selection { standalone: true, ..Selection::default() }.list(cluster);
+    let standalone = Selection { standalone: true, ..Selection::all(scope) }.list(cluster);
     for one in standalone.iter().filter_map(|one| one.view(cluster)) {
-        all.add(one.state, 1);
+        all.add(one.diagnosed().state, 1);
         one.id.filter(|_| one.phase.is_some()).into_iter().for_each(|id| restarts(page, id, &one.name, one.restarts));
     }
-    let unplanned = cluster.jobs.keys().filter(|name| !cluster.job_plans.contains_key(*name));
-    for name in cluster.job_plans.keys().chain(unplanned) {
+    let unplanned = scope.entries(&cluster.jobs).map(|(name, _)| name).filter(|name| !cluster.job_plans.contains_key(*name));
+    for name in scope.entries(&cluster.job_plans).map(|(name, _)| name).chain(unplanned) {
         let own = cluster.job_plans.get(name).map_or_else(Tally::new, |plan| instances(page, cluster, name, plan));
         own.0.iter().for_each(|(state, count)| all.add(*state, *count));
         view::brief_job(cluster, name).iter().for_each(|view| job(page, view, &own));
@@ -63,13 +63,9 @@ pub(super) fn write_metrics(page: &mut Page, cluster: &ClusterState) {
 fn instances(page: &mut Page, cluster: &ClusterState, name: &Name, plan: &JobPlan) -> Tally {
     let (mut tally, lists_all) = (Tally::new(), cluster.index().count() <= MAX_LISTED_INSTANCES);
     tally.add(InstanceState::Waiting, plan.waiting.len());
-    let mut servers = HashMap::new();
-    for placement in &plan.placements {
-        let (liveness, report) =
-            *servers.entry(&placement.server).or_insert_with_key(|name| (cluster.liveness(name), cluster.reports.get(*name)));
-        let report = report.and_then(|report| report.instances.get(&placement.id));
-        tally.add(view::instance_state(liveness, placement.wanted, report), 1);
-        if let Some(report) = report.filter(|report| lists_all || report.restarts > 0) {
+    for (placement, found) in plan::diagnosis::of_instances(cluster, plan, cluster::clock::now()) {
+        tally.add(found.diagnosis.state, 1);
+        if let Some(report) = found.report.filter(|report| lists_all || report.restarts > 0) {
             restarts(page, placement.id, &Owner::Job(name).instance_name(placement), report.restarts);
         }
     }
@@ -89,7 +85,7 @@ fn job(page: &mut Page, job: &JobView, tally: &Tally) {
     let name = ("name", job.spec.name.as_str());
     let mut own = page.with_labels(&[name]);
     own.gauge("roost_job_instances_wanted", "Instances the job asks for", job.wanted());
-    own.gauge("roost_job_instances_healthy", "Instances of the job that are healthy", job.running);
+    own.gauge("roost_job_instances_healthy", "Instances of the job that are healthy", job.diagnosed().healthy);
     own.gauge("roost_job_instances_completed", "Instances of the job that have done their work", job.completed);
     for (state, count) in tally.0 {
         page.with_labels(&[name, ("state", state.as_str())]).gauge(

@@ -4,6 +4,7 @@
 mod instances;
 mod manager;
 mod projects;
+mod quotas;
 mod shared_storage;
 mod targets;
 
@@ -23,6 +24,7 @@ use crate::{
 use api::{
     ClusterState, Error, Name, Result,
     cluster::server::Liveness,
+    project::ProjectScope,
     resource::{frontend::https::CertificateView, webhook::WebhookStatus},
     view::ServerView,
 };
@@ -58,15 +60,15 @@ impl Metrics {
         projects::relabel(&String::from_utf8_lossy(page), projects::scope_of(actor), &self.cluster.state().projects)
     }
 
-    /// Collects all cluster metrics into one page.
-    pub async fn collect(&self) -> Page {
+    /// Collects the cluster's metrics into one page for [`Self::select`]. Totals count only the workloads that the caller may see.
+    pub async fn collect(&self, actor: &admit::Actor) -> Page {
         // A manager that has just started has no reports yet, and would show that nothing runs.
         self.cluster.wait_for_reports().await;
         let state = self.cluster.state();
-        pacing::compute(&state, || self.page(&state)).0
+        pacing::compute(&state, || self.page(&state, projects::scope_of(actor))).0
     }
 
-    fn page(&self, state: &ClusterState) -> Page {
+    fn page(&self, state: &ClusterState, scope: ProjectScope) -> Page {
         let mut all = Page::default();
         let page = &mut all;
         manager(page, self, state);
@@ -76,12 +78,13 @@ impl Metrics {
             server(page, &self.heartbeats, &view);
             resources(page, &view, state.reports.contains_key(&spec.name));
         }
-        instances::write_metrics(page, state);
+        instances::write_metrics(page, state, scope);
         self.autoscalers.write_metrics(page, state);
+        quotas::write_metrics(page, state);
         shared_storage::write_metrics(page, state);
         self.fleets.write_metrics(page, state);
         certificates::list(state).iter().for_each(|view| certificate(page, view));
-        self.backups.views().iter().for_each(|view| backups::metrics::write_metrics(page, view));
+        self.backups.views_in(scope).iter().for_each(|view| backups::metrics::write_metrics(page, view));
         self.webhooks.status().iter().for_each(|status| webhook(page, status));
         all
     }

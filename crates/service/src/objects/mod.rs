@@ -2,6 +2,7 @@
 
 mod changes;
 pub(crate) mod edit;
+pub(crate) mod members;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod visibility;

@@ -37,7 +37,7 @@ pub(crate) fn may_see_operation(actor: &Actor, operation: &StoredOperation) -> b
         ProjectScope::All => actor.may(Verb::Inspect).is_ok(),
         own => actor.scope == own || actor.scope == ProjectScope::All,
     };
-    is_in_scope && may_see(actor, target)
+    is_in_scope && (may_see(actor, target) || actor.deploys_stack && operation.actor.caller == actor.caller)
 }
 
 /// Returns the verb that the list of this kind of object requires.
@@ -50,10 +50,9 @@ pub(super) const fn list_verb(kind: ObjectKind) -> Verb {
     }
 }
 
-/// Whether an actor may know that an object exists. A deploy token may list nothing, but sees its own job.
+/// Whether an actor may know that an object exists. A deploy token may list nothing, but sees what it deploys.
 pub(crate) fn may_see(actor: &Actor, object: &ObjectRef) -> bool {
-    actor.may(list_verb(object.kind)).is_ok()
-        || object.kind == ObjectKind::Job && actor.may_call(Verb::ShowJob, Some(object.name.as_str())).is_ok()
+    actor.may(list_verb(object.kind)).is_ok() || actor.deploys(object)
 }
 
 /// The objects that an actor has asked for and may see.

@@ -54,7 +54,15 @@ fn keys(cached: &CachedState, id: ProjectId, step: Step) -> Vec<String> {
     let is_first = step == Step::Workloads;
     let plain: &[&str] = match is_first {
         true => &[APPS, STACKS, SCHEDULES, JOBS, CONTAINERS],
-        false => &[IMAGES, REGISTRY_MANIFESTS, STACK_REVISIONS, DELETED_JOBS, api::backup::KEY_PREFIX],
+        false => &[
+            IMAGES,
+            REGISTRY_MANIFESTS,
+            STACK_REVISIONS,
+            DELETED_JOBS,
+            api::backup::KEY_PREFIX,
+            api::stack::directories::KEY_PREFIX,
+            api::stack::names::KEY_PREFIX,
+        ],
     };
     // Instances need their files and networks until they have stopped.
     let kinds = Kind::ALL.iter().filter(|kind| matches!(kind, Kind::Config | Kind::Secret | Kind::Network) != is_first);
@@ -127,11 +135,11 @@ pub(super) fn stage_start(txn: &mut Transaction, name: &Name, force: bool, disco
     operation::start(txn, start).map(drop)
 }
 
-/// Stages the deletion of the project's record, and of what refers to it: sites, roles, inbound rules and ended operations.
+/// Stages the deletion of the project's record, and of what refers to it: sites, roles, tokens, inbound rules and ended operations.
 fn stage_end(txn: &mut Transaction, id: ProjectId) -> Result<()> {
     let cached = txn.cached();
     let Some(project) = cached.state.projects.get(id) else { return Ok(()) };
-    crate::sites::stage_removal(txn, id)?;
+    crate::sites::staging::remove_where(txn, id, &|_, _| true)?;
     for user in cached.state.users.values() {
         if user.name.strip_prefix("job:").is_some_and(|job| id.owns(job)) {
             txn.remove(user)?;
@@ -139,6 +147,11 @@ fn stage_end(txn: &mut Transaction, id: ProjectId) -> Result<()> {
             let mut user = User::clone(user);
             user.roles.remove(&id);
             txn.put(&user)?;
+        }
+    }
+    for (hash, token) in &cached.api_tokens {
+        if matches!(&token.grant.role, api::cluster::access::Role::Deploy(target) if target.project() == id) {
+            txn.delete(format!("{}{hash}", store_key::API_TOKENS))?;
         }
     }
     for other in cached.state.projects.all().filter(|other| other.settings.inbound.iter().any(|rule| rule.from == id)) {
@@ -205,7 +218,7 @@ impl Projects {
     }
 
     async fn delete_workloads(&self, ctx: &Context<Data>, id: ProjectId) -> Result<()> {
-        ctx.transact(|txn, _| crate::sites::stage_removal(txn, id)).await?;
+        ctx.transact(|txn, _| crate::sites::staging::remove_where(txn, id, &|_, _| true)).await?;
         delete_keys(ctx, Step::Workloads).await?;
         ctx.progress(OperationProgress::message("waiting for the instances to stop"));
         let stopped = self.cluster.wait_for(|cached| {

@@ -137,7 +137,9 @@ fn authorise(txn: &Transaction, name: &Name, request: &ProjectRequest) -> Result
     admit::project::check_open(&state, before.id)?;
     let generation = state.metadata_of(&reference(name)).map_or(0, |metadata| metadata.generation);
     if request.generation.is_some_and(|expected| expected != generation) {
-        return Err(Error::conflict(format!("project {name} was changed meanwhile")).hint("repeat the command"));
+        return Err(Error::conflict(format!("project {name} was changed meanwhile"))
+            .with_reason(api::Reason::Outdated)
+            .hint("repeat the command"));
     }
     Ok(Some(before))
 }

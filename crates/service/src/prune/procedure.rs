@@ -9,7 +9,7 @@ use api::{
     ClusterState, Error, Result,
     operation::{OperationKind, OperationProgress, OperationResult},
     project::ProjectScope,
-    prune::{ImagePrune, PruneReport, PrunedObject, WAITING_FOR_TRANSFERS},
+    prune::{ImagePrune, PruneReport, PrunedObject},
 };
 use operation::{Context, Procedure};
 use serde::{Deserialize, Serialize};
@@ -161,7 +161,10 @@ impl Prune {
         let (began, limit) = (base::env::timer(), ctx.data()?.transfer_timeout);
         loop {
             match self.images.lock_for_pruning().await {
-                Err(_) if began.elapsed() < limit => ctx.progress(OperationProgress::message(WAITING_FOR_TRANSFERS)),
+                Err(_) if began.elapsed() < limit => ctx.progress(OperationProgress {
+                    blocked: true,
+                    ..OperationProgress::message("waiting for image transfers to finish")
+                }),
                 outcome => return outcome,
             }
         }

@@ -114,7 +114,8 @@ async fn a_prune_that_waits_for_images_can_be_cancelled() {
     let id = start(&prune, &PruneRequest { images: Some(ImagePrune::All), ..containers(true) }).await;
     let runner = run(&prune, &scope);
     tokio::time::sleep(Duration::from_secs(120)).await;
-    assert_eq!(prune.operations.get(&id).unwrap().progress.unwrap().message, api::prune::WAITING_FOR_TRANSFERS);
+    let progress = prune.operations.get(&id).unwrap().progress.unwrap();
+    assert_eq!((progress.blocked, progress.message.as_str()), (true, "waiting for image transfers to finish"));
 
     runner.cancel(ROOT, &id, false).await.unwrap();
     let ended = prune.operations.wait(&id).await.unwrap();

@@ -1,6 +1,7 @@
 //! Builds the next version of a resource's record, for the API, the reconcilers and restores.
 
 mod db_certificate;
+pub mod defaults;
 pub mod promotion;
 
 use admit::references::no_resource;
@@ -91,6 +92,17 @@ pub fn stage_upsert(txn: &mut Transaction, cluster: &Cluster, name: &Name, spec:
     txn.put(&next)
 }
 
+/// Checks that the actor may delete a resource, that it is not built in, and that nothing uses it.
+pub fn check_removable(state: &ClusterState, actor: &admit::Actor, record: &Record) -> api::Result<()> {
+    let (kind, name, word) = (record.spec.kind(), &record.name, record.spec.kind().as_str());
+    admit::resource_rights::check_removal(state, actor, record)?;
+    if state.records.get(kind, name).is_none() {
+        return Err(Error::usage(format!("{word} {name} comes with the cluster, and stays as long as it")));
+    }
+    let Some(user) = plan::resource_users(state, kind, name).into_iter().next() else { return Ok(()) };
+    Err(Error::conflict(format!("{word} {name} is used by {user}")).hint(format!("see: {}", kind.command("show", name))))
+}
+
 /// Builds the next version of a record. Fails if `generation` is set and does not match the stored one.
 pub fn next_version(before: Option<&Record>, name: &Name, spec: Spec, generation: Option<u64>) -> api::Result<Record> {
     let (word, now) = (spec.kind().as_str(), clock::now());
@@ -101,9 +113,9 @@ pub fn next_version(before: Option<&Record>, name: &Name, spec: Spec, generation
                 .hint(format!("see: {}", spec.kind().command("show", name))));
         }
         Some(asked) if asked != version => {
-            return Err(
-                Error::conflict(format!("{word} {name} was changed meanwhile")).hint("look at it, and repeat the command")
-            );
+            return Err(Error::conflict(format!("{word} {name} was changed meanwhile"))
+                .with_reason(api::Reason::Outdated)
+                .hint("check its current state, and repeat the command"));
         }
         _ => {}
     }

@@ -111,7 +111,7 @@ impl Registry {
             actor = actor.in_project(&state, ProjectId::of(&repository), now()).map_err(|_| unknown_repository(name))?;
             bearer.ended = self.tokens.usage.rights_ended(&bearer, &actor, self.cluster.changed());
         }
-        let access = if actor.user.is_none() || actor.may(Verb::Push).is_ok() { Access::Push } else { Access::Pull };
+        let access = if actor.user.is_none() || actor.may_call(Verb::Push, None).is_ok() { Access::Push } else { Access::Pull };
         let caller = RegistryCaller { actor, access: Some(access), bearer: Some(bearer), repository };
         check_role(&self.cluster.cached(), &caller, route, action).map_err(|error| match route {
             // A push starts with this test, whose response has no room for an error message. Answer "unknown blob", so that the

@@ -1,34 +1,33 @@
 //! Lists, shows, stores and deletes every kind of resource in [`api::resource`].
 
+mod kinds;
 mod put;
+mod request;
 #[cfg(test)]
 mod tests;
 mod versions;
 
-pub use put::{Prepared, PutOptions, PutRequest};
+pub use request::{Prepared, PutOptions, PutRequest};
 
 use crate::{
-    backups::Backups,
-    databases::Databases,
-    discovery::Discovery,
-    fleets::Fleets,
-    images::Images,
-    managed_services::ManagedServices,
-    manifests::Manifests,
-    records,
-    volumes::{SharedStorage, shared_storage},
+    backups::Backups, databases::Databases, discovery::Discovery, fleets::Fleets, images::Images,
+    managed_services::ManagedServices, manifests::Manifests, records, volumes::SharedStorage,
 };
 use admit::Actor;
 use api::{
-    ClusterState, Error, Name, Result,
+    ClusterState, Name, Result,
     cluster::{event::EventReason, store_key},
     object::ObjectRef,
     project::{ObjectNames as _, ProjectScope},
-    resource::{Kind, Record, RecordView, network},
+    resource::{Kind, Record, RecordView},
     view::ChangeSummary,
 };
 use cluster::{Cluster, Transaction};
+use kinds::Hooks;
 use std::sync::Arc;
+
+/// The message of the event for storing a resource.
+const PUT_MESSAGE: &str = "made or changed";
 
 /// The handle on the cluster's resources. Cheap to clone.
 #[derive(Clone)]
@@ -54,7 +53,7 @@ pub struct ResourceId {
 impl ResourceId {
     /// Returns the resource that a request in `scope` means by a name.
     pub fn new(kind: Kind, name: Name, scope: ProjectScope) -> Result<Self> {
-        let is_global = Kind::CLUSTER_WIDE.contains(&kind) || kind == Kind::Network && name.as_str() == network::DEFAULT;
+        let is_global = Kind::CLUSTER_WIDE.contains(&kind) || Hooks::of(kind).builtin == Some(name.as_str());
         Ok(Self { kind, name: if is_global { name } else { name.qualified(scope)? } })
     }
 
@@ -70,9 +69,7 @@ impl ResourceId {
 /// Returns the built-in and the stored resources of one kind, each with its name.
 pub fn all(state: &ClusterState, kind: Kind, scope: ProjectScope) -> Vec<(String, Arc<Record>)> {
     let (builtin, stored) = (plan::builtin(state, kind).map(Arc::new), state.records.in_scope(kind, scope));
-    let shared = (kind == Kind::Webserver).then(|| admit::sites::shared_with(state, scope.project())).into_iter().flatten();
-    let is_hidden = |name: &Name| scope.project().qualify_name(name).is_ok_and(|own| state.records.managed(&own).is_some());
-    let stored = stored.chain(shared.filter(|record| !is_hidden(&record.name))).cloned();
+    let stored = stored.cloned().chain((Hooks::of(kind).shared)(state, scope.project()));
     builtin.into_iter().chain(stored).map(|record| (record.name.to_string(), record)).collect()
 }
 
@@ -80,7 +77,7 @@ pub fn all(state: &ClusterState, kind: Kind, scope: ProjectScope) -> Vec<(String
 pub fn view(state: &ClusterState, record: &Record) -> RecordView {
     let (kind, name) = (record.spec.kind(), &record.name);
     let used_by = plan::resource_users(state, kind, name);
-    let given = used_by.iter().filter(|_| matches!(kind, Kind::Config | Kind::Secret));
+    let given = used_by.iter().filter(|_| Hooks::of(kind).is_delivered);
     RecordView {
         record: record.redacted(),
         undelivered: given.flat_map(|user| crate::view::undelivered(state, user)).collect(),
@@ -100,14 +97,12 @@ pub fn view_in(state: &ClusterState, record: &Arc<Record>, scope: ProjectScope) 
 }
 
 impl Resources {
-    /// Like [`ResourceId::new`], but the name may also be that of a web server that is shared with the project.
+    /// Like [`ResourceId::new`], but the name may also be that of a resource that is shared with the project.
     pub fn identify(&self, kind: Kind, name: Name, scope: ProjectScope) -> Result<ResourceId> {
         let id = ResourceId::new(kind, name, scope)?;
-        Ok(if kind == Kind::Webserver {
-            ResourceId { kind, name: admit::sites::resolve(&self.cluster.state(), scope, id.name) }
-        } else {
-            id
-        })
+        let shared = (Hooks::of(kind).shared)(&self.cluster.state(), scope.project());
+        let found = shared.iter().find(|record| record.name.as_str() == id.name.local());
+        Ok(found.map_or(id, |record| ResourceId { kind, name: record.name.clone() }))
     }
 
     /// Returns the stored or built-in resource with this kind and name.
@@ -123,33 +118,18 @@ impl Resources {
 
     /// Stages what [`Self::remove`] commits.
     pub fn stage_remove(&self, txn: &mut Transaction, id: &ResourceId, force: bool) -> Result<()> {
-        if id.kind == Kind::Manifest { self.manifests.stage_remove(txn, &id.name) } else { stage_remove(txn, id, force) }
+        (Hooks::of(id.kind).remove)(self, txn, id, force)
     }
 }
 
-/// Like [`Resources::stage_remove`], for any resource but a manifest.
-pub fn stage_remove(txn: &mut Transaction, id: &ResourceId, force: bool) -> Result<()> {
+/// Stages the deletion of a record that nothing uses.
+fn remove_record(txn: &mut Transaction, id: &ResourceId, force: bool) -> Result<()> {
     let (state, kind, name, word) = (txn.state(), id.kind, &id.name, id.kind.as_str());
-    if kind == Kind::Manifest {
-        return Err(Error::failed(format!("manifest {name} cannot be deleted without its objects")));
-    }
+    admit::references::check_not_embedded(&state, kind, name)?;
     admit::manifests::check_not_owned(&state, &id.object())?;
-    admit::resource_rights::check_removal(&state, txn.actor(), records::find(&state, kind, name)?.as_ref())?;
-    if id.stored(&state).is_none() {
-        return Err(Error::usage(format!("{word} {name} comes with the cluster, and stays as long as it")));
-    }
-    if let Some(user) = plan::resource_users(&state, kind, name).first() {
-        let error = Error::conflict(format!("{word} {name} is used by {user}"));
-        return Err(error.hint(format!("see: {}", kind.command("show", name))));
-    }
-    shared_storage::stage_delete_volume_records(txn, kind, name, force)?;
+    records::check_removable(&state, txn.actor(), records::find(&state, kind, name)?.as_ref())?;
     txn.note(format!("delete {word} {name}"));
-    if kind == Kind::Autoscaler {
-        crate::jobs::scaling::stage_release(txn, name)?;
-    }
-    if kind == Kind::Fleet {
-        crate::fleets::admission::check_deletion(txn, name)?;
-    }
+    (Hooks::of(kind).release)(txn, id, force)?;
     txn.event(id.object(), EventReason::Deleted, "deleted");
     txn.delete(store_key::for_resource(kind, name))
 }

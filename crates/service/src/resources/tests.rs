@@ -82,7 +82,7 @@ fn header_values_need_the_right_to_read_secrets() {
     for (role, count) in [(ProjectRole::Viewer, 0), (ProjectRole::Deployer, 4)] {
         let mut actor = Actor::ROOT;
         actor.role = Role::Project(role);
-        let shown = serde_json::to_string(&actor.redact_record(super::view(&api::ClusterState::default(), &record))).unwrap();
+        let shown = actor.reader().to_value(&super::view(&api::ClusterState::default(), &record)).unwrap().to_string();
         assert!(shown.contains("X-Key") && shown.matches("swordfish").count() == count, "{shown}");
     }
 }

@@ -22,8 +22,10 @@ impl Servers {
     pub async fn join(&self, request: &JoinRequest, peer: Option<IpAddr>) -> Result<JoinResponse> {
         let (_, token) = tokens::join::check(&self.cluster.cached(), &request.secret)?;
         let request = &membership::complete_request(&self.cluster.state(), request, token.worker)?;
-        let address =
-            request.address.or(peer).ok_or_else(|| Error::usage("a server joins over the network, or says its address"))?;
+        let address = request
+            .address
+            .or(peer)
+            .ok_or_else(|| Error::usage("a join request over the local socket must include the server's address"))?;
         let subject = Subject::Server(request.name.clone());
         let (issuer, authority) = self.authority.issuer_and_trusted();
         let worker = token.worker || request.worker;

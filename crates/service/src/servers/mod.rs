@@ -17,13 +17,13 @@ pub use liveness::{Heartbeats, Monitor};
 pub use report_bases::ReportBases;
 pub use sessions::{AgentAddresses, Sessions};
 
-use crate::{agents, data_conflicts, fleets::membership, view};
+use crate::{agents, data_conflicts, fleets::membership};
 use admit::{Actor, access::Caller, container::no_server};
 use api::{
     ClusterState, Error, Name, Result,
     cluster::{managers::Membership, server::ServerSpec},
     report::strays::{LostIds, Stray, StrayRemoval},
-    view::{ChangeSummary, ServerView, Version},
+    view::{ChangeSummary, Version},
 };
 use cluster::{Cluster, Transaction};
 use plan::storage::conflicts;
@@ -91,11 +91,6 @@ impl Servers {
             domain: cluster.domain.clone(),
             managers: managers.map(|spec| SocketAddr::new(spec.address, self.port)).collect(),
         })
-    }
-
-    pub fn show(&self, name: &Name) -> Result<ServerView> {
-        let state = self.cluster.state();
-        Ok(view::server(&state, &*find(&state, name)?))
     }
 
     /// Returns the instances that the store has not known since a recovery.
@@ -203,18 +198,13 @@ impl Servers {
     }
 }
 
-/// Returns the view of every server.
-pub fn list(state: &ClusterState) -> Vec<ServerView> {
-    state.servers.values().map(|spec| view::server(state, spec)).collect()
-}
-
 /// Returns the address to name in a server's certificate. A worker chooses its own address, so programs that check only the CA and
 /// the address, such as curl, could otherwise take it for a manager.
 fn certified_address(address: IpAddr, is_worker: bool) -> Option<IpAddr> {
     (!is_worker).then_some(address)
 }
 
-fn find(state: &ClusterState, name: &Name) -> Result<Arc<ServerSpec>> {
+pub(crate) fn find(state: &ClusterState, name: &Name) -> Result<Arc<ServerSpec>> {
     state.servers.get(name).cloned().ok_or_else(|| no_server(state, name))
 }
 

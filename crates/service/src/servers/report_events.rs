@@ -75,10 +75,10 @@ fn transition(before: Option<&InstanceReport>, now: &InstanceReport) -> Option<(
     // The count of out-of-memory kills restarts with each run, so only reports of the same run are compared.
     let starved =
         before.filter(|before| before.started == now.started).map_or(0, |before| now.starved.saturating_sub(before.starved));
-    if starved > 0 {
+    if starved > 0 && now.exit_code.is_none() {
         let message = match starved {
-            1 => "a process beside its program was killed for want of memory".to_owned(),
-            several => format!("{several} processes beside its program were killed for want of memory"),
+            1 => "a process other than the main one was killed for lack of memory".to_owned(),
+            several => format!("{several} processes beside its program were killed for lack of memory"),
         };
         return Some((EventReason::OutOfMemory, message));
     }

@@ -16,7 +16,7 @@ impl Servers {
         let changed = self.cluster.transact(actor, dry_run, |txn| match request.every {
             None => stage_rotation(txn, &request.servers),
             Some(age) if request.servers.is_empty() => stage_age(txn, age),
-            Some(_) => Err(Error::usage("the age of keys is the same for all servers: name none")),
+            Some(_) => Err(Error::usage("the maximum key age applies to all servers: leave out the servers' names")),
         });
         changed.await
     }

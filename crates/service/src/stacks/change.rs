@@ -1,43 +1,87 @@
 //! Stages a change of a stack, and works out what it does. A plan, an apply, an undo and a rollback all run this code.
 
 use super::{
-    Stacks, container, diff,
+    Stacks, container,
+    describe::describe,
+    diff,
     documents::{self, MANIFEST},
     export::{self, Detail},
     health::{self, Awaited},
     history::stack_ref,
     item::{Item, ItemSpec},
-    origin,
+    origin, power,
     removal::{self, Leftovers},
     sites,
 };
 use crate::{
+    containers,
     jobs::{self, DefineMode},
     manifests::declared::{self, Staging},
-    objects::edit,
+    objects::{
+        edit,
+        members::{assumed_image, needs_adoption},
+    },
     resources::Prepared,
     volumes,
 };
 use api::{
     ClusterState, Error, Name, Result,
+    cluster::app::AppRecord,
     collections::Order as _,
-    image::{ImageConfig, ImageRecord, normalise},
     object::{ObjectKind, ObjectRef},
     project::local_name,
     resource::{Kind, Spec},
-    spec::{JobSpec, OnChange},
+    spec::OnChange,
     stack::{Action, ObjectChange, Stack, StackObject, StackRequest},
     volume::Volume,
 };
 use cluster::Transaction;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
+
+/// The object that owns the items of a change.
+#[derive(Clone, Copy)]
+pub(crate) enum Owner<'a> {
+    /// A stack, which adopts the items that have no owner, and loses the objects that the change does not list.
+    Stack(&'a Name),
+    /// An app, with the record to store for it. The items join the objects that it has.
+    App(&'a AppRecord),
+    /// The items keep any owner that they have, and the labels and annotations that the change does not name.
+    None,
+}
+
+impl Owner<'_> {
+    fn reference(self) -> Option<ObjectRef> {
+        match self {
+            Self::Stack(name) => Some(stack_ref(name)),
+            Self::App(record) => Some(ObjectRef::new(ObjectKind::App, &record.name)),
+            Self::None => None,
+        }
+    }
+
+    /// Returns the objects that a change removes unless it lists them.
+    fn members(self, state: &ClusterState) -> Vec<ObjectRef> {
+        if let Self::Stack(name) = self { export::members(state, name) } else { Vec::new() }
+    }
+
+    /// Stages the owner's own record, so that the items can refer to it.
+    fn stage(self, txn: &mut Transaction, request: &StackRequest) -> Result<()> {
+        match self {
+            Self::Stack(name) => {
+                origin::check(&txn.state(), name, request)?;
+                let first = Stack { name: name.clone(), revision: 0, history: Vec::new(), confirm_by: None };
+                if txn.cached().stacks.contains_key(name) { Ok(()) } else { txn.put(&first) }
+            }
+            Self::App(record) => txn.put(record),
+            Self::None => Ok(()),
+        }
+    }
+}
 
 /// Why a stack is changed.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Purpose {
+pub(crate) enum Purpose {
     /// The objects come from a user's files.
     Apply,
     /// The objects come from an earlier revision.
@@ -65,34 +109,51 @@ pub(super) struct ReadyItem {
     pub ready: Ready,
 }
 
-/// A change of a stack, with the items that have been prepared so far.
-pub(super) struct Change<'a> {
-    pub name: &'a Name,
+/// A change of a group of objects, with the items that have been prepared so far.
+pub(crate) struct Change<'a> {
+    pub owner: Owner<'a>,
     pub request: &'a StackRequest,
     pub purpose: Purpose,
     /// The objects that the change lists or keeps.
     pub listed: BTreeSet<ObjectRef>,
-    pub items: Vec<ReadyItem>,
+    pub(super) items: Vec<ReadyItem>,
     /// The images that a dry run assumes to be there.
     pub assumed_images: Vec<String>,
+    /// The image of the web server that is created for the sites, outside the stack.
+    pub webserver_image: Option<String>,
     pub warnings: Vec<String>,
 }
 
 impl<'a> Change<'a> {
-    pub fn new(name: &'a Name, request: &'a StackRequest, purpose: Purpose) -> Self {
+    pub fn new(owner: Owner<'a>, request: &'a StackRequest, purpose: Purpose) -> Self {
         let listed = request.keep.iter().map(|object| ObjectRef::new(object.kind, &object.name)).collect();
-        Self { name, request, purpose, listed, items: Vec::new(), assumed_images: Vec::new(), warnings: Vec::new() }
+        Self {
+            owner,
+            request,
+            purpose,
+            listed,
+            items: Vec::new(),
+            assumed_images: Vec::new(),
+            webserver_image: None,
+            warnings: Vec::new(),
+        }
     }
 }
 
 /// What follows from a staged change.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Effects {
+pub(crate) struct Effects {
     /// What has to become ready, in start order.
     pub awaited: Vec<Awaited>,
     pub leftovers: Leftovers,
+    /// The jobs that are started again or recreated, although their templates are the same.
+    #[serde(skip)]
+    pub started: Vec<ObjectRef>,
     /// The objects that existed without an owner.
     pub adopted: Vec<ObjectRef>,
+    /// The web server that was created for the sites.
+    #[serde(skip)]
+    pub webserver: Option<ObjectRef>,
     pub warnings: Vec<String>,
 }
 
@@ -118,17 +179,26 @@ impl Stacks {
     pub(super) fn stage(&self, txn: &mut Transaction, change: &Change<'_>) -> Result<Staged> {
         let (earlier, exact) = (txn.cached(), Detail::Exact(self.cluster.keys()));
         let mut effects = self.stage_items(txn, change)?;
-        let (later, members) = (txn.cached(), export::members(&earlier.state, change.name));
+        effects.started = stage_starts(txn, &earlier.state, change)?;
+        let (later, members) = (txn.cached(), change.owner.members(&earlier.state));
         let (before, after) = (&earlier.state, &later.state);
         let (mut changes, mut seen) = (Vec::new(), BTreeSet::new());
+        if let Some(webserver) = effects.webserver.take() {
+            effects.warnings.push(format!("{webserver} is created outside the stack, for all stacks to share"));
+            changes.extend(describe(before, after, &webserver, exact)?);
+            effects.awaited.push(Awaited::new(webserver));
+        }
         for item in change.items.iter().map(|one| &one.item).filter(|item| seen.insert(item.object.clone())) {
             let Some(one) = describe(before, after, &item.object, exact)? else { continue };
             let action = if effects.adopted.contains(&item.object) { Action::Adopt } else { one.action };
-            if item.is_workload() && (action == Action::Create || !one.fields.is_empty()) {
+            if item.is_workload()
+                && (action == Action::Create || !one.fields.is_empty() || effects.started.contains(&item.object))
+            {
                 let revision = |state: &ClusterState| state.jobs.get(item.object.name.as_str()).map(|job| job.revision);
                 let (has_new_revision, is_new) = (revision(before) != revision(after), action == Action::Create);
                 effects.warnings.extend(missing_dependencies(after, item));
-                effects.awaited.push(Awaited { has_new_revision, is_new, ..Awaited::new(item.object.clone()) });
+                let first_start = health::is_first_start(before, after, &item.object).then_some(change.request.start);
+                effects.awaited.push(Awaited { has_new_revision, is_new, first_start, ..Awaited::new(item.object.clone()) });
             } else if item.object.kind == MANIFEST {
                 effects.awaited.extend(Awaited::for_manifest(before, after, &item.object));
             } else if restarts_in_place(before, item, &changes) {
@@ -150,15 +220,20 @@ impl Stacks {
     }
 
     /// Stages the removals that cannot wait, and the items that have been prepared so far.
-    pub(super) fn stage_items(&self, txn: &mut Transaction, change: &Change<'_>) -> Result<Effects> {
-        origin::check(&txn.state(), change.name, change.request)?;
-        let (mut effects, name) = (Effects::default(), change.name);
-        effects.leftovers.remove_data = change.request.remove_data;
-        if !txn.cached().stacks.contains_key(name) {
-            txn.put(&Stack { name: name.clone(), revision: 0, history: Vec::new(), confirm_by: None })?;
+    pub(crate) fn stage_items(&self, txn: &mut Transaction, change: &Change<'_>) -> Result<Effects> {
+        change.owner.stage(txn, change.request)?;
+        let mut effects = Effects::default();
+        if let Owner::Stack(name) = change.owner {
+            effects.warnings = super::requirements::stage(txn, &self.cluster, name, change.request)?;
         }
-        change.assumed_images.iter().try_for_each(|image| stage_assumed_image(txn, image))?;
-        let mut members = export::members(&txn.state(), name);
+        effects.leftovers.remove_data = change.request.remove_data;
+        for image in &change.assumed_images {
+            if txn.is_dry_run() && admit::image::find(&txn.state(), image).is_err() {
+                txn.put(&assumed_image(image)?)?;
+            }
+        }
+        effects.webserver = self.stage_webserver(txn, change.webserver_image.as_deref())?;
+        let mut members = change.owner.members(&txn.state());
         // An autoscaler goes before the job and the proxies that it refers to.
         members.order_by_key(|object| object.kind != Kind::Autoscaler.into());
         for object in members {
@@ -186,7 +261,12 @@ impl Stacks {
         ReadyItem { item, ready }: &ReadyItem,
         effects: &mut Effects,
     ) -> Result<()> {
-        let (state, object, stack) = (txn.state(), &item.object, stack_ref(change.name));
+        let (state, object) = (txn.state(), &item.object);
+        let Some(wanted_owner) = change.owner.reference() else {
+            self.stage_spec(txn, change, item, ready)?;
+            let has_metadata = !item.labels.is_empty() || !item.annotations.is_empty();
+            return if has_metadata { edit::stage_patch(txn, object, &item.patch()) } else { Ok(()) };
+        };
         if let ItemSpec::SecretReference(name) = &item.spec {
             let missing = || Error::not_found("the stack refers to this secret, but the cluster has none of that name");
             let found = state.records.get(Kind::Secret, name);
@@ -194,23 +274,10 @@ impl Stacks {
                 .map(drop)
                 .ok_or_else(|| missing().hint(format!("create it first: {}", Kind::Secret.command("add", name))));
         }
-        if let ItemSpec::Site(site) = &item.spec {
-            let (webserver, spec) =
-                sites::merged(txn, sites::Wanted { stack: change.name, host: local_name(&object.name), site })?;
-            if change.purpose == Purpose::Apply {
-                admit::backends::check(&state, &self.resources.discovery.current(webserver.project()), &webserver, &spec)?;
-            }
-            effects.warnings.extend(sites::stage(txn, &self.cluster, &webserver, spec)?);
-            return Ok(());
+        if let (ItemSpec::Volume(volume), Owner::Stack(stack), Purpose::Apply) = (&item.spec, change.owner, change.purpose) {
+            super::directories::check_new_volume(&txn.cached(), stack, volume)?;
         }
-        let metadata = state.metadata_of(object);
-        match metadata.as_ref().map(|metadata| export::owner_of(&state, metadata)) {
-            Some(Some(owner)) if owner.path() != stack.path() => {
-                return Err(Error::conflict(format!("it belongs to {owner}")).hint("give it another name"));
-            }
-            Some(None) => effects.adopted.push(object.clone()),
-            _ => {}
-        }
+        effects.adopted.extend(needs_adoption(&state, object, &wanted_owner)?.then(|| object.clone()));
         effects.warnings.extend(self.stage_spec(txn, change, item, ready)?);
         if matches!(ready, Ready::Skipped) {
             return Ok(());
@@ -222,7 +289,7 @@ impl Stacks {
             patch.annotations = current.annotations.keys().map(|key| (key.clone(), None)).chain(patch.annotations).collect();
         }
         edit::stage_patch(txn, object, &patch)?;
-        txn.set_owner(object, &stack)
+        txn.set_owner(object, &wanted_owner)
     }
 
     /// Stages an item's spec if it differs from the stored one, and returns the warnings about it.
@@ -232,14 +299,20 @@ impl Stacks {
             (ItemSpec::Job(name, definition), _) => {
                 let mode = if change.purpose == Purpose::Apply { DefineMode::Apply } else { DefineMode::Restore };
                 jobs::stage_definition(txn, name, definition, mode)?;
-                let named =
-                    |line: &String| if line.starts_with("runs at ") { format!("job {name} {line}") } else { line.clone() };
-                Ok(txn.summary()[first..].iter().map(named).collect())
+                Ok(txn.summary()[first..].to_vec())
             }
             (ItemSpec::Container(name, definition), _) => {
                 let may_lose_data = change.request.remove_data || change.purpose == Purpose::Rollback;
                 container::stage(txn, container::Wanted { name, definition, may_lose_data }, keys)
             }
+            (ItemSpec::Site(site), _) => {
+                let Owner::Stack(stack) = change.owner else { return Err(Error::usage("only a stack can list a site")) };
+                let wanted = sites::Wanted { stack, host: local_name(&item.object.name), site };
+                self.stage_site(txn, wanted, change.purpose == Purpose::Apply)
+            }
+            (ItemSpec::WholeSite(site), _) => self.sites.stage_unplaced(txn, &item.object.name, site).map(|_| Vec::new()),
+            (ItemSpec::NewJob(request), _) => jobs::stage_create(txn, request).map(|_| Vec::new()),
+            (ItemSpec::NewContainer(spec), _) => containers::stage_create(txn, spec).map(|_| Vec::new()),
             (ItemSpec::Volume(volume), Ready::Volume(record)) => match volumes::stage_declared(txn, volume, record.as_deref()) {
                 // A volume cannot shrink, for example, and that must not keep the rest of the stack from going back.
                 Err(error) if change.purpose != Purpose::Apply && txn.state().volumes.contains_key(&volume.name) => {
@@ -270,64 +343,23 @@ impl Stacks {
     }
 }
 
-/// In a dry run, stages a stand-in for an image that the real run fetches or builds first.
-fn stage_assumed_image(txn: &mut Transaction, image: &str) -> Result<()> {
-    if !txn.is_dry_run() || admit::image::find(&txn.state(), image).is_ok() {
-        return Ok(());
-    }
-    let digest = format!("sha256:{}", hex::encode(Sha256::digest(image)));
-    let config = ImageConfig { command: vec!["unknown".to_owned()], ..ImageConfig::default() };
-    let (name, size, created) = (normalise(image)?, api::Bytes(0), txn.now());
-    txn.put(&ImageRecord { name, digest, size, config, created, index: None, unusable: None, pulled: None, shared: false })
-}
-
-/// Describes what a transaction has done to a listed object. A change without fields means that the object is the same.
-fn describe(before: &ClusterState, after: &ClusterState, object: &ObjectRef, exact: Detail<'_>) -> Result<Option<ObjectChange>> {
-    let Some(new) = export::object(after, object, exact)? else { return Ok(None) };
-    let Some(old) = export::object(before, object, exact)? else {
-        return Ok(Some(ObjectChange { object: object.clone(), action: Action::Create, fields: Vec::new(), restarts: false }));
-    };
-    let mut fields = diff::fields(&old, &new);
-    if !fields.is_empty() && restarts(before, after, object) {
-        let reasons: &[&str] = match object.kind {
-            MANIFEST if fields.iter().any(|field| field.path.starts_with("spec.template")) => &["spec.template", "digests"],
-            MANIFEST => &["spec", "digests"],
-            ObjectKind::Other(_) => &["text", "value"],
-            _ => &["template", "server"],
-        };
-        fields.iter_mut().for_each(|field| field.restarts = reasons.iter().any(|reason| field.path.starts_with(reason)));
-    }
-    let restarts = fields.iter().any(|field| field.restarts);
-    Ok(Some(ObjectChange { object: object.clone(), action: Action::Change, fields, restarts }))
-}
-
-/// Whether the change of an object restarts or replaces instances.
-fn restarts(before: &ClusterState, after: &ClusterState, object: &ObjectRef) -> bool {
-    let name = object.name.as_str();
-    let job = |state: &ClusterState| state.jobs.get(name).map(|job| job.revision);
-    let container = |state: &ClusterState| state.containers.get(name).map(|spec| (spec.created, spec.restarts));
-    match object.kind {
-        ObjectKind::Job => job(before) != job(after) && after.jobs.get(name).is_some_and(|spec| will_run(after, spec)),
-        ObjectKind::Container => container(before) != container(after),
-        MANIFEST => declared::job_of(after, object).is_some_and(|spec| {
-            !spec.paused && !spec.update.on_replacement && restarts(before, after, &ObjectRef::new(ObjectKind::Job, &spec.name))
-        }),
-        ObjectKind::Other(kind) => {
-            let templates =
-                after.jobs.values().map(|job| &job.template).chain(after.containers.values().map(|one| &one.template));
-            let restarting = templates.flat_map(|template| &template.containers).filter(|one| one.on_change == OnChange::Restart);
-            let mut sources = restarting.flat_map(|one| &one.files).filter_map(|file| file.from.resource());
-            sources.any(|(other_kind, other)| other_kind == kind && other.as_str() == name)
+/// Starts or recreates the jobs with unchanged templates for which the request asks that, and returns them.
+fn stage_starts(txn: &mut Transaction, before: &ClusterState, change: &Change<'_>) -> Result<Vec<ObjectRef>> {
+    let mut started = Vec::new();
+    for ReadyItem { item, .. } in &change.items {
+        if let ItemSpec::Job(name, definition) = &item.spec
+            && change.request.start.ended
+            && definition.count.is_none()
+        {
+            power::stage_first_instance(txn, name)?;
         }
-        _ => false,
+        let is_started = match &item.spec {
+            ItemSpec::Job(name, _) if change.request.recreate.contains(name) => power::stage_recreation(txn, before, name)?,
+            _ => change.request.start.ended && power::stage_start_of_ended(txn, before, &item.object)?,
+        };
+        started.extend(is_started.then(|| item.object.clone()));
     }
-}
-
-/// Whether a job's newest revision gets instances now. A task does not run again when a completed revision is restored.
-fn will_run(state: &ClusterState, spec: &JobSpec) -> bool {
-    let completed = state.job_plans.get(&spec.name).into_iter().flat_map(|plan| &plan.completed);
-    let has_completed = spec.is_task() && completed.filter(|done| done.revision == spec.revision).count() >= spec.count as usize;
-    !spec.is_idle() && !has_completed
+    Ok(started)
 }
 
 /// Returns a warning for each entry of a job's `after` list that names nothing in the cluster.
@@ -386,7 +418,7 @@ fn plan_removals(
 
 /// Returns the content of the new revision.
 fn content(state: &ClusterState, change: &Change<'_>, in_use: &[ObjectRef], exact: Detail<'_>) -> Result<Vec<StackObject>> {
-    let members: BTreeSet<_> = export::members(state, change.name).into_iter().collect();
+    let members: BTreeSet<_> = change.owner.members(state).into_iter().collect();
     let own: BTreeSet<_> = change.listed.iter().chain(in_use).filter(|object| members.contains(object)).collect();
     let mut all = export::objects(state, own, exact)?;
     let mut open_counts = BTreeSet::new();

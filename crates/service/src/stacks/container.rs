@@ -52,7 +52,8 @@ pub(super) fn stage(txn: &mut Transaction, wanted: Wanted<'_>, keys: &Keys) -> R
     admit::references::check_no_rendered_files(&wanted.template)?;
     let fresh = admit::container::prepare(&without, new_spec(name, wanted, txn), txn.now())?;
     if !needs_replacement(&state, before, &fresh) {
-        let restarts = before.restarts + u32::from(needs_restart(&before.template, &fresh.template));
+        let starts = (before.power, fresh.power) == (Power::Off, Power::On) && plan::quota::has_exited(&state, before);
+        let restarts = before.restarts + u32::from(starts || needs_restart(&before.template, &fresh.template));
         let power = if (before.power, fresh.power) == (Power::Frozen, Power::On) { Power::Frozen } else { fresh.power };
         txn.put(&ContainerSpec { created: before.created, restarts, power, grace: before.grace, ..fresh })?;
         return Ok(Vec::new());

@@ -61,7 +61,7 @@ fn differences(before: &StackObject, after: &StackObject) -> Vec<FieldChange> {
     if before == after {
         return Vec::new();
     }
-    let (old, new) = (flatten(before), flatten(after));
+    let (old, new) = (flatten(&before.with_local_names()), flatten(&after.with_local_names()));
     let differs = |path: &str| old.get(path) != new.get(path);
     let paths: BTreeSet<&String> = old.keys().chain(new.keys()).filter(|path| differs(path)).collect();
     // Another image has another digest, which says nothing more.

@@ -4,7 +4,7 @@
 //! manager maintains by itself.
 
 use super::sites;
-use crate::manifests::declared;
+use crate::{manifests::declared, objects::members::owner_of};
 use api::{
     ClusterState, Error, Result,
     object::{ObjectKind, ObjectMeta, ObjectRef},
@@ -33,10 +33,6 @@ pub(super) enum Detail<'a> {
 
 /// Returns an object as a stack would list it, or `None` if it does not exist or a stack could not hold it.
 pub(super) fn object(state: &ClusterState, object: &ObjectRef, detail: Detail<'_>) -> Result<Option<StackObject>> {
-    if object.kind == ObjectKind::Site {
-        let site = sites::listed(state, &object.name, |spec| resource(spec, detail));
-        return site.map(|site| Ok(StackObject::new(object.kind, &object.name, to_value(&site)?))).transpose();
-    }
     let (Some(metadata), name) = (state.metadata.get(&object.path()), object.name.as_str()) else { return Ok(None) };
     let labels = labels(state, metadata);
     let spec = match object.kind {
@@ -47,6 +43,7 @@ pub(super) fn object(state: &ClusterState, object: &ObjectRef, detail: Detail<'_
             to_value(&definition)
         }),
         ObjectKind::Volume => state.volumes.get(name).filter(|one| !one.storage.is_whole_share(name)).map(|one| volume(one)),
+        ObjectKind::Site => sites::listed(state, name, |spec| resource(spec, detail)).map(|site| to_value(&site)),
         ObjectKind::Other(Kind::Manifest) => {
             declared::listed(state, object, if let Detail::Exact(keys) = detail { Some(keys) } else { None }).map(Ok)
         }
@@ -78,12 +75,6 @@ pub(super) fn objects<'a>(
     all.into_iter().filter_map(|one| object(state, one, detail).transpose()).collect()
 }
 
-/// Returns an object's owner, unless that has been deleted.
-pub(super) fn owner_of<'a>(state: &ClusterState, metadata: &'a ObjectMeta) -> Option<&'a ObjectRef> {
-    let exists = |owner: &&ObjectRef| state.metadata.get(&owner.path()).is_some_and(|now| owner.uid == Some(now.uid));
-    metadata.owner.as_ref().filter(exists)
-}
-
 /// Returns the stored objects whose owner is accepted, ordered by kind and name.
 pub(super) fn owned(state: &ClusterState, project: ProjectId, accept: impl Fn(Option<&ObjectRef>) -> bool) -> Vec<ObjectRef> {
     let of_kind = |kind: ObjectKind| {
@@ -99,12 +90,9 @@ pub(super) fn owned(state: &ClusterState, project: ProjectId, accept: impl Fn(Op
 
 /// Returns the objects of a stack, ordered by kind and name.
 pub(super) fn members(state: &ClusterState, stack: &api::Name) -> Vec<ObjectRef> {
-    let mut all = owned(state, stack.project(), |owner| {
+    owned(state, stack.project(), |owner| {
         owner.is_some_and(|owner| owner.kind == ObjectKind::Stack && owner.name == stack.as_str())
-    });
-    all.extend(sites::owned(state, stack.project(), |owner| owner == stack));
-    all.sort();
-    all
+    })
 }
 
 pub(super) fn to_value(spec: &impl Serialize) -> Result<Value> {
@@ -125,6 +113,9 @@ pub(super) fn clear_derived(template: &mut PodTemplate, detail: Detail<'_>) {
     for container in &mut template.containers {
         (container.image_health, container.foreground) = (None, None);
         container.image.digest.take_if(|_| matches!(detail, Detail::Portable));
+        for mount in &mut container.image_mounts {
+            mount.image.digest.take_if(|_| matches!(detail, Detail::Portable));
+        }
     }
 }
 

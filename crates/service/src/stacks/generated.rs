@@ -1,5 +1,6 @@
 //! Fills in the secret values that a stack asks for with annotations. A value is generated once, and then stays.
 
+use crate::records::defaults::generate;
 use api::{
     ClusterState, Error, Name, Result,
     object::{ObjectKind, ObjectRef},
@@ -22,13 +23,9 @@ pub(super) fn is_generated(state: &ClusterState, object: &ObjectRef) -> bool {
         && state.metadata.get(&object.path()).is_some_and(|metadata| metadata.annotations.contains_key(GENERATE))
 }
 
-fn generate(generator: Generator) -> String {
-    let random = std::iter::repeat_with(base::env::random_bytes::<64>).flatten();
-    match generator {
-        Generator::Characters(length) => random.filter(u8::is_ascii_alphanumeric).take(length).map(char::from).collect(),
-        Generator::Hex(length) => hex::encode(random.take(length).collect::<Vec<u8>>()),
-        Generator::Base64(length) => STANDARD.encode(random.take(length).collect::<Vec<u8>>()),
-    }
+/// Returns `length` random letters and digits.
+pub(crate) fn random_alphanumeric(length: usize) -> String {
+    generate(Generator::Characters(length))
 }
 
 /// Returns the value of a stored secret in Base64, or `None` if there is no such secret.

@@ -1,25 +1,27 @@
-//! Parses the objects of a stack, and orders them so that each comes after those that it uses.
+//! Parses the objects of a change, and orders them so that each comes after those that it uses.
 
-use crate::{apply::unknown_fields, manifests::declared::Declared, objects::edit, resources::ResourceId};
+use super::unknown_fields;
+use crate::{manifests::declared::Declared, objects::edit, records::defaults, resources::ResourceId};
 use api::{
     Error, Name, Result,
     collections::{CollectMap as _, Order as _},
     object::{MetadataPatch, ObjectKind, ObjectRef},
-    project::{ObjectNames, ProjectId, ProjectScope},
-    resource::{Kind, Secret, Spec, is_roost_image},
-    spec::{ContainerDefinition, JobDefinition, PodTemplate},
+    project::{NameAction, ObjectNames, ProjectId, ProjectScope},
+    resource::{Kind, Secret, Site, Spec, is_roost_image},
+    spec::{ContainerDefinition, ContainerSpec, JobDefinition, PodTemplate},
     stack::{MAX_OBJECTS, StackObject, StackSite},
+    view::JobRequest,
     volume::request::NewVolume,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One object of a stack.
+/// One object of a change.
 #[derive(Clone)]
-pub(super) struct Item {
+pub(crate) struct Item {
     pub object: ObjectRef,
-    pub spec: ItemSpec,
+    pub(super) spec: ItemSpec,
     pub labels: BTreeMap<String, String>,
     pub annotations: BTreeMap<String, String>,
     source: Option<String>,
@@ -29,8 +31,14 @@ pub(super) struct Item {
 pub(super) enum ItemSpec {
     Job(Name, Box<JobDefinition>),
     Container(Name, Box<ContainerDefinition>),
+    /// A job that must not exist yet.
+    NewJob(Box<JobRequest>),
+    /// A container that must not exist yet.
+    NewContainer(Box<ContainerSpec>),
     Volume(Box<NewVolume>),
     Site(Box<StackSite>),
+    /// A site with all its settings, as its `PUT` route takes it.
+    WholeSite(Box<Site>),
     Resource(ResourceId, Box<Spec>),
     Manifest(Box<Declared>),
     /// A secret that must exist, and whose value the stack does not set.
@@ -42,41 +50,76 @@ pub(super) fn parse_all(objects: &[StackObject]) -> Result<Vec<Item>> {
     if objects.len() > MAX_OBJECTS {
         return Err(Error::usage(format!("the stack has {} objects, and the limit is {MAX_OBJECTS}", objects.len())));
     }
+    let mut items = parse_each(objects, Item::parse_spec)?;
+    for item in &mut items {
+        if let ItemSpec::Resource(id, spec) = &mut item.spec {
+            defaults::fill_images(spec, None)?;
+            spec.images().into_iter().try_for_each(|image| image.visit_names(NameAction::Qualify(id.name.project())))?;
+        }
+    }
+    // The order of the files must not affect a plan.
+    items.order_by_key(|item| item.object.clone());
+    Ok(in_order_of_use(items))
+}
+
+/// Parses a list in which each object may appear once.
+pub(super) fn parse_each(objects: &[StackObject], parse_spec: fn(&StackObject) -> Result<ItemSpec>) -> Result<Vec<Item>> {
     let (mut items, mut seen) = (Vec::new(), BTreeSet::new());
     for requested in objects {
         let about = |error| about(&requested.reference(), requested.source.as_deref(), error);
         if !seen.insert(requested.reference()) {
-            return Err(about(Error::usage("the stack has another one of this name")));
+            return Err(about(Error::usage("it is listed twice")));
         }
-        items.push(Item::parse(requested).map_err(about)?);
+        items.push(parse_spec(requested).and_then(|spec| Item::listed(requested, spec)).map_err(about)?);
     }
-    Ok(in_order_of_use(items))
+    Ok(items)
 }
 
 fn about(object: &ObjectRef, source: Option<&str>, error: Error) -> Error {
     let place = source.map(|source| format!("{source}: ")).unwrap_or_default();
+    let error = error.with_part(api::error::RequestPart { kind: Some(object.kind.as_str().to_owned()), line: None });
     Error { message: api::error::sanitise_message(format!("{place}{object}: ")) + &error.message, ..error }
 }
 
 impl Item {
-    fn parse(requested: &StackObject) -> Result<Self> {
-        let StackObject { kind, spec, mut labels, annotations, source, .. } = requested.clone();
+    fn new(object: ObjectRef, spec: ItemSpec) -> Self {
+        Self { object, spec, labels: BTreeMap::new(), annotations: BTreeMap::new(), source: None }
+    }
+
+    pub fn new_container(spec: ContainerSpec) -> Self {
+        Self::new(ObjectRef::new(ObjectKind::Container, &spec.name), ItemSpec::NewContainer(Box::new(spec)))
+    }
+
+    pub fn resource(name: &Name, spec: Spec) -> Self {
+        let id = ResourceId { kind: spec.kind(), name: name.clone() };
+        Self::new(ObjectRef::new(id.kind, name), ItemSpec::Resource(id, Box::new(spec)))
+    }
+
+    /// Combines a parsed spec with the metadata of its object.
+    fn listed(requested: &StackObject, mut spec: ItemSpec) -> Result<Self> {
+        let (mut labels, annotations) = (requested.labels.clone(), requested.annotations.clone());
+        if let ItemSpec::Volume(volume) = &mut spec {
+            labels.append(&mut volume.labels);
+        }
+        let item = Self { object: requested.reference(), spec, labels, annotations, source: requested.source.clone() };
+        edit::validate(&item.patch()).map(|()| item)
+    }
+
+    /// Parses a spec in the form that a stack lists.
+    fn parse_spec(requested: &StackObject) -> Result<ItemSpec> {
+        let (kind, spec) = (requested.kind, requested.spec.clone());
         let (project, local) = ProjectId::split(&requested.name);
         let name = || project.qualify_name(&Name::parse(kind.as_str(), local)?);
-        let spec = match kind {
+        Ok(match kind {
             ObjectKind::Job => ItemSpec::Job(name()?, parse_strictly(project, &spec)?),
             ObjectKind::Container => ItemSpec::Container(name()?, parse_strictly(project, &spec)?),
             ObjectKind::Volume => {
                 admit::volume::check_name("volume", &requested.name)?;
-                let mut volume: Box<NewVolume> = parse_strictly(project, &with_field(spec, "name", json!(requested.name)))?;
+                let volume: Box<NewVolume> = parse_strictly(project, &with_field(spec, "name", json!(requested.name)))?;
                 if volume.name != requested.name {
                     return Err(Error::usage("the spec has another name than the object: leave it out"));
                 }
-                labels.append(&mut volume.labels);
                 ItemSpec::Volume(volume)
-            }
-            ObjectKind::Site if !labels.is_empty() || !annotations.is_empty() => {
-                return Err(Error::usage("a site cannot have labels or annotations"));
             }
             ObjectKind::Site => {
                 let site: Box<StackSite> = parse_strictly(project, &spec)?;
@@ -87,12 +130,12 @@ impl Item {
                 return Err(Error::usage("a stack cannot hold shares and pools").hint("create it first, with its own command"));
             }
             ObjectKind::Other(Kind::Manifest) => ItemSpec::Manifest(Box::new(Declared::parse(&name()?, spec)?)),
-            ObjectKind::Other(kind) => parse_resource(ResourceId { kind, name: name()? }, spec)?,
+            ObjectKind::Other(kind) => match parse_resource(ResourceId { kind, name: name()? }, spec)? {
+                ItemSpec::Resource(id, spec) if *spec == Spec::Secret(Secret::default()) => ItemSpec::SecretReference(id.name),
+                resource => resource,
+            },
             _ => return Err(Error::usage("a stack can hold only jobs, containers, volumes, sites and resources")),
-        };
-        let item = Self { object: requested.reference(), spec, labels, annotations, source };
-        edit::validate(&item.patch())?;
-        Ok(item)
+        })
     }
 
     /// Makes an error name the object, and the place where it is written.
@@ -115,6 +158,8 @@ impl Item {
         match &self.spec {
             ItemSpec::Job(_, job) => Some(&job.template),
             ItemSpec::Container(_, container) => Some(&container.template),
+            ItemSpec::NewJob(job) => job.template.as_ref(),
+            ItemSpec::NewContainer(container) => Some(&container.template),
             _ => None,
         }
     }
@@ -128,18 +173,20 @@ impl Item {
             let mut spec = Spec::clone(spec);
             return spec.images().into_iter().filter(|image| !is_roost_image(&image.name)).map(|image| image.clone()).collect();
         }
-        self.template().iter().flat_map(|template| &template.containers).map(|container| container.image.clone()).collect()
+        self.template().iter().flat_map(|template| template.images()).cloned().collect()
     }
 
     /// Returns the names of the workloads that must exist before this item can be admitted.
     fn needs(&self) -> Vec<&str> {
         let avoided: &[Name] = match &self.spec {
             ItemSpec::Job(_, job) => &job.placement.avoid,
+            ItemSpec::NewJob(job) => &job.placement.avoid,
             _ => &[],
         };
-        let Some(template) = self.template() else { return Vec::new() };
-        let copies = template.containers.iter().flat_map(|container| &container.copied_volumes);
-        let named = template.after.iter().map(|after| &after.name).chain(avoided).map(Name::as_str);
+        let containers = self.template().into_iter().flat_map(|template| &template.containers);
+        let copies = containers.flat_map(|container| &container.copied_volumes);
+        let after = self.template().into_iter().flat_map(|template| &template.after);
+        let named = after.map(|after| &after.name).chain(avoided).map(Name::as_str);
         named.chain(copies.filter_map(|copy| copy.from.split('/').next())).collect()
     }
 
@@ -153,40 +200,45 @@ impl Item {
 }
 
 /// Returns `spec` with this field, unless it has the field already or is not an object.
-fn with_field(mut spec: Value, key: &str, value: Value) -> Value {
+pub(super) fn with_field(mut spec: Value, key: &str, value: Value) -> Value {
     if let Some(fields) = spec.as_object_mut() {
         fields.entry(key).or_insert(value);
     }
     spec
 }
 
-fn parse_strictly<T: DeserializeOwned + Serialize + ObjectNames>(project: ProjectId, spec: &Value) -> Result<Box<T>> {
+pub(super) fn parse_strictly<T: DeserializeOwned + Serialize + ObjectNames>(project: ProjectId, spec: &Value) -> Result<Box<T>> {
     let parsed = T::deserialize(spec).map_err(|error| Error::usage(format!("the spec is not valid: {error}")))?;
-    match unknown_fields::find(spec, spec, &parsed) {
+    match unknown_fields::find(spec, &parsed) {
         Some(field) => Err(Error::usage(format!("the spec is not valid: unknown field {field:?}"))),
         None => parsed.qualified(ProjectScope::One(project)).map(Box::new),
     }
 }
 
-fn parse_resource(id: ResourceId, spec: Value) -> Result<ItemSpec> {
-    // The manager generates these passwords, so a file need not mention them.
-    let spec = match id.kind {
-        Kind::Db => with_field(spec, "replication", json!({})),
-        Kind::Vip => with_field(spec, "password", json!({})),
-        _ => spec,
-    };
+pub(super) fn parse_resource(id: ResourceId, spec: Value) -> Result<ItemSpec> {
     let scope = ProjectScope::One(id.name.project());
     let spec = api::json::from_value::<Spec>(json!({"kind": id.kind, "spec": spec}));
-    Ok(match spec.map_err(|error| Error::usage(format!("the spec is not valid: {error}")))? {
-        Spec::Secret(secret) if secret == Secret::default() => ItemSpec::SecretReference(id.name),
-        spec => ItemSpec::Resource(id, Box::new(spec.qualified(scope)?)),
-    })
+    let spec = spec.map_err(|error| Error::usage(format!("the spec is not valid: {error}")))?;
+    Ok(ItemSpec::Resource(id, Box::new(spec.qualified(scope)?)))
 }
 
-/// Orders items by the rank of their kind and then by name, except that an item follows those that it needs. Items that need each
+/// Returns a kind's position among the kinds, where a kind can use only those before it.
+const fn rank(kind: ObjectKind) -> u8 {
+    match kind {
+        ObjectKind::Volume | ObjectKind::Other(Kind::Config | Kind::Secret | Kind::Network) => 0,
+        ObjectKind::Other(Kind::Rule | Kind::Pool | Kind::Share | Kind::Fleet) => 1,
+        ObjectKind::Other(Kind::Db | Kind::Endpoint) => 2,
+        ObjectKind::Other(Kind::Lb | Kind::Webserver | Kind::Vip) => 4,
+        // A site sorts before the other kinds of its rank, so an autoscaler finds it.
+        ObjectKind::Site | ObjectKind::Other(Kind::Autoscaler | Kind::Backup | Kind::Webhook) => 5,
+        _ => 3,
+    }
+}
+
+/// Orders items by the rank of their kind and then as given, except that an item follows those that it needs. Items that need each
 /// other come last, and admission rejects the first of them.
-fn in_order_of_use(mut items: Vec<Item>) -> Vec<Item> {
-    items.order_by_key(|item| (crate::apply::rank(item.object.kind), item.manifest().map(Declared::rank), item.object.clone()));
+pub(super) fn in_order_of_use(mut items: Vec<Item>) -> Vec<Item> {
+    items.order_by_key(|item| (rank(item.object.kind), item.manifest().map(Declared::rank)));
     let workloads = items.iter().enumerate().filter(|(_, item)| item.is_workload());
     let workloads: BTreeMap<&str, usize> = workloads.map(|(index, item)| (item.object.name.as_str(), index)).collect_map();
     let (mut blockers, mut followers) = (vec![0_usize; items.len()], vec![Vec::new(); items.len()]);
@@ -237,7 +289,7 @@ mod tests {
         let mut wrong = StackObject { source: Some("shop.yaml:3:5".to_owned()), ..job("web", &[]) };
         wrong.spec["template"]["atachments"] = json!([]);
         assert_eq!(message(&[wrong]), "shop.yaml:3:5: job web: the spec is not valid: unknown field \"template/atachments\"");
-        assert_eq!(message(&[job("web", &[]), job("web", &[])]), "job web: the stack has another one of this name");
+        assert_eq!(message(&[job("web", &[]), job("web", &[])]), "job web: it is listed twice");
         assert!(message(&[StackObject::new(ObjectKind::Server, "s1", json!({}))]).contains("can hold only"));
         assert_eq!(message(&vec![job("web", &[]); MAX_OBJECTS + 1]), "the stack has 2001 objects, and the limit is 2000");
     }

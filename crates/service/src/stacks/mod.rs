@@ -1,23 +1,39 @@
 //! Stacks: named sets of objects that are made equal to a user's files, as one revision that can be undone.
+//!
+//! Apps and `POST /v1/apply` store their objects with the same code, as a `Change` with another `Owner`.
 
+mod batch;
 mod change;
 mod container;
+mod describe;
 mod diff;
+mod directories;
 mod documents;
 mod export;
 mod generated;
 mod health;
 mod history;
 mod item;
+mod names;
 mod origin;
+mod power;
 mod prepare;
 mod procedure;
 mod removal;
 mod requests;
+mod requirements;
 mod resource;
 mod sites;
+mod unknown_fields;
+mod volume_servers;
 
-use crate::{agents::Agents, images::Images, resources::Resources, volumes::Volumes};
+pub(crate) use change::{Change, Owner, Purpose};
+pub(crate) use generated::random_alphanumeric;
+pub(crate) use health::Awaited;
+pub(crate) use item::Item;
+pub(crate) use removal::Leftovers;
+
+use crate::{agents::Agents, containers::Containers, images::Images, resources::Resources, sites::Sites, volumes::Volumes};
 use admit::{Actor, Verb};
 use api::{
     Name, Result,
@@ -40,7 +56,9 @@ pub struct Stacks {
     pub(crate) operations: Operations,
     pub(crate) agents: Agents,
     pub(crate) images: Images,
+    pub(crate) containers: Containers,
     pub(crate) resources: Resources,
+    pub(crate) sites: Sites,
     pub(crate) volumes: Volumes,
 }
 
@@ -125,7 +143,6 @@ impl Stacks {
         let state = self.cluster.state();
         let mut all =
             export::owned(&state, actor.scope.project(), |owner| owner.is_none_or(|owner| owner.kind == ObjectKind::Stack));
-        all.extend(sites::owned(&state, actor.scope.project(), |_| true));
         all.retain(|object| crate::objects::visibility::may_see(actor, object));
         export::objects(&state, &all, Detail::Portable)
     }

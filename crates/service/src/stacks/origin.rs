@@ -1,6 +1,7 @@
 //! Keeps a generated stack from replacing workloads that only happen to have its name.
 
 use super::export;
+use crate::objects::members::owner_of;
 use api::{
     ClusterState, Error, Name, Result,
     object::{ObjectKind, ObjectRef},
@@ -13,7 +14,7 @@ pub(super) fn check(state: &ClusterState, name: &Name, request: &StackRequest) -
     let Some(origin) = &request.origin else { return Ok(()) };
     check_members(state, name, origin)?;
     let mut jobs = request.objects.iter().filter(|object| object.kind == ObjectKind::Job);
-    let has_no_owner = |job: &ObjectRef| state.metadata_of(job).is_some_and(|own| export::owner_of(state, &own).is_none());
+    let has_no_owner = |job: &ObjectRef| state.metadata_of(job).is_some_and(|own| owner_of(state, &own).is_none());
     jobs.find(|job| has_no_owner(&job.reference())).map_or(Ok(()), |job| {
         Err(Error::conflict(format!("there is a job {} already", job.name)).hint("give the application another name with --name"))
     })

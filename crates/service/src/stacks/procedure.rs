@@ -5,10 +5,10 @@
 
 use super::{
     Stacks,
-    change::{Change, Effects, Purpose},
-    diff,
+    change::{Change, Effects, Owner, Purpose},
+    diff, health,
     history::{self, Content, stack_ref},
-    item,
+    item, power,
     removal::Leftovers,
 };
 use crate::{images::follow_fetch, manifests::declared};
@@ -68,6 +68,9 @@ pub(super) struct Progress {
     revisions: Option<Revisions>,
     applied: Option<Effects>,
     rolled_back: Option<Effects>,
+    /// Why a first start has not succeeded. The operation fails with this error, but the revision stays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    late: Option<Error>,
     summary: Option<String>,
     warnings: Vec<String>,
 }
@@ -92,7 +95,9 @@ impl Procedure for Stacks {
 
     async fn undo(&self, step: Step, ctx: &Context<Data>) -> Result<()> {
         let data = ctx.data()?;
-        let Some(Revisions { number, previous }) = data.progress.revisions.filter(|_| step == Step::Commit) else {
+        let Some(Revisions { number, previous }) =
+            data.progress.revisions.filter(|_| step == Step::Commit && data.progress.late.is_none())
+        else {
             return Ok(());
         };
         let name = &data.stack;
@@ -105,7 +110,7 @@ impl Procedure for Stacks {
         let effects = ctx.data()?.progress.rolled_back.unwrap_or_default();
         let show = |text| ctx.progress(OperationProgress::message(format!("rolling back: {text}")));
         let unhealthy = self.wait_until_ready(effects.awaited, show).await.err();
-        let problems = self.clean_up(ctx.actor(), name, &effects.leftovers).await;
+        let problems = self.clean_up(ctx.actor(), &stack_ref(name), &effects.leftovers).await;
         let mut lines = vec![match previous {
             0 => format!("rolled back: stack {name} is empty again, except for any data"),
             _ => format!("rolled back: stack {name} is at revision {previous} again"),
@@ -171,6 +176,10 @@ fn stage_failure(txn: &mut Transaction, ctx: &Context<Data>, name: &Name, revisi
 impl Stacks {
     async fn fetch(&self, ctx: &Context<Data>, data: &Data) -> Result<()> {
         for image in &data.fetching {
+            if crate::images::defaults::app_of(image).is_some() {
+                self.images.build_default(ctx, image).await?;
+                continue;
+            }
             let lines = match BootstrapRequest::for_image(image) {
                 Some(request) => self.images.stream_bootstrap(ctx.actor(), request).await,
                 None => {
@@ -197,7 +206,12 @@ impl Stacks {
 
     async fn commit(&self, ctx: &Context<Data>, data: &Data) -> Result<()> {
         let (request, name) = (request_of(ctx)?, &data.stack);
-        let mut change = Change::new(name, &request, if data.restores.is_some() { Purpose::Undo } else { Purpose::Apply });
+        // A change that only removes objects has nothing that could fail, and so never needs these jobs again.
+        if request.objects.is_empty() && data.confirm_within.is_none() {
+            self.stop_in_order(ctx.actor(), name, &request.keep).await?;
+        }
+        let mut change =
+            Change::new(Owner::Stack(name), &request, if data.restores.is_some() { Purpose::Undo } else { Purpose::Apply });
         self.prepare(ctx.actor(), &mut change, item::parse_all(&request.objects)?, false).await?;
         let _blocker = self.images.block_pruning().await;
         let committed = ctx.transact(|txn, data| {
@@ -208,9 +222,9 @@ impl Stacks {
             let staged = self.stage(txn, &change)?;
             let summary = diff::summary(&staged.changes);
             if let (Some(previous), true) = (previous.filter(|previous| *previous > 0), staged.is_empty()) {
-                // Pulling the images again has brought nothing new.
+                // Pulling the images again has brought nothing new, or jobs are only started again.
                 data.progress.summary = Some(format!("stack {name} is unchanged at revision {previous}"));
-                data.progress.applied = Some(Effects::default());
+                data.progress.applied = Some(Effects { awaited: staged.effects.awaited, ..Effects::default() });
                 return Ok(());
             }
             let revision = history::new_revision(txn, RevisionState::Applying, summary.clone());
@@ -227,20 +241,33 @@ impl Stacks {
     }
 
     async fn wait(&self, ctx: &Context<Data>, data: Data) -> Result<()> {
-        let (Some(Revisions { number, .. }), name) = (data.progress.revisions, &data.stack) else { return Ok(()) };
+        let (name, awaited) = (&data.stack, data.progress.applied.unwrap_or_default().awaited);
+        let show = |text| ctx.progress(OperationProgress::message(text));
+        let Some(Revisions { number, .. }) = data.progress.revisions else { return self.wait_until_ready(awaited, show).await };
         if state_of(&self.cluster.cached(), name, number) != Some(RevisionState::Applying) {
-            return Ok(());
+            return data.progress.late.map_or(Ok(()), Err);
         }
-        let awaited = data.progress.applied.unwrap_or_default().awaited;
-        self.wait_until_ready(awaited, |text| ctx.progress(OperationProgress::message(text))).await?;
+        let late = match (self.wait_for_starts(awaited.clone(), show).await, data.confirm_within) {
+            (Ok(None), _) => None,
+            (Ok(Some(error)), None) => Some(error.detail("nothing is rolled back, because it may still be starting")),
+            (Err(error), None) if health::has_only_started(&self.cluster.state(), &awaited) => {
+                Some(error.detail("nothing is rolled back, so the other services keep running"))
+            }
+            (Ok(Some(error)) | Err(error), _) => return Err(error),
+        };
         let recorded = ctx.transact(|txn, data| {
+            if late.is_some() {
+                data.progress.late.clone_from(&late);
+                txn.delete(Content::BeforeChange.key(name))?;
+            }
             let deadline = data.confirm_within.map(|within| txn.now().after(within));
             history::edit(txn, name, |stack| {
                 stack.confirm_by = deadline;
                 history::set_state(stack, number, deadline.map_or(RevisionState::Applied, |_| RevisionState::Unconfirmed));
             })
         });
-        recorded.await
+        recorded.await?;
+        late.map_or(Ok(()), Err)
     }
 
     async fn wait_for_confirmation(&self, ctx: &Context<Data>, data: &Data) -> Result<()> {
@@ -278,7 +305,7 @@ impl Stacks {
         if !leftovers.pending.is_empty() || !leftovers.removed.is_empty() {
             ctx.progress(OperationProgress::message("waiting for old instances to stop, and removing what they used"));
         }
-        self.clean_up(ctx.actor(), name, leftovers).await
+        self.clean_up(ctx.actor(), &stack_ref(name), leftovers).await
     }
 
     /// Stores the objects from before the change again, in one commit.
@@ -286,14 +313,18 @@ impl Stacks {
         let name = &data.stack;
         ctx.progress(OperationProgress::message("rolling back"));
         let request = StackRequest { objects: self.read_content(name, Content::BeforeChange).await?, ..StackRequest::default() };
-        let mut change = Change::new(name, &request, Purpose::Rollback);
+        let mut change = Change::new(Owner::Stack(name), &request, Purpose::Rollback);
         self.prepare(ctx.actor(), &mut change, item::parse_all(&request.objects)?, false).await?;
         let _blocker = self.images.block_pruning().await;
         let committed = ctx.transact(|txn, data| {
             if data.progress.rolled_back.is_some() {
                 return Ok(());
             }
-            let staged = self.stage(txn, &change)?;
+            let (failed, mut staged) = (txn.state(), self.stage(txn, &change)?);
+            // A program without a restart policy may have exited because of the secret that is now restored.
+            for one in data.progress.applied.iter().flat_map(|applied| &applied.awaited).filter(|one| one.restarts_in_place) {
+                staged.effects.awaited.extend(power::stage_start_of_ended(txn, &failed, &one.object)?.then(|| one.clone()));
+            }
             for object in data.progress.applied.iter().flat_map(|applied| &applied.adopted) {
                 txn.edit_metadata(object, |metadata| metadata.owner = None)?;
             }
@@ -306,7 +337,8 @@ impl Stacks {
     /// Removes a stack's objects, and then its record. The objects that stay lose their owner.
     async fn delete_all(&self, ctx: &Context<Data>, data: &Data) -> Result<()> {
         let (request, name) = (StackRequest { remove_data: data.remove_data, ..StackRequest::default() }, &data.stack);
-        let change = Change::new(name, &request, Purpose::Apply);
+        let change = Change::new(Owner::Stack(name), &request, Purpose::Apply);
+        self.stop_in_order(ctx.actor(), name, &request.keep).await?;
         let removed = ctx.transact(|txn, data| {
             if data.progress.applied.is_none() {
                 data.progress.applied = Some(self.stage(txn, &change)?.effects);
@@ -322,6 +354,7 @@ impl Stacks {
             if !txn.cached().stacks.contains_key(name) {
                 return Ok(());
             }
+            super::names::stage_release(txn, name)?;
             let kept = super::export::members(&txn.state(), name);
             kept.iter().try_for_each(|object| txn.edit_metadata(object, |metadata| metadata.owner = None))?;
             data.progress.summary = Some(format!("stack {name} is deleted"));

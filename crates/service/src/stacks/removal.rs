@@ -3,10 +3,11 @@
 //! Jobs and services go in the commit, so that their ports are free for those that replace them. Whatever old instances still use,
 //! or a rollback could not bring back, goes only after the new revision has succeeded.
 
-use super::{Stacks, container, export, generated, sites};
+use super::{Stacks, container, generated, sites};
 use crate::{
     containers, jobs,
     manifests::declared,
+    objects::members::{is_stopping, owner_of},
     resources::{ResourceId, Resources},
 };
 use admit::Actor;
@@ -28,7 +29,7 @@ pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// What is left to remove after a commit.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Leftovers {
+pub(crate) struct Leftovers {
     /// The objects that the commit has removed, and whose instances may still be stopping.
     pub removed: Vec<ObjectRef>,
     /// The objects that still exist.
@@ -90,30 +91,23 @@ pub(super) fn stage(txn: &mut Transaction, resources: &Resources, object: &Objec
     Ok(txn.summary().iter().skip(first).filter(is_warning).cloned().collect())
 }
 
-/// Whether an instance of a workload that has been removed is still placed.
-fn is_stopping(state: &ClusterState, object: &ObjectRef) -> bool {
-    let name = object.name.as_str();
-    let is_planned = state.job_plans.contains_key(name) || state.container_plans.contains_key(name);
-    is_planned && !state.jobs.contains_key(name) && !state.containers.contains_key(name)
-}
-
 impl Stacks {
-    /// Removes what a commit has left, as far as the stack still owns it. Returns one line for each object that stays.
-    pub(super) async fn clean_up(&self, actor: &Actor, stack: &Name, leftovers: &Leftovers) -> Vec<String> {
+    /// Removes what a commit has left, as far as `owner` still owns it. Returns one line for each object that stays.
+    pub(crate) async fn clean_up(&self, actor: &Actor, owner: &ObjectRef, leftovers: &Leftovers) -> Vec<String> {
         let runs = |object: &&ObjectRef| matches!(object.kind, ObjectKind::Container | ObjectKind::Other(Kind::Db));
         let (workloads, others): (Vec<_>, Vec<_>) = leftovers.pending.iter().partition(runs);
         let mut problems = Vec::new();
         for object in &workloads {
-            problems.extend(self.remove_member(actor, stack, object).await);
+            problems.extend(self.remove_member(actor, owner, object).await);
         }
         let gone: Vec<_> = leftovers.removed.iter().chain(workloads).collect();
         let is_free = |cached: &CachedState| {
             let state = &cached.state;
-            !gone.iter().any(|one| is_stopping(state, one)) && others.iter().all(|one| user_of(state, one).is_none())
+            !gone.iter().any(|one| is_stopping(state, &one.name)) && others.iter().all(|one| user_of(state, one).is_none())
         };
         let _ = timeout(STOP_TIMEOUT, self.cluster.subscribe().wait_for(is_free)).await;
         for object in others {
-            problems.extend(self.remove_member(actor, stack, object).await);
+            problems.extend(self.remove_member(actor, owner, object).await);
         }
         if leftovers.remove_data {
             problems.extend(self.remove_own_volumes(actor, &gone).await);
@@ -121,12 +115,16 @@ impl Stacks {
         problems
     }
 
-    async fn remove_member(&self, actor: &Actor, stack: &Name, object: &ObjectRef) -> Option<String> {
+    async fn remove_member(&self, actor: &Actor, owner: &ObjectRef, object: &ObjectRef) -> Option<String> {
         let is_member = |state: &ClusterState| {
-            let owner = state.metadata.get(&object.path()).and_then(|metadata| export::owner_of(state, metadata).cloned());
-            owner.is_some_and(|owner| owner.kind == ObjectKind::Stack && owner.name == stack.as_str())
+            let current = state.metadata.get(&object.path()).and_then(|metadata| owner_of(state, metadata).cloned());
+            current.is_some_and(|current| current.path() == owner.path())
         };
-        let removed = if object.kind != ObjectKind::Volume {
+        // Only a failed or cancelled installation removes an app's containers, and its user does not wait for a grace period.
+        let is_killed = owner.kind == ObjectKind::App && object.kind == ObjectKind::Container && is_member(&self.cluster.state());
+        let removed = if is_killed {
+            self.containers.remove(actor, &Target { server: None, name: object.parsed_name()?, slot: None }, true, false).await
+        } else if object.kind != ObjectKind::Volume {
             self.cluster
                 .transact(actor, false, |txn| {
                     if is_member(&txn.state()) { stage(txn, &self.resources, object).map(drop) } else { Ok(()) }

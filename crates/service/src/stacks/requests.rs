@@ -2,12 +2,13 @@
 
 use super::{
     Stacks,
-    change::{Change, Purpose, Staged},
+    change::{Change, Owner, Purpose, Staged},
     diff, generated,
     history::{self, Content, stack_ref},
     item, operation_of,
     prepare::images_to_fetch,
     procedure::{Data, Progress, Step},
+    requirements::external_volumes,
 };
 use admit::{Actor, Verb};
 use api::{
@@ -45,13 +46,17 @@ fn check_idle(cached: &CachedState, name: &Name, expected: Option<u32>) -> Resul
     }
     let revision = stack.map_or(0, |stack| stack.revision);
     if expected.is_some_and(|expected| expected != revision) {
-        return Err(Error::conflict(format!("stack {name} was changed meanwhile")).hint("repeat the command"));
+        return Err(Error::conflict(format!("stack {name} was changed meanwhile"))
+            .with_reason(api::Reason::Outdated)
+            .hint("repeat the command"));
     }
     Ok(revision)
 }
 
 fn plan_of(name: &Name, from_revision: u32, staged: &Staged) -> StackPlan {
-    let (changes, warnings) = (staged.changes.clone(), staged.effects.warnings.clone());
+    let (changes, mut warnings) = (staged.changes.clone(), staged.effects.warnings.clone());
+    let unlisted = staged.effects.started.iter().filter(|job| changes.iter().all(|change| change.object != **job));
+    warnings.extend(unlisted.map(|job| format!("restart {job}")));
     StackPlan { stack: name.clone(), from_revision, unchanged: false, changes, fetching: Vec::new(), warnings, operation: None }
 }
 
@@ -61,6 +66,7 @@ impl Stacks {
         actor.may(Verb::Deploy)?;
         request.visit_names(NameAction::Qualify(name.project()))?;
         generated::complete(&self.cluster.state(), self.cluster.keys(), &mut request.objects)?;
+        crate::images::defaults::keep_other_builds(&self.cluster.state(), &mut request.objects);
         Box::pin(self.submit(actor, Target { name, restores: None }, request, dry_run)).await
     }
 
@@ -76,8 +82,10 @@ impl Stacks {
             Some(number) => history::find_revision(&stack, number)?.number,
             None => history::previous_revision(&stack)?,
         };
+        let objects = self.read_content(name, Content::Revision(number)).await?;
         let request = StackRequest {
-            objects: self.read_content(name, Content::Revision(number)).await?,
+            external: external_volumes(&cached.state, &item::parse_all(&objects)?),
+            objects,
             confirm_within: request.confirm_within,
             if_revision: Some(stack.revision),
             ..StackRequest::default()
@@ -117,7 +125,8 @@ impl Stacks {
         };
         let mut fetching = images_to_fetch(&cached.state, &items, request.pull);
         fetching.retain(|image| !dry_run || !request.building.contains(image));
-        let mut change = Change::new(name, &request, if restores.is_some() { Purpose::Undo } else { Purpose::Apply });
+        let mut change =
+            Change::new(Owner::Stack(name), &request, if restores.is_some() { Purpose::Undo } else { Purpose::Apply });
         change.assumed_images = fetching.iter().chain(request.building.iter().filter(|_| dry_run)).cloned().collect();
         self.prepare(actor, &mut change, items, true).await?;
         let tried = self.cluster.transact_with(actor, true, |txn| {
@@ -129,12 +138,13 @@ impl Stacks {
             Ok(staged)
         });
         let staged = tried.await?.0;
-        let unchanged = revision > 0 && staged.is_empty() && fetching.is_empty();
+        let unchanged = revision > 0 && staged.is_empty() && fetching.is_empty() && request.recreate.is_empty();
         let plan = StackPlan { unchanged, fetching: fetching.clone(), ..plan_of(name, revision, &staged) };
-        if unchanged && !dry_run && request.keep.is_empty() {
+        let is_idle = unchanged && staged.effects.started.is_empty();
+        if is_idle && !dry_run && request.keep.is_empty() {
             self.record_drift(actor, name, revision, &staged).await?;
         }
-        if unchanged || dry_run {
+        if is_idle || dry_run {
             return Ok(plan);
         }
         let (confirm_within, secret) = (request.confirm_within, self.operations.seal(&request)?);
@@ -199,7 +209,7 @@ impl Stacks {
         let request = StackRequest { remove_data: query.remove_data, ..StackRequest::default() };
         let tried = self.cluster.transact_with(actor, true, |txn| {
             let revision = history::find(&txn.cached(), name)?.revision;
-            Ok(plan_of(name, revision, &self.stage(txn, &Change::new(name, &request, Purpose::Apply))?))
+            Ok(plan_of(name, revision, &self.stage(txn, &Change::new(Owner::Stack(name), &request, Purpose::Apply))?))
         });
         let plan = tried.await?.0;
         if query.dry_run {

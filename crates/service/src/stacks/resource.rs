@@ -1,16 +1,11 @@
 //! Completes the spec of a stack's resource with what its files leave to the manager.
 
 use super::export::acme_settings;
+use crate::records::defaults;
 use api::{
     ClusterState, Name,
     resource::{Db, Secret, Spec},
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-
-/// The length of a VRRP password, which is the most that the protocol carries.
-const VRRP_PASSWORD_LENGTH: usize = 8;
-/// The length of a generated password, in hexadecimal digits.
-const PASSWORD_LENGTH: usize = 32;
 
 /// Returns the spec to store for a resource. An image keeps its digest while its name stays the same, so that a tag that has moved
 /// does not upgrade a database. Passwords that nothing outside the resource needs to know in advance are generated.
@@ -27,47 +22,17 @@ pub(super) fn complete(mut spec: Spec, stored: Option<&Spec>) -> Spec {
     for (host, acme) in acme_settings(&mut spec) {
         acme.attempt = attempts.iter().find(|(known, _)| *known == host).map_or(0, |(_, attempt)| *attempt);
     }
-    let has_vip = stored.and_then(Spec::floating_ip).is_some();
-    let vip = match &mut spec {
-        Spec::Db(db) => {
-            generate_passwords(db, stored.and_then(as_db));
-            None
-        }
-        Spec::Webhook(webhook) if stored.is_none() && webhook.secret == Secret::default() => {
-            webhook.secret = random_password(PASSWORD_LENGTH);
-            None
-        }
-        Spec::Vip(vip) => Some(vip),
-        Spec::Lb(lb) => lb.vip.as_mut(),
-        Spec::Webserver(webserver) => webserver.vip.as_mut(),
-        _ => None,
-    };
-    if let Some(vip) = vip.filter(|vip| !has_vip && vip.password == Secret::default()) {
-        vip.password = random_password(VRRP_PASSWORD_LENGTH);
+    defaults::fill_passwords(&mut spec, stored);
+    if let (Spec::Webhook(webhook), None) = (&mut spec, stored)
+        && webhook.secret == Secret::default()
+    {
+        webhook.secret = defaults::secret(&defaults::generate(defaults::PASSWORD));
     }
     spec
 }
 
 pub(super) const fn as_db(spec: &Spec) -> Option<&Db> {
     if let Spec::Db(db) = spec { Some(db) } else { None }
-}
-
-fn generate_passwords(db: &mut Db, stored: Option<&Db>) {
-    if stored.is_none() && db.replication == Secret::default() {
-        db.replication = random_password(PASSWORD_LENGTH);
-    }
-    for (user, account) in db.users.iter_mut().filter(|(_, account)| account.password == Secret::default()) {
-        match stored.and_then(|stored| stored.users.get(user)) {
-            Some(known) => account.unseen = known.unseen,
-            None => (account.password, account.unseen) = (random_password(PASSWORD_LENGTH), true),
-        }
-    }
-}
-
-fn random_password(length: usize) -> Secret {
-    let mut text = hex::encode(base::env::random_bytes::<{ PASSWORD_LENGTH / 2 }>());
-    text.truncate(length);
-    Secret { value: Some(STANDARD.encode(text)), sealed: None }
 }
 
 /// Keeps the image and the servers of a database whose stack returns to an earlier revision. Its data may have been converted or

@@ -1,24 +1,19 @@
-//! The sites that a stack has on a web server which it does not own.
-//!
-//! Such a site is stored in its web server like any other, with the stack's name. It has no metadata of its own.
+//! The sites that a stack has on a web server which it does not own. The stack sets only their backends and certificates.
 
-use crate::records;
-use admit::sites::{candidates, tenant, unavailable, webservers};
+use super::Stacks;
+use crate::sites::staging::{self, HTTP, HTTPS};
+use admit::sites::{Unplaced, tenant, webservers};
 use api::{
     ClusterState, Error, Name, Result,
-    cluster::event::EventReason,
-    object::{ObjectKind, ObjectRef},
+    object::ObjectRef,
     project::ProjectId,
-    resource::{Kind, Resource as _, Secret, Site, Spec, Tls, Webserver, webserver::SiteOwner},
-    spec::{Protocol, PublishedPort, validate},
+    resource::{Kind, Resource as _, Site, Spec, Tls, Webserver, webserver::SiteOwner},
+    spec::validate,
     stack::StackSite,
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use cluster::{Cluster, Transaction};
+use cluster::Transaction;
 use wire::certificates::site as certificate;
 
-const HTTP_PORT: u16 = 80;
-const HTTPS_PORT: u16 = 443;
 /// A change of the stack replaces a self-signed certificate that expires within this time.
 const RENEWAL_MARGIN: api::Span = api::Span::seconds(30 * 86_400);
 
@@ -30,62 +25,32 @@ pub(super) struct Wanted<'a> {
     pub site: &'a StackSite,
 }
 
-/// Returns the web server on which a stack has this site.
-fn serving<'a>(state: &'a ClusterState, project: ProjectId, host: &str) -> Option<(&'a Name, &'a Webserver)> {
-    candidates(state, project, host).into_iter().find(|(_, own)| own.sites.get(host).is_some_and(|site| site.owner.is_some()))
-}
-
-/// Returns the sites of the stacks that are accepted.
-pub(super) fn owned(state: &ClusterState, project: ProjectId, accept: impl Fn(&Name) -> bool) -> Vec<ObjectRef> {
-    let all = webservers(state, project).flat_map(|(_, own)| &own.sites);
-    let own =
-        all.filter(|(_, site)| site.owner.as_ref().is_some_and(|owner| owner.stack.project() == project && accept(&owner.stack)));
-    // As an object of a stack, a site has its project's prefix like any other.
-    own.map(|(host, _)| ObjectRef::new(ObjectKind::Site, project.prefix() + host)).collect()
-}
-
 /// Returns a site as its stack lists it. `export` converts a web server's spec to the form that a request would give.
-pub(super) fn listed(state: &ClusterState, host: &str, export: impl FnOnce(Spec) -> Spec) -> Option<StackSite> {
-    let (project, host) = ProjectId::split(host);
-    let (_, webserver) = serving(state, project, host)?;
-    let mut site = Site { project: ProjectId::DEFAULT, ..webserver.sites.get(host)?.clone() };
+pub(super) fn listed(state: &ClusterState, name: &str, export: impl FnOnce(Spec) -> Spec) -> Option<StackSite> {
+    let (webserver, stored) = state.site_entries(name).into_iter().find(|(_, site)| site.owner.is_some())?;
+    let host = ProjectId::split(name).1;
+    let mut site = Site { project: ProjectId::DEFAULT, ..stored.clone() };
     let self_signed = site.owner.take()?.self_signed;
-    let alone = Webserver { sites: [(host.to_owned(), site)].into(), ..webserver.clone() };
+    let alone = Webserver { sites: [(host.to_owned(), site)].into(), ..staging::spec_of(state, webserver).ok()? };
     let Spec::Webserver(mut exported) = export(alone.into()) else { return None };
     let Site { backend, tls, acme, .. } = exported.sites.remove(host)?;
     Some(StackSite { backend, self_signed, tls: tls.filter(|_| !self_signed), acme })
 }
 
-/// Checks a site before anything is staged.
-pub(super) fn check(host: &str, site: &StackSite) -> Result<()> {
+/// Checks the name of a site.
+pub(super) fn check_host(host: &str) -> Result<()> {
     if certificate::ascii_host(host) != host {
         return Err(Error::usage(format!("write the host name as {}", certificate::ascii_host(host))));
-    }
-    if site.self_signed && site.tls.is_some() {
-        return Err(Error::usage("a site has either self_signed or tls"));
     }
     validate::check(Site::default().frontend(host).validate())
 }
 
-/// Returns the web server for a site: the one that has it, or else the first at port 80, or else the first.
-fn choose<'a>(state: &'a ClusterState, Wanted { stack, host, .. }: Wanted<'_>) -> Result<(&'a Name, &'a Webserver)> {
-    let usable = candidates(state, stack.project(), host);
-    let having =
-        serving(state, stack.project(), host).or_else(|| usable.iter().copied().find(|(_, own)| own.sites.contains_key(host)));
-    if let Some((name, own)) = having {
-        return match own.sites.get(host).and_then(|site| site.owner.as_ref()) {
-            Some(owner) if owner.stack == *stack => Ok((name, own)),
-            Some(owner) => Err(Error::conflict(format!("it belongs to stack {}", owner.stack)).hint("use another host name")),
-            None => Err(Error::conflict(format!("{name} serves it already"))
-                .hint(format!("use another host name, or remove it first: roost site delete {name} {host}"))),
-        };
+/// Checks a site before anything is staged.
+pub(super) fn check(host: &str, site: &StackSite) -> Result<()> {
+    if site.self_signed && site.tls.is_some() {
+        return Err(Error::usage("a site has either self_signed or tls"));
     }
-    if usable.is_empty() && webservers(state, stack.project()).next().is_some() {
-        return Err(unavailable(host));
-    }
-    let public = usable.iter().copied().find(|(_, own)| own.publish.iter().any(|port| port.host == HTTP_PORT));
-    let missing = || Error::not_found("the cluster has no web server").hint("create one first: roost webserver add <server>");
-    public.or_else(|| usable.first().copied()).ok_or_else(missing)
+    check_host(host)
 }
 
 /// Returns the certificate that a site is to have. An omitted key is the stored one.
@@ -98,61 +63,47 @@ fn tls_of(txn: &Transaction, Wanted { host, site, .. }: Wanted<'_>, stored: &Sit
     if let Some(kept) = stored.tls.as_ref().filter(|_| was_self_signed).filter(lasts) {
         return Ok(Some(kept.clone()));
     }
-    let (chain, key) = certificate::self_signed(host)?;
-    Ok(Some(Tls { certificate: chain.into(), key: Secret { value: Some(STANDARD.encode(key)), sealed: None } }))
+    staging::self_signed(host).map(Some)
 }
 
-/// Returns the name of a site's web server, and its spec with the site.
-pub(super) fn merged(txn: &Transaction, wanted: Wanted<'_>) -> Result<(Name, Spec)> {
-    let state = txn.state();
-    let (name, stored) = choose(&state, wanted)?;
-    let mut webserver = stored.clone();
-    let own = webserver.sites.entry(wanted.host.to_owned()).or_default();
-    let attempt = own.acme.as_ref().map_or(0, |acme| acme.attempt);
-    own.tls = tls_of(txn, wanted, own)?;
-    own.acme = wanted.site.acme.clone().map(|acme| api::resource::Acme { attempt, ..acme });
-    own.backend.clone_from(&wanted.site.backend);
-    own.project = tenant(name, wanted.stack.project());
-    own.owner = Some(SiteOwner { stack: wanted.stack.clone(), self_signed: wanted.site.self_signed });
-    // A web server without any published port is meant to be reached inside the cluster.
-    let lacks_https = !stored.publish.is_empty() && stored.publish.iter().all(|port| port.container != HTTPS_PORT);
-    if wanted.site.is_secure() && lacks_https && name.project() == wanted.stack.project() {
-        let port = PublishedPort { host: HTTPS_PORT, container: HTTPS_PORT, count: 1, protocol: Protocol::Tcp, address: None };
-        webserver.publish.push(port);
+impl Stacks {
+    /// Stages a web server if there is an image for one, unless another change has created one meanwhile.
+    pub(super) fn stage_webserver(&self, txn: &mut Transaction, image: Option<&str>) -> Result<Option<ObjectRef>> {
+        let image = image.filter(|image| webservers(&txn.state(), ProjectId::of(image)).next().is_none());
+        let created = image.map(|image| staging::create_webserver(txn, &self.cluster, image, &[&[HTTP, HTTPS]]));
+        Ok(created.transpose()?.map(|name| ObjectRef::new(Kind::Webserver, name)))
     }
-    let before = state.records.get(Kind::Webserver, name).map(AsRef::as_ref);
-    Ok((name.clone(), admit::https::normalise(webserver.into(), name, before)?))
+
+    /// Stages a site that has no other owner, and returns the warnings about it.
+    pub(super) fn stage_site(&self, txn: &mut Transaction, wanted: Wanted<'_>, checks_backend: bool) -> Result<Vec<String>> {
+        let (state, project, host) = (txn.state(), wanted.stack.project(), wanted.host);
+        let (name, stored) = Unplaced { is_same: |site| site.owner.is_some(), ..Unplaced::new(project, host) }.choose(&state)?;
+        if stored.sites.get(host).is_some_and(|site| site.owner.is_none()) {
+            return Err(Error::conflict(format!("{name} serves it already"))
+                .hint(format!("use another host name, or remove it first: roost site delete {name} {host}")));
+        }
+        let mut webserver = stored.clone();
+        let own = webserver.sites.entry(host.to_owned()).or_default();
+        let attempt = own.acme.as_ref().map_or(0, |acme| acme.attempt);
+        own.tls = tls_of(txn, wanted, own)?;
+        own.acme = wanted.site.acme.clone().map(|acme| api::resource::Acme { attempt, ..acme });
+        own.backend.clone_from(&wanted.site.backend);
+        own.project = tenant(name, project);
+        own.owner = Some(SiteOwner { stack: wanted.stack.clone(), self_signed: wanted.site.self_signed });
+        if wanted.site.is_secure() && webserver.lacks_https() && name.project() == project {
+            webserver.publish.push(HTTPS);
+        }
+        if checks_backend {
+            admit::backends::check(&state, &self.resources.discovery.current(name.project()), name, &webserver.clone().into())?;
+        }
+        staging::store(txn, &self.cluster, name, webserver)
+    }
 }
 
-/// Stages the result of [`merged`] unless it equals the stored spec, and returns the warnings about it.
-pub(super) fn stage(txn: &mut Transaction, cluster: &Cluster, name: &Name, spec: Spec) -> Result<Vec<String>> {
-    let state = txn.state();
-    let stored = state.records.get(Kind::Webserver, name).map(|record| &record.spec);
-    if stored == Some(&spec) {
-        return Ok(Vec::new());
-    }
-    let before = state.records.get(Kind::Webserver, name).map(AsRef::as_ref);
-    admit::secret_values::check_supplied(txn.actor(), &spec, before)?;
-    admit::resource_rights::check(&state, txn.actor(), name, &spec)?;
-    let next = records::upserted(cluster, &state, name, spec)?;
-    if stored == Some(&next.spec) {
-        return Ok(Vec::new());
-    }
-    let warnings = admit::secret_values::warnings(&next.spec, before, cluster.keys(), txn.now());
-    txn.event(ObjectRef::new(Kind::Webserver, name), EventReason::Changed, "a stack has changed one of its sites");
-    txn.put(&next).map(|()| warnings)
-}
-
-/// Stages the removal of a site. Its web server stays.
-pub(super) fn stage_remove(txn: &mut Transaction, host: &str) -> Result<()> {
-    let state = txn.state();
-    let (project, host) = ProjectId::split(host);
-    let Some((name, stored)) = serving(&state, project, host) else { return Ok(()) };
-    let mut webserver = stored.clone();
-    webserver.sites.remove(host);
-    let before = state.records.get(Kind::Webserver, name).map(AsRef::as_ref);
-    txn.event(ObjectRef::new(Kind::Webserver, name), EventReason::Changed, format!("site {host} removed"));
-    txn.put(&records::next_version(before, name, webserver.into(), None)?)
+/// Stages the removal of a stack's site. Its web server stays.
+pub(super) fn stage_remove(txn: &mut Transaction, name: &str) -> Result<()> {
+    let (project, host) = ProjectId::split(name);
+    staging::remove_where(txn, project, &|other, site| other == host && site.owner.is_some())
 }
 
 /// Fails if a web server, which its own stack is about to remove, has a site of another stack.

@@ -2,7 +2,7 @@
 
 use super::NewToken;
 use api::{
-    Error, Result, Span, Timestamp,
+    ClusterState, Error, Result, Span, Timestamp,
     cluster::{
         access::{ApiAddress, ApiGrant, ApiToken, Link, Role, TOKEN_PREFIX},
         store_key,
@@ -35,20 +35,20 @@ pub(super) fn expiry(valid: Option<Span>) -> Result<Timestamp> {
 }
 
 /// Generates an API token.
-pub(super) fn grant(request: &ApiGrant, expires: Timestamp, managers: &[SocketAddr], authority: String) -> Result<NewToken> {
-    let record = BearerRecord { grant: admit(request.clone())?, expires, last_used: None, session: None };
+pub(super) fn grant(state: &ClusterState, record: &BearerRecord, managers: &[SocketAddr], authority: String) -> Result<NewToken> {
+    let request = &record.grant;
     let secret = format!("{TOKEN_PREFIX}{}", hex::encode(base::env::random_bytes::<32>()));
     let mut addresses = request.addresses.clone();
     addresses.extend(managers.iter().copied().map(ApiAddress::from).filter(|own| !request.addresses.contains(own)));
     let link = Link { token: secret.clone(), addresses, authority }.reveal();
     let hash = hash(&secret);
-    let api = Some(ApiToken { grant: record.grant.clone(), last_used: None, link: Some(link) });
-    let token = Token { token: Some(secret), api, ..view(&hash, &record, None) };
-    Ok(NewToken { view: token, key: format!("{}{hash}", store_key::API_TOKENS), record: encode(&record)? })
+    let mut token = Token { token: Some(secret), ..view(state, &hash, record, None) };
+    token.api = token.api.map(|api| ApiToken { link: Some(link), ..api });
+    Ok(NewToken { view: token, key: format!("{}{hash}", store_key::API_TOKENS), record: encode(record)? })
 }
 
 /// Validates a grant, and fills in the default repositories of a deploy token.
-fn admit(mut grant: ApiGrant) -> Result<ApiGrant> {
+pub(super) fn admit(mut grant: ApiGrant) -> Result<ApiGrant> {
     if grant.addresses.len().max(grant.repositories.len()) > LIST_MAX {
         return Err(Error::usage(format!("a token has at most {LIST_MAX} addresses and {LIST_MAX} repositories")));
     }
@@ -63,14 +63,14 @@ fn admit(mut grant: ApiGrant) -> Result<ApiGrant> {
         (role @ (Role::User | Role::Project(_)), None) => {
             return Err(Error::usage(format!("a token with the role {role} belongs to a user: add --user")));
         }
-        (role @ (Role::Admin | Role::Read | Role::Metrics | Role::Deploy(_)), Some(_)) => {
+        (role @ (Role::Admin | Role::Read | Role::Metrics), Some(_)) => {
             return Err(Error::usage(format!("a user's token cannot have the role {role}"))
                 .hint("leave out --role, or limit the token to viewer, operator, deployer, owner or auditor"));
         }
         _ => {}
     }
     match (&grant.role, grant.repositories.is_empty()) {
-        (Role::Deploy(job), true) => grant.repositories.push(format!("team/{job}*")),
+        (Role::Deploy(job), true) => grant.repositories.push(format!("team/{}*", job.local())),
         (Role::Deploy(_), false) | (_, true) => {}
         // Ignoring the repositories would give the token more access than the user intended.
         (role, false) => {
@@ -81,8 +81,13 @@ fn admit(mut grant: ApiGrant) -> Result<ApiGrant> {
 }
 
 /// Returns the API view of a stored token, without its secret. `used` is the time of its last use, if that is not stored yet.
-pub fn view(hash: &str, record: &BearerRecord, used: Option<Timestamp>) -> Token {
-    let api = ApiToken { grant: record.grant.clone(), last_used: used.or(record.last_used), link: None };
+pub fn view(state: &ClusterState, hash: &str, record: &BearerRecord, used: Option<Timestamp>) -> Token {
+    let project = match &record.grant.role {
+        Role::Deploy(target) if !target.project().is_default() => state.projects.name_of(target.project()).map(str::to_owned),
+        _ => None,
+    };
+    let grant = ApiGrant { role: record.grant.role.local(), ..record.grant.clone() };
+    let api = ApiToken { grant, project, stack: record.stack, last_used: used.or(record.last_used), link: None };
     Token {
         id: id(hash),
         token: None,

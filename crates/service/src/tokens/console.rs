@@ -60,7 +60,7 @@ impl Tokens {
             let expires = txn.now().after(CODE_LIFETIME).min(session.ends);
             txn.put_at(
                 key(&hash(&code)),
-                &BearerRecord { grant: grant.clone(), expires, last_used: None, session: Some(session) },
+                &BearerRecord { grant: grant.clone(), stack: false, expires, last_used: None, session: Some(session) },
             )
         });
         stored.await?;
@@ -92,7 +92,8 @@ impl Tokens {
 
     pub fn describe_session(&self, actor: &Actor, bearer: Option<&Bearer>) -> Result<ConsoleSession> {
         let (state, now) = (self.cluster.state(), Timestamp(base::env::now_millis()));
-        let role = |id: ProjectId| Some((state.projects.name_of(id)?.to_owned(), actor.in_project(&state, id, now).ok()?.role));
+        let role =
+            |id: ProjectId| Some((state.projects.name_of(id)?.to_owned(), actor.in_project(&state, id, now).ok()?.role.local()));
         let roles = state.projects.all().map(|project| project.id).chain([ProjectId::DEFAULT]).filter_map(role).collect();
         Ok(ConsoleSession { whoami: self.whoami(actor, bearer)?, roles })
     }

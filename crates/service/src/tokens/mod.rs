@@ -10,16 +10,20 @@ pub mod registry;
 pub mod server_rights;
 pub mod usage;
 
-use admit::{Actor, access::Caller};
+use admit::{Actor, Verb, access::Caller};
 use api::{
     Error, Result, Span, Timestamp,
-    cluster::{access::ApiGrant, event::EventReason, store_key},
+    cluster::{
+        access::{ApiGrant, Role},
+        event::EventReason,
+        store_key,
+    },
     image::registry::Access,
     object::{ObjectKind, ObjectRef},
     view::{ChangeSummary, Token, Whoami},
 };
 use bytes::Bytes;
-use cluster::{CachedState, Cluster, Transaction};
+use cluster::{CachedState, Cluster, Transaction, token_record::BearerRecord};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, sync::Arc};
@@ -48,18 +52,9 @@ pub struct Grant {
     /// Create a bearer token for the API with this role.
     #[serde(default)]
     pub api: Option<ApiGrant>,
-}
-
-impl Grant {
-    /// Refuses a token without a user while a project is selected, because it would not be limited to that project.
-    pub fn check_project(&self, selected: Option<&str>) -> Result<()> {
-        let has_no_user = self.api.as_ref().map_or(self.registry.is_some(), |asked| asked.user.is_none());
-        match selected.filter(|name| has_no_user && ![api::project::DEFAULT, api::project::ALL].contains(name)) {
-            Some(name) => Err(Error::usage(format!("a token without a user cannot be limited to project {name}"))
-                .hint("name a user of the project with --user, or add --project default")),
-            None => Ok(()),
-        }
-    }
+    /// Make the API token's role `deploy:<name>` apply to the stack of that name instead of the job.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stack: bool,
 }
 
 /// A token that has been generated and is not stored yet.
@@ -104,13 +99,15 @@ impl Tokens {
 
     /// Describes the caller. `bearer` is the API token that it presented, if any.
     pub fn whoami(&self, actor: &Actor, bearer: Option<&Bearer>) -> Result<Whoami> {
-        let cluster = self.cluster.state().cluster.ok_or_else(|| Error::failed("there is no cluster in this store"))?;
+        let (state, now) = (self.cluster.state(), Timestamp(base::env::now_millis()));
+        let cluster = state.cluster.as_ref().ok_or_else(|| Error::failed("there is no cluster in this store"))?;
         Ok(Whoami {
             cluster: cluster.name.clone(),
-            role: actor.role.clone(),
+            role: actor.role.local(),
             user: actor.user.as_deref().map(api::user::shown_name),
-            projects: actor.project_roles(&self.cluster.state(), Timestamp(base::env::now_millis())),
-            token: bearer.map(|bearer| bearer::view(&bearer.hash, &bearer.record, self.usage.last_used(&bearer.hash))),
+            projects: actor.project_roles(&state, now),
+            project: state.projects.name_of(actor.implied_project(&state, now)).map(str::to_owned),
+            token: bearer.map(|bearer| bearer::view(&state, &bearer.hash, &bearer.record, self.usage.last_used(&bearer.hash))),
             authority: self.authority.trusted(),
         })
     }
@@ -119,8 +116,30 @@ impl Tokens {
     pub fn list(&self, actor: &Actor) -> Vec<Token> {
         let cached = personal::managed_by(actor, self.cluster.cached());
         let registry = cached.registry_tokens.iter().map(|(hash, record)| registry::view(hash, record, None));
-        let bearers = cached.api_tokens.iter().map(|(hash, record)| bearer::view(hash, record, self.usage.last_used(hash)));
+        let bearers =
+            cached.api_tokens.iter().map(|(hash, record)| bearer::view(&cached.state, hash, record, self.usage.last_used(hash)));
         join::views(&cached).chain(registry).chain(bearers).map(|token| with_metadata(&cached, token)).collect()
+    }
+
+    /// Binds a `deploy` role to the selected project. Any other token without a user is refused there, because it would not be
+    /// limited to that project.
+    pub fn bind_project(&self, actor: &Actor, grant: &mut Grant, selected: Option<&str>) -> Result<()> {
+        if let Some(ApiGrant { role: Role::Deploy(target), .. }) = &mut grant.api {
+            let there = actor.select(&self.cluster.state(), selected, Timestamp(base::env::now_millis()))?;
+            there.may(Verb::Deploy)?;
+            *target = there.scope.project().qualify_name(target)?;
+            return Ok(());
+        }
+        if grant.stack {
+            return Err(Error::usage("a token for a stack needs the role deploy:<stack>"));
+        }
+        let has_no_user = grant.api.as_ref().map_or(grant.registry.is_some(), |asked| asked.user.is_none());
+        match selected.filter(|name| has_no_user && ![api::project::DEFAULT, api::project::ALL].contains(name)) {
+            Some(name) => Err(Error::usage(format!("a token without a user cannot be limited to project {name}")).hint(
+                "name a user with --user, a job with --role deploy:<job> or a stack with --stack, or add --project default",
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Creates a token. It is valid as soon as this returns.
@@ -177,7 +196,10 @@ impl Tokens {
         match (&grant.api, grant.registry) {
             (Some(asked), None) if grant.uses.is_none() => {
                 let expires = bearer::expiry(grant.valid)?;
-                bearer::grant(asked, latest.unwrap_or(expires).min(expires), &[vec![address], others].concat(), authority)
+                let (expires, stack) = (latest.unwrap_or(expires).min(expires), grant.stack);
+                let record =
+                    BearerRecord { grant: bearer::admit(asked.clone())?, stack, expires, last_used: None, session: None };
+                bearer::grant(&state, &record, &[vec![address], others].concat(), authority)
             }
             (Some(_), _) => Err(Error::usage("an API token takes neither uses nor registry: its role says what it may do")),
             (None, Some(access)) => registry::grant(access, grant.valid),

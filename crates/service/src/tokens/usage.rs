@@ -43,6 +43,7 @@ impl Bearer {
     /// Returns the identity and the permissions that the token gives.
     pub fn actor(&self) -> Actor {
         let mut actor = Actor::token(cluster::token_record::id(&self.hash), &self.record.grant);
+        actor.deploys_stack = self.record.stack;
         if actor.user.is_none() {
             actor.opened_by = self.session_owner().map(Arc::from);
         }
@@ -61,7 +62,7 @@ impl TokenUsage {
         let refused = |why: String| Error::not_allowed(why).hint("ask an administrator for a new one");
         let (hash, now) = (hash(secret), Timestamp(base::env::now_millis()));
         let record = cached.api_tokens.get(&hash).filter(|record| !record.is_code()).cloned();
-        let record = record.ok_or_else(|| refused("the token is no API token of this cluster, or was revoked".to_owned()))?;
+        let record = record.ok_or_else(|| refused("the token is not an API token of this cluster, or was revoked".to_owned()))?;
         if now >= record.expires {
             return Err(refused(format!("the token expired at {}", record.expires)));
         }

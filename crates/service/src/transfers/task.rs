@@ -125,7 +125,12 @@ impl<'a> Task<'a> {
         // Most frames change only the number of bytes sent, which the operation does not show.
         if before.is_none_or(|before| TransferProgress { sent: progress.sent, ..before } != progress) {
             let message = format!("copy files, round {}", progress.round);
-            self.ctx.progress(OperationProgress { message, done: Some(progress.done), total: Some(progress.total) });
+            self.ctx.progress(OperationProgress {
+                message,
+                done: Some(progress.done),
+                total: Some(progress.total),
+                blocked: false,
+            });
         }
     }
 

@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// The longest wait for a server to confirm a change.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 /// The polling interval while waiting for a server to confirm a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -56,27 +56,17 @@ impl Volumes {
         let volume = admission::new(&state, asked, clock::now())?;
         let worker = admission::data_server(&state, &volume)?;
         self.check_quota(&actor, &volume).await?;
-        let on = volume.holder.as_ref().map(|holder| format!(" on {holder}")).unwrap_or_default();
         let work = async move {
-            let name = &volume.name;
             if let Some(server) = worker.filter(|_| !dry_run) {
                 own.call_agent::<()>(&server, "create", &Create { from, ..create_order(&volume) }).await?;
             }
-            let written = own.cluster.transact(&actor, dry_run, |txn| {
-                if txn.state().volumes.contains_key(name) {
-                    return Err(Error::conflict(format!("volume {name} was created meanwhile")));
-                }
-                txn.note(format!("create volume {name}{on}"));
-                txn.event(volume_ref(name), EventReason::Created, format!("created{on}"));
-                stage_volume(txn, volume.clone())
-            });
-            written.await
+            own.cluster.transact(&actor, dry_run, |txn| stage_created(txn, &volume)).await
         };
         self.run_detached(work).await
     }
 
     /// Checks the quota and the caller's rights before an agent acts. The transaction that stores the volume checks them again.
-    async fn check_quota(&self, actor: &Actor, volume: &Volume) -> Result<()> {
+    pub(super) async fn check_quota(&self, actor: &Actor, volume: &Volume) -> Result<()> {
         if actor.is_admin() && self.cluster.state().projects.get(ProjectId::of(&volume.name)).is_none() {
             return Ok(());
         }
@@ -86,6 +76,10 @@ impl Volumes {
     /// Changes a volume's size, copies or schedule. A volume that was created implicitly by a mount gets a record.
     pub async fn set(&self, actor: &Actor, name: &str, asked: &VolumeSettings, dry_run: bool) -> Result<ChangeSummary> {
         let state = self.state_with_reports().await;
+        let only_grows = asked.size.is_some() && *asked == VolumeSettings { size: asked.size, ..VolumeSettings::default() };
+        if only_grows && !state.volumes.contains_key(name) && plan::quota::slot_volume_size(&state, name).is_some() {
+            return Box::pin(self.grow_slot_volume(actor, name, asked, dry_run)).await;
+        }
         let before = admission::find_or_new_record(&state, name, clock::now())?;
         let next = admission::settings::apply(&state, before.clone(), asked)?;
         self.check_quota(actor, &next).await?;
@@ -193,7 +187,7 @@ impl Volumes {
     }
 
     /// Has each of these servers destroy its data of a volume, and waits briefly until it no longer reports the volume.
-    async fn destroy_data(&self, volume: &Volume, places: &[Name]) -> Result<()> {
+    pub(crate) async fn destroy_data(&self, volume: &Volume, places: &[Name]) -> Result<()> {
         for server in places {
             self.call_agent::<()>(server, "destroy", &create_order(volume)).await?;
             if volume.capabilities().shared {
@@ -206,6 +200,18 @@ impl Volumes {
         }
         Ok(())
     }
+}
+
+/// Stages the first record of a volume whose data has just been created.
+pub(crate) fn stage_created(txn: &mut Transaction, volume: &Volume) -> Result<()> {
+    let name = &volume.name;
+    if txn.state().volumes.contains_key(name) {
+        return Err(Error::conflict(format!("volume {name} was created meanwhile")));
+    }
+    let on = volume.holder.as_ref().map(|holder| format!(" on {holder}")).unwrap_or_default();
+    txn.note(format!("create volume {name}{on}"));
+    txn.event(volume_ref(name), EventReason::Created, format!("created{on}"));
+    stage_volume(txn, volume.clone())
 }
 
 fn uid_of(view: &VolumeView) -> Option<Uid> {

@@ -10,6 +10,7 @@ use admit::volume as admission;
 use api::{
     ClusterState, Error, Result,
     cluster::event::EventReason,
+    project::ProjectId,
     volume::{
         Driver, Volume,
         request::{NewVolume, VolumeSettings},
@@ -20,7 +21,9 @@ use cluster::{Transaction, clock};
 /// Returns an existing volume's record with the declared settings.
 fn with_settings(state: &ClusterState, before: Volume, asked: &NewVolume) -> Result<Volume> {
     let (wanted, own) = (&asked.storage, &before.storage);
-    if (wanted.driver, &wanted.source) != (own.driver, &own.source) {
+    // A declaration that names no driver also describes a local volume with a size limit.
+    let is_limited = wanted.driver == Driver::Dir && own.driver == Driver::Btrfs && own.size.is_some();
+    if (wanted.driver != own.driver && !is_limited) || wanted.source != own.source {
         let source = own.source.as_ref().map(|source| format!(" and the source {source}")).unwrap_or_default();
         return Err(Error::conflict(format!(
             "it exists with the driver {}{source}, which cannot be changed",
@@ -56,11 +59,15 @@ pub fn stage_declared(txn: &mut Transaction, asked: &NewVolume, first_record: Op
     let volume = with_settings(&state, before.clone(), asked)?;
     let elsewhere = volume.holder.as_ref().filter(|holder| asked.server.as_ref().is_some_and(|server| server != *holder));
     let warning = elsewhere.map(|holder| format!("volume {name} stays on {holder}, because a stack does not move data"));
+    let chosen = volume.storage.size.filter(|_| stored.is_none() && asked.storage.size.or(asked.settings.size).is_none());
+    let limit = chosen.map(|size| {
+        format!("volume {name} is limited to {size} under the project's quota; to enlarge it: roost volume grow {name} <size>")
+    });
     if stored.is_none() {
         txn.event(volume_ref(name), EventReason::Created, "created");
     }
     stage_volume(txn, volume)?;
-    Ok(warning.into_iter().collect())
+    Ok(warning.into_iter().chain(limit).collect())
 }
 
 impl Volumes {
@@ -80,9 +87,7 @@ impl Volumes {
             return Ok(None);
         }
         if admission::views_named(&state, name).is_empty() {
-            // A workload may mount the volume already, as long as it has not created it.
-            let unused = ClusterState { jobs: Default::default(), containers: Default::default(), ..state.clone() };
-            let volume = admission::new(&unused, asked, clock::now())?;
+            let volume = admission::new_declared(&state, asked, clock::now())?;
             if !dry_run {
                 self.order(&state, "create", &volume).await?;
             }
@@ -90,7 +95,8 @@ impl Volumes {
         }
         // A mount has created the volume, or an earlier attempt that was interrupted before its commit.
         let mut found = admission::find_or_new_record(&state, name, clock::now())?;
-        if let Some(holder) = found.holder.clone().filter(|_| asked.storage.driver != Driver::Dir) {
+        let has_quota = plan::quota::of(&state, ProjectId::of(name)).storage.is_some();
+        if let Some(holder) = found.holder.clone().filter(|_| asked.storage.driver != Driver::Dir || has_quota) {
             found.storage = self.inspect(&holder, name).await?.storage;
         }
         Ok(Some(found))

@@ -56,7 +56,7 @@ impl Volumes {
     /// Renews the requested leases of the volumes that the calling server still holds at the given epoch, and returns those that
     /// were renewed.
     pub async fn renew(&self, actor: &Actor, mut requested: Epochs) -> Result<Epochs> {
-        let Caller::Server(server) = &actor.caller else { return Err(Error::not_allowed("only an agent may ask this")) };
+        let Caller::Server(server) = &actor.caller else { return Err(Error::not_allowed("only an agent may make this request")) };
         for _ in 0..MAX_ATTEMPTS {
             let cached = self.cluster.cached();
             requested.retain(|name, epoch| {
@@ -91,7 +91,7 @@ impl Volumes {
             Outcome::Early(left) => {
                 let error =
                     Error::conflict(format!("the holder of volume {name} may still be writing: its lease runs for {left} more"));
-                Err(error.hint(format!("if it is up, lose nothing: roost volume move {name} <server>")))
+                Err(error.hint(format!("if that server is up, move the volume without loss: roost volume move {name} <server>")))
             }
         }
     }

@@ -3,16 +3,19 @@
 mod changes;
 mod declared;
 pub mod failover;
+mod import;
 mod moving;
 mod records;
 pub mod shared_storage;
 mod show;
+mod slot_growth;
 mod snapshots;
 mod sync;
 #[cfg(test)]
 mod tests;
 mod tracker;
 
+pub(crate) use changes::stage_created;
 pub use declared::stage_declared;
 pub use moving::VolumeMove;
 pub(crate) use records::stage_state;

@@ -88,9 +88,13 @@ impl Volumes {
     /// Creates the data of a volume that is on no server yet, and makes that server its holder.
     pub async fn bind(&self, volume: &Volume, server: &Name) -> Result<()> {
         self.create_data(volume, server).await?;
+        // The volume may have been enlarged while an earlier attempt created its data.
+        if volume.storage.size.is_some() {
+            self.call_agent::<()>(server, "grow", &create_order(volume)).await?;
+        }
         let bound = self.cluster.transact(&SYSTEM, false, |txn| {
             let state = txn.state();
-            let unbound = state.volumes.get(&volume.name).filter(|volume| volume.holder.is_none());
+            let unbound = state.volumes.get(&volume.name).filter(|now| now.holder.is_none() && now.storage == volume.storage);
             let group = unbound.map(|volume| volume.name.clone()).into_iter().collect();
             stage_state(txn, &plan::storage::volume::relocated(&state, &group, server, Departure::Moved))
         });

@@ -55,7 +55,9 @@ impl SharedStorage {
         let changed = self.cluster.transact(actor, dry_run, |txn| {
             let (name, now) = (&record.name, txn.state());
             if plan::storage::shared::find(&now, name) != plan::storage::shared::find(&state, name) {
-                return Err(Error::conflict(format!("{name} was changed meanwhile")).hint("look at it, and repeat the command"));
+                return Err(Error::conflict(format!("{name} was changed meanwhile"))
+                    .with_reason(api::Reason::Outdated)
+                    .hint("check its current state, and repeat the command"));
             }
             plan::storage::shared::admit(&now, next(&now)?)?;
             stage_record(txn, &record)
@@ -142,7 +144,7 @@ fn stage_record(txn: &mut Transaction, record: &Record) -> Result<()> {
 /// Stages the deletion of the records of the volumes in a share or pool. Their data stays on its disks.
 pub fn stage_delete_volume_records(txn: &mut Transaction, kind: Kind, name: &Name, force: bool) -> Result<()> {
     let state = txn.state();
-    for volume in plan::storage::shared::volumes(&state, name).filter(|_| Kind::SHARED.contains(&kind)) {
+    for volume in plan::storage::shared::volumes(&state, name) {
         if !force && !volume.storage.is_whole_share(&volume.name) {
             return Err(Error::conflict(format!("{} {name} has the volume {}", kind.as_str(), volume.name))
                 .hint("delete its volumes first, or add --force to forget them"));

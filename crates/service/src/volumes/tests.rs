@@ -138,7 +138,7 @@ async fn only_the_leader_renews_a_lease_and_only_for_the_current_holder() {
     assert!(manager.cluster.get(&store_key::for_name(store_key::RENEWALS, &name("s1"))).await.unwrap().is_some());
     assert!(manager.volumes.renew(&holder, at(0)).await.unwrap().is_empty());
     assert!(manager.volumes.renew(&other, at(1)).await.unwrap().is_empty());
-    assert_eq!(manager.volumes.renew(&Actor::ROOT, at(1)).await.unwrap_err().message, "only an agent may ask this");
+    assert_eq!(manager.volumes.renew(&Actor::ROOT, at(1)).await.unwrap_err().message, "only an agent may make this request");
     let _successor = Manager::open(store).await;
     assert_eq!(manager.volumes.renew(&holder, at(1)).await.unwrap_err().kind, Kind::Unreachable);
 }

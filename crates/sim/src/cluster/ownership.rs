@@ -99,7 +99,18 @@ mod tests {
     fn placed(id: u64, server: &str, address: &str) -> Vec<Placement> {
         let (id, server, address) = (api::InstanceId(id), server.parse().unwrap(), address.parse().unwrap());
         let (placed, reason, leases) = (api::Timestamp(0), api::plan::ServerChoice::Requested.into(), Vec::new());
-        vec![Placement { id, slot: 1, server, address, revision: 1, wanted: Wanted::Run, placed, reason, leases }]
+        vec![Placement {
+            id,
+            slot: 1,
+            server,
+            address,
+            revision: 1,
+            wanted: Wanted::Run,
+            placed,
+            reason,
+            leases,
+            power: Default::default(),
+        }]
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     os::{self, Machine, network},
-    stand_ins::{backup_worker, database::DatabaseRuntime, shared_storage::UnmountedStorage},
+    stand_ins::{backup_worker, btrfs, database::DatabaseRuntime, shared_storage::UnmountedStorage},
 };
 use api::{
     Bytes, Cpu, Name,
@@ -19,7 +19,6 @@ use api::{
     network::connectivity::{ConnectivityProbe, Outcome, ProbeKind},
     path::{AGENT_PORT, MANAGER_PORT},
     spec::ContainerKind,
-    volume::Driver,
 };
 use control::provider::Providers;
 use driver::{
@@ -71,6 +70,7 @@ pub fn facts() -> ServerFacts {
             "projects",
             "policies",
             api::spec::EXTENDED_PODS,
+            api::spec::ImageMount::FEATURE,
         ]
         .map(str::to_owned)
         .into(),
@@ -123,7 +123,7 @@ impl Fakes {
             ports: self.ports.clone(),
             images: self.images.clone(),
             content: self.images.clone(),
-            volumes: storage::local().into_iter().filter(|driver| driver.driver() == Driver::Dir).collect(),
+            volumes: btrfs::local_drivers(),
             builder: self.builder.clone(),
             backup_worker: backup_worker::start,
             names: Arc::new(move |assignment| drop(names.send_replace(Arc::clone(&assignment.names)))),

@@ -2,5 +2,6 @@
 //! the real programs, and keep real data.
 
 pub mod backup_worker;
+pub mod btrfs;
 pub mod database;
 pub mod shared_storage;

@@ -131,7 +131,7 @@ fn execute(operation: Operation) -> io::Result<Value> {
 fn lay_out(root: &Path, set: &str, done: &Path) -> io::Result<()> {
     let reached = xattr::get(root, "trusted.glusterfs.pathinfo")?.unwrap_or_default();
     if !String::from_utf8_lossy(&reached).contains(&format!(":{set}>")) {
-        return Err(io::Error::other("the mount does not reach the new set yet"));
+        return Err(io::Error::other("the mount is not connected to the pool's new parts yet"));
     }
     lay_out_tree(&root.join(VOLUMES))?;
     fs::write(done, "")

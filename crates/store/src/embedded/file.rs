@@ -54,7 +54,7 @@ pub(super) fn open(path: &Path) -> Result<Opened> {
         create(path).map_err(&failed)?;
     }
     let database = open_database(path, false).map_err(&failed)?;
-    let [format, history, revision] = numbers(&database).map_err(|e| failed(format!("is not a store of ours: {e}")))?;
+    let [format, history, revision] = numbers(&database).map_err(|e| failed(format!("is not a Roost store: {e}")))?;
     if format > FILE_FORMAT {
         return Err(StoreError::Format { path: path.display().to_string(), found: format, known: FILE_FORMAT });
     }

@@ -62,7 +62,7 @@ fn what_is_no_store_is_refused_and_left_alone() {
 
     let other = directory.path().join("other");
     drop(Database::create(&other).unwrap());
-    assert!(refusal(&other).starts_with(&io(&other, "is not a store of ours")), "{}", refusal(&other));
+    assert!(refusal(&other).starts_with(&io(&other, "is not a Roost store")), "{}", refusal(&other));
 }
 
 #[test]

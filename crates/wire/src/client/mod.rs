@@ -295,7 +295,7 @@ impl Client {
             let name = HeaderName::try_from(*name).map_err(|_| bad())?;
             request.headers_mut().insert(name, HeaderValue::try_from(value).map_err(|_| bad())?);
         }
-        Ok(Lines::new(self.stream(&call, request).await?.into_body(), call))
+        Ok(Lines::new(self.stream(&call, request).await?, call))
     }
 
     /// Uploads a stream of bytes, and returns the NDJSON response.
@@ -307,7 +307,7 @@ impl Client {
     ) -> Result<Lines<T>> {
         let call = self.call(method, path);
         let request = self.binary_request(&call, body)?;
-        Ok(Lines::new(self.stream(&call, request).await?.into_body(), call))
+        Ok(Lines::new(self.stream(&call, request).await?, call))
     }
 
     /// Downloads a stream of bytes with `GET`.

@@ -28,12 +28,23 @@ pub struct Lines<T> {
     buffer: LineBuffer,
     call: Call,
     ended: bool,
+    /// The id of the operation that the request has started, if the response names one.
+    pub operation: Option<String>,
     values: PhantomData<fn() -> T>,
 }
 
 impl<T: DeserializeOwned> Lines<T> {
-    pub(crate) fn new(body: Incoming, call: Call) -> Self {
-        Self { body: BodyDataStream::new(body), buffer: LineBuffer::new(LINE_MAX), call, ended: false, values: PhantomData }
+    pub(crate) fn new(response: http::Response<Incoming>, call: Call) -> Self {
+        let operation =
+            response.headers().get(model::stream::OPERATION_HEADER).and_then(|id| id.to_str().ok()).map(str::to_owned);
+        Self {
+            body: BodyDataStream::new(response.into_body()),
+            operation,
+            buffer: LineBuffer::new(LINE_MAX),
+            call,
+            ended: false,
+            values: PhantomData,
+        }
     }
 
     /// The next value; `None` when the server has ended the stream. Cancel safe.

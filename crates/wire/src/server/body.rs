@@ -11,6 +11,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use model::{
     Error, Result,
     image::registry::{OciError, OciErrorBody},
+    reader::Reader,
     spec::limits::REQUEST_BODY,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -25,12 +26,26 @@ const MAX_BATCH_LINES: usize = 256;
 const MAX_BATCH_ROWS: usize = 1000;
 const NDJSON: HeaderValue = HeaderValue::from_static("application/x-ndjson");
 
-/// A JSON response. Unlike axum's, it uses the same serializer as all other code (see [`model::json`]).
+tokio::task_local! {
+    static READER: Reader;
+}
+
+/// Runs a handler whose responses are for `reader`. A stream keeps that reader after the handler has returned.
+pub async fn with_reader(reader: Reader, handler: impl Future<Output = Response>) -> Response {
+    READER.scope(reader, handler).await
+}
+
+/// Returns the reader of the current request. The APIs that only Roost's own processes call do not set one.
+pub fn reader() -> Reader {
+    READER.try_with(|reader| *reader).unwrap_or(Reader::TRUSTED)
+}
+
+/// A JSON response, which is encoded for the request's [`reader`].
 pub struct Json<T>(pub T);
 
 impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
-        json_response(serde_json::to_vec(&self.0))
+        json_response(reader().to_vec(&self.0))
     }
 }
 
@@ -140,37 +155,41 @@ pub fn receiver_stream<T>(receiver: mpsc::Receiver<T>) -> impl Stream<Item = T> 
 
 /// Returns a response with one JSON array. The rows of a long array are built and encoded only as fast as the client reads them.
 pub fn json_array<T: Serialize + Send + 'static>(rows: impl Iterator<Item = T> + Send + 'static) -> Response {
-    let mut rows = rows.fuse();
+    let (mut rows, reader) = (rows.fuse(), reader());
     let first: Vec<T> = rows.by_ref().take(MAX_BATCH_ROWS).collect();
     if first.len() < MAX_BATCH_ROWS {
         return Json(first).into_response();
     }
-    let chunks =
-        futures_util::stream::iter(first.into_iter().chain(rows).enumerate()).chunks(MAX_BATCH_ROWS).then(|rows| async {
+    let chunks = futures_util::stream::iter(first.into_iter().chain(rows).enumerate()).chunks(MAX_BATCH_ROWS).then(
+        move |rows| async move {
             tokio::task::yield_now().await;
             rows.into_iter().try_fold(Vec::new(), |mut chunk, (index, row)| {
                 chunk.push(if index == 0 { b'[' } else { b',' });
-                serde_json::to_writer(&mut chunk, &row).map(|()| chunk)
+                chunk.extend(reader.to_vec(&row)?);
+                serde_json::Result::Ok(chunk)
             })
-        });
+        },
+    );
     let body = axum::body::Body::from_stream(chunks.chain(futures_util::stream::iter([Ok(b"]".to_vec())])));
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
 /// Returns a response that streams each value as one line of JSON.
 pub fn ndjson<T: Serialize + Send + 'static>(stream: impl Stream<Item = T> + Send + 'static) -> Response {
-    batched_response(stream.map(|value| line(&value)))
+    let reader = reader();
+    batched_response(stream.map(move |value| line(reader, &value)))
 }
 
 /// Like [`ndjson`], but an error ends the stream. The client's [`crate::client::Lines`] returns that error unchanged.
 pub fn ndjson_results<T: Serialize + Send + 'static>(stream: impl Stream<Item = Result<T>> + Send + 'static) -> Response {
-    let lines = stream.scan(false, |failed, value| {
+    let reader = reader();
+    let lines = stream.scan(false, move |failed, value| {
         let line = match value {
             _ if *failed => None,
-            Ok(value) => Some(line(&value)),
+            Ok(value) => Some(line(reader, &value)),
             Err(error) => {
                 *failed = true;
-                Some(line(&error))
+                Some(line(reader, &error))
             }
         };
         std::future::ready(line)
@@ -187,8 +206,8 @@ fn batched_response(lines: impl Stream<Item = Result<Bytes, serde_json::Error>> 
     ([(header::CONTENT_TYPE, NDJSON)], axum::body::Body::from_stream(together)).into_response()
 }
 
-fn line<T: Serialize>(value: &T) -> Result<Bytes, serde_json::Error> {
-    let mut line = serde_json::to_vec(value)?;
+fn line<T: Serialize>(reader: Reader, value: &T) -> Result<Bytes, serde_json::Error> {
+    let mut line = reader.to_vec(value)?;
     line.push(b'\n');
     Ok(line.into())
 }

@@ -14,7 +14,7 @@ mod upgrade;
 pub use crate::{connection::io::Upgraded, transport::Listener};
 pub(crate) use anonymous::connect_in_process;
 pub use anonymous::serve_browsers;
-pub use body::{ApiError, Body, Json, RegistryError, json_array, ndjson, ndjson_results, receiver_stream};
+pub use body::{ApiError, Body, Json, RegistryError, json_array, ndjson, ndjson_results, reader, receiver_stream, with_reader};
 pub use breaker::Breaker;
 pub use certificate::Certificate;
 pub use pod_socket::PodSocket;
@@ -125,9 +125,8 @@ pub async fn bind(address: SocketAddr) -> Result<Listener> {
 
 pub(crate) fn cannot_listen(address: &str, error: &io::Error) -> Error {
     match error.kind() {
-        io::ErrorKind::AddrInUse => {
-            Error::conflict(format!("cannot listen at {address}: another program does")).hint("is roost running here already?")
-        }
+        io::ErrorKind::AddrInUse => Error::conflict(format!("cannot listen at {address}: another program uses that port"))
+            .hint("is roost running here already?"),
         io::ErrorKind::AddrNotAvailable => Error::usage(format!("cannot listen at {address}: this machine has no such address")),
         _ => Error::failed(format!("cannot listen at {address}: {error}")),
     }

@@ -34,7 +34,8 @@ pub fn take_upgrade(parts: &mut Parts) -> Option<BoxFuture<'static, Result<Upgra
     let place = parts.extensions.get::<ConnectionPermit>().cloned();
     let pending = parts.extensions.remove::<OnUpgrade>()?;
     let stream = async move {
-        let io = pending.await.map_err(|e| Error::unreachable(format!("the caller was gone before the stream began: {e}")))?;
+        let io =
+            pending.await.map_err(|e| Error::unreachable(format!("the client disconnected before the stream began: {e}")))?;
         Ok(Upgraded::new(io, place.map(|place| place as Arc<dyn Any + Send + Sync>)))
     };
     Some(Box::pin(stream))

@@ -91,7 +91,10 @@ async fn the_server_asked_for_must_be_the_one_that_answers() {
     let wrong = Client::tls_to(cluster.address, &identity, &name("s3")).unwrap();
     let error = get_principal(&wrong).await.unwrap_err();
     assert_eq!(error.kind, Kind::Unreachable);
-    assert_eq!(error.message, format!("server at {} is another one: it is server s1, not server s3", cluster.address));
+    assert_eq!(
+        error.message,
+        format!("server at {} has an unexpected identity: it is server s1, not server s3", cluster.address)
+    );
 }
 
 #[tokio::test]
@@ -156,5 +159,8 @@ async fn a_port_that_is_taken_is_named() {
     let taken = server::bind(loopback()).await.unwrap();
     let address = taken.local_addr().unwrap();
     let error = server::bind(address).await.unwrap_err();
-    assert_eq!((error.kind, error.message), (Kind::Conflict, format!("cannot listen at {address}: another program does")));
+    assert_eq!(
+        (error.kind, error.message),
+        (Kind::Conflict, format!("cannot listen at {address}: another program uses that port"))
+    );
 }

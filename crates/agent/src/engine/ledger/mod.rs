@@ -139,7 +139,7 @@ impl PodRecord {
     pub fn mask_exit(&self, status: Option<PodStatus>) -> Option<PodStatus> {
         status.map(|status| match status.state {
             PodState::Stopped if self.interrupted => {
-                PodStatus { exit_code: None, message: None, turns: BTreeMap::new(), ..status }
+                PodStatus { exit_code: None, oom_killed: false, message: None, turns: BTreeMap::new(), ..status }
             }
             _ => status,
         })

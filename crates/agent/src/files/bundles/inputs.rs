@@ -8,7 +8,7 @@ use driver::DriverError;
 use model::{
     InstanceId, Name,
     assignment::{Assignment, ProjectedContent, ProjectedText, vservices::VserviceTable},
-    primitives::bundle::{self, Entries, WAITING_PREFIX},
+    primitives::bundle::{self, Entries},
     project::ProjectId,
     spec::{BundleMount, BundleRef, InstanceFact, instance_uid},
 };
@@ -135,7 +135,8 @@ fn decode(source: &BundleRef, text: &ProjectedText, keys: &Keys) -> Result<Entri
 /// Returns the error with which a pod waits until a bundle is created or corrected.
 pub fn waiting(source: &BundleRef, problem: &str) -> DriverError {
     let (kind, name) = source.resource();
-    DriverError::retryable(format!("{WAITING_PREFIX}{} {} {problem}", kind.as_str(), model::project::local_name(name.as_str())))
+    let message = format!("waits for a bundle: {} {} {problem}", kind.as_str(), model::project::local_name(name.as_str()));
+    DriverError { is_waiting: true, ..DriverError::retryable(message) }
 }
 
 #[cfg(test)]

@@ -18,7 +18,6 @@ use model::{
     InstanceId,
     assignment::Assignment,
     collections::CollectMap as _,
-    primitives::bundle::waiting_reason,
     spec::{BundleMount, ContainerTemplate, PodTemplate},
 };
 use std::path::{Path, PathBuf};
@@ -78,7 +77,7 @@ impl PodBundles {
         let mut reader = Reader::new(&self.inputs, keys);
         for (place, mount) in &self.mounts {
             let files = match directory::files(mount, &mut reader) {
-                Err(error) if waiting_reason(&error.message).is_some() => continue,
+                Err(error) if error.is_waiting => continue,
                 other => other?,
             };
             directory::write(place, mount, &files, self.inputs.fingerprint(mount))

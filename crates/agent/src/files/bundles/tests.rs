@@ -64,9 +64,9 @@ async fn a_pod_waits_for_its_bundle_and_then_gets_its_variables() {
     ]);
     let setup = Setup::new(json!({"variables": variables, "command": ["serve", "$(N)"], "expand_command": true})).await;
     setup.assign(1, None).await;
-    assert_eq!(bundle::waiting_reason(&setup.message()), Some("secret app does not exist"));
+    assert_eq!(setup.message(), "waits for a bundle: secret app does not exist");
     setup.assign(2, Some("a=1")).await;
-    assert_eq!(bundle::waiting_reason(&setup.message()), Some("secret app has no key b"));
+    assert_eq!(setup.message(), "waits for a bundle: secret app has no key b");
     setup.assign(3, Some("a=1 b=2")).await;
     assert_eq!(setup.agent.wait_for_phase(POD_ID, Phase::Running).await.restarts, 0);
     let (run, _) = setup.bed.runtime.pods().remove(&POD_ID).unwrap();

@@ -234,7 +234,7 @@ struct LocalOnly;
 
 impl BlobSource for LocalOnly {
     fn open(&self, _image: &str, digest: &str) -> driver::Result<Box<dyn Read + Send>> {
-        Err(DriverError::fatal(format!("{digest} is not here")))
+        Err(DriverError::fatal(format!("{digest} is not on this server")))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     engine::context::AgentContext,
-    http_api::{AppState, file_copy, images},
+    http_api::{ApiQuery, AppState, file_copy, images},
 };
 use axum::{body::Body, extract::State, response::Response};
 use driver::{DriverError, image::BlobSource};
@@ -12,10 +12,10 @@ use wire::server::ApiError;
 
 /// Handles `POST /v1/images:build`. The body is an archive as described in `model::image::build`. The new image is returned with a
 /// placeholder name, and the caller assigns its cluster-wide name.
-pub async fn build(State(ctx): AppState, body: Body) -> Result<Response, ApiError> {
+pub async fn build(State(ctx): AppState, ApiQuery(query): ApiQuery<images::TaskQuery>, body: Body) -> Result<Response, ApiError> {
     let mut archive = file_copy::body_reader(&ctx.scope, body);
     let (source, shared) = (source(&ctx), Arc::clone(&ctx));
-    images::stream_cancellable_task(&ctx, &ctx.image_tasks, move |progress, given_up| {
+    images::stream_resumable_task(&ctx, query, move |progress, given_up| {
         let image = shared.drivers.builder.build(&mut archive, source.as_ref(), progress, given_up)?;
         let record = images::register_image(&shared, "build".to_owned(), image);
         Ok(ImageProgress::Done { image: Box::new(record) })
@@ -33,6 +33,6 @@ struct NoPeers;
 
 impl BlobSource for NoPeers {
     fn open(&self, _image: &str, digest: &str) -> driver::Result<Box<dyn Read + Send>> {
-        Err(DriverError::retryable(format!("{digest} is not here, and no other server is known yet")))
+        Err(DriverError::retryable(format!("{digest} is not on this server, and no other server is known yet")))
     }
 }

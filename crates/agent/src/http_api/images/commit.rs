@@ -23,11 +23,16 @@ use std::{
 use wire::server::{ApiError, Body, Json};
 
 /// Handles `POST …/commit`. The new image is returned with its digest as its name, and the caller assigns its cluster-wide name.
-pub async fn commit(State(ctx): AppState, Instance(id): Instance, Body(order): Body<CommitOrder>) -> Result<Response, ApiError> {
+pub async fn commit(
+    State(ctx): AppState,
+    Instance(id): Instance,
+    ApiQuery(query): ApiQuery<images::TaskQuery>,
+    Body(order): Body<CommitOrder>,
+) -> Result<Response, ApiError> {
     let container = crate::http_api::select_container(&ctx, id, order.container.clone())?;
     let (base, source) = base_image(&ctx, id, &container)?;
     let engine = Arc::clone(&ctx);
-    images::create_image(ctx, id.to_string(), move |images, progress| {
+    let task = images::image_task(&ctx, id.to_string(), move |images, progress| {
         // A container that has never started may not have its image on this server yet.
         images.ensure(&base, source.as_ref(), progress)?;
         let failed = |error: Error| DriverError::retryable(error.message);
@@ -43,7 +48,8 @@ pub async fn commit(State(ctx): AppState, Instance(id): Instance, Body(order): B
             hold.freeze().map_err(failed)?;
         }
         commit()
-    })
+    });
+    images::stream_resumable_task(&ctx, query, |progress, _| task(progress))
 }
 
 /// The paths that Roost writes or mounts in every container.

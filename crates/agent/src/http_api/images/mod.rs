@@ -209,6 +209,45 @@ pub fn stream_cancellable_task<F>(ctx: &Arc<AgentContext>, permits: &Arc<Semapho
 where
     F: FnOnce(Progress<'_>, IsCancelled<'_>) -> Result<ImageProgress> + Send + 'static,
 {
+    Ok(ndjson(receiver_stream(start_task(ctx, permits, work))))
+}
+
+/// The query that names the operation that a task belongs to.
+#[derive(Deserialize)]
+pub struct TaskQuery {
+    operation: Option<String>,
+}
+
+/// Like [`stream_cancellable_task`], but the task of an operation outlasts its connection, and is started only once.
+fn stream_resumable_task<F>(ctx: &Arc<AgentContext>, query: TaskQuery, work: F) -> Result<Response, ApiError>
+where
+    F: FnOnce(Progress<'_>, IsCancelled<'_>) -> Result<ImageProgress> + Send + 'static,
+{
+    let Some(id) = query.operation else { return stream_cancellable_task(ctx, &ctx.image_tasks, work) };
+    ctx.resumable_tasks.start(&ctx.scope, &id, || start_task(ctx, &ctx.image_tasks, work));
+    attach(ctx, &id)
+}
+
+fn attach(ctx: &AgentContext, id: &str) -> Result<Response, ApiError> {
+    let missing = || Error::not_found(format!("server {} has no task of operation {id}", ctx.server));
+    Ok(ndjson(receiver_stream(ctx.resumable_tasks.attach(id).ok_or_else(missing)?)))
+}
+
+/// Handles `GET /v1/images:task?operation=`: streams the further progress and the result of a task.
+pub async fn attach_task(State(ctx): AppState, ApiQuery(query): ApiQuery<TaskQuery>) -> Result<Response, ApiError> {
+    attach(&ctx, &query.operation.unwrap_or_default())
+}
+
+/// Handles `DELETE /v1/images:task?operation=`: cancels a task, if it exists.
+pub async fn cancel_task(State(ctx): AppState, ApiQuery(query): ApiQuery<TaskQuery>) -> Json<()> {
+    ctx.resumable_tasks.cancel(&query.operation.unwrap_or_default());
+    Json(())
+}
+
+fn start_task<F>(ctx: &AgentContext, permits: &Arc<Semaphore>, work: F) -> mpsc::Receiver<ImageProgress>
+where
+    F: FnOnce(Progress<'_>, IsCancelled<'_>) -> Result<ImageProgress> + Send + 'static,
+{
     let (sender, receiver) = mpsc::channel(PROGRESS_QUEUE_LEN);
     let (places, content) = (Arc::clone(permits), Arc::clone(&ctx.content));
     ctx.scope.job(async move {
@@ -226,7 +265,7 @@ where
         let line = done.unwrap_or_else(|crashed| Err(Error::failed(crashed)));
         let _ = last.send(line.unwrap_or_else(|error| ImageProgress::Failed { error })).await;
     });
-    Ok(ndjson(receiver_stream(receiver)))
+    receiver
 }
 
 /// A permit for an image task, with a read lock that prevents the removal of content.
@@ -354,8 +393,7 @@ async fn unlist_images(ctx: &Arc<AgentContext>, kept: Vec<String>, lock: OwnedRw
 fn require_unused(ctx: &AgentContext, digest: &str) -> Result<()> {
     let state = ctx.lock();
     let Some(assignment) = state.assignment.as_ref() else { return Ok(()) };
-    let needs =
-        |template: &model::spec::PodTemplate| template.containers.iter().any(|c| c.image.digest.as_deref() == Some(digest));
+    let needs = |template: &model::spec::PodTemplate| template.images().any(|used| used.digest.as_deref() == Some(digest));
     let user =
         assignment.pods.values().find(|pod| assignment.templates.get(&pod.template).is_some_and(|template| needs(template)));
     user.map_or(Ok(()), |pod| Err(Error::conflict(format!("{digest} is needed by {} on this server", pod.display))))

@@ -135,7 +135,7 @@ impl LocalState {
         all.dedup_by_key(|one| one.view.slot);
         if all.len() > 1 {
             let names: Vec<_> = all.iter().take(10).map(|one| one.view.name.as_str()).collect();
-            let error = Error::usage(format!("{target} has {} instances on this server: say which", all.len()));
+            let error = Error::usage(format!("{target} has {} instances on this server: name one of them", all.len()));
             return Err(error.hint(format!("one of {}", names.join(", "))));
         }
         all.pop().and_then(|one| Some((one.view.id?, one))).ok_or_else(|| self.not_here(&target.to_string()))

@@ -34,7 +34,7 @@ async fn blobs_for_other_servers_and_a_pull_from_a_server_that_has_it() {
     });
     let (fetched, error) = fetched.await.unwrap();
     assert_eq!(fetched, content);
-    assert!(error.retryable && error.message.contains("sha256:00 is not here"), "{error}");
+    assert!(error.retryable && error.message.contains("sha256:00 is not on this server"), "{error}");
 }
 
 fn blob_sources(options: &crate::Options) -> crate::engine::context::BlobSourceFactory {

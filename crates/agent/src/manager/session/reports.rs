@@ -49,7 +49,7 @@ pub async fn send(engine: &Engine, client: &Client, deltas: bool) -> Result<std:
         }
         tokio::select! {
             changed = wakes.changed() => {
-                changed.map_err(|_| Error::failed("the engine is gone"))?;
+                changed.map_err(|_| Error::failed("the agent's engine has stopped"))?;
                 tokio::time::sleep(REPORT_DEBOUNCE).await;
             }
             () = tokio::time::sleep_until(due) => {}

@@ -13,7 +13,7 @@ use model::{
     assignment::{NetworkAssignment, PodAssignment},
     image::{ImageConfig, LocalImage},
     primitives::name::InstanceId,
-    spec::{ContainerKind, ContainerTemplate, Limits, Mount, PodTemplate},
+    spec::{ContainerKind, ContainerTemplate, ImageMount, Limits, Mount, PodTemplate},
 };
 use std::{
     collections::BTreeMap,
@@ -69,7 +69,7 @@ pub fn pod_run(template: &PodTemplate, images: &LocalImages, place: &PodContext<
 
 /// Returns the distinct digests of the images that a template needs.
 pub fn digests(template: &PodTemplate) -> Vec<String> {
-    let mut digests: Vec<String> = template.containers.iter().filter_map(|c| c.image.digest.clone()).collect();
+    let mut digests: Vec<String> = template.images().filter_map(|used| used.digest.clone()).collect();
     digests.sort();
     digests.dedup();
     digests
@@ -99,6 +99,7 @@ fn container_run(
         mounts: {
             let own = template.mounts.iter().map(|mount| mount_run(mount, place.volumes));
             let own = own.chain(crate::files::bundles::mounts(template, place.projected_dir));
+            let own = own.chain(image_mounts(template, images)?);
             let socket = template.identity.then(|| crate::identity::sockets::mount(place.projected_dir));
             own.chain(projected::mounts(template, place.projected_dir)).chain(socket).collect()
         },
@@ -140,11 +141,21 @@ fn journal(template: &ContainerTemplate, place: &PodContext<'_>) -> Vec<(String,
     fields.into_iter().chain(job).map(|(field, value)| (field.to_owned(), value.to_owned())).collect()
 }
 
+fn image_mounts(template: &ContainerTemplate, images: &LocalImages) -> Result<Vec<MountRun>, String> {
+    let resolve = |ImageMount { image, target }: &ImageMount| -> Result<MountRun, String> {
+        let layer = image.digest.as_ref().and_then(|digest| images.get(digest)?.layers.last());
+        let source = layer.cloned().ok_or_else(|| format!("image {} has no files on this server", image.name))?;
+        Ok(MountRun { source, subpath: Some(ImageMount::CONTENT.into()), target: target.clone(), read_only: true })
+    };
+    template.image_mounts.iter().map(resolve).collect()
+}
+
 fn image_of<'a>(template: &ContainerTemplate, images: &'a LocalImages) -> Result<&'a LocalImage, String> {
     let name = &template.image.name;
     let digest = template.image.digest.as_ref();
-    let digest =
-        digest.ok_or_else(|| format!("image {name} of container {} has no digest: admission gives it one", template.name))?;
+    let digest = digest.ok_or_else(|| {
+        format!("image {name} of container {} has no digest, although the manager should have set one", template.name)
+    })?;
     images.get(digest).map(Arc::as_ref).ok_or_else(|| format!("image {name} ({digest}) is not on this server"))
 }
 

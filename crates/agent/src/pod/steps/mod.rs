@@ -305,7 +305,7 @@ fn restart_step(told: Desired<'_>, observed: &Observed<'_>, restart: bool) -> St
         _ if asked => start_step(told, observed),
         _ if observed.record.failed.is_some() => Step::Idle,
         _ if told.is_job() && !told.template.restart_in_place && observed.failures >= MAX_JOB_START_FAILURES => {
-            Step::Fail(format!("given up after {} starts in a row that did not last", observed.failures))
+            Step::Fail(format!("given up after {} starts in a row that failed or exited early", observed.failures))
         }
         Some(left) if !observed.record.starting => Step::Wait(left),
         _ => start_step(told, observed),

@@ -210,7 +210,7 @@ fn a_jobs_instance_gives_up_and_a_container_does_not() {
         })
         .0
     };
-    assert_eq!(lost("web/3"), Step::Fail("given up after 3 starts in a row that did not last".to_owned()));
+    assert_eq!(lost("web/3"), Step::Fail("given up after 3 starts in a row that failed or exited early".to_owned()));
     assert_eq!(lost("c1"), Step::Run);
     let failed = case(|c| {
         c.pod.display = "web/3".to_owned();

@@ -69,6 +69,12 @@ pub struct AppImageRequest {
     /// The source of the image. Default: the upstream image, or packages if that image cannot be pulled.
     #[serde(default)]
     pub from: Option<Origin>,
+    /// The job that will run the image. If it exists, the source of its image is kept. The response then ends with `chosen`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<Name>,
+    /// Whether another app needs this one. A request for packages then applies only if this app has some.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dependency: bool,
     /// The Debian release whose packages are used. Default: bookworm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
@@ -101,6 +107,8 @@ pub enum GetProgress {
         /// The progress of the pull or build.
         progress: ImageProgress,
     },
+    /// The source of the image, which ends the response to a request for an image that names a job or is a dry run.
+    Chosen(Origin),
     /// An informational message for the user.
     Note(String),
     /// The app's containers are about to be created.

@@ -4,9 +4,12 @@ mod get;
 
 pub use get::{AppImageRequest, GetProgress, GetRequest, InstalledApp, Origin};
 
-use crate::primitives::{
-    name::Name,
-    quantity::{Span, Timestamp},
+use crate::{
+    primitives::{
+        name::Name,
+        quantity::{Span, Timestamp},
+    },
+    reader::content,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -68,7 +71,7 @@ pub struct AppPart {
     #[serde(default)]
     pub volumes: BTreeMap<String, String>,
     /// The values of non-secret settings, as the user supplied them.
-    #[serde(default)]
+    #[serde(default, serialize_with = "content::sensitive")]
     pub settings: BTreeMap<String, String>,
     /// The values of secret settings, supplied or generated. Lists omit them.
     #[serde(default)]

@@ -32,6 +32,7 @@ pub struct PlacementIndex {
     networks: OrdMap<Name, Leases>,
     draining: OrdMap<InstanceId, Arc<Placed>>,
     claimants: OrdSet<WorkloadId>,
+    keepers: OrdMap<Ipv4Addr, BTreeSet<Name>>,
     count: usize,
 }
 
@@ -69,6 +70,16 @@ impl PlacementIndex {
         let keys = (range.network(), InstanceId(0))..=(range.broadcast(), InstanceId(u64::MAX));
         let found = self.networks.get(network).map(|leases| leases.range(keys)).into_iter().flatten();
         found.map(|((address, _), placed)| (*address, placed.as_ref())).inspect(|_| visits::add(1))
+    }
+
+    /// Returns the jobs that keep an address or ask for it, whether or not one of their instances has it.
+    pub fn keepers(&self, address: Ipv4Addr) -> impl Iterator<Item = &Name> {
+        self.keepers.get(&address).into_iter().flatten()
+    }
+
+    /// Returns how many addresses within `range` have [`Self::keepers`].
+    pub fn kept_count(&self, range: Ipv4Net) -> usize {
+        self.keepers.range(range.network()..=range.broadcast()).count()
     }
 
     /// Returns the instances that drain.
@@ -115,6 +126,9 @@ impl PlacementIndex {
                 let (memory, cpu) = reservation(placement);
                 Arc::new(Placed { workload: workload.clone(), placement: placement.clone(), spec: spec.clone(), memory, cpu })
             }));
+            if let Some(job) = workload.job() {
+                self.update_keepers(job, &old.kept_addresses(job), &new.kept_addresses(job));
+            }
             match spec.as_ref().is_some_and(WorkloadSpec::has_claims) {
                 true => self.claimants.insert(workload),
                 false => self.claimants.remove(&workload),
@@ -122,6 +136,17 @@ impl PlacementIndex {
         }
         added.into_iter().for_each(|placed| self.insert(placed));
         self.sources = new;
+    }
+
+    fn update_keepers(&mut self, job: &Name, old: &BTreeSet<Ipv4Addr>, new: &BTreeSet<Ipv4Addr>) {
+        for address in old.difference(new) {
+            if self.keepers.get_mut(address).is_some_and(|jobs| jobs.remove(job) && jobs.is_empty()) {
+                self.keepers.remove(address);
+            }
+        }
+        for address in new.difference(old) {
+            self.keepers.entry(*address).or_default().insert(job.clone());
+        }
     }
 
     fn insert(&mut self, placed: Arc<Placed>) {

@@ -8,7 +8,7 @@ use crate::{
     spec::{ContainerSpec, JobSpec},
 };
 use imbl::OrdMap;
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
 
 /// The specs and plans of all workloads. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +33,12 @@ impl Sources {
             WorkloadId::Job(name) => self.jobs.get(name).cloned().map(WorkloadSpec::Job),
             WorkloadId::Container(name) => self.containers.get(name).cloned().map(WorkloadSpec::Container),
         }
+    }
+
+    /// Returns the addresses that a job keeps from its instances, or asks for.
+    pub fn kept_addresses(&self, job: &Name) -> BTreeSet<Ipv4Addr> {
+        let asked = self.jobs.get(job).into_iter().flat_map(|spec| &spec.template.attachments).filter_map(|one| one.address);
+        self.job_plans.get(job).into_iter().flat_map(|plan| plan.addresses.keys().copied()).chain(asked).collect()
     }
 
     /// Returns a workload's placements, and which of them have finished.

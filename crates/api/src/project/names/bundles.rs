@@ -1,6 +1,6 @@
 //! The names in variables and bundle mounts.
 
-use super::{NameAction, ObjectNames, check_text};
+use super::{NameAction, ObjectNames};
 use crate::{
     Result,
     spec::{BundleMount, BundleRef, BundleSource, Variable},
@@ -17,8 +17,7 @@ impl ObjectNames for Variable {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
         match self {
             Self::Key { bundle, .. } | Self::Bundle { bundle, .. } => bundle.visit_names(action),
-            Self::Text { value, .. } => check_text(value, action),
-            Self::Fact { .. } | Self::Vservices => Ok(()),
+            Self::Text { .. } | Self::Fact { .. } | Self::Vservices => Ok(()),
         }
     }
 }
@@ -27,8 +26,7 @@ impl ObjectNames for BundleMount {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
         self.sources.iter_mut().try_for_each(|source| match source {
             BundleSource::Keys { bundle, .. } => bundle.visit_names(action),
-            BundleSource::Text { text, .. } => check_text(text, action),
-            BundleSource::Fact { .. } => Ok(()),
+            BundleSource::Text { .. } | BundleSource::Fact { .. } => Ok(()),
         })
     }
 }

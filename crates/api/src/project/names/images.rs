@@ -56,7 +56,9 @@ impl ObjectNames for BuildRequest {
             registries: _,
             images: _,
             project: _,
+            stack: _,
             confined: _,
+            sequential: _,
             egress: _,
         } = self;
         name.visit_names(action)

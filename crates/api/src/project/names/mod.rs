@@ -5,7 +5,7 @@ mod images;
 mod resources;
 mod workloads;
 
-use super::{PREFIX_LEN, ProjectId, ProjectScope, local_name};
+use super::{ProjectId, ProjectScope, local_name};
 use crate::{Error, Name, Result, Target};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -92,18 +92,6 @@ impl<T: ObjectNames + Clone> ObjectNames for Arc<T> {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
         Self::make_mut(self).visit_names(action)
     }
-}
-
-/// Refuses users' text in a project's request if it contains a project's prefix, which responses would remove or mask.
-fn check_text<T: serde::Serialize>(value: &T, action: NameAction) -> Result<()> {
-    if !matches!(action, NameAction::Qualify(project) if !project.is_default()) {
-        return Ok(());
-    }
-    let json = serde_json::to_vec(value).map_err(|error| Error::usage(error.to_string()))?;
-    json.windows(PREFIX_LEN).find_map(ProjectId::from_prefix).map_or(Ok(()), |_| {
-        let error = Error::usage("text that contains 0p, six hex digits and -- is reserved for projects");
-        Err(error.hint("name an object without its project's prefix, or put the text into a secret"))
-    })
 }
 
 /// Applies `action` to the keys of a map.

@@ -1,6 +1,6 @@
 //! The names in resources, and in requests about stacks, apps, launches and backups.
 
-use super::{NameAction, ObjectNames, check_text, visit_keys};
+use super::{NameAction, ObjectNames, visit_keys};
 use crate::{
     Error, Name, Result,
     backup::{BackupRestore, Subject},
@@ -214,9 +214,8 @@ impl ObjectNames for Spec {
             // A manifest has Kubernetes' names, and a policy selects by label.
             Self::Manifest(_) | Self::Policy(_) => Ok(()),
             Self::Webserver(webserver) => webserver.visit_names(action),
-            Self::Config(config) => check_text(&config.text, action),
             // The filters of a webhook are compared with the local names of its project's events.
-            Self::Autoscaler(_) | Self::Network(_) | Self::Secret(_) | Self::Webhook(_) => Ok(()),
+            Self::Autoscaler(_) | Self::Config(_) | Self::Network(_) | Self::Secret(_) | Self::Webhook(_) => Ok(()),
             Self::Fleet(_) | Self::Pool(_) | Self::Share(_) | Self::Vip(_) => Ok(()),
         }
     }
@@ -248,10 +247,25 @@ impl ObjectNames for StackSite {
 
 impl ObjectNames for StackRequest {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
-        let Self { objects, keep, building, remove_data: _, confirm_within: _, pull: _, logins: _, if_revision: _, origin: _ } =
-            self;
+        let Self {
+            objects,
+            keep,
+            external,
+            building,
+            implied_name: _,
+            start: _,
+            recreate,
+            remove_data: _,
+            confirm_within: _,
+            pull: _,
+            logins: _,
+            if_revision: _,
+            origin: _,
+        } = self;
         keep.iter_mut().try_for_each(|object| object.name.visit_names(action))?;
+        external.iter_mut().try_for_each(|object| object.name.visit_names(action))?;
         building.visit_names(action)?;
+        recreate.visit_names(action)?;
         objects.visit_names(action)
     }
 }

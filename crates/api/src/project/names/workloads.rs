@@ -1,6 +1,6 @@
 //! The names in containers, jobs and volumes, and in the requests that change them.
 
-use super::{NameAction, ObjectNames, check_text, visit_keys};
+use super::{NameAction, ObjectNames, visit_keys};
 use crate::{
     Error, Name, Result,
     cluster::transfer::TransferRequest,
@@ -8,9 +8,9 @@ use crate::{
     project::ProjectId,
     resource::network,
     spec::{
-        Attachment, ContainerDefinition, ContainerSpec, ContainerTemplate, CopiedVolume, DnsOptions, ImageRef, JobDefinition,
-        JobRevision, JobSettings, JobSpec, Mount, OfferChange, Offers, PlacementRules, PodTemplate, ProjectedFile, Run, Source,
-        StackScope, StartDependency, expand_secrets, validate::is_volume_name,
+        Attachment, ContainerDefinition, ContainerSpec, ContainerTemplate, CopiedVolume, DnsOptions, ImageMount, ImageRef,
+        JobDefinition, JobRevision, JobSettings, JobSpec, Mount, OfferChange, Offers, PlacementRules, PodTemplate, ProjectedFile,
+        Run, Source, StackScope, StartDependency, expand_secrets, validate::is_volume_name,
     },
     view::{ContainerRequest, JobEdit, JobRequest, ScaleRequest, UpgradeRequest},
     volume::{
@@ -42,22 +42,21 @@ macro_rules! names {
 // The `name` and `after` of a `ContainerTemplate` are names within its pod.
 names! {
     PodTemplate {
-        instance_name by check_text,
         containers, after, attachments, naming, stack;
-        publish, publish_locally, scratch, volume_group, wait_for_all,
-        ports, stop_grace, drain_timeout, healthy_deadline, restart_in_place, labels, network, allow, shared
+        instance_name, publish, publish_locally, scratch, volume_group, wait_for_all,
+        ports, stop_grace, drain_timeout, healthy_deadline, restart_in_place, persistent, labels, network, allow, shared
     }
     ContainerTemplate {
         variables, bundle_mounts,
-        image, mounts, copied_volumes, files, secret_env by visit_secret_env, entrypoint by check_text,
-        command by check_text, env by check_text, on_change by check_text, health by check_text,
-        hooks by check_text, probes by check_text;
+        image, image_mounts, mounts, copied_volumes, files, secret_env by visit_secret_env;
+        entrypoint, command, env, on_change, health, hooks, probes,
         expand_command, name, kind, user, workdir, volumes, folders, limits, image_health,
-        scratch_mounts, slot_mounts, temporary_volumes, temporary_root, group, non_root, sidecar,
+        scratch_mounts, slot_mounts, volume_sizes, temporary_volumes, temporary_root, group, non_root, sidecar,
         image_pace, init_container, after, restart, restarts_max, user_namespace, read_only, terminal, stdin,
         foreground, identity, rights, tuning, logging, system
     }
     Mount { source by visit_volume; target, read_only, create, subpath, no_copy }
+    ImageMount { image; target }
     CopiedVolume { from; path, read_only }
     ProjectedFile { from; path, mode, uid, gid }
     StartDependency { name; is }
@@ -71,6 +70,7 @@ names! {
     ContainerRequest { spec; dry_run }
     JobSpec {
         name, template, history, placement, offers, run, failed_settings;
+        requests,
         count, revision, update, follow, emptied, replaced, vip, task, schedule, timetable, stopped, paused, unmonitored, created
     }
     JobRevision { template, settings; revision, until, failed }
@@ -80,8 +80,8 @@ names! {
     JobRequest { base by visit_base, name, template, placement; count, update, vip, task, schedule, dry_run }
     ScaleRequest { group; count, relative, per_server, dry_run }
     UpgradeRequest {
-        image by visit_new_image, files, remove_files, edit by visit_edit, env by check_text, command by check_text;
-        interval, parallel, monitor, limits, rollback, dry_run
+        image by visit_new_image, files, remove_files, edit by visit_edit;
+        env, command, interval, parallel, monitor, limits, rollback, dry_run
     }
     TransferRequest { name; server, moves, start, skip_binds, bandwidth, grace, dry_run }
     Volume {
@@ -97,7 +97,7 @@ names! {
 impl ObjectNames for Source {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
         match self {
-            Self::Text(text) => check_text(text, action),
+            Self::Text(_) => Ok(()),
             Self::Config(name) | Self::Secret(name) => name.visit_names(action),
             // The key contains the stored name of the resource for which the text is generated.
             Self::Rendered(key) => {
@@ -170,14 +170,6 @@ mod tests {
     use serde_json::json;
 
     const PREFIX: &str = "0p000001--";
-
-    #[test]
-    fn text_with_a_prefix_is_refused_in_the_requests_of_a_project() {
-        let mut container = ContainerTemplate::new("main".parse().unwrap(), ImageRef { name: "web".to_owned(), digest: None });
-        container.env.insert("URL".to_owned(), format!("http://{PREFIX}db"));
-        container.visit_names(NameAction::Qualify(ProjectId::DEFAULT)).unwrap();
-        assert!(container.visit_names(NameAction::Qualify(ProjectId::of(PREFIX))).unwrap_err().message.contains("reserved"));
-    }
 
     /// Returns a definition as JSON, with `@` before each name of an object.
     fn marked() -> String {

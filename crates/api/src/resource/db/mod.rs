@@ -42,7 +42,8 @@ pub struct Db {
     #[serde(default)]
     pub replica: Option<Name>,
     /// The engine's image, based on Debian, Ubuntu or Alpine. Setting another image starts an upgrade, and this field shows the
-    /// old image until the upgrade is done.
+    /// old image until the upgrade is done. Default: built from Debian's packages.
+    #[serde(default)]
     pub image: ImageRef,
     /// Addresses that clients may connect from. Default: the container subnets of its servers.
     #[serde(default)]
@@ -58,7 +59,8 @@ pub struct Db {
     /// The instance's users, by name.
     #[serde(default)]
     pub users: BTreeMap<String, Account>,
-    /// The secret from which the replication password is derived.
+    /// The secret from which the replication password is derived. Default: generated.
+    #[serde(default)]
     pub replication: Secret,
     /// The ports that are published on the primary's server.
     #[serde(default)]
@@ -72,7 +74,7 @@ pub struct Db {
     /// The memory and CPU limits of the primary, and of the replica.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: Limits,
-    /// The TLS settings for connections. Default: off.
+    /// The TLS settings for connections. Default: on with `POST /v1/dbs`, and otherwise off.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tls: DbTls,
     /// The state of the instance's upgrades.
@@ -111,7 +113,8 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 pub struct Account {
     /// The databases in which the user has all privileges.
     pub databases: BTreeSet<String>,
-    /// The user's password. If an update omits it, the current one is kept.
+    /// The user's password. If an update omits it, the current one is kept. Default: generated.
+    #[serde(default)]
     pub password: Secret,
     /// Whether the password was generated and has not been shown yet. It can be shown once.
     #[serde(default)]

@@ -1,7 +1,7 @@
 //! The state of a database instance's upgrade to another image.
 
 use super::Settings;
-use crate::{Timestamp, spec::ImageRef};
+use crate::{Timestamp, reader::content, spec::ImageRef};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +47,7 @@ pub struct Upgrade {
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub settings: Settings,
     /// The current step, or the reason for the failure. It may have several lines.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(default, skip_serializing_if = "String::is_empty", serialize_with = "content::message_with_logs")]
     pub message: String,
 }
 

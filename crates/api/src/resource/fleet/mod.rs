@@ -8,7 +8,7 @@ pub use state::{FleetState, KindFailure, Machine, Phase, ReleasedMachine, Size};
 pub use status::{FleetServer, FleetStatus, STATUS_PATH};
 
 use super::Resource;
-use crate::primitives::quantity::Span;
+use crate::{primitives::quantity::Span, reader::content};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,10 +66,10 @@ pub struct Fleet {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub machines: Vec<String>,
     /// For `spare`: a program and its arguments that switch a machine on. The machine's host is appended.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty", serialize_with = "content::sensitive")]
     pub power_on: Vec<String>,
     /// For `spare`: a program and its arguments that switch a machine off. The machine's host is appended.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty", serialize_with = "content::sensitive")]
     pub power_off: Vec<String>,
     /// Whether the fleet neither adds nor removes machines.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -1,5 +1,6 @@
 //! The lists of servers that web servers and load balancers run on. Each listed server runs one Nginx or HAProxy instance.
 
+use crate::view::{InstanceDiagnosis, InstanceState};
 use crate::{
     Name,
     resource::{RecordView, Resource, ResourceContainer, Spec, Vip, Webserver},
@@ -54,13 +55,38 @@ impl Spec {
 }
 
 impl ResourceContainer {
+    /// Returns the diagnosis, or the reported state if the summary comes from an older manager.
+    pub fn diagnosed(&self) -> InstanceDiagnosis {
+        self.diagnosis.unwrap_or(self.state.into())
+    }
+
     /// Whether the container is ready or its server is lost. In both cases a caller can stop waiting for it.
     pub fn is_ready_or_lost(&self) -> bool {
-        self.serves || self.state == crate::view::InstanceState::Unknown
+        self.serves || self.state == InstanceState::Unknown
     }
 }
 
 impl RecordView {
+    /// Returns the most serious diagnosis of the resource's containers. A resource without containers counts as running.
+    pub fn diagnosed(&self) -> InstanceDiagnosis {
+        let all = self.runs.iter().map(ResourceContainer::diagnosed);
+        all.min_by_key(|one| (one.is_healthy(), one.problem.is_none(), one.problem)).unwrap_or(InstanceState::Running.into())
+    }
+
+    /// Whether the service works, but lacks its replica or its instances on some servers.
+    pub fn is_degraded(&self) -> bool {
+        let is_healthy = |runs: &ResourceContainer| runs.diagnosed().is_healthy();
+        if matches!(self.record.spec, Spec::Db(_)) {
+            return self.runs.first().is_some_and(is_healthy) && !self.diagnosed().is_healthy();
+        }
+        (1..self.record.spec.instance_servers().len()).contains(&self.instances().filter(|runs| is_healthy(runs)).count())
+    }
+
+    /// Returns the state that lists show for a database, web server or load balancer.
+    pub fn state(&self) -> &'static str {
+        if self.is_degraded() { "degraded" } else { self.diagnosed().state.as_str() }
+    }
+
     /// Returns the resource's containers, except those that run keepalived.
     pub fn instances(&self) -> impl Iterator<Item = &ResourceContainer> {
         let is_keepalived = |runs: &ResourceContainer| {

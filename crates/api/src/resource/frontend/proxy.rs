@@ -1,7 +1,7 @@
 //! HTTP options that sites and load balancers share: headers, timeouts, trusted proxies and TLS to backends.
 
 use super::backend::Scheme;
-use crate::{Error, Result, Span};
+use crate::{Error, Result, Span, reader::content};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ipnet::IpNet;
 use schemars::JsonSchema;
@@ -49,10 +49,10 @@ pub type HeaderRules = BTreeMap<String, Option<String>>;
 #[schemars(rename = "ProxyOptions")]
 pub struct HttpOptions {
     /// Headers that replace those of the client. Null removes a header.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", serialize_with = "content::sensitive")]
     pub request_headers: HeaderRules,
     /// Headers that replace those of the backend. Null removes a header.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", serialize_with = "content::sensitive")]
     pub response_headers: HeaderRules,
     /// How long a client or backend connection may be idle. Default: one hour.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,6 +69,45 @@ pub struct HttpOptions {
     /// The name that is sent to TLS backends and expected in their certificates. Default: the backend's DNS name, else the host name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backend_name: Option<String>,
+}
+
+/// A change of some options. The others stay as they are.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct HttpChange {
+    /// The options that return to their defaults first, such as `idle_timeout`.
+    pub reset: Vec<String>,
+    /// The options to set. Header rules are added to the existing ones.
+    pub set: HttpOptions,
+}
+
+impl HttpChange {
+    /// Changes `options`. Fails if `reset` names an unknown option.
+    pub fn apply(self, options: &mut HttpOptions) -> Result<()> {
+        let Self { reset, set } = self;
+        for name in reset {
+            match name.as_str() {
+                "request_headers" => options.request_headers.clear(),
+                "response_headers" => options.response_headers.clear(),
+                "idle_timeout" => options.idle_timeout = None,
+                "connect_timeout" => options.connect_timeout = None,
+                "trusted_proxies" => options.trusted_proxies.clear(),
+                "backend_ca" => options.backend_ca = None,
+                "backend_name" => options.backend_name = None,
+                _ => return Err(Error::usage(format!("{name:?} is not an option to reset: name one such as idle_timeout"))),
+            }
+        }
+        set.request_headers.into_iter().for_each(|(name, value)| set_rule(&mut options.request_headers, &name, value));
+        set.response_headers.into_iter().for_each(|(name, value)| set_rule(&mut options.response_headers, &name, value));
+        options.idle_timeout = set.idle_timeout.or(options.idle_timeout);
+        options.connect_timeout = set.connect_timeout.or(options.connect_timeout);
+        options.backend_ca = set.backend_ca.or(options.backend_ca.take());
+        options.backend_name = set.backend_name.or(options.backend_name.take());
+        if !set.trusted_proxies.is_empty() {
+            options.trusted_proxies = set.trusted_proxies;
+        }
+        Ok(())
+    }
 }
 
 /// The site or load balancer that a set of options is validated for.

@@ -200,7 +200,9 @@ impl<'a> Copier<'a> {
     fn create_directory(&self, to: &Path) -> Result<()> {
         match self.to.stat(to)? {
             Some(stat) if is_directory(&stat) => return Ok(()),
-            Some(_) => return Err(Error::Invalid(format!("/{} is a file, and a directory is to be copied there", to.display()))),
+            Some(_) => {
+                return Err(Error::Invalid(format!("/{} is a file, so a directory cannot be copied over it", to.display())));
+            }
             None => {}
         }
         let (parent, name) = self.to.parent(to)?;
@@ -213,7 +215,7 @@ impl<'a> Copier<'a> {
         match unlinkat(parent, name, UnlinkatFlags::NoRemoveDir) {
             Ok(()) | Err(Errno::ENOENT) => Ok(()),
             Err(Errno::EISDIR) => {
-                Err(Error::Invalid(format!("/{} is a directory, and a file is to be copied there", shown.display())))
+                Err(Error::Invalid(format!("/{} is a directory, so a file cannot be copied over it", shown.display())))
             }
             Err(error) => Err(Error::errno(io_context("replace", shown))(error)),
         }
@@ -230,7 +232,7 @@ impl<'a> Copier<'a> {
     /// later one sets.
     fn copy_metadata(&self, from: BorrowedFd<'_>, stat: &FileStat, to: BorrowedFd<'_>, shown: &Path) -> Result<()> {
         let (uid, gid) = self.ids(stat);
-        fchown(to, Some(uid), Some(gid)).map_err(Error::errno(io_context("give an owner to", shown)))?;
+        fchown(to, Some(uid), Some(gid)).map_err(Error::errno(io_context("set the owner of", shown)))?;
         let mode = Mode::from_bits_truncate(self.mode(stat));
         fchmod(to, mode).map_err(Error::errno(io_context("set the mode of", shown)))?;
         set_attributes(from, to).map_err(Error::io(io_context("set the attributes of", shown)))?;
@@ -281,7 +283,7 @@ impl<'a> Copier<'a> {
     fn set_owner_and_time(&self, parent: &OwnedFd, name: &OsStr, stat: &FileStat, shown: &Path) -> Result<()> {
         let (uid, gid) = self.ids(stat);
         fchownat(parent, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)
-            .map_err(Error::errno(io_context("give an owner to", shown)))?;
+            .map_err(Error::errno(io_context("set the owner of", shown)))?;
         let time = TimeSpec::new(stat.st_mtime, stat.st_mtime_nsec);
         utimensat(parent, name, &time, &time, UtimensatFlags::NoFollowSymlink)
             .map_err(Error::errno(io_context("set the time of", shown)))

@@ -86,11 +86,11 @@ fn existing_files_are_replaced_but_file_types_must_match() {
     fs::remove_file(fixture.to("dir/a")).unwrap();
     fs::create_dir(fixture.to("dir/a")).unwrap();
     let error = fixture.copy("", &Ignore::default(), None).unwrap_err().to_string();
-    assert_eq!(error, "/dir/a is a directory, and a file is to be copied there");
+    assert_eq!(error, "/dir/a is a directory, so a file cannot be copied over it");
     fs::remove_dir_all(fixture.to("dir")).unwrap();
     fs::write(fixture.to("dir"), "").unwrap();
     let error = fixture.copy("", &Ignore::default(), None).unwrap_err().to_string();
-    assert_eq!(error, "/dir is a file, and a directory is to be copied there");
+    assert_eq!(error, "/dir is a file, so a directory cannot be copied over it");
 }
 
 #[test]

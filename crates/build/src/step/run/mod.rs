@@ -58,6 +58,7 @@ pub struct Command<'a> {
     pub layers: &'a [PathBuf],
     /// The file and line of the instruction, for errors.
     pub place: &'a str,
+    pub line: u32,
     /// The instruction's source text on one line, for errors.
     pub text: &'a str,
     /// Called with each line of the command's output.
@@ -81,10 +82,10 @@ pub fn run<T>(session: &BuildSession<'_>, command: &Command<'_>, then: impl FnOn
         let how = match (ended.code, ended.message) {
             (_, Some(message)) => format!("failed: {message}"),
             (Some(code), None) => format!("ended with exit code {code}"),
-            (None, None) => "ended, and how could not be recorded".to_owned(),
+            (None, None) => "ended with an unknown exit code".to_owned(),
         };
-        let (place, command) = (command.place.to_owned(), command.text.to_owned());
-        return Err(Error::Command { place, command, how, last: ended.last });
+        let (place, line, command) = (command.place.to_owned(), command.line, command.text.to_owned());
+        return Err(Error::Command { place, line, command, how, last: ended.last });
     }
     let upper = session.builder.drivers.inspect.writable_layer(id, None)?;
     let upper = upper.ok_or_else(|| Error::Invalid("the command's writable layer no longer exists".to_owned()))?;

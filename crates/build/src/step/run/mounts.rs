@@ -105,7 +105,7 @@ impl MountBuilder<'_> {
         if let Some(name) = env {
             let text = String::from_utf8(bytes.clone()).ok().filter(|text| !text.contains('\0'));
             let text =
-                text.ok_or_else(|| Error::Invalid(format!("the secret {id} is no text, so that it cannot be a variable")))?;
+                text.ok_or_else(|| Error::Invalid(format!("the secret {id} is not text, so it cannot be used as a variable")))?;
             self.prepared.env.push(format!("{name}={text}"));
         }
         if let Some(target) = target {
@@ -162,7 +162,8 @@ impl MountBuilder<'_> {
     fn cache(&mut self, mount: &Mount) -> Result<PathBuf> {
         let (session, work) = (self.session, self.work);
         let Mount::Cache { id, from, source, sharing, mode, uid, gid, .. } = mount else { return work.create_subdir() };
-        let all = session.builder.cache.mount(session.input.request.project, id)?;
+        let name = session.input.request.stack.as_ref().map_or_else(|| id.clone(), |stack| format!("{stack}\0{id}"));
+        let all = session.builder.cache.mount(session.input.request.project, &name)?;
         let shared = all.join("shared");
         let (path, held) = match sharing {
             Sharing::Shared => poll_until_locked(session, || {
@@ -234,7 +235,7 @@ fn mount_tmpfs(work: &WorkDir, size: Option<u64>, mode: u32) -> Result<PathBuf> 
 
 fn set_owner(path: &Path, ids: Ids) -> Result<()> {
     chown(path, Some(Uid::from_raw(ids.uid)), Some(Gid::from_raw(ids.gid)))
-        .map_err(Error::errno(io_context("give an owner to", path)))
+        .map_err(Error::errno(io_context("set the owner of", path)))
 }
 
 /// Resolves `source` inside `root`, and returns its path on the host.
@@ -242,7 +243,7 @@ fn host_path(root: &Path, source: &str, description: &str) -> Result<PathBuf> {
     let opened = Root::open(root)?.open_in(&relative(source), OFlag::O_PATH);
     let opened = opened.map_err(|_| Error::Invalid(format!("there is no {source} in {description}")))?;
     let link = format!("/proc/self/fd/{}", opened.as_raw_fd());
-    fs::read_link(&link).map_err(Error::io("find what is to be mounted"))
+    fs::read_link(&link).map_err(Error::io("find the source of a mount"))
 }
 
 fn poll_until_locked<T>(session: &BuildSession<'_>, attempt: impl Fn() -> Result<Option<T>>) -> Result<T> {

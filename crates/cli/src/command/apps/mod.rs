@@ -236,8 +236,7 @@ pub fn search(args: &SearchArgs) -> Result<u8> {
     let found = catalogue.search(&words);
     if found.apps.is_empty() {
         let error = Error::not_found(format!("no app has {words} in its name, category or summary"));
-        let near = found.suggestions.join(", ");
-        return Err(if near.is_empty() { error.hint("see: roost apps") } else { error.hint(format!("did you mean {near}?")) });
+        return Err(error.hint("see: roost apps").did_you_mean(&found.suggestions));
     }
     output::list(found.apps.into_iter().map(AppView::from).collect(), COLUMNS, &args.list)?;
     Ok(0)

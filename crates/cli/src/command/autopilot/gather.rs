@@ -70,17 +70,32 @@ pub async fn gather(client: &Client, args: &AutopilotArgs, may_fetch: bool) -> R
         Source::Dockerfile(file) => ("Dockerfile".to_owned(), source::context_of(file)?.display().to_string()),
         Source::Compose(files) => {
             let loaded = project.insert(compose::load_stack(files, args.name.as_ref())?);
+            loaded.resolve_names(client).await?;
+            if let Some(name) = args.name.as_ref().filter(|name| *name != loaded.name()) {
+                return Err(
+                    Error::conflict(format!("the name {name} belongs to another Compose project")).hint("choose another --name")
+                );
+            }
             ("Compose file".to_owned(), loaded.name().to_string())
         }
     };
     if args.from.is_some() && !matches!(source, Source::App(_)) {
-        return Err(Error::usage(format!("--from applies to the apps of the store, and {} is none", args.source)));
+        return Err(Error::usage(format!("--from applies to the apps of the store, and {} is not one of them", args.source)));
     }
     let name = source::name_of(args.name.as_ref(), &name)?;
-    let cluster = cluster_facts(client, &name).await?;
+    let cluster = cluster_facts(client, &name, args.export).await?;
     let take_over_label = project.is_some().then(|| ::compose::translate::PROJECT_LABEL.to_owned());
     let origin = StackOrigin { source: origin, replace: args.name.is_some(), take_over_label };
     try_origin(client, &name, &origin, &cluster).await?;
+    if let Some(loaded) = &mut project {
+        // The backups cover only volumes, and an export has to contain the files.
+        let located = compose::directories::locate(client, loaded, |destination| {
+            destination.copy_to = Some(cluster.data_server.clone());
+            destination.cluster.may_copy &= !args.export;
+        });
+        located.await?;
+    }
+    let project = project.map(Loaded::without_persistence);
     let mut choices = Choices { variables: parse_variables(&args.env, &args.env_file)?, ..args.choices.clone() };
     choices.recall(&cluster, args.reset, &args.env_rm)?;
     let certificate = certificate(args)?;
@@ -88,7 +103,7 @@ pub async fn gather(client: &Client, args: &AutopilotArgs, may_fetch: bool) -> R
     let input = match (&source, &project) {
         (Source::Image(image), _) => Input::Image { image: own.image(image, cluster.main_job().is_some()).await?, files: None },
         (Source::Dockerfile(file), _) => own.folder(&name, file).await?,
-        (Source::App(id), _) => own.app(&store, design::parts(&store.catalogue, id, &name, &choices)?, &cluster).await?,
+        (Source::App(id), _) => own.app(&store, design::parts(&store.catalogue, id, &name, &choices)?).await?,
         (Source::Compose(_), loaded) => {
             own.project(loaded.as_ref().ok_or_else(|| Error::failed("no project"))?, &choices).await?
         }
@@ -114,12 +129,13 @@ fn certificate(args: &AutopilotArgs) -> Result<Certificate> {
     Ok(Certificate { self_signed: args.https.self_signed, tls: own, acme })
 }
 
-async fn cluster_facts(client: &Client, name: &Name) -> Result<ClusterFacts> {
-    let own: Vec<StackObject> = match client.get(&format!("{}/export", stack_client::path_of(name))).await {
+async fn cluster_facts(client: &Client, name: &Name, for_export: bool) -> Result<ClusterFacts> {
+    let query = format!("?omit_defaults={for_export}");
+    let own: Vec<StackObject> = match client.get(&format!("{}/export{query}", stack_client::path_of(name))).await {
         Err(error) if error.kind == Kind::NotFound => Vec::new(),
         found => found?,
     };
-    let all: Vec<StackObject> = client.get(stack::EXPORT_PATH).await?;
+    let all: Vec<StackObject> = client.get(&format!("{}{query}", stack::EXPORT_PATH)).await?;
     let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
     let usable = servers.into_iter().filter(|server| server.liveness == Liveness::Alive && server.spec.is_schedulable());
     // The oldest server is the least likely to be removed again.
@@ -171,28 +187,19 @@ impl Gatherer<'_> {
         Ok(Input::Image { image, files: Some(files) })
     }
 
-    async fn app(&mut self, store: &LocalCatalogue, mut parts: Vec<Part>, cluster: &ClusterFacts) -> Result<Input> {
+    async fn app(&mut self, store: &LocalCatalogue, mut parts: Vec<Part>) -> Result<Input> {
         let (mut images, count) = (BTreeMap::new(), parts.len());
         for (index, part) in parts.iter_mut().enumerate().filter(|(_, part)| design::managed_engine(part).is_none()) {
-            let asked = self.args.from.is_some() && (part.app.packages.is_some() || index + 1 == count);
-            // The two images of an app may keep their data in different forms, so the first run decides.
-            let from = match (cluster.image_of(&part.container).map(|image| image.starts_with("app/")), asked) {
-                (Some(false), true) => {
-                    return Err(Error::conflict(format!("{} runs its makers' image: leave --from out", part.container)));
-                }
-                (Some(true), _) | (None, true) => Some(Origin::Packages),
-                (Some(false), false) => Some(Origin::Image),
-                (None, false) => None,
+            let request = AppImageRequest {
+                app: part.app.id.clone(),
+                files: store.files.clone(),
+                from: self.args.from.as_ref().map(|_| Origin::Packages),
+                job: Some(part.container.clone()),
+                dependency: index + 1 < count,
+                release: None,
+                login: self.may_fetch.then(|| registry_credentials::login_for_image(&part.app.image)).flatten(),
             };
-            part.packages = from == Some(Origin::Packages);
-            if part.packages && part.app.packages.is_none() {
-                return Err(catalogue::no_packages_error(&part.app));
-            }
-            if self.may_fetch {
-                let (app, login) = (part.app.id.clone(), registry_credentials::login_for_image(&part.app.image));
-                let request = AppImageRequest { app, files: store.files.clone(), from, release: None, login };
-                part.packages = install_progress::ensure_app_image(self.client, &request).await?.starts_with("app/");
-            }
+            part.packages = install_progress::ensure_app_image(self.client, &request, !self.may_fetch).await? == Origin::Packages;
             let image = self.image(&part.image(), false).await?;
             self.building.extend((part.packages && image.config.is_none()).then(|| image.name.clone()));
             images.insert(part.container.clone(), image);
@@ -204,8 +211,7 @@ impl Gatherer<'_> {
         let main = design::main_service(&loaded.project, &loaded.translation, choices)?;
         self.building = compose::rebuild_images(self.client, loaded, !self.may_fetch).await?;
         let image = self.image(&::compose::translate::image_of(&loaded.project, &main.name), false).await?;
-        let mut translation = Box::new(loaded.translation.clone());
-        translation.resources.iter_mut().for_each(compose::set_default_image);
+        let translation = Box::new(loaded.translation.clone());
         Ok(Input::Compose { translation, main, image })
     }
 }

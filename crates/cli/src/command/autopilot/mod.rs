@@ -10,7 +10,8 @@ mod source;
 
 pub use args::AutopilotArgs;
 
-use super::{backup, certificates, compose};
+use super::compose::directories::Pending;
+use super::{backup, certificates};
 use crate::{
     output::{self, message},
     resource,
@@ -45,13 +46,16 @@ async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
         design.explanation().lines().for_each(message::note);
     }
     if args.export {
-        return export(name, design).map(|()| 0);
+        return export(name, &design).map(|()| 0);
     }
     let mut request = StackRequest { objects: design.objects.clone(), origin: Some(origin), ..StackRequest::default() };
-    let mut tried = StackRequest { building: building.clone(), ..request.clone() };
-    if let Some(project) = &project {
-        tried.objects.extend(compose::provide_externals(client, project, true).await?);
-    }
+    request.external = project.as_ref().map(|project| project.translation.external_objects()).unwrap_or_default();
+    let pending = match &project {
+        Some(project) => Some(Pending::find(client, &project.translation).await?),
+        None => None,
+    };
+    let uploads = pending.iter().flat_map(|own| &own.images);
+    let tried = StackRequest { building: building.iter().chain(uploads).cloned().collect(), ..request.clone() };
     let mut plan = stack_client::preview(client, name, tried).await?;
     // A plan cannot know what a build or a pull would bring.
     plan.unchanged &= building.is_empty() && (args.dry_run || !may_be_stale);
@@ -69,8 +73,8 @@ async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
     if !plan.unchanged && !args.yes {
         stack_client::ask_to_continue().await?;
     }
-    if let Some(project) = &project {
-        compose::provide_externals(client, project, false).await?;
+    if let Some(pending) = pending {
+        Box::pin(pending.provide(client)).await?;
     }
     request.if_revision = Some(plan.from_revision);
     let code = stack_client::submit(client, name, request, &options).await.map_err(|error| with_advice(error, &design))?;
@@ -79,18 +83,19 @@ async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
 
 /// Adds the guesses that may have caused a failure, with the flags that correct them.
 fn with_advice(error: Error, design: &Design) -> Error {
+    let kind = error.part.as_ref().and_then(|part| part.kind.as_deref());
     match &design.guessed_port {
         Some(port) if error.kind == ErrorKind::RolledBack => {
             error.detail(format!("port {port} was a guess; if the application listens on another one, give it with --port"))
         }
-        _ if !design.new_backups.is_empty() && error.message.starts_with("backup ") => {
+        _ if !design.new_backups.is_empty() && kind == Some(Kind::Backup.as_str()) => {
             error.detail("--backup-to chooses another repository, and --backup-to none leaves the backups out")
         }
         _ => error,
     }
 }
 
-fn export(name: &Name, mut design: Design) -> Result<()> {
+fn export(name: &Name, design: &Design) -> Result<()> {
     for object in design.objects.iter().filter(|object| !object.annotations.contains_key(GENERATE)) {
         match object.kind {
             ObjectKind::Other(Kind::Secret) if object.spec.get("value").is_some() => {
@@ -111,7 +116,6 @@ fn export(name: &Name, mut design: Design) -> Result<()> {
             _ => {}
         }
     }
-    stack_client::images::mark_defaults(&mut design.objects)?;
     output::print(&manifest::export(&design.objects, Some(name))?)
 }
 

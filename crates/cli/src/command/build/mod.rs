@@ -21,7 +21,7 @@ use api::{
     Error, Name, Result,
     collections::CollectMap as _,
     image::{
-        ImageProgress, ImageRecord,
+        ImageRecord,
         build::{BuildRequest, Secret},
         normalise,
         registry::external,
@@ -44,7 +44,7 @@ use std::{
     path::{Path, PathBuf},
 };
 use stdin_context::StdinContext;
-use wire::client::{Client, Lines};
+use wire::client::Client;
 
 /// The default names of the build file, in the order in which they are tried.
 const DEFAULT_BUILD_FILES: [&str; 3] = ["Dockerfile", "roost.recipe", "Recipe"];
@@ -278,12 +278,12 @@ async fn ensure_base_systems(client: &Client, plan: &Plan, server: Option<&Name>
 }
 
 /// Uploads the build request and context, and returns the stream of progress messages.
-async fn send(
-    client: &Client,
+async fn send<'a>(
+    client: &'a Client,
     request: &BuildRequest,
     server: Option<&Name>,
     pack: impl FnOnce(File) -> std::io::Result<()> + Send + 'static,
-) -> Result<Lines<ImageProgress>> {
+) -> Result<image::ResumedLines<'a>> {
     let json = serde_json::to_vec(request).map_err(|error| Error::failed(format!("cannot write the request: {error}")))?;
     let member = api::image::build::encode_request_member(&json)?;
     let query = server.map(|server| format!("?server={server}")).unwrap_or_default();
@@ -301,7 +301,7 @@ async fn send(
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
             Err(Error::failed(format!("cannot read the build context: {error}")))
         }
-        _ => sent,
+        _ => sent.map(|lines| image::resumed(client, lines)),
     }
 }
 
@@ -377,7 +377,7 @@ fn parse_secret(text: &str) -> Result<(String, Secret)> {
             bytes
         }
         (None, Some(env)) => std::env::var(env).map_err(|_| wrong(&format!("the environment has no {env}")))?.into_bytes(),
-        _ => return Err(wrong("it needs one source")),
+        _ => return Err(wrong("it needs either src or env")),
     };
     if bytes.len() as u64 > MAX_SECRET_BYTES {
         return Err(Error::usage(format!("the secret {id} is larger than {} bytes", MAX_SECRET_BYTES)));

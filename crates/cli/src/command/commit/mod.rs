@@ -4,22 +4,26 @@ mod schedule;
 
 use super::{build, image, run};
 use crate::{
-    client::change::{Route, apply_change, print_dry_run, send_dry_run},
+    client::{
+        change::{Route, apply_change, print_dry_run, send_dry_run},
+        operation,
+    },
     output::{self, Column, ListArgs, column, message},
     parser::flags::{ChangeArgs, DryRunArgs},
     progress::{self, WaitOptions, WaitState},
 };
 use api::{
-    Error, Result, Timestamp,
-    image::{ImageRecord, build::BuildRequest},
+    Error, Kind, Result, Timestamp,
+    image::{ImageProgress, ImageRecord, build::BuildRequest},
     path,
     view::{ChangeSummary, CloneRequest, CommitRequest, ContainerView, SnapshotRequest},
 };
 use clap::{ArgAction, Args, Subcommand};
+use futures_util::StreamExt as _;
 use http::Method;
 use serde::Serialize;
 use std::time::Duration;
-use wire::client::Client;
+use wire::client::{Client, Lines};
 
 /// The `--pause` flag of commands that read a container's files.
 #[derive(Args, Clone)]
@@ -174,10 +178,13 @@ fn container_path(target: &str) -> String {
 }
 
 /// Sends a request that produces an image, and shows its progress. Returns the image and the time taken.
-async fn request_image<B: Serialize>(client: &Client, path: &str, body: &B, name: &str) -> Result<(ImageRecord, Duration)> {
-    let body = serde_json::to_vec(body).map_err(|error| Error::failed(error.to_string()))?;
-    let headers = [("content-type", "application/json".to_owned())];
-    image::wait_for_image(client.lines(Method::POST, path, Some(body.into()), &headers).await?, name).await
+async fn request_image<B: Serialize + Sync>(
+    client: &Client,
+    path: &str,
+    body: &B,
+    name: &str,
+) -> Result<(ImageRecord, Duration)> {
+    image::wait_for_image(image::resumed(client, client.post_lines(path, body).await?), name).await
 }
 
 /// The Dockerfile instructions that `--change` accepts. They change an image's configuration, not its files.
@@ -234,7 +241,15 @@ pub async fn clone(client: &Client, args: CloneArgs) -> Result<u8> {
     }
     // The real clone request returns a progress stream without the warnings, so fetch them with a dry run first.
     message::warnings(&client.send(Method::POST, &path, &CloneRequest { dry_run: true, ..request.clone() }).await?);
-    request_image(client, &path, &request, &args.from).await?;
+    let lines: Lines<ImageProgress> = client.post_lines(&path, &request).await?;
+    let (id, mut has_failed) = (lines.operation.clone(), false);
+    let lines = lines.inspect(|line| has_failed = matches!(line, Ok(ImageProgress::Failed { .. })));
+    let outcome = image::wait_for_image(lines, &args.from).await;
+    match (id, outcome) {
+        // The stream has ended early. The operation may be a transfer, whose result names no image.
+        (Some(id), Err(error)) if error.kind == Kind::Unreachable && !has_failed => drop(operation::outcome(client, &id).await?),
+        (_, outcome) => drop(outcome?),
+    }
     if !args.start {
         message::done(&format!("{name} cloned from {}; start it: roost start {name}", args.from));
     } else if !args.change.detach {
@@ -315,7 +330,11 @@ async fn restore(client: &Client, args: RestoreArgs) -> Result<u8> {
     if args.change.dry_run {
         return send_dry_run(client, Route::post(&path), &()).await;
     }
-    let changed: ChangeSummary = client.clone().with_timeout(super::volume::COPY_TIMEOUT).send(Method::POST, &path, &()).await?;
+    let changed: ChangeSummary =
+        client.clone().with_timeout(super::volume::COPY_TIMEOUT).send(Method::POST, &format!("{path}?detach=true"), &()).await?;
+    if let Some(id) = &changed.operation {
+        crate::client::operation::outcome(client, id).await?;
+    }
     message::warnings(&changed);
     if args.change.detach {
         return Ok(0);

@@ -1,5 +1,6 @@
 //! Finds the jobs of a project's services in the cluster.
 
+use crate::command::job::whole_job;
 use api::{
     Error, Kind, Name, Result,
     object::{ObjectKind, ObjectRef},
@@ -7,8 +8,12 @@ use api::{
     view::JobView,
 };
 use compose::translate::services_of;
+use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use wire::client::Client;
+
+/// The number of jobs that are read at once.
+const PARALLEL_READS: usize = 8;
 
 /// A stack as the cluster has it.
 pub struct Deployed {
@@ -29,14 +34,27 @@ pub fn reference(job: &JobView) -> ObjectRef {
     ObjectRef::new(ObjectKind::Job, &job.spec.name)
 }
 
+/// Returns the objects that exist only for a job.
+pub fn objects_of(job: &JobView) -> [ObjectRef; 2] {
+    [reference(job), ObjectRef::new(api::resource::Kind::Autoscaler, &job.spec.name)]
+}
+
+/// Fails if removing the jobs of the named services would also remove a service that is not named.
+pub fn check_whole_pods(jobs: &[&JobView], named: &[String]) -> Result<()> {
+    let mut all = jobs.iter().flat_map(|job| services(job));
+    all.find(|service| !named.is_empty() && named.iter().all(|own| own != service)).map_or(Ok(()), |other| {
+        Err(Error::conflict(format!("this would also remove {other}, which shares a pod through network_mode"))
+            .hint(format!("name {other} too, or take the service out of the files and run: roost compose up -d")))
+    })
+}
+
 impl Deployed {
     /// Fetches a stack. One that does not exist has no objects.
     pub async fn fetch(client: &Client, name: &Name) -> Result<Self> {
         Self::fetch_if(client, name, |_| true).await
     }
 
-    /// Like [`Self::fetch`], but `jobs` stays empty unless one of the stack's jobs is needed. Fetching them takes the time to list
-    /// every job of the cluster.
+    /// Like [`Self::fetch`], but `jobs` stays empty unless one of the stack's jobs is needed.
     pub async fn fetch_if(client: &Client, name: &Name, is_needed: impl Fn(&str) -> bool) -> Result<Self> {
         let view: StackView = match client.get(&format!("{}/{name}", stack::PATH)).await {
             Err(error) if error.kind == Kind::NotFound => {
@@ -45,13 +63,24 @@ impl Deployed {
             found => found?,
         };
         let objects: BTreeSet<_> = view.objects.into_iter().map(|member| ObjectRef { uid: None, ..member.object }).collect();
-        let needs_jobs = objects.iter().any(|object| object.kind == ObjectKind::Job && is_needed(&object.name));
-        let jobs = if needs_jobs {
-            crate::command::job::whole_jobs(client, |job| objects.contains(&reference(job))).await?
-        } else {
-            Vec::new()
-        };
-        Ok(Self { name: name.clone(), exists: true, objects, jobs })
+        let mut stack = Self { name: name.clone(), exists: true, objects, jobs: Vec::new() };
+        let names = stack.job_names();
+        if names.iter().any(|name| is_needed(name.as_str())) {
+            // A stack's token may read its jobs, but may not list all.
+            for part in names.chunks(PARALLEL_READS) {
+                for job in join_all(part.iter().map(|name| whole_job(client, name))).await {
+                    match job {
+                        Err(error) if error.kind == Kind::NotFound => {}
+                        job => stack.jobs.push(job?),
+                    }
+                }
+            }
+        }
+        Ok(stack)
+    }
+
+    pub fn job_names(&self) -> Vec<Name> {
+        self.objects.iter().filter(|object| object.kind == ObjectKind::Job).filter_map(ObjectRef::parsed_name).collect()
     }
 
     pub fn job(&self, name: &Name) -> Option<&JobView> {

@@ -4,7 +4,7 @@ use api::{Error, Result};
 use compose::{
     Files, Options,
     limits::FILE_BYTES_MAX,
-    translate::{FileInfo, FileKind, LocalFiles},
+    translate::{FileImage, FileInfo, FileKind, LocalFiles},
 };
 use std::{
     env, fs,
@@ -55,6 +55,10 @@ impl LocalFiles for Disk<'_> {
         let mut names = fs::read_dir(path)?.take(most).map(name).collect::<io::Result<Vec<_>>>()?;
         names.sort();
         Ok(names)
+    }
+
+    fn digest(&self, image: &FileImage) -> io::Result<String> {
+        super::file_image::digest(image)
     }
 }
 

@@ -1,4 +1,4 @@
-//! `roost compose pull` and `build`.
+//! `roost compose pull`, `build` and `push`.
 
 use super::{Session, disk::Disk, load, note_ignored};
 use crate::{
@@ -99,7 +99,8 @@ pub struct BuildArgs {
 }
 
 pub async fn build(session: &Session, args: BuildArgs) -> Result<u8> {
-    let (project, services) = select(session, &args.services, args.with_dependencies)?;
+    let (mut project, services) = select(session, &args.services, args.with_dependencies)?;
+    super::names::assign(&session.client, &mut project).await?;
     let (builds, notes) = translate::builds(&project, &Disk::default())?;
     load::warn(&notes);
     let (arguments, mut seen, mut code) = (parse_variables(&args.build_arg, &[])?, BTreeSet::new(), 0);
@@ -121,6 +122,47 @@ pub async fn build(session: &Session, args: BuildArgs) -> Result<u8> {
     }
     if seen.is_empty() {
         message::note("none of these services has build");
+    }
+    Ok(code)
+}
+
+/// Push the images that a project builds to their registries
+///
+/// Only services that have both build and image are pushed.
+///
+/// Example: roost compose push
+#[derive(Args)]
+pub struct PushArgs {
+    /// The services (default: all)
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    /// Also push the images of the named services' dependencies
+    #[arg(long)]
+    include_deps: bool,
+    /// Exit with 0 even if some images cannot be pushed
+    #[arg(long)]
+    ignore_push_failures: bool,
+    #[arg(short, long, hide = true)]
+    quiet: bool,
+}
+
+pub async fn push(session: &Session, args: PushArgs) -> Result<u8> {
+    note_ignored(&[(args.quiet, "--quiet", "the progress goes to standard error")]);
+    let (project, services) = select(session, &args.services, args.include_deps)?;
+    let (mut seen, mut code) = (BTreeSet::new(), 0);
+    for service in services.iter().filter_map(|name| project.model.services.get(name)) {
+        let Some(build) = service.build.as_ref().filter(|_| !service.image.is_empty()) else { continue };
+        for remote in std::iter::once(&service.image).chain(&build.tags).filter(|remote| seen.insert(*remote)) {
+            if session.dry_run {
+                code = print_planned_action(&format!("push image {remote}"))?;
+            } else if let Err(error) = image::push_as(&session.client, &service.image, remote).await {
+                message::error(&error);
+                code = if args.ignore_push_failures { 0 } else { error.kind.exit_code() };
+            }
+        }
+    }
+    if seen.is_empty() {
+        message::note("none of these services has both build and image");
     }
     Ok(code)
 }

@@ -2,6 +2,7 @@
 
 use super::{
     Session,
+    containers::{self, ServiceContainer},
     deployed::{self, Deployed},
     load, note_ignored, refuse,
 };
@@ -15,7 +16,7 @@ use api::{
     object::ObjectKind,
     report::Health,
     stack::{self, StackView},
-    view::{ContainerView, InstanceState, JobView},
+    view::{ContainerView, InstanceState},
 };
 use clap::Args;
 use serde::Serialize;
@@ -29,17 +30,24 @@ pub struct PsArgs {
     /// List only these services
     #[arg(value_name = "SERVICE")]
     names: Vec<String>,
-    /// Also list the instances that have exited or are stopping
+    /// Also list the instances that have exited or are stopping, and the containers of runs
     #[arg(short, long)]
     all: bool,
     /// List only the instances in this state, such as running or exited; can be repeated
-    #[arg(long, value_name = "STATE", value_parser = InstanceState::ALL.map(InstanceState::as_str))]
+    #[arg(long, value_name = "STATE", value_parser = state_names())]
     status: Vec<String>,
     /// Print only the names of the services
     #[arg(long)]
     services: bool,
     #[command(flatten)]
     output: OutputArgs,
+}
+
+/// Returns Roost's names for the states of an instance, and those that only Docker has.
+fn state_names() -> Vec<&'static str> {
+    let own = InstanceState::ALL.map(InstanceState::as_str);
+    let dockers = ["paused", "restarting", "removing", "created", "dead"];
+    own.into_iter().chain(dockers.into_iter().filter(|name| !own.contains(name))).collect()
 }
 
 // Docker's flags for the format of a list.
@@ -59,20 +67,12 @@ impl OutputArgs {
     }
 }
 
-/// One instance of a service.
-#[derive(Serialize)]
-struct Row {
-    service: String,
-    #[serde(flatten)]
-    view: ContainerView,
-}
-
-const PS_COLUMNS: &[Column<Row>] = &[
+const PS_COLUMNS: &[Column<ServiceContainer>] = &[
     column("NAME", |row| row.view.name.clone()),
     column("SERVICE", |row| row.service.clone()),
     column("IMAGE", |row| row.view.image.clone()),
     column("SERVER", |row| or_dash(row.view.server.as_ref())),
-    column("STATUS", |row| status(&row.view)),
+    column("STATUS", |row| if row.is_only_created() { "created".to_owned() } else { status(&row.view) }),
     column("PORTS", |row| {
         let ports = row.view.publish.iter().map(|port| format!("{}->{}", port.host_ports().span(), port.container_ports()));
         or_dash(Some(ports.collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty()))
@@ -87,30 +87,25 @@ fn status(view: &ContainerView) -> String {
     }
 }
 
-/// Returns a row for each instance of each service of a job.
-fn rows(job: &JobView) -> impl Iterator<Item = Row> {
-    deployed::services(job).into_iter().zip(&job.spec.template.containers).enumerate().flat_map(
-        |(index, (service, container))| {
-            job.instances.iter().map(move |view| {
-                let image = if index == 0 { &view.image } else { &container.image.name };
-                Row { service: service.to_owned(), view: ContainerView { image: image.clone(), ..view.clone() } }
-            })
-        },
-    )
-}
-
 pub async fn ps(session: &Session, args: PsArgs) -> Result<()> {
-    let stack = Deployed::fetch(&session.client, &load::identify(&session.options)?.0).await?;
-    let is_shown = |row: &Row| {
+    let is_shown = |row: &ServiceContainer| {
         let has_state = match args.status.as_slice() {
             [] => {
-                args.all || !matches!(row.view.state, InstanceState::Exited | InstanceState::Draining | InstanceState::Stopping)
+                args.all
+                    || !matches!(
+                        row.view.state,
+                        InstanceState::Exited | InstanceState::Stopped | InstanceState::Draining | InstanceState::Stopping
+                    )
             }
-            states => states.iter().any(|state| state == row.view.state.as_str()),
+            states => {
+                let own = [row.view.state.as_str(), row.view.diagnosed().state.as_str(), crate::docker::state::state(&row.view)];
+                states.iter().any(|state| own.contains(&state.as_str()))
+            }
         };
-        has_state && (args.names.is_empty() || args.names.contains(&row.service))
+        has_state && (args.all || !row.is_one_off())
     };
-    let rows: Vec<Row> = stack.select(&args.names)?.into_iter().flat_map(rows).filter(is_shown).collect();
+    let rows: Vec<ServiceContainer> =
+        containers::list_with_created(session, &args.names).await?.into_iter().filter(is_shown).collect();
     if args.services {
         let names: BTreeSet<String> = rows.into_iter().map(|row| row.service + "\n").collect();
         return output::print(&String::from_iter(names));
@@ -160,7 +155,7 @@ pub async fn logs(session: &Session, args: LogsArgs) -> Result<()> {
     note_ignored(&[(args.no_color, "--no-color", "set NO_COLOR instead")]);
     let wrong = |_| Error::usage(format!("{:?} is not a number of lines: write 20, or all", args.tail));
     let tail = (args.tail != "all").then(|| args.tail.parse().map_err(wrong)).transpose()?;
-    let stack = Deployed::fetch(&session.client, &load::identify(&session.options)?.0).await?;
+    let stack = Deployed::fetch(&session.client, &load::identify(session).await?.0).await?;
     let selected = stack.select(&args.services)?.into_iter();
     let jobs: Vec<(String, Name)> = selected.map(|job| (deployed::services(job)[0].to_owned(), job.spec.name.clone())).collect();
     if jobs.is_empty() {
@@ -188,16 +183,29 @@ pub struct LsArgs {
     all: bool,
 }
 
-const LS_COLUMNS: &[Column<StackView>] = &[
-    column("NAME", |view| view.stack.name.to_string()),
-    column("READY", |view| {
-        let jobs = || view.objects.iter().filter(|member| member.object.kind == ObjectKind::Job);
+/// A stack, with the name that `-p` takes for it.
+#[derive(Serialize)]
+struct Listed {
+    compose_project: String,
+    #[serde(flatten)]
+    view: StackView,
+}
+
+const LS_COLUMNS: &[Column<Listed>] = &[
+    column("NAME", |row| row.compose_project.clone()),
+    column("READY", |row| {
+        let jobs = || row.view.objects.iter().filter(|member| member.object.kind == ObjectKind::Job);
         format!("{}/{}", jobs().filter(|member| member.ready).count(), jobs().count())
     }),
-    column("REVISION", |view| view.stack.revision.to_string()),
+    column("REVISION", |row| row.view.stack.revision.to_string()),
 ];
 
 pub async fn ls(session: &Session, args: LsArgs) -> Result<()> {
     note_ignored(&[(args.all, "--all", "stopped projects are always listed")]);
-    output::list(session.client.get::<Vec<StackView>>(stack::PATH).await?, LS_COLUMNS, &args.output.list())
+    let mut rows = Vec::new();
+    for view in session.client.get::<Vec<StackView>>(stack::PATH).await? {
+        let source = super::names::fetch(&session.client, &view.stack.name).await?.own.source;
+        rows.push(Listed { compose_project: if source.is_empty() { view.stack.name.to_string() } else { source }, view });
+    }
+    output::list(rows, LS_COLUMNS, &args.output.list())
 }

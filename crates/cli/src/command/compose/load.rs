@@ -1,6 +1,10 @@
 //! Loads a project from this machine's files, and translates it into a stack.
 
-use super::disk::{self, Disk};
+use super::{
+    Session,
+    disk::{self, Disk},
+    names,
+};
 use crate::output::message;
 use api::{Error, Kind, Name, Result};
 use compose::{
@@ -18,6 +22,24 @@ impl Loaded {
     /// The stack's name.
     pub const fn name(&self) -> &Name {
         &self.translation.stack
+    }
+
+    /// Translates a project again, now with the names that it has in the cluster.
+    pub async fn resolve_names(&mut self, client: &wire::client::Client) -> Result<()> {
+        if !self.project.has_stack() {
+            self.translation.stack = names::assign(client, &mut self.project).await?;
+            // Any other project is translated again when its directories are located.
+            if !self.translation.needs_destination {
+                self.translation = translate::translate(&self.project, &Disk::default())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the services ordinary jobs, whose failed and unhealthy instances are replaced, as Swarm does.
+    pub fn without_persistence(mut self) -> Self {
+        self.translation.jobs.iter_mut().for_each(|job| job.definition.template.clear_persistence());
+        self
     }
 }
 
@@ -61,15 +83,20 @@ pub fn load_stack_from_text(text: &str, name: Option<&Name>) -> Result<Loaded> {
     whole_stack(options, &Disk { input: Some(text) })
 }
 
-/// Returns the name of the stack that a command refers to, and its project if there is one. A name that is given with `-p` or in
-/// the environment needs no file.
-pub(super) fn identify(options: &Options) -> Result<(Name, Option<Project>)> {
+/// Returns the project's name if it is given with `-p` or in the environment.
+pub(super) fn given_name(options: &Options) -> Option<&str> {
+    options.name.as_ref().or(options.environment.get("COMPOSE_PROJECT_NAME")).map(String::as_str).filter(|name| !name.is_empty())
+}
+
+/// Returns the name of the stack that a command refers to, and its project if there is one. A given name needs no file.
+pub(super) async fn identify(session: &Session) -> Result<(Name, Option<Project>)> {
+    let (client, options) = (&session.client, &session.options);
     let quick = Options { skip_service_env_files: true, ..options.clone() };
-    let named = options.name.as_ref().or(options.environment.get("COMPOSE_PROJECT_NAME")).filter(|name| !name.is_empty());
-    match (compose::load(&quick, &Disk::default(), &mut Vec::new()), named) {
-        (Ok(project), _) => Ok((translate::stack_name(&project.model.name)?, Some(project))),
+    let loaded = compose::load(&quick, &Disk::default(), &mut Vec::new());
+    match (loaded, given_name(options)) {
+        (Ok(mut project), _) => Ok((names::assign(client, &mut project).await?, Some(project))),
         (Err(error), Some(name)) if options.files.is_empty() && error.kind != Kind::Usage => {
-            Ok((translate::stack_name(name)?, None))
+            Ok((names::find(client, name, None).await?.0, None))
         }
         (Err(error), _) => Err(error),
     }

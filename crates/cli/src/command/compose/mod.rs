@@ -1,30 +1,37 @@
 //! `roost compose`, and the flags that select a project's files.
 
+mod attach;
 mod config;
+mod containers;
+mod dependants;
 mod deployed;
+pub mod directories;
 mod disk;
 mod down;
 mod exec;
+mod file_image;
 mod images;
 mod inspect;
 mod load;
+mod names;
 mod prepare;
+mod run;
+mod settle;
 mod state;
 #[cfg(test)]
 mod tests;
 mod up;
 
 pub use load::{Loaded, load_stack, load_stack_from_text};
-pub use prepare::{deploy, provide_externals, rebuild_images, set_default_image};
+pub use prepare::{deploy, rebuild_images};
 
 use crate::{
     client::connect,
-    command::job::StateVerb,
     output::{self, message},
     parser::flags::Global,
     stack_client,
 };
-use api::Result;
+use api::{Result, stack::PowerAction};
 use clap::{Args, Subcommand};
 use wire::client::Client;
 
@@ -85,21 +92,38 @@ enum ComposeCommand {
     Ps(inspect::PsArgs),
     Logs(inspect::LogsArgs),
     Exec(exec::ExecArgs),
-    Run(exec::RunArgs),
-    /// Replace the instances of services, without applying changes of the files
+    Run(Box<run::RunArgs>),
+    /// Stop and start services, without applying changes of the files
     ///
     /// Example: roost compose restart web
     Restart(state::StateArgs),
-    /// Stop services, and keep their settings and data
+    /// Stop services in the order of their dependencies, and keep their files
     ///
     /// Example: roost compose stop web
     Stop(state::StateArgs),
-    /// Start services that were stopped
+    /// Start services that were stopped or have exited, and their dependencies
     ///
     /// Example: roost compose start web
     Start(state::StateArgs),
+    /// Freeze the processes of services
+    ///
+    /// Example: roost compose pause web
+    Pause(state::ServiceArgs),
+    /// Let paused services continue
+    ///
+    /// Example: roost compose unpause web
+    Unpause(state::ServiceArgs),
+    Kill(state::KillArgs),
+    Rm(state::RmArgs),
+    Create(up::CreateArgs),
     Pull(images::PullArgs),
     Build(images::BuildArgs),
+    Push(images::PushArgs),
+    Images(containers::describe::ImagesArgs),
+    Top(containers::describe::TopArgs),
+    Port(containers::describe::PortArgs),
+    Cp(containers::copy::CpArgs),
+    Wait(attach::WaitArgs),
     Ls(inspect::LsArgs),
     Config(config::ConfigArgs),
 }
@@ -109,6 +133,7 @@ struct Session {
     client: Client,
     options: ::compose::Options,
     dry_run: bool,
+    use_local_directories: bool,
 }
 
 /// Runs a `compose` command. Only `config` works without a cluster.
@@ -117,8 +142,15 @@ pub async fn run(global: &Global, args: ComposeArgs) -> Result<u8> {
     if !matches!(args.command, ComposeCommand::Config(_)) {
         connect::checked_client(global).await?;
     }
-    let connect =
-        || Ok::<_, api::Error>(Session { client: connect::client(global)?, options: options.clone(), dry_run: args.dry_run });
+    let use_local_directories = matches!(&args.command, ComposeCommand::Up(up) if up.use_local_directories);
+    let connect = || {
+        Ok::<_, api::Error>(Session {
+            client: connect::client(global)?,
+            options: options.clone(),
+            dry_run: args.dry_run,
+            use_local_directories,
+        })
+    };
     let outcome = match args.command {
         ComposeCommand::Config(config) => output::print(&config::run(&config, options)?).map(|()| 0),
         ComposeCommand::Up(up) => up::run(&connect()?, up).await,
@@ -127,10 +159,21 @@ pub async fn run(global: &Global, args: ComposeArgs) -> Result<u8> {
         ComposeCommand::Logs(logs) => inspect::logs(&connect()?, logs).await.map(|()| 0),
         ComposeCommand::Ls(ls) => inspect::ls(&connect()?, ls).await.map(|()| 0),
         ComposeCommand::Exec(exec) => exec::exec(&connect()?, exec).await,
-        ComposeCommand::Run(run) => exec::run(&connect()?, run).await,
-        ComposeCommand::Restart(named) => state::change(&connect()?, named, StateVerb::Restart).await,
-        ComposeCommand::Stop(named) => state::change(&connect()?, named, StateVerb::Stop).await,
-        ComposeCommand::Start(named) => state::change(&connect()?, named, StateVerb::Start).await,
+        ComposeCommand::Run(run) => run::run(connect()?, *run).await,
+        ComposeCommand::Restart(named) => state::change(&connect()?, named, PowerAction::Restart).await,
+        ComposeCommand::Stop(named) => state::change(&connect()?, named, PowerAction::Stop).await,
+        ComposeCommand::Start(named) => state::change(&connect()?, named, PowerAction::Start).await,
+        ComposeCommand::Pause(named) => state::pause(&connect()?, named, PowerAction::Freeze).await,
+        ComposeCommand::Unpause(named) => state::pause(&connect()?, named, PowerAction::Thaw).await,
+        ComposeCommand::Kill(kill) => state::kill(&connect()?, kill).await,
+        ComposeCommand::Rm(rm) => state::remove(&connect()?, rm).await,
+        ComposeCommand::Create(create) => up::create(&connect()?, create).await,
+        ComposeCommand::Push(push) => images::push(&connect()?, push).await,
+        ComposeCommand::Images(images) => containers::describe::images(&connect()?, images).await.map(|()| 0),
+        ComposeCommand::Top(top) => containers::describe::top(&connect()?, top).await,
+        ComposeCommand::Port(port) => containers::describe::port(&connect()?, port).await.map(|()| 0),
+        ComposeCommand::Cp(cp) => containers::copy::cp(&connect()?, cp).await,
+        ComposeCommand::Wait(wait) => attach::wait(&connect()?, wait).await,
         ComposeCommand::Pull(pull) => images::pull(&connect()?, pull).await,
         ComposeCommand::Build(build) => images::build(&connect()?, build).await,
     };
@@ -149,6 +192,3 @@ fn refuse(flags: &[(bool, &str, &str)]) -> Result<()> {
     let given = flags.iter().find(|(is_given, ..)| *is_given);
     given.map_or(Ok(()), |(_, flag, reason)| Err(api::Error::usage(format!("{flag} is not supported: {reason}"))))
 }
-
-/// The reason why `--timeout` has no effect on a command that stops instances.
-const OWN_GRACE: &str = "each service has its stop_grace_period";

@@ -1,26 +1,23 @@
 //! `roost compose up`: applies a project, or some of its services, as a stack.
 
 use super::{
-    OWN_GRACE, Session,
+    Session,
+    attach::{AttachArgs, Attachment},
+    containers,
+    dependants::Dependants,
     deployed::{self, Deployed},
     disk::Disk,
     load::{self, Loaded},
     note_ignored,
     prepare::{self, BuildPolicy, Preparation},
-    refuse,
+    refuse, settle, state,
 };
-use crate::{
-    command::{
-        job::{self, StateVerb},
-        logs::{self, JobLogOptions},
-    },
-    output::message,
-    stack_client,
-};
+use crate::{output::message, stack_client};
 use api::{
     Error, Name, Result, Span,
     object::{ObjectKind, ObjectRef},
     resource::Kind,
+    stack::{PowerAction, StackPowerRequest, StackStartRules},
     view::{JobView, PullPolicy},
 };
 use clap::Args;
@@ -29,8 +26,8 @@ use std::collections::BTreeSet;
 
 /// Create or update the services of a project, and wait until they are healthy
 ///
-/// If a service fails, the whole project returns to its previous revision, and the exit code is 7. Without -d, the command then
-/// follows the logs; Ctrl-C stops that, and leaves the services running.
+/// If an upgrade fails, the whole project returns to its previous revision, and the exit code is 7. Without -d, the command
+/// follows the logs until the services have exited, and Ctrl-C stops them.
 ///
 /// Example: roost compose up -d --build
 #[derive(Args)]
@@ -41,7 +38,7 @@ pub struct UpArgs {
     /// Return once the services are healthy, instead of following their logs
     #[arg(short, long)]
     detach: bool,
-    /// Same as --detach, which always waits
+    /// Like --detach, but fail as soon as any service is unhealthy, even an unchanged one
     #[arg(long)]
     wait: bool,
     /// Maximum time to wait; the change continues after it
@@ -49,6 +46,9 @@ pub struct UpArgs {
     wait_timeout: Option<Span>,
     #[command(flatten)]
     images: ImageArgs,
+    /// Use this machine's relative directories from now on, and leave their earlier data where it is
+    #[arg(long, conflicts_with_all = ["services", "no_recreate"])]
+    pub(super) use_local_directories: bool,
     /// Do not apply the dependencies of the named services
     #[arg(long)]
     no_deps: bool,
@@ -67,15 +67,8 @@ pub struct UpArgs {
     /// Create the services without starting them
     #[arg(long)]
     no_start: bool,
-    /// Do not follow the log of this service; can be repeated
-    #[arg(long, value_name = "SERVICE")]
-    no_attach: Vec<String>,
-    /// Do not start each line of the logs with the service's name
-    #[arg(long)]
-    no_log_prefix: bool,
-    /// Show the time of each line of the logs
-    #[arg(long)]
-    timestamps: bool,
+    #[command(flatten)]
+    attached: AttachArgs,
     #[command(flatten)]
     other: OtherArgs,
 }
@@ -97,21 +90,25 @@ pub struct ImageArgs {
     quiet_build: bool,
 }
 
+impl ImageArgs {
+    pub fn pull_policy(&self) -> PullPolicy {
+        match self.pull.as_str() {
+            "always" => PullPolicy::Always,
+            "never" => PullPolicy::Never,
+            _ => PullPolicy::Missing,
+        }
+    }
+}
+
 // Docker's flags that have no effect or are refused.
 #[derive(Args)]
 struct OtherArgs {
-    #[arg(short, long, hide = true)]
-    timeout: Option<String>,
     #[arg(long, hide = true)]
     quiet_pull: bool,
     #[arg(long, hide = true)]
     no_color: bool,
     #[arg(short, long, hide = true)]
     yes: bool,
-    #[arg(long, hide = true, alias = "abort-on-container-failure")]
-    abort_on_container_exit: bool,
-    #[arg(long, hide = true)]
-    exit_code_from: Option<String>,
     #[arg(short = 'V', long, hide = true)]
     renew_anon_volumes: bool,
     #[arg(short, long, hide = true)]
@@ -120,15 +117,11 @@ struct OtherArgs {
 
 impl OtherArgs {
     fn check(&self) -> Result<()> {
-        const USE_RUN: &str = "to run a service to its end and get its exit code, use: roost compose run <service>";
         refuse(&[
-            (self.abort_on_container_exit, "--abort-on-container-exit", USE_RUN),
-            (self.exit_code_from.is_some(), "--exit-code-from", USE_RUN),
             (self.renew_anon_volumes, "--renew-anon-volumes", "to delete all data, use: roost compose down --volumes"),
             (self.watch, "--watch", "Roost does not watch files"),
         ])?;
         note_ignored(&[
-            (self.timeout.is_some(), "--timeout", OWN_GRACE),
             (self.quiet_pull, "--quiet-pull", "pulls are a step of the change, and are shown in its progress"),
             (self.no_color, "--no-color", "set NO_COLOR instead"),
             (self.yes, "--yes", "this command asks no questions"),
@@ -156,6 +149,10 @@ pub struct Selection<'a> {
 pub struct Change {
     pub loaded: Loaded,
     pub deployed: Deployed,
+    pub start: StackStartRules,
+    /// The job of a run. It stays as it is, but everything that it needs is applied.
+    pub omitted: Option<Name>,
+    recreated: Vec<Name>,
     /// Whether only some services are applied.
     is_partial: bool,
 }
@@ -170,6 +167,7 @@ impl Change {
                 Error::usage("the project has no enabled service").hint("name a service, or activate a profile with --profile")
             );
         }
+        super::directories::locate(&session.client, &mut loaded, |to| to.use_local = session.use_local_directories).await?;
         let listed: BTreeSet<&str> = loaded.translation.jobs.iter().map(|job| job.name.as_str()).collect();
         let is_needed = |job: &str| reads_jobs || !services.is_empty() || !listed.contains(job);
         let deployed = Deployed::fetch_if(&session.client, loaded.name(), is_needed).await?;
@@ -181,7 +179,13 @@ impl Change {
                 job.definition.template.after.retain(|after| is_there(&after.name));
             }
         }
-        Ok(Self { loaded, deployed, is_partial: !services.is_empty() })
+        let start = StackStartRules { ended: true, ..Default::default() };
+        Ok(Self { loaded, deployed, start, omitted: None, recreated: Vec::new(), is_partial: !services.is_empty() })
+    }
+
+    /// Returns the jobs that the change applies.
+    pub fn applied(&self) -> impl Iterator<Item = &Job> {
+        self.loaded.translation.jobs.iter().filter(|job| self.omitted.as_ref() != Some(&job.name))
     }
 
     /// Leaves the jobs for which `is_left` holds as they are in the cluster.
@@ -192,12 +196,26 @@ impl Change {
         self.is_partial = true;
     }
 
+    /// Makes the change replace the instances of the named services, but not of their dependencies, or else of all services.
+    fn recreate(&mut self, named: &[String]) {
+        let is_named = |job: &&Job| named.is_empty() || named.iter().any(|service| job.runs(service));
+        self.recreated = self.loaded.translation.jobs.iter().filter(is_named).map(|job| job.name.clone()).collect();
+    }
+
+    /// Makes the change start no service that is not running.
+    fn start_nothing(&mut self) {
+        self.start.ended = false;
+        for job in &mut self.loaded.translation.jobs {
+            job.definition.stopped = self.deployed.job(&job.name).is_none_or(state::has_ended);
+        }
+    }
+
     /// Returns the objects of the stack that are not applied but stay: the jobs of other services, and what those use.
     fn kept(&self, remove_orphans: bool) -> Vec<ObjectRef> {
         let Loaded { project, translation } = &self.loaded;
-        let applied: BTreeSet<&str> = translation.jobs.iter().flat_map(|job| services_of(&job.definition.template)).collect();
+        let applied: BTreeSet<&str> = self.applied().flat_map(|job| services_of(&job.definition.template)).collect();
         let mut kept = BTreeSet::new();
-        for job in self.deployed.jobs.iter().filter(|job| translation.jobs.iter().all(|own| own.name != job.spec.name)) {
+        for job in self.deployed.jobs.iter().filter(|job| self.applied().all(|own| own.name != job.spec.name)) {
             let service = deployed::services(job)[0];
             let is_orphan = !project.model.services.contains_key(service) && !project.disabled_services.contains_key(service);
             if applied.contains(service) || is_orphan && remove_orphans {
@@ -225,44 +243,116 @@ impl Change {
             (_, true) => BuildPolicy::Never,
             _ => BuildPolicy::Missing,
         };
-        let pull = match images.pull.as_str() {
-            "always" => PullPolicy::Always,
-            "never" => PullPolicy::Never,
-            _ => PullPolicy::Missing,
+        let pull = images.pull_policy();
+        let options =
+            stack_client::Options { dry_run: session.dry_run, yes: true, timeout, pull, is_compose: true, ..Default::default() };
+        let how = Preparation {
+            build,
+            quiet: images.quiet_build,
+            keep: self.kept(remove_orphans),
+            start: self.start,
+            omitted: self.omitted.clone(),
+            recreate: self.recreated.clone(),
         };
-        let options = stack_client::Options { dry_run: session.dry_run, yes: true, timeout, pull, ..Default::default() };
-        let how = Preparation { build, quiet: images.quiet_build, keep: self.kept(remove_orphans) };
-        prepare::apply(&session.client, &self.loaded, how, &options).await
+        let of_runs = if remove_orphans { containers::remove_one_offs(session, self.loaded.name(), false).await? } else { 0 };
+        let mut applied = prepare::apply(&session.client, &self.loaded, how.clone(), &options).await;
+        let has_conflict = applied.as_ref().is_err_and(|error| error.kind == api::Kind::Conflict);
+        if has_conflict && !session.dry_run && containers::leftovers::release_ports(&session.client, self.loaded.name()).await? {
+            applied = prepare::apply(&session.client, &self.loaded, how, &options).await;
+        }
+        applied.map(|code| code.max(of_runs))
     }
 }
 
 pub async fn run(session: &Session, args: UpArgs) -> Result<u8> {
     args.other.check()?;
-    let reads_jobs = args.no_start || args.no_recreate || args.force_recreate;
+    let is_attached = !(session.dry_run || args.detach || args.wait || args.no_start);
+    let reads_jobs = is_attached || args.no_start || args.no_recreate;
     let selection = Selection { services: &args.services, with_dependencies: !args.no_deps, reads_jobs };
     let mut change = Change::load(session, selection).await?;
     for (service, count) in &args.scale {
         scale(&mut change.loaded.translation, service, *count)?;
     }
-    let jobs = &mut change.loaded.translation.jobs;
-    for job in jobs.iter_mut().filter(|_| args.no_start) {
-        job.definition.stopped = change.deployed.job(&job.name).is_none_or(|own| own.spec.stopped);
+    (change.start.allow_exits, change.start.fail_fast) = (!args.detach && !args.wait, args.wait);
+    if args.no_start {
+        change.start_nothing();
     }
-    let selected = jobs.clone();
+    if args.force_recreate {
+        change.recreate(&args.services);
+    }
+    let selected = &change.loaded.translation.jobs;
+    let attachment = Attachment::new(session, &args.attached, selected, &args.services)?;
+    let names: Vec<Name> = selected.iter().map(|job| job.name.clone()).collect();
     if args.no_recreate {
-        change.leave(|job| !job.spec.stopped);
-    }
-    let code = change.apply(session, &args.images, args.remove_orphans, args.wait_timeout).await?;
-    if args.force_recreate && (code == 0 || session.dry_run) {
-        let restarted = recreate(session, &change.deployed, &selected, &args.services).await?;
-        if session.dry_run && restarted {
-            return Ok(stack_client::WOULD_CHANGE);
+        change.leave(|job| !job.spec.stopped || !job.instances.is_empty());
+        if !args.no_start {
+            start_left(session, &change, &names).await?;
         }
     }
-    if code != 0 || session.dry_run || args.detach || args.wait || args.no_start {
-        return Ok(code);
+    let dependants = Dependants::find(session, &change.loaded).await?;
+    let applied = change.apply(session, &args.images, args.remove_orphans, args.wait_timeout).await;
+    if let Some(dependants) = dependants.filter(|_| matches!(applied, Ok(0)) && !args.no_start) {
+        dependants.restart(session).await?;
     }
-    follow(session, &selected, &args).await.map(|()| 0)
+    if is_attached {
+        return Box::pin(attachment.follow(&change.deployed, applied)).await;
+    }
+    let code = applied?;
+    if args.wait && code == 0 && !session.dry_run {
+        settle::healthy(&session.client, &names, args.wait_timeout).await?;
+    }
+    Ok(code)
+}
+
+/// Starts those of the jobs that have ended, and that the change leaves with their old settings.
+async fn start_left(session: &Session, change: &Change, names: &[Name]) -> Result<()> {
+    let left = names.iter().filter(|name| change.loaded.translation.jobs.iter().all(|job| job.name != **name));
+    let jobs: Vec<Name> = left.filter(|name| change.deployed.job(name).is_some_and(state::has_ended)).cloned().collect();
+    if !jobs.is_empty() {
+        state::perform(session, change.loaded.name(), StackPowerRequest { action: PowerAction::Start, jobs, grace: None })
+            .await?;
+    }
+    Ok(())
+}
+
+/// Create or update the services of a project, without starting them
+///
+/// Example: roost compose create
+#[derive(Args)]
+pub struct CreateArgs {
+    /// Create only these services and their dependencies
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    #[command(flatten)]
+    images: ImageArgs,
+    /// Remove the services that the files no longer have
+    #[arg(long)]
+    remove_orphans: bool,
+    /// Set the number of instances of a service; can be repeated
+    #[arg(long, value_name = "SERVICE=COUNT", value_parser = parse_scale)]
+    scale: Vec<(String, u32)>,
+    /// Replace the instances even if their settings have not changed
+    #[arg(long, conflicts_with = "no_recreate")]
+    force_recreate: bool,
+    /// Leave the services that exist as they are
+    #[arg(long, conflicts_with = "scale")]
+    no_recreate: bool,
+}
+
+pub async fn create(session: &Session, args: CreateArgs) -> Result<u8> {
+    let mut change =
+        Change::load(session, Selection { services: &args.services, with_dependencies: true, reads_jobs: true }).await?;
+    for (service, count) in &args.scale {
+        scale(&mut change.loaded.translation, service, *count)?;
+    }
+    change.start_nothing();
+    if args.force_recreate {
+        change.recreate(&args.services);
+    }
+    if args.no_recreate {
+        change.leave(|_| true);
+    }
+    change.apply(session, &args.images, args.remove_orphans, None).await
 }
 
 /// Sets the number of instances of a service, unless its scaling rule does.
@@ -276,35 +366,4 @@ fn scale(translation: &mut Translation, service: &str, count: u32) -> Result<()>
     }
     job.definition.count = Some(count);
     Ok(())
-}
-
-/// Restarts the jobs that the change has left as they were. Named services are restarted without their dependencies. Returns
-/// whether there were any.
-async fn recreate(session: &Session, before: &Deployed, selected: &[Job], named: &[String]) -> Result<bool> {
-    let after = Deployed::fetch(&session.client, &before.name).await?;
-    let is_same = |name: &Name| {
-        let both = before.job(name).zip(after.job(name));
-        both.is_some_and(|(old, new)| old.spec.revision == new.spec.revision && !old.spec.is_idle())
-    };
-    let wanted = selected.iter().filter(|job| named.is_empty() || named.iter().any(|service| job.runs(service)));
-    let names: Vec<Name> = wanted.map(|job| job.name.clone()).filter(is_same).collect();
-    if session.dry_run {
-        crate::output::print(&names.iter().map(|name| format!("restart job {name}\n")).collect::<Vec<_>>().concat())?;
-    } else if !names.is_empty() {
-        job::change_state(&session.client, &names, StateVerb::Restart).await?;
-    }
-    Ok(!names.is_empty())
-}
-
-async fn follow(session: &Session, selected: &[Job], args: &UpArgs) -> Result<()> {
-    let is_named = |job: &&Job| args.services.is_empty() || args.services.iter().any(|service| job.runs(service));
-    let shown = selected.iter().filter(is_named).filter(|job| args.no_attach.iter().all(|service| !job.runs(service)));
-    let labelled = |job: &Job| Some((services_of(&job.definition.template).next()?.to_owned(), job.name.clone()));
-    let jobs: Vec<(String, Name)> = shown.filter_map(labelled).collect();
-    if jobs.is_empty() {
-        return Ok(());
-    }
-    message::note("following the logs; Ctrl-C leaves the services running");
-    let options = JobLogOptions { follow: true, timestamps: args.timestamps, prefix: !args.no_log_prefix, ..Default::default() };
-    logs::print_jobs(&session.client, &jobs, &options).await
 }

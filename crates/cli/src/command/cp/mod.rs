@@ -1,7 +1,7 @@
 //! `roost cp`: copies files to and from containers as tar streams.
 
 use crate::{client::change::print_planned_action, input::read_error};
-use api::{Error, Reason, Result, path};
+use api::{Error, Name, Reason, Result, path};
 use base::supervise::Scope;
 use clap::Args;
 use nix::{fcntl::OFlag, sys::stat::Mode};
@@ -38,6 +38,9 @@ pub struct CpArgs {
     pub from: OsString,
     /// The destination: a local path, or [server:]container:/path
     pub to: OsString,
+    /// The container, in a pod that has several (default: the first)
+    #[arg(long, value_name = "NAME")]
+    pub container: Option<Name>,
     #[command(flatten)]
     pub manner: CopyOptions,
     #[command(flatten)]
@@ -89,15 +92,18 @@ fn parse_location(text: &OsStr) -> Result<Location> {
 #[derive(Clone, Copy)]
 struct ContainerPath<'a> {
     target: &'a str,
+    container: Option<&'a Name>,
     path: &'a str,
 }
 
-fn archive_url(target: &str, inside: &str) -> String {
-    format!("{}/{}/archive?path={}", path::CONTAINERS, path::segment(target), path::segment(inside))
+fn archive_url(ContainerPath { target, container, path: inside }: ContainerPath<'_>) -> String {
+    let member = container.map(|name| format!("&container={name}")).unwrap_or_default();
+    format!("{}/{}/archive?path={}{member}", path::CONTAINERS, path::segment(target), path::segment(inside))
 }
 
 /// Runs `roost cp`.
 pub async fn cp(client: &Client, args: CpArgs) -> Result<u8> {
+    let container = args.container.as_ref();
     match (parse_location(&args.from)?, parse_location(&args.to)?) {
         (Location::Local(_), Location::Container { target, .. }) | (Location::Container { target, .. }, Location::Local(_))
             if args.change.dry_run =>
@@ -105,17 +111,22 @@ pub async fn cp(client: &Client, args: CpArgs) -> Result<u8> {
             client.get::<api::view::ContainerView>(&format!("{}/{}", path::CONTAINERS, path::segment(&target))).await?;
             print_planned_action(&format!("copy {} to {}", args.from.display(), args.to.display()))
         }
-        (Location::Local(from), Location::Container { target, path }) if from.as_os_str() == STDIO_PATH => {
-            client.put_stream(&archive_url(&target, &path), tokio::io::stdin()).await.map(|()| 0)
-        }
+        (Location::Local(from), Location::Container { target, path }) if from.as_os_str() == STDIO_PATH => client
+            .put_stream(&archive_url(ContainerPath { target: &target, container, path: &path }), tokio::io::stdin())
+            .await
+            .map(|()| 0),
         (Location::Container { target, path }, Location::Local(to)) if to.as_os_str() == STDIO_PATH => {
-            write_archive_to_stdout(client, ContainerPath { target: &target, path: &path }).await.map(|()| 0)
+            write_archive_to_stdout(client, ContainerPath { target: &target, container, path: &path }).await.map(|()| 0)
         }
         (Location::Local(from), Location::Container { target, path }) => {
-            copy_to_container(client, from, args.manner, ContainerPath { target: &target, path: &path }).await.map(|()| 0)
+            copy_to_container(client, from, args.manner, ContainerPath { target: &target, container, path: &path })
+                .await
+                .map(|()| 0)
         }
         (Location::Container { target, path }, Location::Local(to)) => {
-            copy_from_container(client, ContainerPath { target: &target, path: &path }, to, args.manner).await.map(|()| 0)
+            copy_from_container(client, ContainerPath { target: &target, container, path: &path }, to, args.manner)
+                .await
+                .map(|()| 0)
         }
         (Location::Local(_), Location::Local(_)) => {
             Err(Error::usage("neither side is in a container: write container:/path for one of them"))
@@ -127,12 +138,13 @@ pub async fn cp(client: &Client, args: CpArgs) -> Result<u8> {
 }
 
 /// Writes a path in a container to standard output as a tar archive.
-async fn write_archive_to_stdout(client: &Client, ContainerPath { target, path: inside }: ContainerPath<'_>) -> Result<()> {
+async fn write_archive_to_stdout(client: &Client, from: ContainerPath<'_>) -> Result<()> {
+    let ContainerPath { target, path: inside, .. } = from;
     if std::io::stdout().is_terminal() {
         return Err(Error::usage("cannot write a tar archive to a terminal: redirect standard output to a file or a program"));
     }
     let broken = |error: std::io::Error| Error::failed(format!("{inside} of {target} cannot be written out: {error}"));
-    let (mut body, mut out) = (Box::pin(client.download(&archive_url(target, inside)).await?), tokio::io::stdout());
+    let (mut body, mut out) = (Box::pin(client.download(&archive_url(from)).await?), tokio::io::stdout());
     tokio::io::copy(&mut body, &mut out).await.map_err(broken)?;
     out.flush().await.map_err(broken)
 }
@@ -160,10 +172,10 @@ enum PathKind {
     File,
 }
 
-async fn stat_in_container(client: &Client, target: &str, inside: &str) -> Result<PathKind> {
+async fn stat_in_container(client: &Client, at: ContainerPath<'_>) -> Result<PathKind> {
     // The trailing `/.` makes a link to a directory count as a directory: `cp tool c1:/bin` must not replace the link.
-    let folder = format!("{}/.", inside.trim_end_matches('/'));
-    match client.download(&archive_url(target, &folder)).await {
+    let folder = format!("{}/.", at.path.trim_end_matches('/'));
+    match client.download(&archive_url(ContainerPath { path: &folder, ..at })).await {
         Ok(_) => Ok(PathKind::Directory),
         Err(error) if error.reason == Some(Reason::NoFile) => Ok(PathKind::Missing),
         Err(error) if error.reason == Some(Reason::NotDirectory) => Ok(PathKind::File),
@@ -251,12 +263,13 @@ impl LocalSource {
 }
 
 async fn copy_to_container(client: &Client, from: PathBuf, options: CopyOptions, to: ContainerPath<'_>) -> Result<()> {
-    let ContainerPath { target, path: inside } = to;
+    let inside = to.path;
     let taken = if options.follow_link { LocalSource::resolve_following_links(&from)? } else { LocalSource::resolve(&from)? };
-    let (folder, label) = taken.destination(inside, stat_in_container(client, target, inside).await?)?;
+    let (folder, label) = taken.destination(inside, stat_in_container(client, to).await?)?;
     let (reader, writer) = pipe()?;
     let packing = blocking(move || taken.pack(&label, writer));
-    let sending = async { client.put_stream(&archive_url(target, &folder), tokio::fs::File::from_std(reader)).await };
+    let sending =
+        async { client.put_stream(&archive_url(ContainerPath { path: &folder, ..to }), tokio::fs::File::from_std(reader)).await };
     let (packed, sent) = tokio::join!(packing, sending);
     match packed? {
         // The server replied before the upload ended, and its reply explains why.
@@ -273,13 +286,13 @@ fn pipe() -> Result<(File, File)> {
 }
 
 async fn copy_from_container(client: &Client, from: ContainerPath<'_>, to: PathBuf, options: CopyOptions) -> Result<()> {
-    let ContainerPath { target, path: inside } = from;
+    let inside = from.path;
     let whole = to.display().to_string();
-    if whole.ends_with('/') && !to.is_dir() && stat_in_container(client, target, inside).await? == PathKind::File {
+    if whole.ends_with('/') && !to.is_dir() && stat_in_container(client, from).await? == PathKind::File {
         return Err(Error::not_found(format!("the directory {whole} does not exist")));
     }
     let here = LocalDestination { keeps_owners: options.archive, ..LocalDestination::new(inside, &to)? };
-    let source = format!("{}&follow={}", archive_url(target, inside), options.follow_link);
+    let source = format!("{}&follow={}", archive_url(from), options.follow_link);
     let bridge = SyncIoBridge::new(client.download(&source).await?);
     let unpacked = blocking(move || unpack(&here, bridge)).await?;
     unpacked.map_err(|error| Error::failed(format!("cannot copy to {whole}: {error}")))

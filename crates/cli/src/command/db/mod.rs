@@ -11,7 +11,11 @@ mod users;
 use super::exec_attach;
 use crate::{
     client::change::print_dry_run,
-    managed_service::{self, Row, Table, join_cell},
+    managed_service::{
+        self, Row, Table,
+        creation::{Creation, request_body, requested_image},
+        join_cell,
+    },
     output::{self, Format, ListArgs, column, message, or_dash, wide},
     parser::flags::DryRunArgs,
     resource::{self, DeleteArgs, ResourceRef},
@@ -21,10 +25,7 @@ use api::{
     network::request_chain::control_command,
     path,
     primitives::name::database_volume,
-    resource::{
-        Db, Kind, Spec,
-        db::{DbTls, Engine, TlsMode},
-    },
+    resource::{Db, Kind, Spec, db::Engine},
     view::{ChangeSummary, ServerView},
 };
 use clap::{Args, Subcommand, ValueEnum};
@@ -161,8 +162,8 @@ fn state(row: &Row) -> String {
     if spec(row).is_some_and(|spec| spec.upgrades.active().is_some()) {
         return "upgrading".to_owned();
     }
-    let serves = row.view.runs.first().is_some_and(|primary| primary.serves);
-    if serves && row.chain.links.iter().any(|link| link.fault.is_some()) { "degraded".to_owned() } else { row.state() }
+    let is_impaired = row.view.diagnosed().is_healthy() && row.chain.links.iter().any(|link| link.fault.is_some());
+    if is_impaired { "degraded" } else { row.view.state() }.to_owned()
 }
 
 const fn db_ref(name: &Name) -> ResourceRef<'_> {
@@ -204,34 +205,33 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         EngineArg::Mysql => Engine::Mysql,
         EngineArg::Postgresql => Engine::Postgresql,
     };
-    let app = upgrade::catalogue_app(engine, args.engine_version.as_deref())?;
     let mut account = args.password.account(&args.user).await?;
     account.databases.insert(args.database.clone());
-    let servers: Vec<Name> = std::iter::once(args.server.clone()).chain(args.replica.clone()).collect();
     let mut spec = Db {
         engine,
         server: args.server,
         replica: args.replica,
-        image: managed_service::image_or_default(args.image, app),
+        image: requested_image(args.image),
         allow: args.allow.iter().map(|range| range.0).collect(),
         databases: [args.database].into(),
         users: [(args.user, account)].into(),
         clients: args.allow.named_clients(),
-        replication: managed_service::generate_password(),
+        replication: Default::default(),
         publish: Vec::new(),
         stopped: false,
         settings: Default::default(),
         limits: Default::default(),
-        tls: DbTls { mode: TlsMode::On, ..DbTls::default() },
+        tls: Default::default(),
         upgrades: Default::default(),
         history: Default::default(),
     };
     args.settings.read()?.apply(&mut spec);
-    managed_service::prepare(client, &mut spec, &servers, &args.change).await?;
-    let name = &managed_service::choose_name(client, args.name, Kind::Db, engine.as_str()).await?;
-    let added = resource::send_new(client, db_ref(name), &spec, (&args.change).into()).await?;
+    let mut body = request_body(&spec, &[])?;
+    body["tls"] = request_body(&spec.tls, &[("mode", args.settings.has_tls_mode())])?;
+    let creation = Creation { engine_version: args.engine_version, ..Creation::new(Kind::Db, args.name, &args.change) };
+    let (name, added) = &creation.send(client, &body).await?;
     if args.change.dry_run {
-        return print_dry_run(&added);
+        return print_dry_run(added);
     }
     added
         .summary

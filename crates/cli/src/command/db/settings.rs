@@ -129,6 +129,11 @@ impl SettingsArgs {
         Ok(Changes { args: self, settings: parse_pairs(&self.set)?, custom: files.tls(None)? })
     }
 
+    /// Whether `--tls` was given.
+    pub const fn has_tls_mode(&self) -> bool {
+        self.tls.is_some()
+    }
+
     fn is_empty(&self) -> bool {
         let has_limit = self.memory.is_some() || self.cpu.is_some();
         self.set.is_empty() && !has_limit && self.tls.is_none() && self.tls_name.is_empty() && self.certificate.is_none()

@@ -4,7 +4,7 @@ use super::{action_path, cancel, data::Database, db_ref, lifecycle};
 use crate::{
     client::{change::print_planned_action, operation},
     command::login,
-    managed_service,
+    managed_service::creation,
     output::message,
     parser::flags::DryRunArgs,
     progress, resource,
@@ -16,21 +16,12 @@ use api::{
     primitives::name::database_volume,
     resource::{
         Db, Kind, RecordView,
-        db::{Engine, Upgrade, UpgradeAction, UpgradePhase},
+        db::{Upgrade, UpgradeAction, UpgradePhase},
     },
-    view::ChangeSummary,
+    view::{ChangeSummary, Provisioned},
 };
 use clap::{ArgGroup, Args};
 use wire::client::Client;
-
-/// The major versions for which Roost builds images, oldest first, as (engine, version, catalogue app). The app's name may be
-/// followed by `@` and a Debian release.
-const VERSIONS: [(Engine, &str, &str); 4] = [
-    (Engine::Mysql, "10.11", "mariadb"),
-    (Engine::Mysql, "11.8", "mariadb@trixie"),
-    (Engine::Postgresql, "15", "postgresql"),
-    (Engine::Postgresql, "17", "postgresql@trixie"),
-];
 
 /// Upgrade an instance to another major or minor version
 ///
@@ -70,16 +61,20 @@ pub struct UpgradeArgs {
     change: DryRunArgs,
 }
 
-/// Returns the catalogue app for this major version of an engine, or for its default version if `version` is `None`.
-pub fn catalogue_app(engine: Engine, version: Option<&str>) -> Result<&'static str> {
-    let known = || VERSIONS.into_iter().filter(move |(own, ..)| *own == engine);
-    let is_meant = |known: &str| version.is_none_or(|asked| known == asked || known.split('.').next() == Some(asked));
-    let Some((.., app)) = known().find(|(_, known, _)| is_meant(known)) else {
-        let versions: Vec<&str> = known().map(|(_, version, _)| version).collect();
-        let error = Error::usage(format!("Roost builds images of {} {} only", engine.as_str(), versions.join(" and ")));
-        return Err(error.hint("name an image of another version with --image"));
-    };
-    Ok(app)
+/// Returns the name of the new image. Unless this is a dry run, the cluster has that image afterwards.
+async fn provide_image(client: &Client, args: &UpgradeArgs) -> Result<String> {
+    let (name, dry_run) = (&args.name, args.change.dry_run);
+    if let Some(image) = &args.image {
+        if !dry_run {
+            creation::ensure_image(client, image).await?;
+        }
+        return Ok(image.clone());
+    }
+    let version = api::path::segment(args.engine_version.as_deref().unwrap_or_default());
+    let path = format!("{}?engine_version={version}&dry_run={dry_run}", action_path(name, "image"));
+    let Provisioned { mut images, changed, .. } = client.post(&path, &()).await?;
+    creation::follow_build(client, name, changed).await?;
+    images.pop().ok_or_else(|| Error::failed("the manager has named no image"))
 }
 
 async fn fetch_spec(client: &Client, name: &Name) -> Result<Db> {
@@ -97,16 +92,14 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> Result<u8> {
     if let Some((_, action)) = actions.into_iter().find(|(is_asked, _)| *is_asked) {
         return run_action(client, &args, action, &before).await;
     }
-    let mut image =
-        managed_service::image_or_default(args.image.clone(), catalogue_app(before.engine, args.engine_version.as_deref())?);
     if before.stopped {
         return Err(Error::conflict(format!("{name} is stopped")).hint(format!("start it: roost db start {name}")));
     }
+    let image = provide_image(client, &args).await?;
     if args.change.dry_run {
-        let target = args.engine_version.as_ref().map_or(image.name, |version| format!("version {version}"));
+        let target = args.engine_version.as_ref().map_or(image, |version| format!("version {version}"));
         return print_planned_action(&format!("back up {name}, and upgrade it to {target}"));
     }
-    managed_service::ensure_image(client, &mut image).await?;
     let view: RecordView = client.get(&resource::resource_path(Kind::Db, name)).await?;
     // Skip the backup if the instance is not running, because it cannot be dumped. The manager accepts a new image for such an
     // instance only as a repair.
@@ -116,7 +109,7 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> Result<u8> {
         }
     }
     let mut interrupt = Interrupt::listen()?;
-    let started: ChangeSummary = client.post(&action_path(name, "upgrade"), &serde_json::json!({"image": image.name})).await?;
+    let started: ChangeSummary = client.post(&action_path(name, "upgrade"), &serde_json::json!({"image": image})).await?;
     let Some(id) = started.operation else {
         message::done(&format!("{name} has this image already"));
         return Ok(0);

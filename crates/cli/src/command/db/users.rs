@@ -89,10 +89,10 @@ impl PasswordArgs {
         }
     }
 
-    /// Creates an account with the password from the flag, or a generated one, and no privileges.
+    /// Creates an account without privileges. Without the flag, the manager generates its password.
     pub async fn account(&self, user: &str) -> Result<Account> {
-        let password = self.read(user).await?.map_or_else(managed_service::generate_password, managed_service::secret);
-        Ok(Account { password, unseen: self.password.is_none(), ..Account::default() })
+        let password = self.read(user).await?.map(managed_service::secret).unwrap_or_default();
+        Ok(Account { password, ..Account::default() })
     }
 }
 
@@ -102,16 +102,14 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Grant { who, database, password, locale, encoding } => {
             let request = serde_json::json!({
                 "user": who.user, "database": database, "password": password.read(&who.user).await?,
-                "locale": locale, "encoding": encoding, "dry_run": who.change.dry_run,
+                "locale": locale, "encoding": encoding,
             });
-            who.grant(client, &request).await
+            who.post(client, "grant", &request).await
         }
         Command::Revoke { who, database } => who.edit(client, |spec| who.revoke(spec, database.as_deref())).await,
         Command::Password { who, password } => {
-            let new = password.account(&who.user).await?;
-            let set =
-                |spec: &mut Db| who.account(spec).map(|own| (own.password, own.unseen) = (new.password.clone(), new.unseen));
-            let code = who.edit(client, set).await?;
+            let request = serde_json::json!({"user": who.user, "password": password.read(&who.user).await?});
+            let code = who.post(client, "set-password", &request).await?;
             who.warn_about_apps(client).await.map(|()| code)
         }
         Command::Allow(args) => super::clients::allow(client, &args).await,
@@ -124,8 +122,9 @@ impl UserArgs {
         print_password_hint(client, &self.name).await.map(|()| code)
     }
 
-    async fn grant(&self, client: &Client, request: &serde_json::Value) -> Result<u8> {
-        let changed: ChangeSummary = client.post(&action_path(&self.name, "grant"), request).await?;
+    async fn post(&self, client: &Client, action: &str, request: &serde_json::Value) -> Result<u8> {
+        let path = format!("{}?dry_run={}", action_path(&self.name, action), self.change.dry_run);
+        let changed: ChangeSummary = client.post(&path, request).await?;
         let code = if self.change.dry_run {
             print_dry_run(&changed)?
         } else {

@@ -8,7 +8,7 @@ use crate::{
 };
 use api::{
     Error, Kind, Name, Result,
-    cluster::app::{AppImageRequest, GetProgress, GetRequest, InstalledApp},
+    cluster::app::{AppImageRequest, GetProgress, GetRequest, InstalledApp, Origin},
     image::ImageProgress,
     path,
 };
@@ -131,21 +131,19 @@ fn final_result(line: Option<Result<GetProgress>>) -> Option<Attempt> {
     }
 }
 
-/// Asks the manager to pull or build an app's image, and shows the progress. Returns the image's name in the cluster.
-pub async fn ensure_app_image(client: &Client, request: &AppImageRequest) -> Result<String> {
-    let mut lines = post_for_progress(client, &format!("{}:app", path::IMAGES), request).await?;
-    let mut name = None;
+/// Asks the manager to pull or build an app's image for a job, and shows the progress. Returns the source that it has chosen.
+pub async fn ensure_app_image(client: &Client, request: &AppImageRequest, dry_run: bool) -> Result<Origin> {
+    let mut lines = post_for_progress(client, &format!("{}:app?dry_run={dry_run}", path::IMAGES), request).await?;
     while let Some(line) = lines.next().await {
         match line? {
-            // The last `Done` message carries the result. If the image is new, its progress has already been shown.
-            GetProgress::Image { progress: ImageProgress::Done { image }, .. } => name = Some(image.name),
+            GetProgress::Chosen(origin) => return Ok(origin),
             GetProgress::Image { name, progress } => show_image_progress(&mut lines, &name, progress).await,
             GetProgress::Note(message) => message::note(&message),
             GetProgress::Failed(error) => return Err(error),
             _ => {}
         }
     }
-    name.ok_or_else(|| Error::unreachable("the connection closed before the image was ready"))
+    Err(Error::unreachable("the connection closed before the image was ready"))
 }
 
 async fn post_for_progress<B: serde::Serialize + Sync>(client: &Client, path: &str, request: &B) -> Result<Lines<GetProgress>> {

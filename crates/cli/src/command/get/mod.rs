@@ -120,7 +120,9 @@ pub async fn get(client: &Client, args: GetArgs) -> Result<u8> {
         install_progress::InstallOutcome::Installed(got) => {
             output::print_object(*got, &[], args.output)?;
             match args.acme.and(args.url) {
-                Some(url) => super::certificates::wait_until_issued(client, &super::site::split_url(&url).0).await.map(|()| 0),
+                Some(url) => {
+                    super::certificates::wait_until_issued(client, &wire::certificates::site::split_url(&url).0).await.map(|()| 0)
+                }
                 None => Ok(0),
             }
         }

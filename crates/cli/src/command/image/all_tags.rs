@@ -12,7 +12,7 @@ use http::Method;
 use wire::client::Client;
 
 fn unexpected_tag_error() -> Error {
-    Error::usage("with --all-tags an image is named without its tag: leave out the tag, or --all-tags")
+    Error::usage("--all-tags cannot be combined with a tag in the image name: leave out the tag, or --all-tags")
 }
 
 /// Runs `roost image pull --all-tags`.

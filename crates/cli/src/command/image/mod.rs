@@ -6,8 +6,10 @@ mod history;
 mod list;
 mod names;
 mod outdated;
+mod resume;
 mod transfer_progress;
 
+pub use resume::{ResumedLines, resumed};
 pub use transfer_progress::{follow, print_image_ready, wait_for_image};
 
 use crate::{

@@ -68,7 +68,7 @@ fn state_of(view: &ContainerView) -> Value {
         "Running": matches!(status, "running" | "paused" | "restarting"),
         "Paused": status == "paused",
         "Restarting": status == "restarting",
-        "OOMKilled": view.exit_code == Some(137) && view.message.as_deref().is_some_and(|why| why.contains("memory")),
+        "OOMKilled": view.oom_killed,
         "Dead": false,
         "Pid": view.pid.unwrap_or_default(),
         "ExitCode": view.exit_code.filter(|_| status != "running").unwrap_or_default(),

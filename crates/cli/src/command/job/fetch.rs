@@ -28,11 +28,10 @@ pub async fn whole_job(client: &Client, name: &Name) -> Result<JobView> {
     }
 }
 
-/// Returns the selected jobs with all their instances.
-pub async fn whole_jobs(client: &Client, is_selected: impl Fn(&JobView) -> bool) -> Result<Vec<JobView>> {
+/// Returns all jobs with all their instances.
+pub async fn whole_jobs(client: &Client) -> Result<Vec<JobView>> {
     let mut all = Vec::new();
-    let mut jobs: Vec<JobView> = client.get(&format!("{}?brief=true", path::JOBS)).await?;
-    jobs.retain(is_selected);
+    let jobs: Vec<JobView> = client.get(&format!("{}?brief=true", path::JOBS)).await?;
     for job in jobs {
         let whole = if job.totals.is_some() { whole_job(client, &job.spec.name).await } else { Ok(job) };
         match whole {

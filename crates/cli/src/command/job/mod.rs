@@ -18,8 +18,6 @@ mod wait;
 pub use add::with_tag;
 pub use args::JobCommand;
 pub use fetch::{brief_path, whole_job, whole_jobs};
-pub use runs::{TaskOptions, refuse_input, run_task};
-pub use state::{StateVerb, change_state};
 
 use crate::{
     client::change::{Route, print_dry_run, send_dry_run},
@@ -29,8 +27,7 @@ use crate::{
 };
 use api::{
     Error, Name, Result, path,
-    plan::RolloutState,
-    view::{ChangeSummary, ContainerView, JobView, ScaleRequest, UpgradeRequest},
+    view::{ChangeSummary, ContainerView, JobState, JobView, ScaleRequest, UpgradeRequest},
 };
 use args::{DeleteArgs, RollbackArgs, ScaleArgs, ShowArgs, StartEmptyArgs};
 use http::Method;
@@ -49,28 +46,16 @@ fn active_image(job: &JobView) -> String {
 }
 
 fn describe_state(job: &JobView) -> String {
-    match job.rollout.as_ref().map(|rollout| rollout.state) {
-        _ if job.task_status.as_ref().is_some_and(|status| status.failure.is_some()) => "failed".to_owned(),
-        _ if job.spec.stopped => "stopped".to_owned(),
-        _ if job.asleep => "asleep".to_owned(),
-        _ if job.spec.schedule.is_some() => "scheduled".to_owned(),
-        _ if job.hold.is_some() => "waiting".to_owned(),
-        Some(RolloutState::Running) if job.spec.paused => "paused".to_owned(),
-        Some(RolloutState::Running) => "upgrading".to_owned(),
-        Some(RolloutState::RollingBack) => "rolling back".to_owned(),
-        Some(RolloutState::RolledBack) => "rolled back".to_owned(),
-        _ if !job.waiting.is_empty() => "waiting".to_owned(),
-        _ if job.completed > 0 && job.completed == job.spec.count => "completed".to_owned(),
-        _ if !job.spec.is_task() && job.running + job.completed < job.spec.count => "starting".to_owned(),
-        _ if job.completed > 0 => format!("{} of {} completed", job.completed, job.spec.count),
-        _ => "running".to_owned(),
+    match job.diagnosed().state {
+        JobState::Running if job.completed > 0 => format!("{} of {} completed", job.completed, job.spec.count),
+        state => state.as_str().to_owned(),
     }
 }
 
 const COLUMNS: &[Column<JobView>] = &[
     column("NAME", |job| job.spec.name.to_string()),
     column("IMAGE", active_image),
-    column("HEALTHY", |job| format!("{}/{}", job.running, job.wanted())),
+    column("HEALTHY", |job| format!("{}/{}", job.diagnosed().healthy, job.wanted())),
     column("STATE", describe_state),
     column("REVISION", |job| job.active_revision().to_string()),
     wide("STRATEGY", |job| format!("{:?}", job.spec.placement.strategy).to_lowercase()),
@@ -112,7 +97,7 @@ pub const INSTANCE_COLUMNS: &[Column<ContainerView>] = &[
     column("NAME", |row| row.name.clone()),
     column("SERVER", |row| or_dash(row.server.as_ref())),
     column("ADDRESS", |row| or_dash(row.address)),
-    column("STATE", |row| row.state.to_string()),
+    column("STATE", |row| row.diagnosed().state.to_string()),
     column("REVISION", |row| row.revision.to_string()),
     column("RESTARTS", |row| row.restarts.to_string()),
     column("MESSAGE", |row| or_dash(row.message.as_ref())),
@@ -124,7 +109,7 @@ async fn list(client: &Client, args: &ListArgs) -> Result<()> {
     } else if args.watch {
         resource::print_list(client, path::JOBS, COLUMNS, args).await
     } else {
-        output::list(whole_jobs(client, |_| true).await?, COLUMNS, args)
+        output::list(whole_jobs(client).await?, COLUMNS, args)
     }
 }
 

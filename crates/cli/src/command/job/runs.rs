@@ -13,7 +13,7 @@ use api::{
     view::{JobChange, JobCreated, JobView, RunRequest, RunView},
 };
 use clap::Args;
-use std::{collections::BTreeMap, convert::Infallible, io::Write as _, path::PathBuf, time::Duration};
+use std::{convert::Infallible, io::Write as _, path::PathBuf, time::Duration};
 use wire::client::Client;
 
 /// The pause before a run's log is opened again, for example because its instance has not started yet.
@@ -76,17 +76,6 @@ pub struct RunsArgs {
     quiet: bool,
 }
 
-/// The settings in which a task differs from its job.
-#[derive(Default)]
-pub struct TaskOptions {
-    pub env: BTreeMap<String, String>,
-    pub entrypoint: Option<Vec<String>>,
-    pub user: Option<String>,
-    pub workdir: Option<String>,
-    /// Whether to print the run's name instead of waiting for it.
-    pub detach: bool,
-}
-
 const COLUMNS: &[Column<RunView>] = &[
     column("NAME", |run| or_dash(run.name.as_ref())),
     column("TIME", |run| run.at.to_string()),
@@ -113,7 +102,7 @@ pub async fn list(client: &Client, RunsArgs { name, output: format, quiet }: Run
 }
 
 /// Refuses input that a task would never see. A command such as `psql < dump.sql` would otherwise succeed and do nothing.
-pub fn refuse_input(is_detached: bool) -> Result<()> {
+fn refuse_input(is_detached: bool) -> Result<()> {
     if is_detached || !terminal::has_redirected_input() {
         return Ok(());
     }
@@ -133,13 +122,6 @@ pub async fn run(client: &Client, args: RunArgs) -> Result<u8> {
         dry_run: args.dry_run,
     };
     submit(client, &args.name, &request, args.detach).await
-}
-
-/// Runs one task with a job's settings, prints its output, and returns its exit code. An empty command is the job's own.
-pub async fn run_task(client: &Client, job: &Name, command: Vec<String>, options: TaskOptions) -> Result<u8> {
-    let TaskOptions { env, entrypoint, user, workdir, detach } = options;
-    let command = Some(command).filter(|command| !command.is_empty());
-    submit(client, job, &RunRequest { command, entrypoint, env, user, workdir, ..RunRequest::default() }, detach).await
 }
 
 async fn submit(client: &Client, job: &Name, request: &RunRequest, detach: bool) -> Result<u8> {

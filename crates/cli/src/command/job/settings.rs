@@ -202,7 +202,7 @@ impl SettingArgs {
                 ));
             }
             Some(RestartArg(Restart::OnFailure, Some(_))) if retries.is_some() => {
-                return Err(Error::usage("--retries and --restart on-failure:COUNT say the same: leave one out"));
+                return Err(Error::usage("--retries and --restart on-failure:COUNT set the same limit: leave one out"));
             }
             // Long-running services use this policy too, so the command must return once they are healthy.
             Some(RestartArg(Restart::OnFailure, None)) if !is_task => return Ok(None),

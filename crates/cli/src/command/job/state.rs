@@ -1,7 +1,7 @@
 //! `roost job stop`, `start`, `restart`, `pause` and `resume`.
 
 use super::{
-    brief_path, job_path,
+    job_path,
     wait::{self, Awaited, WaitTarget},
 };
 use crate::{
@@ -10,16 +10,9 @@ use crate::{
     parser::flags::{ChangeArgs, DryRunArgs},
     resource::batch::Batch,
 };
-use api::{
-    Name, Result,
-    view::{ChangeSummary, JobView},
-};
+use api::{Name, Result, view::ChangeSummary};
 use clap::Args;
-use std::time::Duration;
 use wire::client::Client;
-
-/// How long [`change_state`] waits for each job. It is the default of `--timeout`.
-const TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Args)]
 pub struct StateArgs {
@@ -38,39 +31,12 @@ pub struct PauseArgs {
     change: DryRunArgs,
 }
 
-/// A change to whether a job's instances run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StateVerb {
-    Stop,
-    Start,
-    Restart,
-}
-
 fn verb_path(job: &Name, verb: &str) -> String {
     format!("{}/{verb}", job_path(job))
 }
 
 fn awaited(changed: &ChangeSummary) -> Awaited<'_> {
     changed.operation.as_deref().map_or(Awaited::Count, |id| Awaited::Rollout(Some(id)))
-}
-
-/// Stops, starts or restarts jobs, and waits for them. Fails at the first error. A restart leaves scheduled jobs alone, because
-/// they have no instances.
-pub async fn change_state(client: &Client, jobs: &[Name], verb: StateVerb) -> Result<()> {
-    let mut sent = Vec::new();
-    for job in jobs {
-        let word = match verb {
-            StateVerb::Stop => "stop",
-            StateVerb::Restart if client.get::<JobView>(&brief_path(job)).await?.spec.schedule.is_none() => "restart",
-            StateVerb::Start | StateVerb::Restart => "start",
-        };
-        sent.push((job, client.post::<(), ChangeSummary>(&verb_path(job, word), &()).await?));
-    }
-    for (name, changed) in sent {
-        let (job, took) = wait::wait(client, name, awaited(&changed), TIMEOUT).await?;
-        message::done(&wait::summary(&job, took));
-    }
-    Ok(())
 }
 
 /// Sends the request `verb` for every job before it waits for any, because the jobs may wait for each other.

@@ -2,10 +2,7 @@
 
 use super::options::OptionArgs;
 use crate::{
-    command::{
-        certificates::{self, AcmeArgs},
-        site,
-    },
+    command::certificates::{self, AcmeArgs},
     managed_service::{
         self,
         http_flags::{HttpArgs, TrustArgs},
@@ -17,7 +14,7 @@ use crate::{
 };
 use api::{
     Error, Name, Result,
-    resource::{Backend, Kind, Lb, frontend::backend::BackendTarget, lb::Traffic},
+    resource::{Backend, Kind, Lb, frontend::backend::BackendTarget},
 };
 use clap::{Subcommand, ValueEnum};
 use wire::client::Client;
@@ -158,7 +155,7 @@ pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     let name = &args.lb;
     if args.setting == Setting::Servers {
         let servers = placement::parse_servers(&args.value)?;
-        return placement::set_servers::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &servers, &args.change).await;
+        return placement::set_servers(client, ResourceRef { kind: Kind::Lb, name }, &servers, &args.change).await;
     }
     if args.setting == Setting::Vip {
         return placement::set_vip::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &args.value, &args.change).await;
@@ -222,7 +219,7 @@ impl SetArgs {
             | Setting::BackendName => as_flag(self.setting, &self.value).apply(spec)?,
         }
         if !was_secure {
-            publish_https(spec);
+            spec.publish_https();
         }
         Ok(())
     }
@@ -248,17 +245,9 @@ fn as_flag(setting: Setting, value: &str) -> OptionArgs {
     OptionArgs { strip_prefix: one(Setting::StripPrefix), http }
 }
 
-/// Publishes port 443 if the balancer uses HTTPS and its HTTP port is published, because HTTP requests are redirected to 443.
-pub fn publish_https(spec: &mut Lb) {
-    let has = |port| spec.publish.iter().any(|own| own.container == port);
-    if spec.is_secure() && spec.protocol == Traffic::Http && has(spec.port) && !has(443) {
-        spec.publish.push(managed_service::same_port(443));
-    }
-}
-
 /// Returns the host name of a URL. Fails if the URL has a path.
 pub fn parse_host(url: &str) -> Result<String> {
-    match site::split_url(url) {
+    match wire::certificates::site::split_url(url) {
         (host, "") => Ok(host),
         (_, path) => Err(Error::usage(format!("a balancer serves a whole host name: leave out {path}, or use a web server"))),
     }

@@ -10,7 +10,11 @@ use super::{
     vip,
 };
 use crate::{
-    managed_service::{self, Row, Table, join_cell},
+    managed_service::{
+        self, Row, Table,
+        creation::{Creation, request_body, requested_image},
+        join_cell,
+    },
     output::{ListArgs, column, message, or_dash, request_chain, wide},
     parser::{
         flags::DryRunArgs,
@@ -19,7 +23,7 @@ use crate::{
     resource::{self, DeleteArgs, ResourceRef, ShowArgs},
 };
 use api::{
-    Error, Name, Result,
+    Name, Result,
     network::request_chain::Part,
     resource::{
         Backend, Kind, Lb, ResourceContainer, Spec,
@@ -94,9 +98,9 @@ pub struct AddArgs {
     /// Balancing algorithm. haproxy: roundrobin, leastconn, source. nginx: default, ip_hash, least_conn. l4: roundrobin, source
     #[arg(short, long)]
     pub mode: Option<String>,
-    /// The port to listen on
-    #[arg(long, default_value = "80")]
-    pub port: PortNumberArg,
+    /// The port to listen on [default: 80]
+    #[arg(long)]
+    pub port: Option<PortNumberArg>,
     /// Balance TCP connections instead of HTTP requests
     #[arg(long)]
     pub tcp: bool,
@@ -167,7 +171,7 @@ const TABLE: Table = Table {
             format!("{}/{}", all().filter(|link| link.fault.is_none()).count(), all().count())
         }),
         column("CONNECTIONS", |row| or_dash(row.chain.connections)),
-        column("STATE", Row::state),
+        column("STATE", |row| row.view.state().to_owned()),
         wide("URL", |row| or_dash(spec(row).and_then(|spec| spec.url.as_ref()))),
     ],
 };
@@ -191,23 +195,19 @@ impl AddArgs {
             EngineArg::Nginx => Engine::Nginx,
             EngineArg::L4 => Engine::L4,
         };
-        if engine == Engine::Nginx && self.backend.is_empty() {
-            return Err(Error::usage("an nginx balancer needs a backend: add -b 10.0.4.10:80"));
-        }
-        let (url, is_l4) = (self.url.as_deref().map(change::parse_host).transpose()?, engine == Engine::L4);
+        let url = self.url.as_deref().map(change::parse_host).transpose()?;
         let mut spec = Lb {
             engine,
             servers: self.servers.clone(),
-            image: (!is_l4 || self.image.is_some())
-                .then(|| managed_service::image_or_default(self.image.clone(), engine.as_str())),
+            image: self.image.is_some().then(|| requested_image(self.image.clone())),
             protocol: if self.udp {
                 Traffic::Udp
-            } else if self.tcp || is_l4 {
+            } else if self.tcp {
                 Traffic::Tcp
             } else {
                 Traffic::Http
             },
-            port: self.port.0,
+            port: self.port.as_ref().map_or(0, |port| port.0),
             mode: self.mode.clone(),
             backends: self.backend.clone(),
             check: self.check.clone(),
@@ -220,26 +220,19 @@ impl AddArgs {
             ..Lb::default()
         };
         self.options.apply(&mut spec)?;
-        // Publish the ports unless the balancer has a single server. With ACME, always publish them, because the CA must reach
-        // it.
-        if !is_l4 && spec.publish.is_empty() && (spec.servers.len() != 1 || spec.acme.is_some()) {
-            spec.publish.push(managed_service::same_port(spec.port));
-            change::publish_https(&mut spec);
-        }
         Ok(spec)
     }
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
-    let mut spec = args.spec()?;
-    managed_service::prepare(client, &mut spec, &args.servers, &args.change).await?;
-    let stem = format!("{}{}", spec.engine.as_str(), if spec.engine == Engine::Haproxy { "" } else { "lb" });
-    let name = &managed_service::choose_name(client, args.name, Kind::Lb, &stem).await?;
-    let code =
-        resource::add(client, ResourceRef { kind: Kind::Lb, name }, &spec, args.missing.to_put_options(&args.change)).await?;
+    let given = [("port", args.port.is_some()), ("protocol", args.tcp || args.udp), ("publish", !args.publish.is_empty())];
+    let body = request_body(&args.spec()?, &given)?;
+    let creation = Creation::new(Kind::Lb, args.name, args.missing.to_put_options(&args.change));
+    let (name, added) = &creation.send(client, &body).await?;
     if args.change.dry_run {
-        return Ok(code);
+        return creation.options.report(added);
     }
+    let (_, spec): (_, Lb) = resource::get(client, Kind::Lb, name).await?;
     let runs = managed_service::wait_until_ready(client, ResourceRef { kind: Kind::Lb, name }).await?;
     if let Some(floating) = &spec.vip {
         vip::wait_for_holder(client, name, floating).await?;

@@ -1,9 +1,12 @@
 //! `roost logs`: prints the output of containers and jobs.
 
+mod attached;
 mod jobs;
 mod printer;
 mod source;
 mod targets;
+
+pub use attached::print_during;
 
 use crate::{
     output::{self, message},
@@ -121,7 +124,13 @@ pub async fn logs(client: &Client, args: LogsArgs) -> Result<()> {
 
 /// Prints the logs of jobs, merged by time, each under its label. A job that does not exist and has no retained log is skipped.
 pub async fn print_jobs(client: &Client, jobs: &[(String, Name)], options: &JobLogOptions) -> Result<()> {
-    let &JobLogOptions { follow, since, tail, timestamps, prefix, .. } = options;
+    let &JobLogOptions { follow, timestamps, prefix, .. } = options;
+    let sources = open_jobs(client, jobs, options).await?;
+    print(sources, Style { json: false, timestamps, prefix: Some(prefix), labels: String::new() }, follow, None).await
+}
+
+async fn open_jobs(client: &Client, jobs: &[(String, Name)], options: &JobLogOptions) -> Result<Vec<Source>> {
+    let &JobLogOptions { follow, since, tail, .. } = options;
     let query = JobLogQuery { follow, since, tail, grep: options.grep.clone(), ..JobLogQuery::default() };
     let mut sources = Vec::new();
     for part in jobs.chunks(MAX_JOBS) {
@@ -132,7 +141,7 @@ pub async fn print_jobs(client: &Client, jobs: &[(String, Name)], options: &JobL
             opened => sources.push(opened?),
         }
     }
-    print(sources, Style { json: false, timestamps, prefix: Some(prefix), labels: String::new() }, follow, None).await
+    Ok(sources)
 }
 
 fn warn(text: &str) {

@@ -2,8 +2,8 @@
 
 use api::{
     Bytes, Cpu, Error, Name, Result,
+    primitives::port,
     project::{AllowedProject, ProjectRequest},
-    spec::Protocol,
 };
 use clap::Args;
 use std::{fmt::Display, str::FromStr};
@@ -125,13 +125,10 @@ fn take<T: PartialEq>(all: &mut Vec<T>, item: &T) -> Option<T> {
     all.extract_if(.., |other| *other == *item).last()
 }
 
-fn parse_port(text: &str) -> Result<u16> {
-    text.parse().map_err(|_| Error::usage(format!("{text:?} is not a port: use 1 to 65535")))
-}
-
 fn parse_range(text: &str) -> Result<[u16; 2]> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    Ok([parse_port(first)?, parse_port(last)?])
+    let range =
+        port::range(text).ok_or_else(|| Error::usage(format!("{text:?} is not a range of ports: write it as 8000-8099")))?;
+    Ok([*range.start(), *range.end()])
 }
 
 fn parse_host(text: &str) -> Result<(Name, String)> {
@@ -141,8 +138,6 @@ fn parse_host(text: &str) -> Result<(Name, String)> {
 
 fn parse_rule(text: &str) -> Result<AllowedProject> {
     let (project, port) = text.split_once(':').map_or((text, None), |(project, port)| (project, Some(port)));
-    let protocol = if text.ends_with("/udp") { Protocol::Udp } else { Protocol::Tcp };
-    let port =
-        port.map(|port| parse_port(port.strip_suffix("/udp").or(port.strip_suffix("/tcp")).unwrap_or(port))).transpose()?;
-    Ok(AllowedProject { project: Name::parse("project", project)?, port, protocol })
+    let (port, protocol) = port.map(port::with_protocol).transpose()?.unzip();
+    Ok(AllowedProject { project: Name::parse("project", project)?, port, protocol: protocol.unwrap_or_default() })
 }

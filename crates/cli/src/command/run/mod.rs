@@ -173,7 +173,8 @@ fn reordered_command_line(verb: &str, typed: &PositionalArgs, subject: &Position
     Ok((!subject.flags.is_empty()).then(|| whole.collect()))
 }
 
-fn default_spec(name: Name, template: PodTemplate, power: Power) -> ContainerSpec {
+/// Returns a container with default settings.
+pub fn default_spec(name: Name, template: PodTemplate, power: Power) -> ContainerSpec {
     ContainerSpec {
         name,
         template: Arc::new(template),
@@ -228,10 +229,35 @@ pub async fn run(client: &Client, args: RunArgs) -> Result<u8> {
     args.making.write_cidfile(&name)?;
     let watch =
         StartWatch { name, remove: args.rm, timeout: args.timeout.map_or(DEFAULT_START_TIMEOUT, |timeout| timeout.duration()) };
-    if args.detach {
-        launcher.cancel_on_signal(run_detached(client, making, watch)).await
-    } else {
-        run_in_foreground(&launcher, making, watch, args.console).await
+    Attendance { console: args.console, detach: args.detach }.attend(&launcher, making, watch).await
+}
+
+/// Whether and how a command stays with the container that it starts.
+pub struct Attendance {
+    pub console: ConsoleArgs,
+    pub detach: bool,
+}
+
+/// Runs a container whose settings come from another command, and returns the exit code.
+pub async fn run_spec(client: &Client, mut spec: ContainerSpec, flags: &CreateFlags, how: Attendance) -> Result<u8> {
+    how.console.apply(Arc::make_mut(&mut spec.template), !how.detach);
+    let watch = StartWatch { name: spec.name.clone(), remove: spec.remove_on_exit, timeout: DEFAULT_START_TIMEOUT };
+    let (launcher, request) = (Launcher::new(client), ContainerRequest { spec, dry_run: false });
+    how.attend(&launcher, flags.create(&launcher, &request, None), watch).await
+}
+
+impl Attendance {
+    async fn attend(
+        self,
+        launcher: &Launcher<'_>,
+        making: impl Future<Output = Result<ChangeSummary>>,
+        watch: StartWatch,
+    ) -> Result<u8> {
+        if self.detach {
+            launcher.cancel_on_signal(run_detached(launcher.client, making, watch)).await
+        } else {
+            run_in_foreground(launcher, making, watch, self.console).await
+        }
     }
 }
 

@@ -4,6 +4,7 @@ mod lookup;
 
 use super::certificates::{self, HttpsArgs};
 use crate::{
+    client::change::print_dry_run,
     managed_service::{
         self,
         http_flags::{self, HttpArgs},
@@ -13,15 +14,18 @@ use crate::{
     resource::{self, ResourceRef},
 };
 use api::{
-    Bytes, Error, Name, Result, path,
-    resource::{Backend, Kind, Secret, Site, Webserver, frontend::proxy::HttpOptions, webserver::REDIRECT},
+    Bytes, Error, Name, Result,
+    collections::Order as _,
+    object::site::{DELETE_PATH, PATH, SiteChange, SiteRemoval, SiteView},
+    path,
+    resource::{Backend, Kind, Secret, Site, Spec, webserver::REDIRECT},
     spec::validate,
-    view::ServiceView,
+    view::ChangeSummary,
 };
 use clap::{Args, Subcommand};
-use serde::Serialize;
-use std::{cell::Cell, num::NonZeroU16};
-use wire::client::Client;
+use serde::{Serialize, de::IgnoredAny};
+use std::collections::BTreeSet;
+use wire::{certificates::site::split_url, client::Client};
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -35,6 +39,19 @@ pub enum Command {
         webserver: Option<Name>,
         #[command(flatten)]
         list: ListArgs,
+    },
+    /// Show a site's settings, labels and owner
+    ///
+    /// Example: roost site show blog.example.org
+    Show {
+        /// The host name of the site
+        host: String,
+        /// The web server, if several have the host name
+        #[arg(long, value_name = "NAME")]
+        webserver: Option<Name>,
+        /// Output format; table is human-readable text
+        #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
+        output: output::Format,
     },
     /// Remove sites from a web server
     ///
@@ -66,9 +83,9 @@ pub struct SiteArgs {
     /// The web server; optional if there is only one, or if only one has the host name
     #[arg(value_name = "WEBSERVER")]
     pub first: String,
-    /// The web server, as named by the user or chosen by `lookup::resolve_args`.
-    #[arg(skip = lookup::placeholder_name())]
-    pub webserver: Name,
+    /// The web server, if the first argument names one.
+    #[arg(skip)]
+    pub webserver: Option<Name>,
     /// The host name, optionally with a path, which is passed to the backend unless --strip-prefix is given
     pub url: String,
     /// The backend: 10.0.5.20:9000, wordpress.app:80, minio.consul:9000, service:NAME or job:NAME:PORT, with an optional
@@ -127,209 +144,126 @@ const COLUMNS: &[Column<Row>] = &[
 /// Runs a `roost site` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
-        Command::Add(args) => add_site(client, &lookup::resolve_args(client, *args).await?).await,
-        Command::List { webserver, list } => {
-            let all = match &webserver {
-                Some(name) => [(name.clone(), resource::get::<Webserver>(client, Kind::Webserver, name).await?.1)].into(),
-                None => lookup::webservers(client).await?,
-            };
-            let sites = all.iter().flat_map(|(name, spec)| spec.sites.iter().map(move |(host, site)| (name, host, site)));
-            let is_of_all = webserver.is_none();
-            let rows = sites.flat_map(|(name, host, site)| {
-                site.routes().map(move |(path, to)| Row {
-                    url: format!("{host}{path}"),
-                    backend: to.to_owned(),
-                    https: is_secure(site),
-                    webserver: is_of_all.then(|| name.clone()),
-                })
-            });
-            output::list(rows.collect(), &COLUMNS[..COLUMNS.len() - usize::from(!is_of_all)], &list).map(|()| 0)
+        Command::Add(args) => add_site(client, &lookup::resolve_args(*args)?).await,
+        Command::List { webserver, list } => list_sites(client, webserver.as_ref(), &list).await.map(|()| 0),
+        Command::Show { host, webserver, output } => {
+            let view: SiteView = client.get(&site_path(&split_url(&host).0, webserver.as_ref())).await?;
+            output::print_object(view, &[], output).map(|()| 0)
         }
         Command::Delete { webserver, urls, change } => {
-            let mut code = 0;
-            for (webserver, urls) in lookup::group_by_webserver(client, webserver, urls).await? {
-                let absent = |url| Error::not_found(format!("{webserver} has no site {url}"));
-                let all =
-                    |spec: &mut Webserver| urls.iter().try_for_each(|url| remove_site(spec, url).ok_or_else(|| absent(url)));
-                code = code.max(
-                    managed_service::edit(client, ResourceRef { kind: Kind::Webserver, name: &webserver }, all, &change).await?,
-                );
-            }
-            Ok(code)
+            let (webserver, sites) = lookup::resolve_urls(webserver, urls)?;
+            delete_sites(client, webserver.as_ref(), &SiteRemoval { sites }, change.dry_run).await
         }
     }
 }
 
-const fn is_secure(site: &Site) -> bool {
-    site.tls.is_some() || site.acme.is_some()
+/// Returns a path with the start of a query, which names the web server if there is one.
+fn with_webserver(path: &str, webserver: Option<&Name>) -> String {
+    webserver.map_or(format!("{path}?"), |name| format!("{path}?webserver={name}&"))
 }
 
-/// Splits a URL into its ASCII host name and its path, without a trailing slash.
-pub fn split_url(url: &str) -> (String, &str) {
-    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
-    let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    (wire::certificates::site::ascii_host(host), path.trim_end_matches('/'))
+fn site_path(host: &str, webserver: Option<&Name>) -> String {
+    with_webserver(&format!("{PATH}/{}", path::segment(host)), webserver)
 }
 
-/// Returns a copy of `requested`. If the command names no backend, as when it only renews a certificate, the copy gets the
-/// current backend of `site` for `path`. Returns `None` if there is none because the site or path is new.
-fn with_current_backend(requested: &Site, site: &Site, path: &str) -> Option<Site> {
-    let backend = match path {
-        _ if !requested.backend.is_empty() => &requested.backend,
-        "" if !site.backend.is_empty() || !site.paths.is_empty() => &site.backend,
-        _ => site.paths.get(path)?,
-    };
-    Some(Site { backend: backend.clone(), ..requested.clone() })
+/// Fetches the sites of one web server, or of all.
+async fn fetch_sites(client: &Client, webserver: Option<&Name>) -> Result<Vec<SiteView>> {
+    let mut all: Vec<SiteView> = client.get(PATH).await?;
+    all.retain(|view| webserver.is_none_or(|name| *name == view.webserver));
+    all.order_by_key(|view| view.webserver.clone());
+    Ok(all)
 }
 
-fn missing_backend_error(webserver: &Name, host: &str, path: &str) -> Error {
-    Error::not_found(format!("{webserver} has no site {host}{path}")).hint("to create it, name its backend after the host name")
-}
-
-fn remove_site(spec: &mut Webserver, url: &str) -> Option<()> {
-    let (host, path) = split_url(url);
-    let site = spec.sites.get_mut(&host)?;
-    if !path.is_empty() {
-        site.paths.remove(path)?;
-        site.path_http.remove(path);
+async fn list_sites(client: &Client, webserver: Option<&Name>, list: &ListArgs) -> Result<()> {
+    if let Some(name) = webserver {
+        resource::get::<IgnoredAny>(client, Kind::Webserver, name).await?;
     }
-    if path.is_empty() || site.backend.is_empty() && site.paths.is_empty() {
-        spec.sites.remove(&host);
+    let all = fetch_sites(client, webserver).await?;
+    let rows = all.iter().flat_map(|view| {
+        view.spec.routes().map(move |(path, to)| Row {
+            url: format!("{}{path}", view.name),
+            backend: to.to_owned(),
+            https: view.spec.is_secure(),
+            webserver: webserver.is_none().then(|| view.webserver.clone()),
+        })
+    });
+    output::list(rows.collect(), &COLUMNS[..COLUMNS.len() - usize::from(webserver.is_some())], list)
+}
+
+async fn delete_sites(client: &Client, webserver: Option<&Name>, removal: &SiteRemoval, dry_run: bool) -> Result<u8> {
+    let hosts: BTreeSet<String> = removal.sites.iter().map(|url| split_url(url).0).collect();
+    let sites = fetch_sites(client, webserver).await?.into_iter().filter(|view| hosts.contains(&view.name));
+    let affected: BTreeSet<Name> = sites.map(|view| view.webserver).collect();
+    let changed = client.post(&format!("{}dry_run={dry_run}", with_webserver(DELETE_PATH, webserver)), removal).await?;
+    if dry_run {
+        return print_dry_run(&changed);
     }
-    Some(())
+    for name in &affected {
+        managed_service::confirm_applied(client, ResourceRef { kind: Kind::Webserver, name }).await?;
+    }
+    Ok(0)
 }
 
 async fn add_site(client: &Client, args: &SiteArgs) -> Result<u8> {
-    let ((host, path), name) = (split_url(&args.url), &args.webserver);
-    args.check_host_flags(&host, path)?;
-    let asked = args.apply_strip_prefix(args.site(&host)?, path)?;
-    let options = Cell::new(HttpOptions::default());
-    let aliases = service_addresses(client, &asked.backend).await?;
-    let (secure, is_closed) = (Cell::new(false), Cell::new(false));
-    let add = |spec: &mut Webserver| {
-        is_closed.set(!spec.publish.is_empty() && !spec.publish.iter().any(|port| port.container == 443));
-        let site = spec.sites.entry(host.clone()).or_default();
-        let asked = with_current_backend(&asked, site, path).ok_or_else(|| missing_backend_error(name, &host, path))?;
-        // A site's first certificate moves it to the HTTPS port, so it counts as a new site, and its backend may change without
-        // `--replace`.
-        let is_anew = args.replace || is_secure(&asked) && !is_secure(site);
-        let place = if path.is_empty() { &mut site.backend } else { site.paths.entry(path.to_owned()).or_default() };
-        let before = std::mem::replace(place, asked.backend.clone());
-        if !(is_anew || before.is_empty() || is_same_place(&before, &asked.backend) || aliases.contains(&before)) {
-            return Err(
-                Error::conflict(format!("{name} has {host}{path} already, at {before}")).hint("add --replace to change it")
-            );
-        }
-        args.merge(&asked, site);
-        args.merge_options(site, path)?;
-        options.set(site.options(path));
-        if args.url.starts_with("https://") && !is_secure(site) {
-            return Err(Error::usage(format!("{host} has no certificate for HTTPS: add --acme EMAIL, -c and -k, or -s")));
-        }
-        secure.set(is_secure(site));
-        Ok(())
-    };
-    let code = managed_service::edit(
-        client,
-        ResourceRef { kind: Kind::Webserver, name },
-        add,
-        args.missing.to_put_options(&args.change),
-    )
-    .await?;
-    if !args.change.dry_run {
-        if asked.acme.is_some() {
-            certificates::wait_until_issued(client, &host).await?;
-        }
-        message::done(&format!("{host}{path} is at {name} · {}://{host}{path}", if secure.get() { "https" } else { "http" }));
-        http_flags::warn_if_unverified(asked.backend.parse::<Backend>().ok().as_slice(), &options.take());
-        if args.require_sign_in == Some(true) && !secure.get() {
-            message::note("warning: visitors send their tokens unencrypted: add --acme EMAIL, -c and -k, or -s");
-        }
-        if secure.get() && is_closed.get() {
-            message::note(&format!(
-                "warning: requests are redirected to HTTPS, whose port is not published: roost publish {name} 8443:443"
-            ));
-        }
+    let (host, path) = split_url(&args.url);
+    let (asked, options) = (args.request(&host, path)?, args.missing.to_put_options(&args.change));
+    let target = site_path(&host, args.webserver.as_ref());
+    let with_options = format!("{target}allow_missing={}&dry_run={}", options.allow_missing, options.dry_run);
+    let changed: ChangeSummary = client.send(http::Method::PATCH, &with_options, &asked).await?;
+    options.confirm(client, &changed).await;
+    if options.dry_run {
+        return print_dry_run(&changed);
     }
-    Ok(code)
-}
-
-/// Whether two backends or redirect targets are the same text, or are two spellings of one backend.
-fn is_same_place(one: &str, other: &str) -> bool {
-    one == other || one.parse::<Backend>().is_ok_and(|one| other.parse::<Backend>().is_ok_and(|other| one == other))
-}
-
-/// Returns the addresses of the service that a `NAME.consul` backend refers to. A site may switch from one of these addresses to
-/// the service's name without `--replace`.
-async fn service_addresses(client: &Client, backend: &str) -> Result<Vec<String>> {
-    let Some((service, _)) = backend.split_once(".consul:") else { return Ok(Vec::new()) };
-    let all: Vec<ServiceView> = client.get(path::SERVICES).await?;
-    Ok(all.into_iter().filter(|one| one.name == service).filter_map(|one| one.address).collect())
+    let SiteView { webserver: name, spec: site, .. } = client.get(&target).await?;
+    let view = managed_service::confirm_applied(client, ResourceRef { kind: Kind::Webserver, name: &name }).await?;
+    if asked.acme.is_some() {
+        certificates::wait_until_issued(client, &host).await?;
+    }
+    message::done(&format!("{host}{path} is at {name} · {}://{host}{path}", if site.is_secure() { "https" } else { "http" }));
+    http_flags::warn_if_unverified(asked.backend.parse::<Backend>().ok().as_slice(), &site.options(path));
+    if args.require_sign_in == Some(true) && !site.is_secure() {
+        message::note("warning: visitors send their tokens unencrypted: add --acme EMAIL, -c and -k, or -s");
+    }
+    if site.is_secure() && matches!(&view.record.spec, Spec::Webserver(own) if own.lacks_https()) {
+        message::note(&format!(
+            "warning: requests are redirected to HTTPS, whose port is not published: roost publish {name} 8443:443"
+        ));
+    }
+    Ok(0)
 }
 
 impl SiteArgs {
-    /// Refuses the flags that apply to a whole host name if the command names a path.
-    fn check_host_flags(&self, host: &str, path: &str) -> Result<()> {
-        let is_given = self.require_sign_in.is_some() || self.auth.is_some() || self.rate.is_some() || self.max_body.is_some();
-        if is_given && !path.is_empty() {
-            return Err(Error::usage(format!(
-                "--require-sign-in, --auth, --rate and --max-body apply to all of {host}: give them without the path {path}"
-            )));
-        }
-        Ok(())
-    }
-
-    /// Builds the site settings that the flags request.
-    fn site(&self, host: &str) -> Result<Site> {
+    /// Returns the change that the flags request.
+    fn request(&self, host: &str, path: &str) -> Result<SiteChange> {
         validate::check(Site::default().frontend(host).validate())?;
-        Ok(Site {
-            backend: self.redirect.as_ref().map(|url| format!("{REDIRECT}{url}")).or(self.backend.clone()).unwrap_or_default(),
-            paths: Default::default(),
+        Ok(SiteChange {
+            path: path.to_owned(),
+            backend: self.destination(host, path)?,
+            replace: self.replace.then_some(true),
             tls: self.https.tls(Some(host))?,
             acme: self.https.acme()?,
+            keep_certificate: false,
+            require_https: self.url.starts_with("https://"),
             max_body: self.max_body,
-            rate: self.rate.and_then(NonZeroU16::new),
+            rate: self.rate,
             users: self.auth.as_deref().filter(|file| *file != "none").map(read_users_file).transpose()?,
-            ..Site::default()
+            remove_users: self.auth.as_deref() == Some("none"),
+            require_sign_in: self.require_sign_in,
+            http: self.http.change()?,
         })
     }
 
-    /// Applies `--strip-prefix` by giving the backend a path, which then replaces the site's path in requests.
-    fn apply_strip_prefix(&self, mut requested: Site, path: &str) -> Result<Site> {
-        if self.strip_prefix {
-            if path.is_empty() {
-                return Err(Error::usage(format!(
-                    "--strip-prefix needs a site with a path, as in {}/api",
-                    split_url(&self.url).0
-                )));
-            }
-            let backend: Backend = requested.backend.parse()?;
-            requested.backend = Backend { path: Some(backend.path.clone().unwrap_or("/".to_owned())), ..backend }.to_string();
+    /// Returns the redirect or the backend. `--strip-prefix` gives the backend a path, which replaces the site's in requests.
+    fn destination(&self, host: &str, path: &str) -> Result<String> {
+        let given = self.redirect.as_ref().map(|url| format!("{REDIRECT}{url}")).or(self.backend.clone()).unwrap_or_default();
+        if !self.strip_prefix {
+            return Ok(given);
         }
-        Ok(requested)
-    }
-
-    /// Applies the HTTP option flags to a site, or to one of its paths.
-    fn merge_options(&self, site: &mut Site, path: &str) -> Result<()> {
-        self.http.apply(if path.is_empty() { &mut site.http } else { site.path_http.entry(path.to_owned()).or_default() })?;
-        site.path_http.retain(|_, options| !options.is_empty());
-        Ok(())
-    }
-
-    /// Copies the settings that were given as flags from `requested` into `site`.
-    fn merge(&self, requested: &Site, site: &mut Site) {
-        if is_secure(requested) {
-            // Keep serving the old certificate until the ACME CA has issued a new one.
-            (site.tls, site.acme) = (requested.tls.clone().or(site.tls.take()), requested.acme.clone());
+        if path.is_empty() {
+            return Err(Error::usage(format!("--strip-prefix needs a site with a path, as in {host}/api")));
         }
-        site.max_body = requested.max_body.or(site.max_body);
-        site.require_sign_in = self.require_sign_in.unwrap_or(site.require_sign_in);
-        if self.rate.is_some() {
-            site.rate = requested.rate;
-        }
-        if self.auth.is_some() {
-            site.users.clone_from(&requested.users);
-        }
+        let backend: Backend = given.parse()?;
+        Ok(Backend { path: Some(backend.path.clone().unwrap_or("/".to_owned())), ..backend }.to_string())
     }
 }
 
@@ -340,16 +274,4 @@ fn read_users_file(file: &str) -> Result<Secret> {
         return Err(Error::usage(format!("{file} needs lines USER:HASH: create a hash with openssl passwd -6")));
     }
     Ok(managed_service::secret(lines.join("\n") + "\n"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn urls_are_split_into_host_and_path() {
-        for (url, path) in [("myminio.org", ""), ("http://MyMinio.org/", ""), ("https://myminio.org/a/B/", "/a/B")] {
-            assert_eq!(split_url(url), ("myminio.org".to_owned(), path));
-        }
-    }
 }

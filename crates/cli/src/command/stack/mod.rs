@@ -114,5 +114,7 @@ async fn deploy(client: &Client, args: &DeployArgs) -> Result<u8> {
         pull: if args.resolve_image == ResolveArg::Always { PullPolicy::Always } else { PullPolicy::Missing },
         ..args.wait.options()
     };
-    compose::deploy(client, compose::load_stack(&args.compose_file, Some(&name))?, &options).await
+    let mut loaded = compose::load_stack(&args.compose_file, Some(&name))?;
+    compose::directories::locate(client, &mut loaded, |_| ()).await?;
+    compose::deploy(client, loaded.without_persistence(), &options).await
 }

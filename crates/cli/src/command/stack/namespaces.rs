@@ -3,15 +3,14 @@
 
 use crate::{
     output::message,
-    stack_client::{self, Options, WOULD_CHANGE, path_of},
+    stack_client::{self, Options, WOULD_CHANGE},
 };
 use api::{
     Error, Kind, Name, Result,
     collections::CollectMap as _,
     object::{self, MetadataPatch, ObjectKind, ObjectRef},
     project::{self, ProjectRequest, ProjectView},
-    resource,
-    stack::{Action, ObjectChange, StackObject, StackPlan, StackRequest, StackView},
+    stack::{Action, ObjectChange, StackObject, StackPlan, StackRequest},
     view::ChangeSummary,
 };
 use http::Method;
@@ -47,15 +46,12 @@ pub async fn submit(client: &Client, stack: Stack, flag: Option<&Name>, options:
     }
     parts.push(Part { client: client.clone(), objects, is_new: false });
     parts.retain(|part| !part.objects.is_empty());
-    for part in &parts {
-        if is_name_implied && !part.is_new {
-            check_related(part, &name).await?;
-        }
-        if parts.len() > 1 && !options.dry_run {
-            // A mistake in one project must not leave the others changed.
-            let (objects, pull, remove_data) = (part.objects.clone(), options.pull, options.remove_data);
-            stack_client::preview(&part.client, &name, StackRequest { objects, pull, remove_data, ..StackRequest::default() })
-                .await?;
+    let (pull, remove_data) = (options.pull, options.remove_data);
+    let base = StackRequest { pull, remove_data, implied_name: is_name_implied, ..StackRequest::default() };
+    if parts.len() > 1 && !options.dry_run {
+        // A mistake in one project must not leave the others changed.
+        for part in &parts {
+            stack_client::preview(&part.client, &name, StackRequest { objects: part.objects.clone(), ..base.clone() }).await?;
         }
     }
     if parts.len() > 1 {
@@ -68,7 +64,7 @@ pub async fn submit(client: &Client, stack: Stack, flag: Option<&Name>, options:
         if count > 0 {
             message::note(&format!("in project {}:", project_of(&part.client)));
         }
-        code = code.max(submit_part(part, &name, options).await?);
+        code = code.max(submit_part(part, &name, &base, options).await?);
     }
     Ok(code)
 }
@@ -77,9 +73,9 @@ fn project_of(client: &Client) -> &str {
     client.project().unwrap_or(project::DEFAULT)
 }
 
-async fn submit_part(Part { client, objects, is_new }: Part, name: &Name, options: &Options) -> Result<u8> {
+async fn submit_part(Part { client, objects, is_new }: Part, name: &Name, base: &StackRequest, options: &Options) -> Result<u8> {
     if !is_new || !options.dry_run {
-        return stack_client::submit(&client, name, StackRequest { objects, ..StackRequest::default() }, options).await;
+        return stack_client::submit(&client, name, StackRequest { objects, ..base.clone() }, options).await;
     }
     let create = |object| ObjectChange { object, action: Action::Create, fields: Vec::new(), restarts: false };
     let changes = objects.iter().map(StackObject::reference).map(create).collect();
@@ -125,22 +121,4 @@ async fn set_labels(client: &Client, namespace: &Namespace, dry_run: bool) -> Re
         Err(error) => return Err(error.clone()),
     }
     Ok(sent.is_ok())
-}
-
-/// Refuses manifests that would replace all objects of a stack that only has the name of their directory. Users of kubectl apply
-/// files one at a time, and many such directories have the same name.
-async fn check_related(part: &Part, name: &Name) -> Result<()> {
-    if part.objects.iter().all(|object| object.kind != resource::Kind::Manifest.into()) {
-        return Ok(());
-    }
-    let members = match part.client.get::<StackView>(&path_of(name)).await {
-        Err(error) if error.kind == Kind::NotFound => return Ok(()),
-        view => view?.objects,
-    };
-    if members.is_empty() || members.iter().any(|member| part.objects.iter().any(|object| object.name == member.object.name)) {
-        return Ok(());
-    }
-    let error = Error::conflict(format!("these files have none of the objects of stack {name}, and would remove them all"));
-    Err(error
-        .hint(format!("apply all its files together, or name another stack with --stack; to replace them, add --stack {name}")))
 }

@@ -5,7 +5,7 @@ use crate::{
     command::ls,
     output::{self, Column, Format, ListArgs, column, message, or_dash, wide},
     resource::fetch_all,
-    stack_client::{WOULD_CHANGE, images, path_of, plan},
+    stack_client::{WOULD_CHANGE, path_of, plan},
 };
 use api::{
     Name, Result, Timestamp,
@@ -165,7 +165,6 @@ pub async fn diff(client: &Client, args: &DiffArgs) -> Result<u8> {
 /// Prints a stack as a stack file, or the whole cluster if there is no name.
 pub async fn export(client: &Client, name: Option<&Name>) -> Result<()> {
     let path = name.map_or_else(|| stack::EXPORT_PATH.to_owned(), |name| format!("{}/export", path_of(name)));
-    let mut objects: Vec<StackObject> = client.get(&path).await?;
-    images::mark_defaults(&mut objects)?;
+    let objects: Vec<StackObject> = client.get(&format!("{path}?omit_defaults=true")).await?;
     output::print(&manifest::export(&objects, name)?)
 }

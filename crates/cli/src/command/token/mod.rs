@@ -74,9 +74,11 @@ const COLUMNS: &[Column<Token>] = &[
         None if token.worker => "joining as a worker".to_owned(),
         None => token.api.as_ref().map_or_else(
             || "joining".to_owned(),
-            |api| match &api.grant.user {
-                Some(user) => format!("{} {user}", api.grant.role),
-                None => api.grant.role.to_string(),
+            |api| {
+                let mut text = api.grant.role.to_string() + if api.stack { " (stack)" } else { "" };
+                text.extend(api.grant.user.iter().map(|user| format!(" {user}")));
+                text.extend(api.project.iter().map(|project| format!(" in {project}")));
+                text
             },
         ),
         Some(access) => format!("registry, to {access:?}").to_lowercase(),

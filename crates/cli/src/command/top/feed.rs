@@ -17,7 +17,7 @@ use api::{
     path, project,
     stream::LogLine,
     view::{
-        ContainerView, Explanation, InstanceState, ServerView, StatsView, Whoami,
+        ContainerView, Explanation, ServerView, StatsView, Whoami,
         overview::{PAGE_ROWS, RankedInstance, UsageRanking},
     },
 };
@@ -92,7 +92,7 @@ impl Feed {
         let after = self.events.last().map_or(0, |event| event.sequence);
         self.events.extend(client.get::<Vec<Event>>(&format!("{}?after={after}", path::EVENTS)).await?);
         self.events.drain(..self.events.len().saturating_sub(HISTORY));
-        let project = client.project().unwrap_or(project::DEFAULT);
+        let project = client.project().or(me.project.as_deref()).unwrap_or(project::DEFAULT);
         let in_project = me.projects.get(project).copied();
         let role = in_project.map_or_else(|| me.role.to_string(), |role| role.word().to_owned());
         Ok(Snapshot {
@@ -180,10 +180,9 @@ fn server_row(view: &ServerView) -> Row {
 }
 
 fn container_row(view: &ContainerView, cpu_milli: Option<u64>, memory: Option<Bytes>) -> Row {
-    use InstanceState::{BackOff, Failed, Unhealthy, Unknown, Waiting};
     let cells = vec![
         view.name.clone(),
-        view.state.to_string(),
+        view.diagnosed().state.to_string(),
         or_dash(view.server.as_ref()),
         or_dash(cpu_milli.map(|milli| format!("{:>6}", percent(milli)))),
         or_dash(memory),
@@ -197,7 +196,7 @@ fn container_row(view: &ContainerView, cpu_milli: Option<u64>, memory: Option<By
         job: view.job.as_ref().map(ToString::to_string),
         cpu_milli: cpu_milli.unwrap_or(0),
         memory: memory.map_or(0, |memory| memory.0),
-        has_problem: matches!(view.state, BackOff | Failed | Unhealthy | Unknown | Waiting),
+        has_problem: view.diagnosed().problem.is_some(),
         ..Row::new(view.name.clone(), cells, labels(&view.labels))
     }
 }
@@ -224,8 +223,7 @@ pub async fn page(client: &Client, source: Option<Source>, delay: Duration) -> I
 
 async fn explanation(client: &Client, name: &str) -> Result<Vec<String>> {
     let why: Explanation = client.get(&format!("{}/{}", path::WHY, path::segment(name))).await?;
-    let facts = why.facts.iter().map(|fact| format!("  {fact}")).chain(why.fix.iter().map(|fix| format!("  fix: {fix}")));
-    Ok(std::iter::once(why.answer).chain(facts).chain([String::new()]).collect())
+    Ok([why.lines(), vec![String::new()]].concat())
 }
 
 async fn log(client: &Client, name: &str) -> Result<Vec<String>> {

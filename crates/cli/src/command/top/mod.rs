@@ -121,7 +121,9 @@ impl Launcher<'_> {
     async fn outcome(&self, words: &[String], has_terminal: bool) -> io::Result<String> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(words).stderr(Stdio::piped()).kill_on_drop(has_terminal);
-        command.env("ROOST_PROJECT", self.client.project().filter(|name| *name != project::ALL).unwrap_or(project::DEFAULT));
+        command.envs(
+            self.client.project().map(|name| ("ROOST_PROJECT", if name == project::ALL { project::DEFAULT } else { name })),
+        );
         command.envs(self.client.socket().map(|path| ("ROOST_SOCKET", path)));
         command.envs(self.context.as_ref().map(|name| ("ROOST_CONTEXT", name.as_str())));
         if !has_terminal {

@@ -58,10 +58,10 @@ pub fn to_usage_error(error: &clap::Error) -> Option<Error> {
             unknown_word_error("command", &context_string(error, ContextKind::InvalidSubcommand).unwrap_or_default(), error)
         }
         ErrorKind::UnknownArgument if argument.starts_with('-') => unknown_word_error("flag", &argument, error),
-        ErrorKind::UnknownArgument => Error::usage(format!("{argument:?} is one word too many")).hint(help_hint(error)),
+        ErrorKind::UnknownArgument => Error::usage(format!("{argument:?} is an unexpected argument")).hint(help_hint(error)),
         ErrorKind::ValueValidation => Error::usage(invalid_value_message(flag_name(&argument), &value, error)),
         ErrorKind::InvalidValue if !value.is_empty() => Error::usage(format!(
-            "{value:?} is no value of {}: use one of {}",
+            "{value:?} is not a valid value for {}: use one of {}",
             display_name(&argument),
             valid_values(error).join(", ")
         )),
@@ -78,12 +78,12 @@ pub fn to_usage_error(error: &clap::Error) -> Option<Error> {
         // A subcommand follows positional arguments that cannot be combined with it.
         ErrorKind::ArgumentConflict if argument.is_empty() => {
             let word = context_string(error, ContextKind::InvalidSubcommand).unwrap_or_default();
-            Error::usage(format!("{word:?} is one word too many")).hint(help_hint(error))
+            Error::usage(format!("{word:?} is an unexpected argument")).hint(help_hint(error))
         }
         ErrorKind::ArgumentConflict => Error::usage(conflict_message(flag_name(&argument), error)),
         ErrorKind::MissingRequiredArgument => missing_args_error(error),
         ErrorKind::MissingSubcommand => Error::usage("a command is missing").hint(help_hint(error)),
-        ErrorKind::InvalidUtf8 => Error::usage("a word of this command is not text (UTF-8)"),
+        ErrorKind::InvalidUtf8 => Error::usage("an argument is not valid UTF-8"),
         _ => first_line(error),
     })
 }
@@ -131,7 +131,7 @@ fn invalid_value_message(argument: &str, value: &str, error: &clap::Error) -> St
     match (why.contains(&value), argument.starts_with('-')) {
         (true, true) => format!("{argument}: {why}"),
         (true, false) => why,
-        (false, _) => format!("{value} is no value of {}: {why}", argument.trim_matches(['<', '>', '[', ']'])),
+        (false, _) => format!("{value} is not a valid value for {}: {why}", argument.trim_matches(['<', '>', '[', ']'])),
     }
 }
 
@@ -164,8 +164,7 @@ fn unknown_word_error(what: &str, word: &str, error: &clap::Error) -> Error {
         Some(parent) => similar_commands(parent, word, path.len() <= 1),
         None => Vec::new(),
     };
-    let hint = suggest::did_you_mean(&near.iter().map(String::as_str).collect::<Vec<_>>());
-    Error::usage(format!("there is no {what} {word}")).hint(hint.unwrap_or_else(|| help_hint(error)))
+    Error::usage(format!("there is no {what} {word}")).hint(help_hint(error)).did_you_mean(&near)
 }
 
 fn similar_flags(command: &clap::Command, word: &str) -> Vec<String> {
@@ -259,18 +258,18 @@ mod tests {
             ("roost run web --memry 4M", "there is no flag --memry | did you mean --memory?"),
             ("roost run web --memory 12X", r#"--memory: "12X" is not a size: write a number and K, M, G or T, as in 512M"#),
             ("roost run web --memory", "--memory needs a value"),
-            ("roost run web --pids x", r#""x" is no value of --pids: write a whole number"#),
-            ("roost up --prefix 300", r#""300" is no value of --prefix: use 0 to 255"#),
-            ("roost run web --ip 1.2.3", r#""1.2.3" is no value of --ip: write an address, as in 10.0.1.7"#),
-            ("roost sandbox slow s2 --loss x", r#""x" is no value of --loss: write a number, as in 5 or 0.5"#),
+            ("roost run web --pids x", r#""x" is not a valid value for --pids: write a whole number"#),
+            ("roost up --prefix 300", r#""300" is not a valid value for --prefix: use 0 to 255"#),
+            ("roost run web --ip 1.2.3", r#""1.2.3" is not a valid value for --ip: write an address, as in 10.0.1.7"#),
+            ("roost sandbox slow s2 --loss x", r#""x" is not a valid value for --loss: write a number, as in 5 or 0.5"#),
             ("roost run web --rm --rm", "--rm is given twice"),
             ("roost run web --health-tcp 1 --health-http 80", "--health-tcp and --health-http exclude each other: leave one out"),
             ("roost run web --rm=3", r#"--rm takes no value "3" | see: roost run --help"#),
             ("roost run web --autostart-delay 3s", "--autostart-order is missing | see: roost run --help"),
-            ("roost ls -o xml", r#""xml" is no value of --output: use one of table, wide, json, yaml, name, csv"#),
+            ("roost ls -o xml", r#""xml" is not a valid value for --output: use one of table, wide, json, yaml, name, csv"#),
             ("roost publish web 80.", r#""80." is not a port: leave out the full stop, as in 80"#),
-            ("roost image import a b c", r#""c" is one word too many | see: roost image import --help"#),
-            ("roost snapshot c1 before first", r#""first" is one word too many | see: roost snapshot --help"#),
+            ("roost image import a b c", r#""c" is an unexpected argument | see: roost image import --help"#),
+            ("roost snapshot c1 before first", r#""first" is an unexpected argument | see: roost snapshot --help"#),
             ("roost job add web", "COUNT is missing | see: roost job add --help"),
             ("roost job add", "BASE and COUNT are missing | see: roost job add --help"),
             (

@@ -103,8 +103,8 @@ pub(super) struct Lifetime<'a> {
 
 /// Decides whether a job is a task, and how it is restarted.
 ///
-/// A service without a restart policy is usually a server, but may also be a program that prepares something and exits. The policy
-/// `on-failure` suits both: an exit with 0 completes the instance, and any other exit starts it again.
+/// A service's instances are persistent, as Docker's containers are. A task is marked so too unless the files declare it as one,
+/// which makes `up` and `start` run it again.
 pub(super) fn apply_lifetime(entry: Entry, lifetime: Lifetime, job: &mut JobDefinition, report: &mut Report) {
     let Lifetime { settings: own, is_awaited } = lifetime;
     let (restart, attempts) = report.check(restart_policy(entry)).unwrap_or_default();
@@ -116,6 +116,8 @@ pub(super) fn apply_lifetime(entry: Entry, lifetime: Lifetime, job: &mut JobDefi
     if has_schedule_settings && job.schedule.is_none() {
         report.refuse(entry.at(&["x-roost"]), "tz, overlap and catch_up need a schedule");
     }
+    job.template.persistent = !is_job_mode && !own.task && job.schedule.is_none();
+    job.template.restart_in_place = !is_task;
     let Some(main) = job.template.containers.first_mut() else { return };
     if is_task {
         let asked = if restart == Restart::No { 0 } else { attempts.unwrap_or(DEFAULT_RETRIES) };
@@ -124,18 +126,15 @@ pub(super) fn apply_lifetime(entry: Entry, lifetime: Lifetime, job: &mut JobDefi
             deadline: own.deadline.map(span),
             parallelism: None,
             total_retries: None,
-            keep_instances: false,
+            keep_instances: job.template.persistent,
             retry_pause: None,
         });
         (main.restart, main.on_change) = (Restart::No, OnChange::Nothing);
         return;
     }
-    main.restart = if restart == Restart::Always { Restart::Always } else { Restart::OnFailure };
+    (main.restart, main.restarts_max) = (restart, attempts.filter(|most| *most > 0 && restart == Restart::OnFailure));
     if own.retries.is_some() || own.deadline.is_some() {
         report.refuse(entry.at(&["x-roost"]), "retries and deadline need a schedule or task: true");
-    }
-    if attempts.is_some() {
-        report.note(entry.at(&["restart"]), "a limit on restarts has no effect, except in a task: a job replaces what fails");
     }
 }
 

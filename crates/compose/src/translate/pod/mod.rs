@@ -68,7 +68,7 @@ impl<'a> Pods<'a> {
         }
         let is_managed = |name: &&str| !project.databases.is_empty() || project.sites.values().any(|site| site.service == *name);
         Ok(Self {
-            names: names::scoped(&translator.stack, &keys)?,
+            names: translator.scoped(api::object::ObjectKind::Job, &keys)?,
             awaited: awaited.map(|(name, _)| name.as_str()).collect(),
             in_default_network: leaders.keys().copied().filter(is_managed).collect(),
             members,

@@ -7,6 +7,7 @@ use crate::{
 };
 use api::{
     Result,
+    primitives::port::range,
     spec::{NetworkMode, PodTemplate, Protocol, PublishedPort, normalize_ports},
 };
 use std::{collections::BTreeSet, net::IpAddr};
@@ -50,8 +51,10 @@ fn translate(port: &Port, at: &Position, report: &mut Report) -> Result<Option<P
         }
         Err(_) => None,
     };
-    let first = port.published.split('-').next().filter(|first| !first.is_empty());
-    let host = first.map_or(Ok(0), str::parse).map_err(|_| at.error("published must be a port or a range of ports"))?;
+    let host = match port.published.as_str() {
+        "" => 0,
+        text => *range(text).ok_or_else(|| at.error("published must be a port or a range of ports"))?.start(),
+    };
     if port.published.contains('-') {
         report.note(at, "the first port of the range is published, and it leads to all replicas");
     }

@@ -1,6 +1,7 @@
 //! Arranges a container's mounts and files, so that each one has a place to be mounted on.
 
 use super::below;
+use crate::translate::FileImage;
 use api::{
     collections::CollectMap as _,
     spec::{ContainerTemplate, Mount, OnChange, ProjectedFile},
@@ -18,6 +19,8 @@ pub(super) struct Layout {
     pub memory: BTreeMap<String, String>,
     /// The projected files, by path.
     pub files: BTreeMap<String, ProjectedFile>,
+    /// The files and directories that are mounted from images, by target.
+    pub images: BTreeMap<String, FileImage>,
     /// The targets of uploaded read-only directories.
     pub roots: BTreeSet<String>,
     /// Those targets, and the directories below them.
@@ -40,7 +43,7 @@ impl Layout {
     pub fn apply(self, container: &mut ContainerTemplate) {
         let parents = self.files.keys().filter_map(|path| Some(path.rsplit_once('/')?.0));
         let targets = self.mounts.iter().map(|mount| &mount.target).chain(self.memory.keys()).chain(&self.directories);
-        let occupied: BTreeSet<&str> = targets.map(String::as_str).chain(parents).collect();
+        let occupied: BTreeSet<&str> = targets.chain(self.images.keys()).map(String::as_str).chain(parents).collect();
         let ancestors: BTreeSet<&str> =
             occupied.iter().flat_map(|path| path.match_indices('/').map(|(end, _)| &path[..end])).collect();
         container.folders = self.directories.iter().filter(|path| !ancestors.contains(path.as_str())).cloned().collect();

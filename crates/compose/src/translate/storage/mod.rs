@@ -1,17 +1,25 @@
 //! Translates what a service mounts: volumes, paths of the server, the project's own files, secrets and configs.
 //!
-//! A relative path names a file on the user's machine, which no server has. Its content is therefore uploaded, and a directory
-//! that a service writes to becomes a volume with the uploaded files on top.
+//! A relative path names a file on the user's machine. If a service writes to it, it has one place in the cluster (`places`).
+//! Otherwise its content is uploaded.
 
 mod declared;
+mod images;
 mod layout;
+mod owned;
+mod places;
 mod relative;
 mod request;
+mod servers;
 mod upload;
 
 pub(super) use declared::secret_content;
+pub use owned::is_directory_volume;
+pub(super) use places::Fallback;
+pub use places::{Destination, Place};
+pub use upload::SKIPPED;
 
-use super::{Entry, FileKind, Translator, names};
+use super::{Entry, Translator, names};
 use crate::Position;
 use api::{
     Result,
@@ -19,6 +27,7 @@ use api::{
     spec::{ContainerTemplate, Mount, validate::is_volume_name},
 };
 use layout::Layout;
+use places::Places;
 use relative::Bind;
 use request::{Origin, Request};
 use serde_json::json;
@@ -29,21 +38,17 @@ const PATH_IN_NAME_MAX: usize = 80;
 
 /// What the mounts of one service need to know about those of the others.
 pub(super) struct SharedPaths {
-    /// The relative directories that any service writes to.
-    written: BTreeSet<String>,
+    pub places: Places,
     /// The services that another one names in `volumes_from`.
     lenders: BTreeSet<String>,
 }
 
 impl SharedPaths {
-    pub fn collect(translator: &Translator) -> Self {
-        let is_directory = |path: &String| translator.files.info(path).ok().is_none_or(|info| info.kind == FileKind::Directory);
-        let writable = translator.all().flat_map(request::own).flatten().filter(|request| !request.read_only);
-        let written =
-            writable.filter_map(|request| if let Origin::Relative { path, .. } = request.origin { Some(path) } else { None });
+    pub fn collect(translator: &mut Translator) -> Self {
+        let places = Places::decide(translator);
         let lent = translator.all().flat_map(|entry| &entry.service.volumes_from);
         Self {
-            written: written.filter(is_directory).collect(),
+            places,
             lenders: lent.filter_map(|source| Some(translator.find(request::split_access(source).0)?.name.to_owned())).collect(),
         }
     }
@@ -63,7 +68,7 @@ pub(super) fn mount_all<'a>(
 ) {
     let mut requests = request::all(translator, entry);
     let nested: Vec<Request> =
-        requests.values().flat_map(|request| relative::nested_volumes(translator, request, paths)).collect();
+        requests.values().flat_map(|request| relative::nested_mounts(translator, request, &paths.places)).collect();
     for request in nested {
         requests.entry(request.target.clone()).or_insert(request);
     }
@@ -78,13 +83,15 @@ pub(super) fn mount_all<'a>(
                 Ok(())
             }
             Origin::Relative { path, create } => {
-                relative::mount(translator, Bind { request, path, create: *create }, paths, &mut layout)
+                relative::mount(translator, Bind { request, path, create: *create }, &paths.places, &mut layout)
             }
             _ => mount(translator, request, &mut layout),
         };
         translator.report.check(added);
     }
     declared::mount(translator, entry, &mut layout);
+    let images = images::mounts(translator, &layout);
+    container.image_mounts = translator.report.check(images).unwrap_or_default();
     layout.apply(container);
 }
 
@@ -105,8 +112,7 @@ fn mount(translator: &mut Translator, request: &Request, layout: &mut Layout) ->
         Origin::Server { path, create } | Origin::Relative { path, create } => (path.clone(), *create),
         // A job's own anonymous volumes can neither be shared nor lie inside another mount, so this one gets a name.
         Origin::Anonymous => {
-            let name =
-                format!("{}_{}_{}", project.model.name, request.owner, path_in_name(request.target.trim_start_matches('/')));
+            let name = owned::name_anonymous(translator, request.owner, &request.target, request.at)?;
             (add_volume(translator, name, &VolumeSettings::default(), request.at)?, false)
         }
         Origin::Volume(key, volume) => {

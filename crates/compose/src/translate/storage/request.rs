@@ -119,7 +119,7 @@ fn volume<'a>(entry: Entry<'a>, key: &'a str) -> Result<Origin<'a>> {
     let is_bind = option("o").split(',').any(|word| matches!(word, "bind" | "rbind"));
     let advice = "create the volume with roost volume add, on a share or pool if needed, and declare it as external";
     match (volume.driver.as_str(), option("device")) {
-        ("" | "local", _) if volume.driver_opts.is_empty() => Ok(Origin::Volume(key, volume)),
+        ("" | "local", _) if volume.driver_opts.values().all(String::is_empty) => Ok(Origin::Volume(key, volume)),
         ("" | "local", _) if option("type") == "tmpfs" => Ok(Origin::Memory(option("o").to_owned())),
         ("" | "local", device) if is_bind && !device.is_empty() => {
             let path = paths::join(&entry.project.directory, device);

@@ -21,8 +21,10 @@ const BINARY_MAX: usize = 768 << 10;
 const ENTRIES_MAX: usize = 1_000;
 /// The maximum size of an uploaded directory, in bytes. It has to fit into one request.
 const DIRECTORY_MAX: usize = 3 << 20;
+/// The number of files and of bytes up to which a mount stays in configs even if the project is too large for one request.
+const SMALL: (usize, usize) = (8, 16 << 10);
 /// The names that belong to version control or to a file manager. They are never uploaded.
-const SKIPPED: [&str; 5] = [".git", ".gitignore", ".gitkeep", ".keep", ".DS_Store"];
+pub const SKIPPED: [&str; 5] = [".git", ".gitignore", ".gitkeep", ".keep", ".DS_Store"];
 /// What to do with content that cannot be uploaded.
 const ADVICE: &str = "put it into an image with build, or copy it to the server and mount it by its absolute path";
 
@@ -40,6 +42,30 @@ pub(super) struct Tree {
     pub files: Vec<File>,
     /// The paths of the subdirectories, starting with a slash.
     pub directories: Vec<String>,
+}
+
+impl File {
+    /// Whether a config or a secret can hold the file.
+    pub fn fits(&self) -> bool {
+        let is_public_text = || self.info.mode & 0o004 != 0 && as_text(&self.content).is_some();
+        self.content.len() <= BINARY_MAX || self.content.len() <= TEXT_MAX && is_public_text()
+    }
+}
+
+impl Tree {
+    pub fn is_small(&self) -> bool {
+        self.files.len() <= SMALL.0 && self.files.iter().map(|file| file.content.len()).sum::<usize>() <= SMALL.1
+    }
+}
+
+fn as_text(content: &[u8]) -> Option<&str> {
+    std::str::from_utf8(content).ok().filter(|text| !text.contains('\0'))
+}
+
+/// Returns the error for a path that can only be uploaded as configs, and does not fit.
+pub(super) fn too_large(at: &Position, shown: &str) -> api::Error {
+    let (total, each) = (DIRECTORY_MAX >> 20, BINARY_MAX >> 10);
+    at.error(format!("{shown} has more than {ENTRIES_MAX} entries or {total} MiB, or a file larger than {each} KiB; {ADVICE}"))
 }
 
 /// A directory to upload.
@@ -64,14 +90,8 @@ pub(super) fn read(translator: &Translator, path: &str, at: &Position) -> Result
 }
 
 /// Reads a directory, without the subdirectories in `excluded`. A symbolic link is followed only if it stays inside the directory,
-/// because Docker would not show the container anything outside it either.
-pub(super) fn read_tree(translator: &mut Translator, root: Directory, excluded: &[&str], at: &Position) -> Result<Tree> {
-    let too_large = || {
-        at.error(format!(
-            "this directory has more than {ENTRIES_MAX} entries or {} MiB, too much to upload; {ADVICE}",
-            DIRECTORY_MAX >> 20
-        ))
-    };
+/// because Docker would not show the container anything outside it either. Returns `None` if the directory is too large.
+pub(super) fn read_tree(translator: &mut Translator, root: Directory, excluded: &[&str], at: &Position) -> Result<Option<Tree>> {
     let (mut tree, mut open) = (Tree::default(), vec![(String::new(), root.real_path.to_owned())]);
     let (mut entries, mut bytes) = (0, 0);
     while let Some((directory, real_directory)) = open.pop() {
@@ -102,11 +122,40 @@ pub(super) fn read_tree(translator: &mut Translator, root: Directory, excluded: 
                     .note(at, format!("{} is left out: it is a special file, or a link that leads outside", at.quote(&full))),
             }
             if entries > ENTRIES_MAX || bytes > DIRECTORY_MAX {
-                return Err(too_large());
+                return Ok(None);
             }
         }
     }
-    Ok(tree)
+    Ok(tree.files.iter().all(File::fits).then_some(tree))
+}
+
+/// Reads the files at or below `root` that other users may not read. They must stay out of images, which are not encrypted and which
+/// a registry token can pull. Links are not followed.
+pub(super) fn read_private(translator: &Translator, root: &str, excluded: &[&str], at: &Position) -> Result<Vec<File>> {
+    let unreadable = |path: &str, error: std::io::Error| at.error(format!("cannot read {}: {error}", at.quote(path)));
+    let mut open = vec![(String::new(), translator.files.info(root).map_err(|error| unreadable(root, error))?)];
+    let (mut files, mut bytes) = (Vec::new(), 0);
+    while let Some((path, info)) = open.pop() {
+        let full = format!("{root}{path}");
+        if info.kind == FileKind::Directory {
+            for name in translator.files.list(&full, usize::MAX).map_err(|error| unreadable(&full, error))? {
+                let child = format!("{full}/{name}");
+                let is_wanted = !SKIPPED.contains(&name.as_str()) && !excluded.contains(&child.as_str());
+                let is_no_link = |own: &FileInfo| own.real_path == format!("{}/{name}", info.real_path);
+                let found = translator.files.info(&child).ok().filter(|own| is_wanted && is_no_link(own));
+                open.extend(found.map(|own| (format!("{path}/{name}"), own)));
+            }
+        } else if info.kind == FileKind::File && info.mode & 0o004 == 0 {
+            let file = File { path, info, content: read(translator, &full, at)? };
+            bytes += file.content.len();
+            if !file.fits() || bytes > DIRECTORY_MAX || files.len() == ENTRIES_MAX {
+                let error = at.error(format!("{} is private, and exceeds the limits of encrypted files", at.quote(&full)));
+                return Err(error.hint("if it is no secret, let other users read it with chmod o+r"));
+            }
+            files.push(file);
+        }
+    }
+    Ok(files)
 }
 
 /// Stores content under a name that has its digest, so that only its users are replaced when it changes. A config holds only
@@ -116,7 +165,7 @@ pub(super) fn store(translator: &mut Translator, file: &str, content: &[u8], at:
         return Ok(Source::Text(String::new()));
     }
     let name = names::of_content(&translator.stack, file, content)?;
-    match std::str::from_utf8(content).ok().filter(|text| !text.contains('\0')) {
+    match as_text(content) {
         Some(text) if text.len() > TEXT_MAX => {
             Err(at.error(format!("the file {} is larger than 1 MiB; {ADVICE}", at.quote(file))))
         }

@@ -30,7 +30,7 @@ async fn list(cx: &Context) -> Result<Page> {
     let mut table = Table::new(&["Time", "Result", "User", "Project", "Request", "Objects", "Entry"], rows);
     table.pages = super::page_links(cx, entries.len() > skipped + ROWS);
     let mut page = Page::new("Audit log");
-    page.buttons = vec![link_button("Verify", cx.href("/audit", &[("verify", "true")]))];
+    page.buttons.extend(cx.may(VERIFY_PATH).then(|| link_button("Verify", cx.href("/audit", &[("verify", "true")]))));
     page.filters = vec![
         line("user", "User").value(cx.value("user")),
         line("in", "In project").value(cx.value("in")),
@@ -44,6 +44,7 @@ async fn list(cx: &Context) -> Result<Page> {
 fn row(entry: &AuditEntry) -> Vec<Text> {
     let record = &entry.record;
     let tone = match record.result {
+        AuditResult::Accepted if record.dry_run => Tone::Neutral,
         AuditResult::Committed | AuditResult::Accepted => Tone::Good,
         AuditResult::Allowed => Tone::Neutral,
         AuditResult::Failed | AuditResult::Interrupted => Tone::Warning,
@@ -54,11 +55,11 @@ fn row(entry: &AuditEntry) -> Vec<Text> {
     let skipped = record.skipped.map(|count| format!(", after {count} unrecorded")).unwrap_or_default();
     vec![
         time(record.at),
-        Text::status(tone, record.result.as_str()),
+        Text::status(tone, record.outcome()),
         Text::Several(caller),
         Text::optional(record.project.as_ref()),
         Text::Code(format!("{} {}", record.method, record.path)),
-        joined(&record.objects),
+        joined(&record.details()),
         Text::Muted(format!("{}/{}{skipped}", entry.chain.as_str(), entry.number)),
     ]
 }

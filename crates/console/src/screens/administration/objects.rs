@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::screens::status;
 use api::Result;
 use api::object::{ObjectKind, ObjectList, ObjectMeta, PATH};
 use api::resource::{Kind, RecordView};
@@ -137,7 +138,7 @@ fn add_record(cx: &Context, page: &mut Page, view: &RecordView) {
         let rows = view.runs.iter().take(ROWS).map(|run| {
             vec![
                 named_link(cx, "/container", run.name.as_str()),
-                Text::status(if run.serves { Tone::Good } else { Tone::Warning }, run.state.as_str()),
+                status::instance(run.diagnosed()),
                 server_link(cx, run.server.as_ref()),
                 Text::optional(run.message.as_ref()),
             ]

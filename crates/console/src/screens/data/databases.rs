@@ -1,7 +1,7 @@
 //! Database instances, with their replicas and users.
 
 use api::network::request_chain::Chain;
-use api::resource::{Db, RecordView, ResourceContainer, Spec};
+use api::resource::{Db, RecordView, Spec};
 use api::{Error, Result};
 use serde_json::{Value, json};
 use web::{Block, Field, Input, Notice, Page, Step, Table, Text, Tone};
@@ -12,7 +12,7 @@ use super::parts::{
 };
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, search_field, segment};
-use crate::screens::deployments::ADD_DATABASE;
+use crate::screens::{deployments::ADD_DATABASE, status};
 
 pub static GRANT: Action = Action {
     id: "database-grant",
@@ -91,14 +91,12 @@ fn spec(view: &RecordView) -> Result<&Db> {
     }
 }
 
-fn state(db: &Db, runs: &[ResourceContainer]) -> (Tone, &'static str) {
-    match runs.first() {
+fn state(db: &Db, view: &RecordView) -> (Tone, &'static str) {
+    match view.runs.first() {
         _ if db.upgrades.active().is_some() => (Tone::Busy, "upgrading"),
         _ if db.stopped => (Tone::Neutral, "stopped"),
         None => (Tone::Busy, "pending"),
-        Some(primary) if !primary.serves => (Tone::Bad, "not serving"),
-        Some(_) if runs.iter().any(|run| !run.serves) => (Tone::Warning, "degraded"),
-        Some(_) => (Tone::Good, "running"),
+        Some(_) => status::service(view),
     }
 }
 
@@ -111,7 +109,7 @@ pub async fn list(cx: &Context) -> Result<Page> {
     };
     for view in &views {
         let db = spec(view)?;
-        let (tone, word) = state(db, &view.runs);
+        let (tone, word) = state(db, view);
         table.rows.push(vec![
             named_link(cx, "/database", view.record.name.as_str()),
             Text::status(tone, word),
@@ -133,7 +131,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
     let name = cx.required("name")?;
     let view: RecordView = cx.get(&path(name, "")).await?;
     let (db, mut page) = (spec(&view)?, detail_page(cx, name, "Databases", "/databases"));
-    let (tone, word) = state(db, &view.runs);
+    let (tone, word) = state(db, &view);
     page.status = Some((tone, word.to_owned()));
     page.tabs = tabs(cx, "check", "Connection check");
     page.buttons = buttons(cx, &[&GRANT, &REPLICA], &[("name", name)]);
@@ -164,7 +162,7 @@ pub async fn show(cx: &Context) -> Result<Page> {
 
 fn check(chain: Chain) -> Vec<Block> {
     let steps = chain.links.into_iter().map(|link| Step {
-        tone: if link.fault.is_some() { Tone::Bad } else { Tone::Good },
+        tone: status::hop_tone(&link),
         title: format!("{:?}: {}", link.part, link.name),
         detail: link.fault.unwrap_or(link.detail),
         href: None,
@@ -178,7 +176,7 @@ fn containers(cx: &Context, view: &RecordView) -> Block {
         vec![
             named_link(cx, "/container", run.name.as_str()),
             Text::plain(if run.name == view.record.name { "primary" } else { "replica" }),
-            Text::status(if run.serves { Tone::Good } else { Tone::Warning }, run.state.as_str()),
+            status::instance(run.diagnosed()),
             server_link(cx, run.server.as_ref()),
             Text::optional(run.message.as_ref()),
         ]

@@ -1,7 +1,6 @@
 //! The catalogue of apps, the installed apps, and their actions.
 
 use super::{
-    default_images::builtin_apps,
     parts::{
         self, add_words, confirmed, deletion, detail_page, empty, fact, given, joined, link, named, prompt, ready, table_or,
     },
@@ -16,9 +15,16 @@ use api::{
     cluster::app::{AppPart, AppRecord},
     collections::Order as _,
 };
-use catalogue::{App, Setting, Source};
+use catalogue::{App, Catalogue, Setting, Source};
 use serde_json::{Value, json};
+use std::sync::LazyLock;
 use web::{Block, Button, Field, Input, Link, Page, Table, Text, Tile, Tone};
+
+/// Returns the built-in catalogue, which is parsed when it is first needed.
+fn builtin_apps() -> Result<&'static Catalogue> {
+    static APPS: LazyLock<Result<Catalogue>> = LazyLock::new(|| Catalogue::builtin().map_err(Error::from));
+    LazyLock::force(&APPS).as_ref().map_err(Error::clone)
+}
 
 pub static INSTALL: Action = Action {
     id: "app-install",

@@ -2,7 +2,6 @@
 
 mod apps;
 mod balancers;
-mod default_images;
 mod images;
 mod network;
 mod new_services;
@@ -14,7 +13,6 @@ mod stack_actions;
 mod stacks;
 mod traffic;
 
-pub use default_images::{BuildLog, build_images};
 pub use new_services::ADD_DATABASE;
 pub use stack_actions::deploy_button;
 

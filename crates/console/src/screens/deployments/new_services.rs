@@ -1,25 +1,21 @@
 //! The actions that create a database and a load balancer.
 
 use super::{
-    default_images,
-    parts::{add_words, given, named, ready},
-    site_actions::{port, server_field},
+    parts::{add_words, given, ready},
+    site_actions::{creation_path, image, image_field, port, server_field},
 };
 use crate::{
     action::{Action, Change, Prompt},
     context::Context,
 };
 use api::{Error, Name, Result, resource::Backend};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde_json::{Value, json};
+use serde_json::json;
 use web::{Field, Input};
-
-const PASSWORD_LENGTH: usize = 24;
 
 pub static ADD_DATABASE: Action = Action {
     id: "database-add",
     label: "Create a database",
-    route: "PUT /v1/dbs/x",
+    route: "POST /v1/dbs",
     is_dangerous: false,
     prompt: |cx| Box::pin(database_prompt(cx)),
     plan: |cx| ready(add_database(cx)),
@@ -28,7 +24,7 @@ pub static ADD_DATABASE: Action = Action {
 pub static ADD_BALANCER: Action = Action {
     id: "balancer-add",
     label: "Create a load balancer",
-    route: "PUT /v1/lbs/x",
+    route: "POST /v1/lbs",
     is_dangerous: false,
     prompt: |cx| ready(Ok(balancer_prompt(cx))),
     plan: |cx| ready(add_balancer(cx)),
@@ -40,7 +36,7 @@ fn choice(name: &str, label: &str, options: &[(&str, &str)]) -> Field {
 
 /// Returns the change that creates the object `name` unless it exists, and then opens its page.
 fn creation(cx: &Context, plural: &str, page: &str, command: &[&str]) -> Result<Change> {
-    let mut change = Change::new("PUT", named(cx, plural)? + "?generation=0", command);
+    let mut change = Change::new("POST", creation_path(cx, plural)?, command);
     add_words(&mut change.command, &["--name", cx.value("name")]);
     Ok(Change { next: Some(cx.href(page, &[("name", cx.value("name"))])), ..change })
 }
@@ -55,18 +51,11 @@ async fn database_prompt(cx: &Context) -> Result<Prompt> {
         Field::new("database", "Database", Input::Line).required(),
         Field::new("replica", "Server for a replica", Input::Line).help("Optional."),
         Field::new("allow", "Allowed clients", Input::Line).help("Optional address ranges, such as 10.0.0.0/16."),
-        default_images::field(),
+        image_field(),
     ];
     let explanation = "The user gets a generated password, which the next page can show once.".to_owned();
     let (title, back) = ("Create a database".to_owned(), cx.href("/databases", &[]));
     Ok(Prompt { title, explanation, fields, back, confirmation: None })
-}
-
-/// Returns a secret of letters and digits, which never needs quoting.
-fn password() -> Value {
-    let random = std::iter::repeat_with(base::env::random_bytes::<64>).flatten();
-    let letters: Vec<u8> = random.filter(u8::is_ascii_alphanumeric).take(PASSWORD_LENGTH).collect();
-    json!({"value": STANDARD.encode(letters)})
 }
 
 fn add_database(cx: &Context) -> Result<Change> {
@@ -80,12 +69,12 @@ fn add_database(cx: &Context) -> Result<Change> {
     for &range in &allow {
         add_words(&mut change.command, &["--allow", range]);
     }
-    let image = default_images::choose(cx, &mut change, if engine == "mysql" { "mariadb" } else { "postgresql" })?;
+    let image = image(cx, &mut change);
     let mut body = json!({
         "engine": engine, "server": server, "replica": replica, "image": image, "allow": allow,
-        "databases": [database], "replication": password(), "tls": {"mode": "on"},
+        "databases": [database],
     });
-    body["users"][user] = json!({"databases": [database], "password": password(), "unseen": true});
+    body["users"][user] = json!({"databases": [database]});
     Ok(Change { body, ..change })
 }
 
@@ -99,10 +88,11 @@ fn balancer_prompt(cx: &Context) -> Prompt {
         Field::new("name", "Name", Input::Line).value("lb1").required(),
         choice("engine", "Engine", &[("haproxy", "HAProxy"), ("nginx", "Nginx")]),
         Field::new("backends", "Backends", Input::Line).required().help("One or more, as in job:web:8080, 10.0.4.20:9000."),
-        Field::new("port", "Port", Input::Number).value("80").required().help("It is published on the balancer's servers."),
+        Field::new("port", "Port", Input::Number)
+            .help("It is published on the balancer's servers. Default: 80, which is not published if you name just one server."),
         Field::new("servers", "Servers", Input::Line).help("Such as s1, s2. By default every server publishes the port."),
         Field::new("tcp", "Balance TCP connections instead of HTTP requests", Input::Check),
-        default_images::field(),
+        image_field(),
     ];
     let explanation = "A load balancer spreads the traffic of a port over its healthy backends.".to_owned();
     let (title, back) = ("Create a load balancer".to_owned(), cx.href("/balancers", &[]));
@@ -121,12 +111,14 @@ fn add_balancer(cx: &Context) -> Result<Change> {
         backend.parse::<Backend>()?;
         add_words(&mut change.command, &["--backend", backend]);
     }
-    add_words(&mut change.command, &["--port", &port.to_string(), "--publish", &format!("{port}:{port}")]);
+    let protocol = if cx.flag("tcp") { "tcp" } else { "http" };
+    let mut body = json!({"engine": engine, "servers": servers, "protocol": protocol, "backends": backends});
+    if let Some(port) = port {
+        add_words(&mut change.command, &["--port", &port.to_string(), "--publish", &format!("{port}:{port}")]);
+        body["port"] = json!(port);
+        body["publish"] = json!([{"host": port, "container": port}]);
+    }
     change.command.extend(cx.flag("tcp").then(|| "--tcp".to_owned()));
-    let (image, protocol) = (default_images::choose(cx, &mut change, engine)?, if cx.flag("tcp") { "tcp" } else { "http" });
-    let body = json!({
-        "engine": engine, "servers": servers, "image": image, "protocol": protocol, "port": port, "backends": backends,
-        "publish": [{"host": port, "container": port}],
-    });
+    body["image"] = image(cx, &mut change);
     Ok(Change { body, ..change })
 }

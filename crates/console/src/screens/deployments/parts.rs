@@ -1,5 +1,6 @@
 //! The small parts that these screens share.
 
+use crate::screens::status;
 use crate::{
     action::{Change, Prompt},
     context::{Context, segment},
@@ -68,9 +69,10 @@ pub fn ports(publish: &[PublishedPort]) -> Text {
 
 /// Returns the state of the containers of a web server or load balancer.
 pub fn service_state(view: &RecordView) -> Text {
-    match view.runs.iter().find(|runs| !runs.serves || runs.message.is_some()) {
-        None => Text::status(Tone::Good, "running"),
-        Some(runs) => Text::status(Tone::Warning, runs.message.clone().unwrap_or_else(|| runs.state.to_string())),
+    let (tone, state) = status::service(view);
+    match view.runs.iter().find_map(|runs| runs.message.as_ref().filter(|_| !runs.diagnosed().is_starting())) {
+        Some(message) => Text::Status(if tone == Tone::Good { Tone::Warning } else { tone }, format!("{state}: {message}")),
+        None => Text::status(tone, state),
     }
 }
 

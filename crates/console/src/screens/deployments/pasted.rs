@@ -3,7 +3,10 @@
 //! *Invariant:* the manager's files and environment are never read. The loaders do no I/O of their own, and [`Pasted`] gives them
 //! only the text and the variables of the form.
 
-use api::{Error, Name, Result, object::ObjectRef, stack::StackObject};
+use api::{
+    Error, Name, Result,
+    stack::{ExternalObject, StackObject},
+};
 use base::supervise::Scope;
 use compose::{
     Files, Options, Position, Variables,
@@ -36,8 +39,8 @@ pub struct Pasted {
 
 pub struct Loaded {
     pub objects: Vec<StackObject>,
-    /// The volumes and networks that must exist already.
-    pub externals: Vec<ObjectRef>,
+    /// The volumes and networks that the stack uses but does not own.
+    pub externals: Vec<ExternalObject>,
     pub notes: Vec<String>,
 }
 
@@ -126,7 +129,7 @@ impl Pasted {
             return Err(Error::usage("the file has no enabled service").hint("set the variable COMPOSE_PROFILES"));
         }
         notes.extend(warnings.iter().chain(&translation.notes).map(ToString::to_string));
-        Ok(Loaded { objects: translation.objects()?, externals: translation.externals.into_keys().collect(), notes })
+        Ok(Loaded { objects: translation.objects()?, externals: translation.external_objects(), notes })
     }
 
     fn parse_manifests(&self) -> Result<Loaded> {

@@ -1,9 +1,6 @@
 //! The actions that create and delete web servers and their sites.
 
-use super::{
-    default_images,
-    parts::{add_words, confirmed, deletion, given, named, prompt, ready},
-};
+use super::parts::{add_words, confirmed, deletion, given, prompt, ready};
 use crate::{
     action::{Action, Change, Prompt},
     context::{Context, segment},
@@ -11,7 +8,8 @@ use crate::{
 use api::{
     Error, Result,
     cluster::server::Liveness,
-    resource::{Acme, RecordView, Secret, Site, Spec, Tls, Webserver, frontend::https::LETS_ENCRYPT},
+    object::site::SiteChange,
+    resource::{Acme, RecordView, Secret, Site, Tls, frontend::https::LETS_ENCRYPT},
     spec::validate,
     view::ServerView,
 };
@@ -19,15 +17,12 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
 use std::num::NonZeroU16;
 use web::{Field, Input};
-use wire::certificates::site::{CertificateFile, ascii_host, self_signed, split_certificates_and_key};
-
-/// The catalogue app that a web server runs by default.
-const APP: &str = "nginx";
+use wire::certificates::site::{CertificateFile, self_signed, split_certificates_and_key, split_url};
 
 pub static ADD_WEBSERVER: Action = Action {
     id: "webserver-add",
     label: "Create a web server",
-    route: "PUT /v1/webservers/x",
+    route: "POST /v1/webservers",
     is_dangerous: false,
     prompt: |cx| Box::pin(webserver_prompt(cx)),
     plan: |cx| ready(add_webserver(cx)),
@@ -45,19 +40,19 @@ pub static DELETE_WEBSERVER: Action = Action {
 pub static ADD: Action = Action {
     id: "site-add",
     label: "Publish",
-    route: "PUT /v1/webservers/x",
+    route: "PATCH /v1/sites/x",
     is_dangerous: false,
     prompt: |cx| Box::pin(site_prompt(cx)),
-    plan: |cx| Box::pin(add_site(cx)),
+    plan: |cx| ready(add_site(cx)),
 };
 
 pub static DELETE: Action = Action {
     id: "site-delete",
     label: "Delete",
-    route: "PUT /v1/webservers/x",
+    route: "POST /v1/sites:delete",
     is_dangerous: true,
     prompt: |cx| ready(Ok(prompt(cx, "Delete site", "Its paths and its certificate are lost. Its backends stay.", "/site"))),
-    plan: |cx| Box::pin(delete_site(cx)),
+    plan: |cx| ready(delete_site(cx)),
 };
 
 /// Returns the field `server`, which proposes a server that takes containers.
@@ -67,8 +62,26 @@ pub async fn server_field(cx: &Context) -> Result<Field> {
     Ok(Field::new("server", "Server", Input::Line).value(usable.map_or("", |server| server.spec.name.as_str())).required())
 }
 
-pub fn port(cx: &Context, key: &str) -> Result<NonZeroU16> {
-    cx.required(key)?.trim().parse().map_err(|_| Error::usage("a port is a number from 1 to 65535"))
+/// Returns the port in a field, unless the field is empty.
+pub fn port(cx: &Context, key: &str) -> Result<Option<NonZeroU16>> {
+    given(cx, key).map(str::parse).transpose().map_err(|_| Error::usage("a port is a number from 1 to 65535"))
+}
+
+pub fn image_field() -> Field {
+    Field::new("image", "Image in the cluster", Input::Line)
+        .help("Optional. By default Roost builds one, which takes a few minutes the first time.")
+}
+
+/// Returns the image that the form names, and adds it to the command. An empty name leaves the choice to the manager.
+pub fn image(cx: &Context, change: &mut Change) -> serde_json::Value {
+    let name = given(cx, "image");
+    name.into_iter().for_each(|name| add_words(&mut change.command, &["--image", name]));
+    json!({"name": name.unwrap_or_default()})
+}
+
+/// Returns the API path that creates the managed service which the form names.
+pub fn creation_path(cx: &Context, plural: &str) -> Result<String> {
+    Ok(format!("/v1/{plural}?name={}", api::Name::parse("service", cx.required("name")?)?))
 }
 
 async fn webserver_prompt(cx: &Context) -> Result<Prompt> {
@@ -76,25 +89,30 @@ async fn webserver_prompt(cx: &Context) -> Result<Prompt> {
     let fields = vec![
         Field::new("name", "Name", Input::Line).value("nginx1").required(),
         server,
-        Field::new("http_port", "Port for HTTP", Input::Number).value("80").required(),
-        Field::new("https_port", "Port for HTTPS", Input::Number).value("443").required(),
-        default_images::field(),
+        Field::new("http_port", "Port for HTTP", Input::Number),
+        Field::new("https_port", "Port for HTTPS", Input::Number)
+            .help("If both are empty, ports 80 and 443 are published unless they are in use."),
+        image_field(),
     ];
     let explanation = "A web server receives the requests for your host names, and passes them to jobs.".to_owned();
     Ok(Prompt { title: "Create a web server".to_owned(), explanation, fields, back: cx.href("/sites", &[]), confirmation: None })
 }
 
 fn add_webserver(cx: &Context) -> Result<Change> {
-    let (path, server) = (named(cx, "webservers")? + "?generation=0", cx.required("server")?);
-    let mut change = Change::new("PUT", path, &["webserver", "add", server, "--name", cx.value("name")]);
+    let (path, server) = (creation_path(cx, "webservers")?, cx.required("server")?);
+    let mut change = Change::new("POST", path, &["webserver", "add", server, "--name", cx.value("name")]);
     let mut publish = Vec::new();
     for (key, container) in [("http_port", 80), ("https_port", 443)] {
-        let host = port(cx, key)?;
+        let Some(host) = port(cx, key)? else { continue };
         add_words(&mut change.command, &["--publish", &format!("{host}:{container}")]);
         publish.push(json!({"host": host, "container": container}));
     }
-    let image = default_images::choose(cx, &mut change, APP)?;
-    Ok(Change { body: json!({"server": server, "image": image, "publish": publish}), ..change })
+    let image = image(cx, &mut change);
+    let mut body = json!({"server": server, "image": image});
+    if !publish.is_empty() {
+        body["publish"] = publish.into();
+    }
+    Ok(Change { body, ..change })
 }
 
 async fn site_prompt(cx: &Context) -> Result<Prompt> {
@@ -129,43 +147,30 @@ async fn site_prompt(cx: &Context) -> Result<Prompt> {
     Ok(Prompt { title, explanation, fields, back: cx.href("/sites", &[]), confirmation: None })
 }
 
-/// Reads the web server of the form. Also returns the path that replaces it unless it changes meanwhile.
-async fn read_webserver(cx: &Context) -> Result<(String, Webserver)> {
-    let path = format!("/v1/webservers/{}", segment(cx.required("webserver")?));
-    let record = cx.get::<RecordView>(&path).await?.record;
-    let Spec::Webserver(spec) = record.spec else { return Err(Error::usage("this is not a web server")) };
-    Ok((format!("{path}?generation={}", record.generation), spec))
-}
-
-/// Splits a URL into its ASCII host name and its path, without a trailing slash.
-fn split_url(url: &str) -> (String, &str) {
-    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
-    let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    (ascii_host(host), path.trim_end_matches('/'))
-}
-
-async fn add_site(cx: &Context) -> Result<Change> {
+fn add_site(cx: &Context) -> Result<Change> {
     if cx.flag("needs_webserver") {
         return Ok(Change { next: Some(cx.href("/do/site-add", &[("job", cx.value("job"))])), ..add_webserver(cx)? });
     }
     let ((host, prefix), backend) = (split_url(cx.required("host")?.trim()), cx.required("backend")?.trim());
     validate::check(Site::default().frontend(&host).validate())?;
-    let (path, mut spec) = read_webserver(cx).await?;
+    let path = format!("/v1/sites/{}?webserver={}", segment(&host), segment(cx.required("webserver")?));
     let (webserver, url) = (cx.value("webserver"), format!("{host}{prefix}"));
-    let mut change = Change::new("PUT", path, &["site", "add", webserver, &url, backend]);
-    let site = spec.sites.entry(host.clone()).or_default();
-    let place = if prefix.is_empty() { &mut site.backend } else { site.paths.entry(prefix.to_owned()).or_default() };
-    let before = std::mem::replace(place, backend.to_owned());
-    if cx.flag("replace") {
+    let mut change = Change::new("PATCH", path, &["site", "add", webserver, &url, backend]);
+    let replace = cx.flag("replace");
+    if replace {
         add_words(&mut change.command, &["--replace"]);
-    } else if !before.is_empty() && before != backend {
-        return Err(Error::conflict(format!("{webserver} has {url} already, at {before}")).hint("change it on its page"));
-    } else if cx.value("https") == "self-signed" && (site.tls.is_some() || site.acme.is_some()) {
-        return Err(Error::conflict(format!("{host} has a certificate already")).hint("to keep it, choose No new certificate"));
     }
-    set_certificate(cx, &host, site, &mut change.command)?;
+    let mut site = SiteChange {
+        path: prefix.to_owned(),
+        backend: backend.to_owned(),
+        replace: Some(replace),
+        // The form proposes a self-signed certificate, which must not replace another by accident.
+        keep_certificate: !replace && cx.value("https") == "self-signed",
+        ..SiteChange::default()
+    };
+    set_certificate(cx, &host, &mut site, &mut change.command)?;
     let next = cx.href("/site", &[("name", host.as_str()), ("webserver", webserver)]);
-    Ok(Change { body: json!(spec), next: Some(next), ..change })
+    Ok(Change { body: json!(site), next: Some(next), ..change })
 }
 
 /// Returns the ACME settings of the fields `email` and `acme_url`, and adds their flags to a command.
@@ -178,11 +183,10 @@ pub fn acme(cx: &Context, command: &mut Vec<String>) -> Result<Acme> {
     Ok(Acme { email: email.to_owned(), url: url.to_owned(), ca: None, dns: false, attempt: cx.now.0, eab: None })
 }
 
-fn set_certificate(cx: &Context, host: &str, site: &mut Site, command: &mut Vec<String>) -> Result<()> {
+fn set_certificate(cx: &Context, host: &str, site: &mut SiteChange, command: &mut Vec<String>) -> Result<()> {
     let (chain, key) = match cx.value("https") {
         "" | "none" => return Ok(()),
         "acme" => {
-            // The current certificate is served until the CA has issued a new one.
             site.acme = Some(acme(cx, command)?);
             return Ok(());
         }
@@ -197,14 +201,13 @@ fn set_certificate(cx: &Context, host: &str, site: &mut Site, command: &mut Vec<
         _ => return Err(Error::usage("https must be self-signed, acme, own or none")),
     };
     let key = Secret { value: key.map(|key| STANDARD.encode(key)), sealed: None };
-    (site.tls, site.acme) = (Some(Tls { certificate: chain.into(), key }), None);
+    site.tls = Some(Tls { certificate: chain.into(), key });
     Ok(())
 }
 
-async fn delete_site(cx: &Context) -> Result<Change> {
-    let (host, webserver) = (cx.required("name")?, cx.value("webserver"));
-    let (path, mut spec) = read_webserver(cx).await?;
-    spec.sites.remove(host).ok_or_else(|| Error::not_found(format!("{webserver} has no site {host}")))?;
-    let change = Change::new("PUT", path, &["site", "delete", webserver, host]);
-    Ok(Change { body: json!(spec), next: Some(cx.href("/sites", &[])), ..change })
+fn delete_site(cx: &Context) -> Result<Change> {
+    let (host, webserver) = (cx.required("name")?, cx.required("webserver")?);
+    let path = format!("/v1/sites:delete?webserver={}", segment(webserver));
+    let change = Change::new("POST", path, &["site", "delete", webserver, host]);
+    Ok(Change { body: json!({"sites": [host]}), next: Some(cx.href("/sites", &[])), ..change })
 }

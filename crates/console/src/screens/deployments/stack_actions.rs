@@ -1,18 +1,15 @@
 //! The actions that apply, undo, confirm and delete stacks.
 
 use super::{
-    default_images,
     parts::{add_words, confirmed, deletion, given, named, prompt, ready, relabel},
-    pasted::{self, FILE_NAME, Loaded, Pasted},
+    pasted::{self, FILE_NAME, Pasted},
 };
 use crate::{
     action::{Action, Change, Prompt},
-    context::{Context, segment},
+    context::Context,
 };
 use api::{
     Error, Name, Result, Span,
-    object::ObjectKind,
-    resource::{Kind, RecordView},
     stack::{Action as Effect, ObjectChange, StackObject, StackPlan, StackRequest, StackView},
     view::PullPolicy,
 };
@@ -123,25 +120,9 @@ async fn apply(cx: &Context) -> Result<Change> {
         return Ok(change);
     }
     let (text, variables) = (cx.required("file")?.to_owned(), pasted::variables(cx.value("variables"))?);
-    let mut loaded = Pasted { stack, project: cx.project.clone(), text, variables }.load().await?;
-    check_requirements(cx, &loaded).await?;
-    (change.builds, request.building) = default_images::fill_in(&mut loaded.objects)?.into_iter().unzip();
-    request.objects = loaded.objects;
+    let loaded = Pasted { stack, project: cx.project.clone(), text, variables }.load().await?;
+    (request.objects, request.external) = (loaded.objects, loaded.externals);
     Ok(Change { body: json!(request), notes: loaded.notes, preview: Some(|_, plan| show_plan(plan)), ..change })
-}
-
-/// Fails if something is missing that the stack uses but does not own. A missing volume would otherwise be created empty.
-async fn check_requirements(cx: &Context, loaded: &Loaded) -> Result<()> {
-    for external in &loaded.externals {
-        let found = cx.get::<Value>(&format!("/v1/{}s/{}", external.kind.as_str(), segment(&external.name))).await;
-        found.map_err(|error| error.detail(format!("the file declares {external} as external, so it must exist")))?;
-    }
-    let has = |kind: ObjectKind| loaded.objects.iter().any(|object| object.kind == kind);
-    let needs_webserver = has(ObjectKind::Site) && !has(Kind::Webserver.into());
-    if needs_webserver && cx.get::<Vec<RecordView>>("/v1/webservers?limit=1").await?.is_empty() {
-        return Err(Error::not_found("the file has sites, but there is no web server").hint("create one on the page Sites"));
-    }
-    Ok(())
 }
 
 fn undo_prompt(cx: &Context) -> Prompt {

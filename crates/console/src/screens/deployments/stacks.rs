@@ -96,7 +96,10 @@ async fn latest_change(cx: &Context, view: &StackView) -> Option<Notice> {
     // Only the operation has the last log lines, and it may have expired.
     let path = format!("/v1/operations?target=stack/{}", segment(view.stack.name.as_str()));
     let operations: Vec<OperationView> = cx.get(&path).await.unwrap_or_default();
-    let is_cause = |one: &OperationView| one.error.as_ref().is_some_and(|error| error.message == *cause);
+    let is_cause = |one: &OperationView| {
+        let value = one.result.as_ref().and_then(|result| result.value.as_ref());
+        one.error.is_some() && value.is_some_and(|value| value["revision"] == last.number)
+    };
     if let Some(operation) = operations.into_iter().filter(is_cause).max_by_key(|one| one.started) {
         notice.buttons.push(steps(&operation.id));
         notice.code = operation.error.map(|error| error.details.join("\n")).unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use super::parts::fact;
 use crate::context::{Context, segment};
+use crate::screens::status;
 use api::{
     Result, Timestamp,
     network::request_chain::{ChainHistory, Link as Hop, Part},
@@ -63,7 +64,8 @@ pub async fn add_sections(cx: &Context, page: &mut Page, service: &RecordView, h
         let (stage, step) = path.iter().find(|(_, step)| step.tone == tone)?;
         Some((tone, format!("{word}: {} {}", stage.to_lowercase(), step.title)))
     };
-    let fault = first(Tone::Bad, "failing").or_else(|| first(Tone::Warning, "degraded"));
+    let fault =
+        first(Tone::Bad, "failing").or_else(|| first(Tone::Warning, "degraded")).or_else(|| first(Tone::Busy, "starting"));
     page.status = Some(fault.unwrap_or_else(|| (Tone::Good, "serving".to_owned())));
     page.add("Path of a request", vec![Block::Path(stages(path))]);
     let logged = logged_requests(cx, service).await;
@@ -104,7 +106,7 @@ fn steps(hops: &[Hop], href: &dyn Fn(&str) -> Option<String>) -> Vec<(String, St
             None => shown.detail.clone(),
         };
         let (tone, detail) = match (working, group.len()) {
-            (0, _) => (Tone::Bad, own),
+            (0, _) => (status::hop_tone(shown), own),
             (_, 1) => (Tone::Good, own),
             (_, count) if working == count => (Tone::Good, format!("{count} instances")),
             (_, count) => (Tone::Warning, format!("{working} of {count} instances work; {own}")),

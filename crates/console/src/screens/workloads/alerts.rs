@@ -103,14 +103,17 @@ async fn managers(cx: &Context, deadline: Instant) -> Result<Vec<Notice>> {
     Ok(down.collect())
 }
 
-/// Describes the first container that does not serve. The primary comes first.
+/// Describes the first container that has a problem or awaits its first check. The primary comes first.
 fn database_problem(runs: &[ResourceContainer]) -> Option<(Tone, String, String)> {
-    let (at, run) = runs.iter().enumerate().find(|(_, run)| !run.serves && parts::tone(run.state) != Tone::Busy)?;
+    let (at, run) = runs
+        .iter()
+        .enumerate()
+        .find(|(_, run)| run.diagnosed().problem.is_some() || (run.state == InstanceState::Running && !run.serves))?;
     let (tone, part) = if at == 0 { (Tone::Bad, "primary") } else { (Tone::Warning, "replica") };
-    if run.state == InstanceState::Running {
+    if run.diagnosed().problem.is_none() {
         return Some((Tone::Busy, format!("is starting its {part}"), "It has not passed its first check yet.".to_owned()));
     }
-    let detail = run.message.clone().unwrap_or_else(|| format!("The state of {} is {}.", run.name, run.state));
+    let detail = run.message.clone().unwrap_or_else(|| format!("The state of {} is {}.", run.name, run.diagnosed().state));
     Some((tone, format!("has no working {part}"), detail))
 }
 
@@ -268,11 +271,14 @@ mod tests {
 
     #[test]
     fn a_database_is_not_broken_before_its_first_check() {
-        let tone = |state: &str| {
-            let run: ResourceContainer = api::json::from_value(json!({"name": "orders", "state": state})).unwrap();
+        let tone = |(state, problem): (&str, Option<&str>)| {
+            let diagnosis = json!({"state": state, "problem": problem});
+            let run: ResourceContainer =
+                api::json::from_value(json!({"name": "orders", "state": state, "diagnosis": diagnosis})).unwrap();
             database_problem(&[run]).unwrap().0
         };
-        assert_eq!(["running", "unhealthy", "unknown"].map(tone), [Tone::Busy, Tone::Bad, Tone::Bad]);
+        let all = [("running", None), ("unhealthy", Some("failing")), ("unknown", Some("blocked"))];
+        assert_eq!(all.map(tone), [Tone::Busy, Tone::Bad, Tone::Bad]);
     }
 
     #[test]

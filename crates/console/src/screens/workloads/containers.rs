@@ -2,12 +2,13 @@
 
 use super::{container_actions as actions, forms, job_actions, parts, usage};
 use crate::context::{Context, search_field};
+use crate::screens::status;
 use api::{
     Result,
     image::ImageRecord,
     view::{ContainerDetail, ContainerView, InstanceState},
 };
-use web::{Block, Button, Field, Input, Link, Page, Table, Text, Tone};
+use web::{Block, Button, Field, Input, Link, Page, Table, Text};
 
 pub async fn list(cx: &Context) -> Result<Page> {
     let by = cx.value("usage");
@@ -32,23 +33,23 @@ pub async fn list(cx: &Context) -> Result<Page> {
 pub async fn show(cx: &Context) -> Result<Page> {
     let path = forms::subject_path(cx, "container")?;
     let ContainerDetail { view, template, .. } = cx.get(&format!("{path}/detail")).await?;
-    let (tone, state) = parts::status(&view);
+    let (tone, state) = (status::instance_tone(view.diagnosed()), view.diagnosed().state.to_string());
     let mut page = Page { status: Some((tone, state)), buttons: buttons(cx, &view), ..Page::new(&view.name) };
     page.parents = match &view.job {
         Some(job) => vec![Link::new("Jobs", cx.href("/jobs", &[])), Link::new(job, cx.href("/job", &[("name", job.as_str())]))],
         None => vec![Link::new("Containers", cx.href("/containers", &[]))],
     };
-    let problem = match tone {
-        Tone::Bad if parts::tone(view.state) == Tone::Bad => Some(parts::failure(cx, &view)),
-        Tone::Bad | Tone::Warning => parts::why(cx, tone, &view.name, view.recovering).await,
-        _ => None,
-    };
-    page.add("Problems", Vec::from_iter(problem));
+    page.add("Problems", Vec::from_iter(parts::why(cx, tone, &view.name).await));
     let mut facts = vec![
         ("Server", parts::optional_link(cx, "/server", view.server.as_ref())),
         ("Address", Text::optional(view.address)),
         ("Started", Text::optional(view.started.map(|at| parts::ago(cx, at)))),
-        ("Health", Text::optional(view.health.filter(|_| view.checked).map(|health| format!("{health:?}").to_lowercase()))),
+        (
+            "Health",
+            Text::optional(
+                view.health.filter(|_| view.checked && !view.recovering).map(|health| format!("{health:?}").to_lowercase()),
+            ),
+        ),
         ("Restarts", Text::plain(view.restarts)),
         ("Exit code", Text::optional(view.exit_code)),
     ];

@@ -125,16 +125,6 @@ fn parse_environment(text: &str) -> Result<BTreeMap<String, String>> {
     pairs.collect()
 }
 
-fn parse_port(text: &str) -> Result<Option<PublishedPort>> {
-    match text.split_once(':').map(|(host, container)| (host.parse::<u16>(), container.parse::<u16>())) {
-        Some((Ok(host), Ok(container))) => {
-            Ok(Some(PublishedPort { host, container, count: 1, protocol: Default::default(), address: None }))
-        }
-        _ if text.is_empty() => Ok(None),
-        _ => Err(Error::usage("the published port is not valid: write HOST:PORT, such as 8080:80")),
-    }
-}
-
 async fn has_image(cx: &Context, image: &str) -> bool {
     cx.get::<Value>(&format!("/v1/images/{}", segment(image))).await.is_ok()
 }
@@ -177,7 +167,8 @@ async fn add(cx: &Context) -> Result<Change> {
         restart: if schedule.is_some() { Restart::No } else { Restart::Always },
         ..ContainerTemplate::new(Name::parse("container", "main")?, ImageRef { name: image.clone(), digest: None })
     });
-    template.publish.extend(parse_port(cx.value("publish").trim())?);
+    let port = Some(cx.value("publish").trim()).filter(|text| !text.is_empty());
+    template.publish.extend(port.map(str::parse::<PublishedPort>).transpose()?);
     let task = schedule.is_some().then(TaskRules::default);
     change.body = json!({"workload": {"job": {
         "base": image, "name": name, "count": count, "template": template,

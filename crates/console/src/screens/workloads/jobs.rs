@@ -2,50 +2,20 @@
 
 use super::{autoscaling, forms, job_actions as actions, parts, revisions, usage};
 use crate::context::{Context, search_field, segment};
-use crate::screens::{data::parts::time, deployments::site_actions};
+use crate::screens::{data::parts::time, deployments::site_actions, status};
 use api::{
     Result,
     plan::RolloutState,
-    view::{JobView, RunState, RunView, overview::PAGE_ROWS},
+    view::{JobView, Problem, RunState, RunView, overview::PAGE_ROWS},
 };
 use web::{Block, Button, Link, Notice, Page, Table, Text, Tone};
-
-/// The most failing instances whose log lines a page shows.
-const MAX_FAILURES: usize = 3;
 
 fn rollout_state(job: &JobView) -> Option<RolloutState> {
     job.rollout.as_ref().filter(|rollout| rollout.to == job.spec.revision).map(|rollout| rollout.state)
 }
 
-/// Whether instances fail, or have not yet recovered from a failure.
-fn is_failing(job: &JobView) -> bool {
-    job.recovering
-        || job.waiting.iter().any(|slot| slot.paused)
-        || job.instances.iter().any(|one| one.wanted == Some(api::plan::Wanted::Run) && parts::tone(one.state) == Tone::Bad)
-        || (job.last_failure.is_some() && job.running + job.completed < job.wanted())
-}
-
-fn status(job: &JobView) -> (Tone, &'static str) {
-    match rollout_state(job) {
-        _ if job.task_status.as_ref().is_some_and(|task| task.failure.is_some()) => (Tone::Bad, "failed"),
-        _ if job.spec.stopped => (Tone::Neutral, "stopped"),
-        _ if job.asleep => (Tone::Neutral, "asleep"),
-        _ if job.spec.schedule.is_some() => (Tone::Good, "scheduled"),
-        _ if job.hold.is_some() => (Tone::Warning, "waiting"),
-        Some(RolloutState::Running) if job.spec.paused => (Tone::Neutral, "paused"),
-        Some(RolloutState::Running) => (Tone::Busy, "upgrading"),
-        Some(RolloutState::RollingBack) => (Tone::Warning, "rolling back"),
-        Some(RolloutState::RolledBack) => (Tone::Warning, "rolled back"),
-        _ if is_failing(job) => (Tone::Bad, "failing"),
-        _ if job.totals.as_ref().map_or(job.waiting.len(), |totals| totals.waiting) > 0 => (Tone::Warning, "waiting"),
-        _ if job.completed > 0 && job.completed == job.spec.count => (Tone::Good, "completed"),
-        _ if !job.spec.is_task() && job.running + job.completed < job.spec.count => (Tone::Busy, "not ready"),
-        _ => (Tone::Good, "running"),
-    }
-}
-
 fn first_cells(cx: &Context, job: &JobView) -> Vec<Text> {
-    let (tone, state) = status(job);
+    let (tone, state) = status::job(job.diagnosed());
     vec![
         parts::link(cx, "/job", job.spec.name.as_str()),
         Text::status(tone, state),
@@ -54,7 +24,7 @@ fn first_cells(cx: &Context, job: &JobView) -> Vec<Text> {
 }
 
 fn healthy(job: &JobView) -> Text {
-    Text::optional(job.spec.schedule.is_none().then(|| format!("{} of {}", job.running, job.wanted())))
+    Text::optional(job.spec.schedule.is_none().then(|| format!("{} of {}", job.diagnosed().healthy, job.wanted())))
 }
 
 /// Returns a job's schedule, and the time of its next run.
@@ -93,19 +63,12 @@ pub async fn schedules(cx: &Context) -> Result<Page> {
 pub async fn show(cx: &Context) -> Result<Page> {
     let path = forms::subject_path(cx, "job")?;
     let job: JobView = cx.get(&format!("{path}?brief=true")).await?;
-    let (name, (tone, state)) = (job.spec.name.as_str(), status(&job));
+    let (name, (tone, state)) = (job.spec.name.as_str(), status::job(job.diagnosed()));
     let mut page = Page { status: Some((tone, state.to_owned())), buttons: buttons(cx, &job), ..Page::new(name) };
     page.parents.push(Link::new("Jobs", cx.href("/jobs", &[])));
-    let mut problems = failures(cx, &job);
-    if (tone == Tone::Bad && problems.is_empty()) || job.hold.is_some() || job.waiting.iter().any(|slot| !slot.paused) {
-        let why = parts::why(cx, if tone == Tone::Bad { tone } else { Tone::Warning }, name, job.recovering).await;
-        // The explanation includes the last failure.
-        if why.is_some() && job.last_failure.is_some() {
-            problems.clear();
-        }
-        problems.extend(why);
-    }
-    page.add("Problems", problems);
+    // The rollout's own section explains a rollback.
+    let is_rollback = job.diagnosed().problem == Some(Problem::RolledBack);
+    page.add("Problems", if is_rollback { Vec::new() } else { Vec::from_iter(parts::why(cx, tone, name).await) });
     page.add("Rollout", rollout(&job));
     let mut facts = parts::template_facts(revisions::active_template(&job));
     if job.spec.schedule.is_some() {
@@ -149,18 +112,6 @@ fn buttons(cx: &Context, job: &JobView) -> Vec<Button> {
     all.extend(job.instances.iter().filter(|one| !one.recovering).find_map(|one| parts::terminal_button(cx, one)));
     all.extend(actions::DELETE.button(cx, &[("name", name)]));
     all
-}
-
-fn failures(cx: &Context, job: &JobView) -> Vec<Block> {
-    let failing = job.instances.iter().filter(|one| parts::tone(one.state) == Tone::Bad).take(MAX_FAILURES);
-    let mut blocks: Vec<_> = failing.map(|one| parts::failure(cx, one)).collect();
-    if let Some(failure) = job.last_failure.as_ref().filter(|_| blocks.is_empty() && is_failing(job)) {
-        let (message, log) = failure.split_once('\n').unwrap_or((failure.as_str(), ""));
-        let buttons = Vec::from_iter(parts::logs_button(cx, job.spec.name.as_str()));
-        let notice = parts::notice(Tone::Bad, "The last failure", &[message.to_owned()]);
-        blocks.push(Block::Notice(Notice { code: log.to_owned(), buttons, ..notice }));
-    }
-    blocks
 }
 
 fn rollout(job: &JobView) -> Vec<Block> {

@@ -3,9 +3,13 @@
 use super::{alerts, container_actions, job_actions, parts, servers};
 use crate::action::Action;
 use crate::context::Context;
+use crate::screens::status;
 use api::{
     Result,
-    view::overview::{Overview, PAGE_ROWS, WorkloadProblem, WorkloadProblemKind as Kind},
+    view::{
+        Problem,
+        overview::{Overview, PAGE_ROWS, WorkloadProblem},
+    },
 };
 use web::{Block, Button, Link, Notice, Page, Text, Tone};
 
@@ -78,26 +82,19 @@ fn status(overview: &Overview, is_serious: bool, problems: usize, sees_managers:
 
 fn problem(cx: &Context, problem: &WorkloadProblem) -> Block {
     let name = problem.name.as_str();
-    let (tone, actions): (Tone, Vec<&Action>) = match (problem.kind, problem.is_job) {
-        (Kind::Failing, true) if problem.can_roll_back => (Tone::Bad, vec![&job_actions::ROLLBACK, &job_actions::UPGRADE]),
-        (Kind::Failing, true) => (Tone::Bad, vec![&job_actions::UPGRADE]),
-        (Kind::Failing, false) => (Tone::Bad, vec![&container_actions::RESTART]),
-        (Kind::Unplaced, true) => (Tone::Warning, vec![&job_actions::SCALE, &servers::ADD]),
-        (Kind::Unplaced, false) => (Tone::Warning, vec![&container_actions::LIMITS, &servers::ADD]),
-        (Kind::RolledBack, _) => (Tone::Warning, vec![&job_actions::UPGRADE]),
-        (Kind::Blocked, _) => (Tone::Warning, Vec::new()),
+    let actions: Vec<&Action> = match (problem.kind, problem.is_job) {
+        (Problem::Failing, true) if problem.can_roll_back => vec![&job_actions::ROLLBACK, &job_actions::UPGRADE],
+        (Problem::Failing, true) => vec![&job_actions::UPGRADE],
+        (Problem::Failing, false) => vec![&container_actions::RESTART],
+        (Problem::Unplaced, true) => vec![&job_actions::SCALE, &servers::ADD],
+        (Problem::Unplaced, false) => vec![&container_actions::LIMITS, &servers::ADD],
+        (Problem::RolledBack, _) => vec![&job_actions::UPGRADE],
+        (Problem::Blocked, _) => Vec::new(),
     };
-    let mut query = vec![("name", name)];
-    query.extend(problem.why.fix.as_deref().and_then(suggested_per_server).map(|most| ("per-server", most)));
-    let mut buttons = Vec::from_iter(parts::logs_button(cx, name).filter(|_| problem.kind == Kind::Failing));
-    buttons.extend(actions.iter().filter_map(|action| action.button(cx, &query)));
+    let mut buttons = Vec::from_iter(parts::logs_button(cx, name).filter(|_| problem.kind == Problem::Failing));
+    buttons.extend(parts::buttons(cx, name, &actions));
     buttons.push(parts::page_button(cx, "Details", if problem.is_job { "/job" } else { "/container" }, name));
-    Block::Notice(Notice { buttons, ..parts::explanation(tone, &problem.why) })
-}
-
-/// Returns the limit per server that a remedy suggests, to fill in the form.
-fn suggested_per_server(fix: &str) -> Option<&str> {
-    fix.split_once("--per-server ")?.1.split(|c: char| !c.is_ascii_digit()).next()
+    Block::Notice(Notice { buttons, ..parts::explanation(status::problem_tone(problem.kind), &problem.why) })
 }
 
 #[cfg(test)]

@@ -2,14 +2,11 @@
 
 use crate::action::Action;
 use crate::context::{Context, segment};
+use crate::screens::status;
 use api::{
     Result,
-    report::Health,
     spec::{Limits, PodTemplate, Probe},
-    view::{
-        ContainerView, Explanation, InstanceState,
-        overview::{PAGE_ROWS, recovering_title},
-    },
+    view::{ContainerView, Explanation, InstanceState, overview::PAGE_ROWS},
 };
 use std::collections::BTreeMap;
 use web::{Block, Button, Link, Notice, Table, Text, Tone};
@@ -64,12 +61,11 @@ pub fn notice(tone: Tone, title: &str, lines: &[String]) -> Notice {
     }
 }
 
-/// Turns an explanation into a notice. Its code block has the log lines (the indented facts), or else the suggested fix.
+/// Turns an explanation into a notice. Its code block has the log lines, or else the suggested fix.
 pub fn explanation(tone: Tone, why: &Explanation) -> Notice {
-    let facts = Vec::from_iter(why.facts.iter().filter(|fact| !fact.starts_with("  ")).cloned());
-    let mut log = Vec::from_iter(why.facts.iter().filter_map(|fact| fact.strip_prefix("  ")).map(shorten));
+    let mut log = Vec::from_iter(why.last_lines.iter().map(|line| shorten(line)));
     log.dedup();
-    let mut notice = notice(tone, &why.answer, &facts);
+    let mut notice = notice(tone, &why.answer, why.own_facts());
     if log.is_empty() {
         notice.code = why.fix.clone().unwrap_or_default();
     } else {
@@ -79,13 +75,14 @@ pub fn explanation(tone: Tone, why: &Explanation) -> Notice {
     notice
 }
 
-/// Explains the state of a job or container, if the API can.
-pub async fn why(cx: &Context, tone: Tone, name: &str, is_recovering: bool) -> Option<Block> {
-    let mut why: Explanation = cx.get(&format!("/v1/why/{}", segment(name))).await.ok()?;
-    if is_recovering {
-        why.answer = recovering_title(name);
+/// Explains the state of a job or container, if its tone shows that something is wrong.
+pub async fn why(cx: &Context, tone: Tone, name: &str) -> Option<Block> {
+    if !matches!(tone, Tone::Bad | Tone::Warning) {
+        return None;
     }
-    Some(Block::Notice(explanation(tone, &why)))
+    let why: Explanation = cx.get(&format!("/v1/why/{}", segment(name))).await.ok()?;
+    let buttons = Vec::from_iter(logs_button(cx, name).filter(|_| tone == Tone::Bad));
+    Some(Block::Notice(Notice { buttons, ..explanation(tone, &why) }))
 }
 
 /// Returns the table, or the next step if there is nothing to list.
@@ -120,33 +117,13 @@ pub fn with_pages(cx: &Context, mut table: Table, total: usize) -> Table {
     table
 }
 
-pub const fn tone(state: InstanceState) -> Tone {
-    match state {
-        InstanceState::Running => Tone::Good,
-        InstanceState::Unhealthy | InstanceState::BackOff | InstanceState::Failed => Tone::Bad,
-        InstanceState::Waiting | InstanceState::NotReady | InstanceState::Unknown => Tone::Warning,
-        InstanceState::Stopped | InstanceState::Exited | InstanceState::Frozen => Tone::Neutral,
-        _ => Tone::Busy,
-    }
-}
-
-/// Returns an instance's state. A running one is `recovering` after a failure, and `starting` until it has passed its first checks.
-pub fn status(view: &ContainerView) -> (Tone, String) {
-    match view.state {
-        state if view.recovering && matches!(tone(state), Tone::Good | Tone::Busy) => (Tone::Bad, "recovering".to_owned()),
-        InstanceState::Running if view.health == Some(Health::Starting) => (Tone::Busy, InstanceState::Starting.to_string()),
-        state => (tone(state), state.to_string()),
-    }
-}
-
 /// Returns one page of a list of containers.
 pub async fn instances(cx: &Context, path: &str) -> Result<Table> {
     let (views, Table { summary, pages, .. }) = cx.list::<ContainerView>(path).await?;
     let rows = views.iter().map(|view| {
-        let (tone, state) = status(view);
         vec![
             link(cx, "/container", &view.name),
-            Text::Status(tone, state),
+            status::instance(view.diagnosed()),
             Text::code(&view.image),
             optional_link(cx, "/server", view.server.as_ref()),
             Text::optional(view.address),
@@ -159,15 +136,6 @@ pub async fn instances(cx: &Context, path: &str) -> Result<Table> {
         pages,
         ..Table::new(&["Name", "State", "Image", "Server", "Address", "Restarts", "Started"], rows.collect())
     })
-}
-
-/// Shows a failing instance with its last log lines.
-pub fn failure(cx: &Context, view: &ContainerView) -> Block {
-    let mut notice = notice(Tone::Bad, &format!("{}: {}", view.name, view.state), view.message.as_slice());
-    notice.lines.extend(view.exit_code.map(|code| format!("It ended with {}.", api::report::describe_exit_code(code))));
-    notice.code = Vec::from_iter(view.last_lines.iter().map(|line| shorten(line))).join("\n");
-    notice.buttons.extend(logs_button(cx, &view.name));
-    Block::Notice(notice)
 }
 
 fn codes(items: Vec<String>) -> Text {
@@ -224,9 +192,9 @@ mod tests {
 
     #[test]
     fn log_lines_are_code_and_are_not_repeated() {
-        let facts = ["failed last: web/1", "  no host", "  no host"].map(str::to_owned).into();
-        let notice = explanation(Tone::Bad, &Explanation { answer: String::new(), facts, fix: None });
-        assert_eq!(notice.lines, ["failed last: web/1"]);
+        let (facts, last_lines) = (vec!["last failure: web/1".to_owned()], vec!["no host".to_owned(); 2]);
+        let notice = explanation(Tone::Bad, &Explanation { answer: String::new(), facts, last_lines, fix: None });
+        assert_eq!(notice.lines, ["last failure: web/1"]);
         assert_eq!(notice.code, "no host");
     }
 }

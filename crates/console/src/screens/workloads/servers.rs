@@ -6,6 +6,7 @@ use super::{
 };
 use crate::action::{Action, Change, Prompt};
 use crate::context::{Context, search_field, segment};
+use crate::screens::status;
 use api::{
     Cpu, Result,
     cluster::server::Liveness,
@@ -129,7 +130,8 @@ pub fn tile(cx: &Context, one: &ServerOverview) -> Tile {
     let shown = if one.listed.len() < count { format!(", {} shown", one.listed.len()) } else { String::new() };
     let marks = one.listed.iter().map(|instance| {
         let href = cx.href("/container", &[("name", &instance.name)]);
-        (parts::tone(instance.state), Link::new(format!("{}: {}", instance.name, instance.state), href))
+        let diagnosis = instance.diagnosis.unwrap_or(instance.state.into());
+        (status::instance_tone(diagnosis), Link::new(format!("{}: {}", instance.name, diagnosis.state), href))
     });
     Tile {
         title: Link::new(name, cx.href("/server", &[("name", name)])),

@@ -2,8 +2,8 @@
 
 use super::operation::{Operation, delete, get, patch, post};
 use crate::http::{
-    images::{BuildQuery, ExportQuery, ImportQuery, PruneQuery, ShareImageRequest, TagImageRequest},
     query::DryRun,
+    storage::images::{BuildQuery, ExportQuery, ImportQuery, PruneQuery, ShareImageRequest, TagImageRequest},
 };
 use api::{
     cluster::app::{AppImageRequest, GetProgress},
@@ -60,6 +60,7 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/images/{name}/history", "image_history", "Show the steps that built an image").json_response::<Vec<HistoryEntry>>(),
     get("/v1/images/{name}/export", "export_image", "Export an image as an archive").query::<ExportQuery>().answers_tar(),
     post("/v1/images:app", "get_app_image", "Pull an app's image, or build it from packages")
+        .query::<DryRun>()
         .request_body::<AppImageRequest>()
         .lines::<GetProgress>(),
     get("/v1/registry", "show_registry", "Show the registry's addresses and settings").json_response::<RegistryView>(),

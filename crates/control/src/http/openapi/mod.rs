@@ -10,12 +10,15 @@ mod table;
 mod tests;
 mod workloads;
 
-use super::local_names::Verbatim;
 use super::{
-    apply, apps, backups, databases, drill, launch, logs, objects, operations, prune, rebalance, resources, stacks, volumes,
+    deploy::{apply, apps, objects, resources, sites, stacks},
+    machines::{drill, rebalance},
+    managed::databases,
+    monitoring::operations,
+    storage::{backups, prune, volumes},
+    workloads::{launch, logs},
 };
-use api::path;
-use axum::Extension;
+use api::{path, reader::content::UserText};
 use images::OLD_PATHS;
 use operation::{Operation, PathParameter};
 use serde_json::{Map, Value, json};
@@ -30,27 +33,29 @@ const TABLES: &[&[Operation]] = &[
     agent::OPERATIONS,
     volumes::OPERATIONS,
     resources::OPERATIONS,
+    sites::OPERATIONS,
     backups::OPERATIONS,
     databases::OPERATIONS,
     apps::OPERATIONS,
     launch::OPERATIONS,
-    super::projects::OPERATIONS,
+    super::access::projects::OPERATIONS,
+    super::managed::provision::OPERATIONS,
     prune::OPERATIONS,
     rebalance::OPERATIONS,
     drill::OPERATIONS,
-    super::audit::OPERATIONS,
-    super::discovery::OPERATIONS,
-    super::cluster_upgrade::OPERATIONS,
-    super::managers::OPERATIONS,
+    super::access::audit::OPERATIONS,
+    super::managed::discovery::OPERATIONS,
+    super::machines::cluster_upgrade::OPERATIONS,
+    super::machines::managers::OPERATIONS,
     objects::OPERATIONS,
     operations::OPERATIONS,
     apply::OPERATIONS,
     stacks::OPERATIONS,
     logs::OPERATIONS,
-    super::sso::OPERATIONS,
-    super::console_sessions::OPERATIONS,
-    super::identity::OPERATIONS,
-    super::users::OPERATIONS,
+    super::access::sso::OPERATIONS,
+    super::access::console_sessions::OPERATIONS,
+    super::access::identity::OPERATIONS,
+    super::access::users::OPERATIONS,
 ];
 
 /// Returns every operation.
@@ -79,20 +84,21 @@ fn path_parameters() -> impl Iterator<Item = &'static PathParameter> {
     const ALL: &[&[PathParameter]] = &[
         PATH_PARAMETERS,
         resources::PATH_PARAMETERS,
+        sites::PATH_PARAMETERS,
         objects::PATH_PARAMETERS,
         operations::PATH_PARAMETERS,
         stacks::PATH_PARAMETERS,
         logs::PATH_PARAMETERS,
-        super::users::PATH_PARAMETERS,
+        super::access::users::PATH_PARAMETERS,
         drill::PATH_PARAMETERS,
-        super::discovery::PATH_PARAMETERS,
+        super::managed::discovery::PATH_PARAMETERS,
     ];
     ALL.iter().copied().flatten()
 }
 
 /// `GET /v1/openapi.json`.
-pub async fn document() -> (Extension<Verbatim>, Json<Value>) {
-    (Extension(Verbatim), Json(describe()))
+pub async fn document() -> Json<UserText<Value>> {
+    Json(UserText(describe()))
 }
 
 fn describe() -> Value {

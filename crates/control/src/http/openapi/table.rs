@@ -2,14 +2,12 @@
 
 use super::operation::{Operation, PathParameter, delete, get, patch, post, put};
 use crate::http::{
-    apps::DeleteAppQuery,
-    discovery::FollowDiscoveryQuery,
-    events::EventsQuery,
-    keyring::RotateKeyringQuery,
+    access::keyring::RotateKeyringQuery,
+    deploy::{apps::DeleteAppQuery, versions::RollbackQuery},
+    machines::servers::SettingsQuery,
+    managed::{discovery::FollowDiscoveryQuery, services::WithdrawQuery},
+    monitoring::events::EventsQuery,
     query::{DryRun, RemoveQuery},
-    servers::SettingsQuery,
-    services::WithdrawQuery,
-    versions::RollbackQuery,
 };
 use api::{
     Name, Target,
@@ -157,7 +155,7 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/certificates", "list_certificates", "List the certificates of sites and load balancers")
         .json_response::<Vec<CertificateView>>(),
     post("/v1/dbs/{name}/passwords", "take_passwords", "Show generated passwords, each once")
-        .query::<crate::http::managed_services::PasswordsQuery>()
+        .query::<crate::http::managed::managed_services::PasswordsQuery>()
         .json_response::<std::collections::BTreeMap<String, String>>(),
     get("/v1/settled", "settled", "Wait until all servers have the current DNS names and routes")
         .json_response::<PropagationStatus>(),

@@ -2,20 +2,22 @@
 
 use super::operation::{Operation, delete, get, post, put};
 use crate::http::{
-    containers::{RenameContainerRequest, StopQuery, WorkloadQuery},
-    diagnostics::StatsQuery,
-    jobs::InstancesQuery,
-    network_attach::{NetworkAttachRequest, SetAddressRequest},
-    published_ports::PublishPortRequest,
+    monitoring::diagnostics::StatsQuery,
     query::{DryRun, RemoveQuery},
-    streams::KillQuery,
+    workloads::{
+        containers::{RenameContainerRequest, StopQuery, WorkloadQuery},
+        jobs::InstancesQuery,
+        network_attach::{NetworkAttachRequest, SetAddressRequest},
+        published_ports::PublishPortRequest,
+        streams::KillQuery,
+    },
 };
 use api::{
     cluster::transfer::{TransferAccepted, TransferRequest, TransferView},
     image::{ImageProgress, ImageRecord, updates::FollowRequest},
     object::WithMetadata,
     spec::OfferChange,
-    stream::{ArchiveQuery, AttachRequest, ContainerQuery, ExecRequest, FileChange, LogLine, LogQuery},
+    stream::{ArchiveQuery, AttachRequest, ContainerProcess, ContainerQuery, ExecRequest, FileChange, LogLine, LogQuery},
     view::{
         ChangeSummary, CloneRequest, CommitRequest, ContainerDetail, ContainerRequest, ContainerView, JobCreated, JobRequest,
         JobView, LimitsRequest, RunRequest, RunView, ScaleRequest, SizeView, SnapshotRequest, StatsView, UpgradeRequest,
@@ -94,6 +96,9 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/containers/{target}/diff", "diff", "List the files that a container has changed relative to its image")
         .query::<ContainerQuery>()
         .json_response::<Vec<FileChange>>(),
+    get("/v1/containers/{target}/processes", "list_processes", "List up to 4,096 processes of a container")
+        .query::<ContainerQuery>()
+        .json_response::<Vec<ContainerProcess>>(),
     post("/v1/containers/{target}/commit", "commit_container", "Create an image from a container's current files")
         .query::<DryRun>()
         .request_body::<CommitRequest>()
@@ -121,7 +126,7 @@ pub const OPERATIONS: &[Operation] = &[
         .query::<DryRun>()
         .json_response::<ChangeSummary>(),
     post("/v1/containers/{target}/snapshots/{name}/restore", "restore_snapshot", "Restore a container from a snapshot")
-        .query::<DryRun>()
+        .query::<service::commits::SnapshotRestoreQuery>()
         .json_response::<ChangeSummary>(),
     post("/v1/containers/{target}/transfer", "transfer_container", "Start moving or copying a container to a server")
         .query::<DryRun>()

@@ -98,7 +98,7 @@ pub async fn put(
 
 /// Checks that a caller may use all content that a manifest or index refers to.
 async fn check_references(registry: &Registry, caller: &RegistryCaller, bytes: &[u8]) -> Result<(), OciError> {
-    let invalid = || OciError::new(Code::ManifestInvalid, "the manifest is no JSON object with descriptors");
+    let invalid = || OciError::new(Code::ManifestInvalid, "the manifest is not a JSON object with descriptors");
     let digests = referenced_digests(bytes).ok_or_else(invalid)?;
     let document: serde_json::Value = serde_json::from_slice(bytes).map_err(|_| invalid())?;
     let listed = document["manifests"].as_array().map_or(&[][..], Vec::as_slice);

@@ -181,7 +181,7 @@ fn unsupported(method: &Method, path: &str) -> OciError {
 /// Forwards a request to an agent under another path.
 async fn forward(agent: &wire::client::Client, request: Request, path: &str) -> Result<Response, OciError> {
     let (mut parts, body) = request.into_parts();
-    parts.uri = path.parse().map_err(|_| OciError::new(Code::NameInvalid, format!("{path:?} is no path")))?;
+    parts.uri = path.parse().map_err(|_| OciError::new(Code::NameInvalid, format!("{path:?} is not a valid path")))?;
     // Tokens must not reach the agent.
     parts.headers.remove(header::AUTHORIZATION);
     parts.headers.remove(CALLER_HEADER);

@@ -62,7 +62,10 @@ pub fn run(request: &Recovery) -> Result<u8> {
 fn lock_empty_machine() -> Result<File> {
     let (state, hint) = (Path::new(path::STATE_DIR), "to delete all of Roost on this machine: roost down");
     if let Some(config) = config::load()? {
-        let error = Error::conflict(format!("this machine is server {}, and a cluster is restored on a bare one", config.name));
+        let error = Error::conflict(format!(
+            "this machine is server {}, but a cluster can be restored only on a machine that is not a server",
+            config.name
+        ));
         return Err(error.hint("for a volume, container or database: roost backup restore <name>"));
     }
     config::create_private_dir(state)?;

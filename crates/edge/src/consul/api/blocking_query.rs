@@ -85,7 +85,7 @@ pub async fn read(ctx: &Context<'_>, topic: Topic<'_>, show: impl Fn(&State) -> 
         state = confirmed_state(ctx).await?;
     }
     match state.index() {
-        0 => Err(Error::unreachable("No cluster leader: this endpoint has not heard of the manager yet")),
+        0 => Err(Error::unreachable("No cluster leader: this endpoint has not reached the manager yet")),
         _ => Ok(show(&state)?.with_index(topic.index(&state))),
     }
 }

@@ -130,7 +130,7 @@ async fn dispatch(endpoint: &Arc<Endpoint>, call: &ApiCall) -> Result<Reply> {
         ["v1", "event", rest @ ..] => handler::event::handle(&ctx, rest).await,
         ["v1", "status", rest @ ..] => handler::status::handle(&ctx, rest),
         ["v1", part, ..] if UNSUPPORTED_APIS.contains(part) => {
-            Ok(Reply::text(501, format!("this endpoint has no /v1/{part}: Roost does without it")))
+            Ok(Reply::text(501, format!("this endpoint has no /v1/{part}: Roost does not support it")))
         }
         _ => Err(call.unknown_route()),
     }

@@ -44,7 +44,8 @@ impl Access {
         let Some(authority) = &self.authority else { return Ok(None) };
         let host = agent.rsplit_once(':').map_or(agent, |(host, _)| host).trim_matches(['[', ']']);
         let name = self.server_name.as_deref().unwrap_or(host);
-        let name = ServerName::try_from(name.to_owned()).map_err(|_| format!("{name:?} is no host name and no address"))?;
+        let name =
+            ServerName::try_from(name.to_owned()).map_err(|_| format!("{name:?} is neither a host name nor an address"))?;
         let config = self.config(authority).map_err(|error| format!("TLS cannot be set up: {error}"))?;
         Ok(Some((Arc::new(config).into(), name)))
     }

@@ -5,13 +5,17 @@ mod key;
 mod projects;
 mod reverse;
 mod selection;
+mod shared_networks;
 mod vservices;
 
 use super::question::{Question, Uncovered};
 use driver::NameDemand;
 use imbl::ordmap::DiffItem;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
-use model::{Name, assignment::NameTable, project::ProjectId};
+use model::{
+    assignment::{NameTable, StackMember},
+    project::ProjectId,
+};
 use reverse::ReverseIndex;
 use selection::{LONG_LIST, Selections};
 use std::{
@@ -46,8 +50,8 @@ pub struct Zone {
     rotations: Arc<[AtomicU32; ROTATION_COUNTERS]>,
     /// The subnets of the networks that the querying client is in. `None` stands for the default network.
     client_networks: Vec<Option<Ipv4Net>>,
-    /// The stack that the querying client belongs to.
-    client_stack: Option<Name>,
+    /// The querying client, if it belongs to a stack.
+    member: Option<Arc<StackMember>>,
     /// The address of the querying client. It is set only in a cluster with projects.
     client: Ipv4Addr,
 }
@@ -57,6 +61,7 @@ pub struct Zone {
 struct Derived {
     reverse: OnceLock<ReverseIndex>,
     selections: Selections,
+    network_names: OnceLock<shared_networks::NetworkNames>,
 }
 
 /// The result of looking up a query in the cluster's zone.
@@ -109,7 +114,7 @@ impl Zone {
             long_offset: u32::from_ne_bytes(base::env::random_bytes()),
             rotations: Arc::new([const { AtomicU32::new(0) }; ROTATION_COUNTERS]),
             client_networks: vec![None],
-            client_stack: None,
+            member: None,
             client: Ipv4Addr::UNSPECIFIED,
         }
     }
@@ -155,7 +160,7 @@ impl Zone {
     fn for_networks_of(self: Arc<Self>, address: Ipv4Addr) -> Arc<Self> {
         if let Some(member) = self.names.as_ref().and_then(|table| table.members.get(&address)) {
             let networks = member.addresses.iter().map(|own| self.network_of(*own)).collect();
-            return self.with_client(networks, Some(member.stack.clone()));
+            return self.with_client(networks, Some(Arc::clone(member)));
         }
         let Some(table) = self.names.as_ref().filter(|names| !names.networks.is_empty()) else { return self };
         // If the client has a DNS name, the client counts as a member of every network in which that name has an address.
@@ -166,8 +171,8 @@ impl Zone {
         if networks == [None] { self } else { self.with_client(networks, None) }
     }
 
-    fn with_client(&self, client_networks: Vec<Option<Ipv4Net>>, client_stack: Option<Name>) -> Arc<Self> {
-        Arc::new(Self { client_networks, client_stack, ..self.clone() })
+    fn with_client(&self, client_networks: Vec<Option<Ipv4Net>>, member: Option<Arc<StackMember>>) -> Arc<Self> {
+        Arc::new(Self { client_networks, member, ..self.clone() })
     }
 
     /// Returns the subnet of the user-created network that contains an address, if any.
@@ -197,7 +202,10 @@ impl Zone {
             }
             Some(IpNet::V4(net)) if self.range.contains(&net) || self.network_of(net.addr()).is_some() => self.find_net(net),
             Some(IpNet::V6(net)) => self.find_net6(net),
-            _ => self.find_host(name),
+            _ => match self.find_in_networks(name).filter(|_| name.contains('.')) {
+                Some(addresses) => self.rotate(name, addresses),
+                None => self.find_host(name),
+            },
         }
     }
 
@@ -250,6 +258,10 @@ impl Zone {
         let in_stack = std::iter::once(name).chain(plain.as_deref()).find_map(|name| self.find_in_stack(name));
         match in_stack.map_or_else(|| self.find_key(table, plain.as_deref().unwrap_or(name)), Ok) {
             Ok(addresses) => self.rotate(name, addresses),
+            Err(ZoneLookup::Unknown) => std::iter::once(name)
+                .chain(plain.as_deref())
+                .find_map(|name| self.find_in_networks(name))
+                .map_or(ZoneLookup::Unknown, |found| self.rotate(name, found)),
             Err(missing) => missing,
         }
     }
@@ -271,8 +283,19 @@ impl Zone {
     /// Looks up a name among those of the client's stack. A name without addresses is found too, so that its queries reach neither
     /// a cluster-wide name nor the upstream resolvers.
     fn find_in_stack(&self, name: &str) -> Option<&[Ipv4Addr]> {
-        let stack = self.client_stack.as_ref()?;
+        let stack = &self.member.as_ref()?.stack;
         self.names.as_ref()?.stacks.get(stack)?.get(name).map(Vec::as_slice)
+    }
+
+    /// Replaces the address of another instance of the client's own replica with the client's. A new instance can then bind to its
+    /// service's name while the old one still serves.
+    pub fn address_for_client(&self, address: Ipv4Addr) -> Ipv4Addr {
+        let Some((member, table)) = self.member.as_ref().zip(self.names.as_ref()) else { return address };
+        let Some(redirects) = table.redirects.get(&member.stack).filter(|_| !member.addresses.contains(&address)) else {
+            return address;
+        };
+        let target = |from: Ipv4Addr| redirects.get(&from).copied().unwrap_or(from);
+        member.addresses.iter().copied().find(|own| target(*own) == target(address)).unwrap_or(address)
     }
 
     /// Returns a name's addresses with its next round-robin offset. A reply has room for only a part of a long list, so the

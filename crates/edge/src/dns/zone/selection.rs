@@ -24,6 +24,7 @@ struct SelectionKey {
     list: usize,
     client_networks: Vec<Option<Ipv4Net>>,
     needs_ipv6: bool,
+    is_in_stack: bool,
 }
 
 impl Zone {
@@ -41,15 +42,26 @@ impl Zone {
     }
 
     /// Returns a filter that keeps those of `addresses` that are in one of the client's networks. If no address is, the networks
-    /// are ignored.
+    /// are ignored. As in Docker, a pod of a stack gets only those of one network, so that a service which binds to its own name
+    /// listens where its peers connect.
     fn address_filter<'a>(&'a self, addresses: &[Ipv4Addr], needs_ipv6: bool) -> impl Fn(&Ipv4Addr) -> bool + 'a {
-        let is_near = |address: &Ipv4Addr| self.client_networks.contains(&self.network_of(*address));
+        let is_usable = |address: Ipv4Addr| !needs_ipv6 || self.ipv6(address).is_some();
+        let has_name =
+            |network: &Option<Ipv4Net>| addresses.iter().any(|one| self.network_of(*one) == *network && is_usable(*one));
+        let first = self.member.as_ref().and_then(|_| self.client_networks.iter().position(has_name));
+        let networks = first.map_or(&self.client_networks[..], |at| &self.client_networks[at..=at]);
+        let is_near = move |address: &Ipv4Addr| networks.contains(&self.network_of(*address));
         let any = addresses.iter().any(is_near);
         move |address| (!any || is_near(address)) && (!needs_ipv6 || self.ipv6(*address).is_some())
     }
 
     fn cached_selection(&self, addresses: &[Ipv4Addr], needs_ipv6: bool) -> Arc<[Ipv4Addr]> {
-        let key = SelectionKey { list: addresses.as_ptr().addr(), client_networks: self.client_networks.clone(), needs_ipv6 };
+        let key = SelectionKey {
+            list: addresses.as_ptr().addr(),
+            client_networks: self.client_networks.clone(),
+            needs_ipv6,
+            is_in_stack: self.member.is_some(),
+        };
         let mut cache = self.derived.selections.0.lock().ignore_poison();
         if cache.len() >= CACHED_MAX && !cache.contains_key(&key) {
             cache.clear();

@@ -28,8 +28,11 @@ pub(super) fn mount(pod: &mut Pod<'_>, entry: &Value, at: &str, container: &mut 
     let subpath = Some(absolute(&subpath).split_off(1)).filter(|path| !path.is_empty());
     let (target, read_only) = (absolute(text(&entry["mountPath"])), flag(&entry["readOnly"]));
     let mount = Mount { target, read_only, subpath, no_copy: true, ..Mount::default() };
-    if items(&pod.input.document["spec"]["volumeClaimTemplates"]).any(|claim| claim["metadata"]["name"] == *name) {
-        container.slot_mounts.push(Mount { source: pod.object(name)?.into(), ..mount });
+    if let Some(claim) = items(&pod.input.document["spec"]["volumeClaimTemplates"]).find(|one| one["metadata"]["name"] == *name) {
+        let size = millis(&claim["spec"]["resources"]["requests"]["storage"]);
+        let source: String = pod.object(name)?.into();
+        container.volume_sizes.extend(size.map(|size| (source.clone(), Bytes(size.div_ceil(1000)))));
+        container.slot_mounts.push(Mount { source, ..mount });
         return Ok(());
     }
     let volume = items(&spec["volumes"]).find(|volume| volume["name"] == *name);

@@ -53,11 +53,11 @@ fn truncated_and_path_traversing_archives_are_rejected() {
     assert_snapshot!(import("cut.tar", &tiny[..tiny.len() / 2]), @"error: evil:latest: archive is truncated: it ends within bin/busybox");
     assert_snapshot!(import("cut.tar.gz", &zipped[..zipped.len() / 2]), @"error: evil:latest: archive is truncated: its compressed data ends too soon");
     assert_snapshot!(import("empty.tar", b""), @"error: evil:latest is empty");
-    assert_snapshot!(import("junk.tar", &[b'x'; 4096]), @"error: evil:latest is no tar archive (nor one compressed by gzip or zstd)");
+    assert_snapshot!(import("junk.tar", &[b'x'; 4096]), @"error: evil:latest is not a tar archive (nor one compressed by gzip or zstd)");
     assert_snapshot!(import("up.tar", &raw_entry(file, ("../../../../tmp/roost-evil", ""), b"x")), @"error: evil:latest: entry ../../../../tmp/roost-evil escapes the archive with '..'");
     assert_snapshot!(import("through.tar", &through), @"error: evil:latest: the archive escapes through a symbolic link: out points outside");
-    assert_snapshot!(import("grab.tar", &raw_entry(hard, ("grab", "/etc/passwd"), b"")), @"error: evil:latest: the hard link grab leads to etc/passwd, which is no file of the archive");
-    assert_snapshot!(import("device.tar", &raw_entry(tar::EntryType::Block, ("disk", ""), b"")), @"error: evil:latest is no tar archive (nor one compressed by gzip or zstd)");
+    assert_snapshot!(import("grab.tar", &raw_entry(hard, ("grab", "/etc/passwd"), b"")), @"error: evil:latest: the hard link grab leads to etc/passwd, which is not a file in the archive");
+    assert_snapshot!(import("device.tar", &raw_entry(tar::EntryType::Block, ("disk", ""), b"")), @"error: evil:latest is not a tar archive (nor one compressed by gzip or zstd)");
     assert!(!std::path::Path::new("/tmp/roost-evil").exists());
     assert_eq!(state(&lab), before);
 }

@@ -130,7 +130,7 @@ fn missing_images_and_bases() {
       see: roost image list
     ");
     assert_snapshot!(rejected(&lab, &format!("image pull {registry}/nothing"), 1), @"error: registry 10.200.0.254:5000 does not answer: connection refused");
-    assert_snapshot!(rejected(&lab, "image pull bad!name", 2), @r#"error: "bad!name" is not an image name: '!' cannot be part of one"#);
+    assert_snapshot!(rejected(&lab, "image pull bad!name", 2), @r#"error: "bad!name" is not an image name: '!' is not allowed in an image name"#);
     assert_snapshot!(rejected(&lab, "image show nothing", 3), @r"
     error: no image nothing in this cluster
       see: roost image list

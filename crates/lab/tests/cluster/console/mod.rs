@@ -165,7 +165,7 @@ fn failures_stay_on_the_overview() {
 
 #[test]
 #[ignore = "long: waits for a rollback"]
-fn forms_lose_no_work_during_a_build_or_after_a_rollback() {
+fn forms_lose_no_work_after_a_rollback() {
     run(&Lab::with_tiny(1), "forms");
 }
 

@@ -14,6 +14,7 @@ mod http;
 mod linearizability;
 mod lost_server;
 mod membership;
+mod plain_http;
 mod previous_release;
 mod quorum;
 mod rotation;

@@ -5,9 +5,13 @@ use super::{
     lost_server::start_load,
     writer::Writer,
 };
-use crate::previous_release::{FIRST, PREVIOUS, Release, install};
 use api::{path, view::Version};
-use lab::{Lab, Process, RootFs, command_line::words, eventually};
+use lab::{
+    Lab, Process, RootFs,
+    command_line::words,
+    eventually,
+    release::{FIRST, PREVIOUS, Release, install},
+};
 use nix::sys::signal::Signal;
 use std::path::Path;
 

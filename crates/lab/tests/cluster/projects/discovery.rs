@@ -14,6 +14,11 @@ use std::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The reads that show something of the endpoint's project, for which `@` stands.
+const READS: &str = "ui v1/kv/?recurse v1/kv/?keys v1/kv/@ v1/event/list v1/session/list \
+    v1/agent/services v1/agent/checks v1/agent/service/@ v1/agent/health/service/name/@ v1/agent/health/service/id/@ \
+    v1/catalog/nodes v1/catalog/services v1/catalog/service/@ v1/catalog/node/@ v1/catalog/node-services/@ \
+    v1/health/service/@ v1/health/checks/@ v1/health/node/@ v1/health/state/any";
 
 /// A project's container that offers the service `web`, and the project's endpoint.
 struct Tenant {
@@ -52,6 +57,34 @@ impl Tenant {
         eventually(TIMEOUT, "the key is written", || put().as_deref() == Some("true"));
     }
 
+    /// Creates one of everything that an endpoint stores, with a marked name.
+    fn plant(&self) {
+        for (path, body) in [
+            ("kv/@", "x"),
+            ("event/fire/@", "x"),
+            ("session/create", r#"{"Name":"@"}"#),
+            ("agent/service/register", r#"{"Name":"@","Port":80,"Check":{"TTL":"1h"}}"#),
+            ("catalog/register", r#"{"Node":"@","Address":"192.0.2.9","Service":{"Service":"@"},"Check":{"Name":"@"}}"#),
+        ] {
+            self.request(self.endpoint, &self.marked(&format!("PUT /v1/{path}")), &self.marked(body)).unwrap();
+        }
+    }
+
+    fn marked(&self, text: &str) -> String {
+        text.replace('@', &format!("zq{}", self.project))
+    }
+
+    fn assert_reads_exclude(&self, other: &Self) {
+        let read = |path: String| self.request(self.endpoint, &format!("GET /{path}"), "").unwrap();
+        for path in READS.split(' ') {
+            let own = read(self.marked(path));
+            assert!(own.contains(&self.marked("@")) && !own.contains(&other.marked("@")), "{path}: {own}");
+            // An error may repeat the name, but only an object has it as the value of a field.
+            let foreign = read(other.marked(path));
+            assert!(!foreign.contains(&other.marked(":\"@")), "{path}: {foreign}");
+        }
+    }
+
     fn assert_sees_only_its_own(&self, lab: &Lab) {
         assert_eq!(self.request(self.endpoint, "GET /v1/kv/owner?raw", "").unwrap(), self.project);
         let resolver = lab.resolver("s1");
@@ -71,8 +104,11 @@ fn an_endpoint_serves_only_its_project() {
     let (default, shop) = (Tenant::start(lab, "default", 200), Tenant::start(lab, "shop", 201));
     default.write_key();
     shop.write_key();
+    default.plant();
+    shop.plant();
     for (own, other) in [(&default, &shop), (&shop, &default)] {
         own.assert_sees_only_its_own(lab);
+        own.assert_reads_exclude(other);
         assert_eq!(own.request(other.endpoint, "GET /v1/kv/owner?raw", ""), None);
     }
     // The next agent serves the project's socket again.

@@ -1,6 +1,7 @@
 //! Tests the app store: browsing the catalogue, installing an app with its dependencies, and reinstalling it with its data.
 
 mod packaged;
+mod previous_release;
 
 use api::{cluster::app::AppRecord, report::Health};
 use lab::{Lab, OUTSIDE, Output, Rng, RootFs, TestCommand, binary, eventually, is_long};
@@ -21,6 +22,10 @@ const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Builds a `roost` command that sees `files` in `/etc/roost/apps`. A private mount namespace hides them from other processes.
 fn command_with(folder: &Path, files: &[(&str, &str)], args: &[&str]) -> TestCommand {
+    binary_with(&binary(), folder, files, args)
+}
+
+fn binary_with(roost: &Path, folder: &Path, files: &[(&str, &str)], args: &[&str]) -> TestCommand {
     static NEXT: AtomicU32 = AtomicU32::new(1);
     let folder = folder.join(format!("machine-{}", NEXT.fetch_add(1, Ordering::Relaxed)));
     let (upper, work) = (folder.join("upper"), folder.join("work"));
@@ -33,7 +38,7 @@ fn command_with(folder: &Path, files: &[(&str, &str)], args: &[&str]) -> TestCom
     }
     let mount = format!("mount -t overlay apps -o lowerdir=/etc,upperdir={},workdir={} /etc", upper.display(), work.display());
     let mut command = Command::new("unshare");
-    command.args(["--mount", "sh", "-c", &format!("{mount} && exec \"$@\""), "sh"]).arg(binary()).args(args);
+    command.args(["--mount", "sh", "-c", &format!("{mount} && exec \"$@\""), "sh"]).arg(roost).args(args);
     TestCommand::new(command)
 }
 
@@ -318,10 +323,10 @@ fn an_invalid_or_failed_get_leaves_nothing() {
         (&["get", "notes", "-u", "https://a.example"], 2, "https://a.example is not served: apps answer HTTP only"),
         (&["get", "notes", "-u", "a b"], 2, "\"a b\" is not an address"),
         (&["get", "notes", "-u", "blog"], 2, "\"blog\" is not a host name"),
-        (&["get", "redis", "-u", "a.example"], 2, "redis answers no HTTP: leave -u out"),
+        (&["get", "redis", "-u", "a.example"], 2, "redis does not serve HTTP: leave -u out"),
         (&["get", "notes", "--database", "oracle"], 2, "\"oracle\" is not a kind of database"),
         (&["get", "notes", "--database", "mysql"], 2, "notes cannot use mysql: redis"),
-        (&["get", "notes", "--from", "packages"], 2, "notes cannot be made of packages"),
+        (&["get", "notes", "--from", "packages"], 2, "notes cannot be built from packages"),
         (&["get", "notes", "--server", "s9"], 3, "no server s9"),
         (&["get", "notes", "-u", "a.internal"], 2, "a.internal is in the cluster's own domain internal"),
         (&["get", "ghost"], 2, "ghost needs its public address"),

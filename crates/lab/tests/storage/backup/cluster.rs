@@ -42,7 +42,7 @@ fn a_cluster_is_restored_with_only_the_passphrase() {
     wait_for_volumes(lab, 4);
     assert!(ok(lab, &format!("backup add cluster --to {from}")).stderr.contains("checked two"));
     fails(lab, "backup restore cluster --only volume/same --as x", 2, "--from");
-    assert!(run_on(lab, "s1", &format!("restore {from}")).assert_code(4).stderr.contains("bare"));
+    assert!(run_on(lab, "s1", &format!("restore {from}")).assert_code(4).stderr.contains("a machine that is not a server"));
     for line in ["exec two rm /tree/program", "stop two", "backup restore cluster --only volume/tree --replace", "start two"] {
         ok(lab, line);
     }

@@ -42,7 +42,7 @@ fn a_job_is_restored_with_each_slot_on_its_volume() {
     assert!(!out.stderr.contains("warning"), "{out}");
     fails(lab, "backup restore work", 4, "job/work exists");
     fails(lab, "backup restore work --replace", 4, "roost job scale work 0");
-    fails(lab, "backup restore work --as copy --server s1", 4, "find no place");
+    fails(lab, "backup restore work --as copy --server s1", 4, "cannot be assigned to a server");
     script(lab, "exec work/1", "echo newer > /queue/file");
     let lost = lab.container("work/2").server.unwrap();
     retry_until_ok(lab, &["job delete work", "secret delete key", &format!("volume delete queue --server {lost}")]);

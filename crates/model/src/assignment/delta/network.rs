@@ -24,7 +24,7 @@ use std::{
     sync::Arc,
 };
 
-replace_whole!(bool, IpAddr, Name, Prefix, PublicKey, EncryptedPeer, SelectedPod);
+replace_whole!(bool, IpAddr, Ipv4Addr, Name, Prefix, PublicKey, EncryptedPeer, SelectedPod);
 
 patch_fields!(NetworkAssignment => NetworkPatch {
     replaced {
@@ -111,6 +111,7 @@ patch_fields!(NameTable => NameTablePatch {
         lease_servers: OrdMap<Ipv4Addr, Name>,
         vservices: Option<crate::assignment::vservices::VserviceTable>,
         stacks: BTreeMap<Name, BTreeMap<String, Vec<Ipv4Addr>>>,
+        redirects: crate::assignment::StackRedirects,
     }
     ignored { withheld, members, clients }
 });

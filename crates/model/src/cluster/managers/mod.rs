@@ -18,6 +18,16 @@ use std::{
 
 /// The most managers and witnesses in a cluster. Every write waits for a majority of them.
 pub const MAX_MEMBERS: usize = 7;
+
+/// Returns the warning for a number of members that survives no more failures than a smaller one.
+pub fn size_warning(members: usize) -> Option<String> {
+    match members {
+        2 => Some("two managers survive no failure, because the second only keeps a copy: add a third, or a witness".to_owned()),
+        4 | 6 => Some(format!("{members} members survive no more failures than {}", members - 1)),
+        _ => None,
+    }
+}
+
 /// The header of a response from a manager without a quorum. Its value is the age of that manager's data, in seconds.
 pub const STALE_HEADER: &str = "roost-stale";
 

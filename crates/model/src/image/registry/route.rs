@@ -126,7 +126,7 @@ pub fn parse_digest(text: &str) -> Result<String, OciError> {
     if hex.len() == 64 && hex.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b)) {
         return Ok(text);
     }
-    Err(OciError::new(Code::DigestInvalid, format!("{text:?} is not a digest: sha256: and 64 hexadecimal digits are")))
+    Err(OciError::new(Code::DigestInvalid, format!("{text:?} is not a digest: write sha256: and 64 hexadecimal digits")))
 }
 
 #[cfg(test)]

@@ -14,12 +14,6 @@ impl PodTemplate {
 }
 
 impl ContainerTemplate {
-    /// Returns the file contents that the bundle mounts state themselves. They may contain passwords.
-    pub fn mounted_texts(&mut self) -> impl Iterator<Item = &mut String> {
-        let sources = self.bundle_mounts.iter_mut().flat_map(|mount| &mut mount.sources);
-        sources.filter_map(|source| if let BundleSource::Text { text, .. } = source { Some(text) } else { None })
-    }
-
     /// Lets the container start without any of its bundles.
     pub fn make_bundles_optional(&mut self) {
         for variable in &mut self.variables {
@@ -52,15 +46,6 @@ mod tests {
     fn problems(field: &str, value: Value) -> usize {
         let container = json!({"name": "main", "image": {"name": "web"}, field: [value]});
         crate::json::from_value::<ContainerTemplate>(container).unwrap().validate_bundles().len()
-    }
-
-    #[test]
-    fn the_texts_of_mounts_can_be_hidden() {
-        let mount = json!({"target": "/a", "sources": [{"text": {"path": "b", "text": "password"}}]});
-        let container = json!({"name": "main", "image": {"name": "web"}, "bundle_mounts": [mount]});
-        let mut container: ContainerTemplate = crate::json::from_value(container).unwrap();
-        container.mounted_texts().for_each(String::clear);
-        assert!(!json!(container).to_string().contains("password"));
     }
 
     #[test]

@@ -5,6 +5,7 @@
 use crate::{
     Name,
     primitives::bundle::is_key,
+    reader::content,
     resource::Kind,
     spec::{InstanceFact, is_default, limits},
 };
@@ -53,6 +54,7 @@ pub enum Variable {
         /// The variable's name.
         name: String,
         /// The text. `$(NAME)` stands for an earlier variable or an entry of `env`, if there is one, and `$$` for `$`.
+        #[serde(serialize_with = "content::sensitive")]
         value: String,
     },
     /// One variable with the value of a bundle's key.
@@ -97,11 +99,6 @@ impl Variable {
             Self::Key { bundle, .. } | Self::Bundle { bundle, .. } => Some(bundle),
             Self::Text { .. } | Self::Fact { .. } | Self::Vservices => None,
         }
-    }
-
-    /// Returns the inline text, which may contain a password.
-    pub const fn text_mut(&mut self) -> Option<&mut String> {
-        if let Self::Text { value, .. } = self { Some(value) } else { None }
     }
 
     pub(super) fn problem(&self) -> Option<String> {
@@ -162,6 +159,7 @@ pub enum BundleSource {
         /// The relative path in the mount.
         path: String,
         /// The content.
+        #[serde(serialize_with = "content::sensitive")]
         text: String,
         /// The permission bits as a decimal number. Default: those of the mount.
         #[serde(default, skip_serializing_if = "is_default")]

@@ -13,7 +13,7 @@ pub struct Foreground {
 }
 
 /// A reference to an image: the name that the user typed and, once the manager has accepted the spec, the digest of its manifest.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct ImageRef {
     /// The name as typed: `web`, `debian/bookworm`, `127.0.0.1:5000/nginx:1.29`.
     pub name: String,

@@ -2,6 +2,7 @@
 
 use crate::{
     primitives::quantity::{Bytes, Span},
+    reader::content,
     spec::{HealthCheck, HttpOptions, Probe, is_default},
 };
 use schemars::JsonSchema;
@@ -24,22 +25,6 @@ impl ContainerHooks {
     pub fn all(&self) -> impl Iterator<Item = &ContainerHook> {
         self.post_start.iter().chain(&self.pre_stop)
     }
-
-    /// Returns the values that may contain a password.
-    pub fn sensitive_values(&mut self) -> Vec<&mut String> {
-        let mut all = Vec::new();
-        for hook in self.post_start.iter_mut().chain(&mut self.pre_stop) {
-            match hook {
-                ContainerHook::Command(words) => all.extend(words.iter_mut()),
-                ContainerHook::Http { path, options, .. } => {
-                    let options = &mut **options;
-                    all.extend(options.headers.values_mut().chain(&mut options.data).chain(path.contains('?').then_some(path)));
-                }
-                ContainerHook::Sleep(_) => {}
-            }
-        }
-        all
-    }
 }
 
 /// What a hook does.
@@ -47,12 +32,13 @@ impl ContainerHooks {
 #[serde(rename_all = "snake_case")]
 pub enum ContainerHook {
     /// Runs a command in the container, which must exit with 0.
-    Command(Vec<String>),
+    Command(#[serde(serialize_with = "content::sensitive")] Vec<String>),
     /// Sends an HTTP request to the instance.
     Http {
         /// Port to connect to.
         port: u16,
         /// Path, beginning with `/`.
+        #[serde(serialize_with = "content::url")]
         path: String,
         /// TLS, extra headers and the expected response.
         #[serde(default, skip_serializing_if = "is_default")]

@@ -62,7 +62,7 @@ impl Logging {
         files
             .into_iter()
             .chain(tag)
-            .chain(size.map(|_| "a log's file of size 0 holds nothing: leave it out for 10M".to_owned()))
+            .chain(size.map(|_| "the size of a log file cannot be 0: leave it out for 10M".to_owned()))
             .collect()
     }
 }

@@ -4,6 +4,8 @@ mod bundle_uses;
 pub mod bundles;
 pub mod disk_io;
 pub mod extended;
+pub mod image_mount;
+mod image_uses;
 pub mod launch;
 pub mod lifecycle;
 pub mod logging;

@@ -226,7 +226,7 @@ impl Privileges {
         let rules = self.device_rules.iter().filter(|rule| !rule.is_valid());
         let rules = rules.map(|rule| format!("\"{rule}\" is not a rule for devices: write it as in \"c 42:* rmw\""));
         let unnamed = self.described.iter().filter(|name| !is_cdi_name(name));
-        let unnamed = unnamed.map(|name| format!("{name:?} is not a device by name: write it as in nvidia.com/gpu=0"));
+        let unnamed = unnamed.map(|name| format!("{name:?} is not a CDI device name: write it as in nvidia.com/gpu=0"));
         let group = |group: &&String| group.is_empty() || group.contains([':', ',', '\n', '\0']);
         let groups = self.groups.iter().filter(group).map(|group| format!("{group:?} is not a group: write its name or number"));
         let most = [

@@ -1,6 +1,6 @@
 //! Projected files: files in a container whose content comes from the cluster instead of the image.
 
-use crate::{primitives::name::Name, resource::Kind, spec::is_default};
+use crate::{primitives::name::Name, reader::content, resource::Kind, spec::is_default};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -13,6 +13,7 @@ const PERMISSION_BITS: u32 = 0o777;
 #[schemars(rename = "GivenFile")]
 pub struct ProjectedFile {
     /// Absolute path in the container.
+    #[serde(serialize_with = "content::user_text")]
     pub path: String,
     /// The source of the file's content.
     pub from: Source,
@@ -41,7 +42,7 @@ const fn is_default_mode(mode: &u32) -> bool {
 #[serde(rename_all = "snake_case")]
 pub enum Source {
     /// Inline text. It is part of the pod template, so changing it changes the template.
-    Text(String),
+    Text(#[serde(serialize_with = "content::sensitive")] String),
     /// The current value of the config with this name.
     Config(Name),
     /// The current value of the secret with this name.
@@ -80,7 +81,7 @@ pub enum OnChange {
     /// Sends this signal to the program, such as `HUP`.
     Signal(String),
     /// Runs this command in the container, and retries until it exits with 0.
-    Exec(Vec<String>),
+    Exec(#[serde(serialize_with = "content::sensitive")] Vec<String>),
     /// Restarts the container in place.
     Restart,
 }
@@ -93,7 +94,7 @@ pub fn validate(files: &[ProjectedFile], on_change: &OnChange) -> Vec<String> {
         files.iter().filter(|file| !places.insert(&file.path)).map(|file| format!("{} is given twice: leave one out", file.path)),
     );
     match on_change {
-        OnChange::Exec(command) if command.is_empty() => out.push("the command after a change is empty".to_owned()),
+        OnChange::Exec(command) if command.is_empty() => out.push("the command of --on-change is empty".to_owned()),
         OnChange::Nothing => {}
         _ if files.iter().all(|file| file.from.key().is_none()) => {
             out.push("none of its files can change: give it a config or a secret".to_owned());

@@ -129,7 +129,7 @@ impl Tuning {
         });
         let ulimits = ulimits.map(|(name, _)| format!("ulimit {name:?} is unknown, or its first value is above its second"));
         let shm =
-            self.shm.filter(|size| size.0 == 0).map(|_| "/dev/shm of size 0 holds nothing: leave it out for 64M".to_owned());
+            self.shm.filter(|size| size.0 == 0).map(|_| "the size of /dev/shm cannot be 0: leave it out for 64M".to_owned());
         let oom = self.oom_score.filter(|score| !(-1000..=1000).contains(score));
         let oom = oom.map(|score| format!("oom score {score} is out of range: use -1000 to 1000"));
         sysctls.chain(tmpfs).chain(ulimits).chain(shm).chain(oom).collect()

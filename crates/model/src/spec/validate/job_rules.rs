@@ -51,7 +51,7 @@ fn placement(rules: &PlacementRules) -> [(bool, &'static str); 6] {
         ),
         (weights.any(|weight| !(1..=100).contains(&weight)), "the weight of a preference must be from 1 to 100"),
         (labels.any(String::is_empty), "a topology must name a server label, such as kubernetes.io/hostname"),
-        (rules.spread.iter().any(|rule| rule.max_skew == Some(0)), "a max_skew of 0 leaves no place: use 1 or more"),
+        (rules.spread.iter().any(|rule| rule.max_skew == Some(0)), "max_skew cannot be 0: use 1 or more"),
         (
             rules.group.is_some() && !selectors.is_empty(),
             "a group chooses one server for all its jobs: leave out the group, or selectors, prefer, affinity and spread",

@@ -21,7 +21,7 @@ pub fn validate(template: &PodTemplate) -> Vec<String> {
         }
     }
     if template.containers.first().is_some_and(|first| first.sidecar) {
-        out.push("the first container of a pod gives it its logs and its exit code: put sidecars behind it".to_owned());
+        out.push("a pod's logs and exit code come from its first container: list sidecars after it".to_owned());
     }
     if template.containers.iter().map(|one| one.group).chain([template.volume_group]).any(|group| group == Some(u32::MAX)) {
         out.push(format!("{} is not a group: use 0 to {}", u32::MAX, u32::MAX - 1));

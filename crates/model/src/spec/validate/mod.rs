@@ -35,7 +35,7 @@ pub fn pod(template: &PodTemplate) -> Vec<String> {
         out.push(format!("a pod has 1 to {} containers, not {}", limits::CONTAINERS_PER_POD, template.containers.len()));
     }
     if template.containers.first().is_some_and(|first| first.init_container) {
-        out.push("the first container of a pod gives it its logs and its exit code: put init containers behind it".to_owned());
+        out.push("a pod's logs and exit code come from its first container: list init containers after it".to_owned());
     }
     let mut names = BTreeSet::new();
     for container in &template.containers {
@@ -82,13 +82,13 @@ fn validate_namespaces(template: &PodTemplate) -> Vec<String> {
         (alone && publishes, "a container without a network publishes no ports: leave out --publish or --network none"),
         (
             host && publishes,
-            "a container in its server's network publishes no ports, for its ports are the server's: leave out --publish",
+            "a container in its server's network publishes no ports, because it uses the server's ports directly: leave out --publish",
         ),
         (
             alone && !template.naming.aliases.is_empty(),
-            "a container without a network is reached by no name: leave out its aliases",
+            "a container without a network cannot have a DNS name: leave out its aliases",
         ),
-        (alone && probed, "a container without a network is not reached at any port: check it with a command"),
+        (alone && probed, "a container without a network has no port that a check could reach: check it with a command"),
         (
             shared.uts && template.naming.hostname.is_some(),
             "a container whose host name is its server's has none of its own: leave out --hostname or --uts host",
@@ -96,7 +96,7 @@ fn validate_namespaces(template: &PodTemplate) -> Vec<String> {
         (shared.ipc && sized, "/dev/shm is the server's with --ipc host, and so is its size: leave out --shm-size"),
         (
             mapped && (host || shared.pid || shared.ipc),
-            "root that is an unprivileged user outside cannot share the server's namespaces: leave out --userns, or --network, --pid and --ipc host",
+            "a container with a user namespace cannot share the server's namespaces: leave out --userns, or --network, --pid and --ipc host",
         ),
     ];
     all.into_iter().filter(|(wrong, _)| *wrong).map(|(_, why)| why.to_owned()).collect()
@@ -113,10 +113,10 @@ fn validate_container(container: &ContainerTemplate) -> Vec<String> {
     if let Some(disk) = container.limits.disk
         && disk.0 < DISK_MIN
     {
-        out.push(format!("container {name} may have {disk} on disk, which is too small: at least 1M"));
+        out.push(format!("the disk limit {disk} of container {name} is too small: at least 1M"));
     }
     if container.limits.pids == Some(0) {
-        out.push(format!("container {name} may have 0 processes: at least 1"));
+        out.push(format!("the process limit of container {name} is 0: use at least 1"));
     }
     out.extend(container.rights.validate().into_iter().map(|why| format!("container {name}: {why}")));
     if container.user_namespace && container.rights.privileged {
@@ -146,9 +146,7 @@ fn validate_container(container: &ContainerTemplate) -> Vec<String> {
         out.push(format!("working directory {dir:?} of container {name} must be an absolute path"));
     }
     if container.restarts_max.is_some() && container.restart != Restart::OnFailure {
-        out.push(format!(
-            "how often container {name} is started again counts with --restart on-failure only: leave out the number"
-        ));
+        out.push(format!("the restart limit of container {name} needs --restart on-failure: leave out the number"));
     }
     for (kind, check) in container.health.iter().map(|check| ("health check", check)).chain(container.probes.all()) {
         out.extend(validate_check(check).map(|why| format!("{kind} of container {name}: {why}")));
@@ -169,9 +167,9 @@ pub fn system_container(container: &ContainerTemplate) -> Vec<String> {
         (!rights.devices.is_empty(), "--device: give lxc.cgroup.devices.allow and lxc.mount.entry with --lxc"),
         (
             container.tuning.sysctls.keys().any(|key| !key.starts_with("net.")),
-            "kernel parameters but those of its network, which begin with net.",
+            "kernel parameters other than those of its network, which begin with net.",
         ),
-        (!rights.groups.is_empty(), "further groups: its users have those of its own files"),
+        (!rights.groups.is_empty(), "additional groups: its own /etc/group defines them"),
         (rights.unfiltered || rights.unmasked, "--security-opt: see --privileged and --nesting"),
         (
             projected.any(|path| path.starts_with("/run/") || path.starts_with("/tmp/")),
@@ -181,7 +179,7 @@ pub fn system_container(container: &ContainerTemplate) -> Vec<String> {
     let system = container.kind == ContainerKind::System;
     all.into_iter()
         .filter(|(asked, _)| system && *asked)
-        .map(|(_, what)| format!("a whole system does not take {what}"))
+        .map(|(_, what)| format!("a system container does not take {what}"))
         .collect()
 }
 
@@ -195,13 +193,14 @@ pub fn system_pod(template: &PodTemplate) -> Vec<String> {
     let systems = template.containers.iter().any(|container| container.kind == ContainerKind::System);
     all.into_iter()
         .filter(|(asked, _)| systems && *asked)
-        .map(|(_, what)| format!("a whole system cannot be in {what}"))
+        .map(|(_, what)| format!("a system container cannot be in {what}"))
         .collect()
 }
 
 fn validate_mounts(container: &ContainerTemplate) -> Vec<String> {
     let (name, mut out) = (&container.name, Vec::new());
-    for mount in container.mounts.iter().chain(&container.scratch_mounts).chain(&container.slot_mounts) {
+    let mounts = container.mounts.iter().chain(&container.scratch_mounts).chain(&container.slot_mounts);
+    for mount in mounts.clone() {
         if !mount.source.starts_with('/') && !is_volume_name(&mount.source) {
             let source = &mount.source;
             out.push(format!("{source:?} of container {name} is not a volume's name: use 1 to 200 letters, digits and ._-"));
@@ -211,9 +210,11 @@ fn validate_mounts(container: &ContainerTemplate) -> Vec<String> {
         {
             out.push(format!("subpath {subpath:?} of container {name} must be a relative path inside a named volume"));
         }
-        let absolute = mount.target.starts_with('/') && !mount.target.split('/').any(|part| part == "..");
-        if !absolute || mount.target == "/" {
-            out.push(format!("mount target {:?} of container {name} must be an absolute path below /", mount.target));
+    }
+    for target in mounts.map(|mount| &mount.target).chain(container.image_mounts.iter().map(|mount| &mount.target)) {
+        let absolute = target.starts_with('/') && !target.split('/').any(|part| part == "..");
+        if !absolute || target == "/" {
+            out.push(format!("mount target {target:?} of container {name} must be an absolute path below /"));
         }
     }
     out
@@ -232,6 +233,7 @@ fn duplicate_mount_target(container: &ContainerTemplate) -> Option<String> {
         .map(|mount| &mount.target)
         .chain(container.tuning.tmpfs.keys())
         .chain(container.bundle_mounts.iter().map(|mount| &mount.target))
+        .chain(container.image_mounts.iter().map(|mount| &mount.target))
         .chain(container.files.iter().map(|file| &file.path));
     targets.map(|target| place(target)).find(|place: &String| !seen.insert(place.clone()))
 }
@@ -282,15 +284,15 @@ pub fn job(spec: &JobSpec) -> Vec<String> {
     if spec.count > JobSpec::COUNT_MAX {
         out.push(format!("a job has at most {} instances, not {}", JobSpec::COUNT_MAX, spec.count));
     }
-    if spec.template.containers.iter().any(|container| container.restarts_max.is_some()) {
-        out.push("a job replaces what fails, however often: leave out how often it may be started again".to_owned());
+    if !spec.is_persistent() && spec.template.containers.iter().any(|container| container.restarts_max.is_some()) {
+        out.push("a job always replaces failed instances: leave out the restart limit".to_owned());
     }
     out.extend(spec.offers.validate());
     if spec.placement.per_server == Some(0) {
-        out.push("at most 0 instances per server leaves no place: use 1 or more".to_owned());
+        out.push("the limit of instances per server cannot be 0: use 1 or more".to_owned());
     }
     if spec.update.parallel == Some(0) {
-        out.push("an upgrade of 0 instances at a time never ends: use 1 or more".to_owned());
+        out.push("an upgrade cannot replace 0 instances at a time: use 1 or more".to_owned());
     }
     out.extend(validate_job_kind(spec));
     out.extend(job_rules::validate(spec));

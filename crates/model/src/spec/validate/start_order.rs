@@ -26,7 +26,7 @@ fn validate_run_to_completion(template: &PodTemplate, container: &ContainerTempl
     let checked = container.health.as_ref().is_some_and(|check| check.probe != crate::spec::Probe::Off);
     let probed = checked || container.probes.all().next().is_some();
     let wrong = [
-        (container.kind == ContainerKind::System, "is a whole system, which does not end by itself"),
+        (container.kind == ContainerKind::System, "is a system container, which does not run to completion"),
         (probed, "has health checks or probes"),
         (container.on_change != OnChange::Nothing, "is to be notified of changed files"),
         (container.foreground.is_some(), "is to run in the foreground"),
@@ -36,7 +36,7 @@ fn validate_run_to_completion(template: &PodTemplate, container: &ContainerTempl
     Some(if init {
         format!("init container {name} {why}: an init container runs to its end before the others start")
     } else {
-        format!("container {name} {why}: others of the pod begin when it has run to its end")
+        format!("container {name} {why}: other containers of the pod wait for it to complete")
     })
 }
 
@@ -52,7 +52,7 @@ fn validate_dependency(template: &PodTemplate, container: &ContainerTemplate, af
             "container {name} waits for the end of {other}, with which the pod ends: put {other} behind another container"
         )),
         Some(index) if template.containers[index].init_container && !container.init_container => {
-            Some(format!("container {name} waits for init container {other}, as all do: leave that out"))
+            Some(format!("container {name} waits for init container {other}, which every container does already: leave that out"))
         }
         Some(_) => None,
     }
@@ -73,7 +73,7 @@ fn find_cycle(containers: &[ContainerTemplate]) -> Option<String> {
     }
     let names: Vec<&str> = left.into_iter().map(Name::as_str).collect();
     (!names.is_empty())
-        .then(|| format!("containers {} wait for each other, and none would begin: let one go first", names.join(", ")))
+        .then(|| format!("containers {} wait for each other, so none could start: remove one dependency", names.join(", ")))
 }
 
 #[cfg(test)]
@@ -119,8 +119,8 @@ mod tests {
                 "container a waits for itself: leave that out",
                 "container a waits for x, which the pod does not have: name another of its containers",
                 "container b waits for the end of a, with which the pod ends: put a behind another container",
-                "container f waits for init container i, as all do: leave that out",
-                "containers b, c, d wait for each other, and none would begin: let one go first",
+                "container f waits for init container i, which every container does already: leave that out",
+                "containers b, c, d wait for each other, so none could start: remove one dependency",
             ]
         );
     }
@@ -129,7 +129,7 @@ mod tests {
     fn a_container_that_must_complete_cannot_have_checks() {
         let mut template = pod(&["web:load=completed", "load"]);
         template.containers[1].health = Some(HealthCheck::new(Probe::Tcp(80)));
-        let said = "container load has health checks or probes: others of the pod begin when it has run to its end";
+        let said = "container load has health checks or probes: other containers of the pod wait for it to complete";
         assert_eq!(validate(&template), [said]);
         template.containers[0].after[0].is = Condition::Healthy;
         assert!(validate(&template).is_empty());

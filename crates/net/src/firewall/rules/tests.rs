@@ -39,6 +39,7 @@ fn dataplane(remotes: Vec<Remote>, routes: Vec<Route>) -> Dataplane {
         policies: Default::default(),
         replicated_store: false,
         exposed_console: false,
+        redirects: Default::default(),
         fences: Default::default(),
         projects: None,
         bridge: Bridge { name: "roost0".into(), address: [10, 88, 1, 1].into(), subnet: "10.88.1.0/24".parse().unwrap() },

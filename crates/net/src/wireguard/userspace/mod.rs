@@ -53,7 +53,7 @@ const READS_PER_TURN: usize = 16;
 /// at once. Its exit code shows whether the daemon started, and any error is printed to standard error.
 pub fn main(arguments: &[OsString]) -> ExitCode {
     let [name, socket] = arguments else { return report_failure("usage: wireguard <link> <socket>") };
-    let Some(name) = name.to_str() else { return report_failure("the link's name is no text") };
+    let Some(name) = name.to_str() else { return report_failure("the link's name is not valid UTF-8") };
     match start(name, Path::new(socket)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => report_failure(&error.to_string()),

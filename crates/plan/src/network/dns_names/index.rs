@@ -106,6 +106,10 @@ impl NameIndex {
                 Some(names) => edit.table.stacks.insert(stack.clone(), names),
                 None => edit.table.stacks.remove(stack),
             };
+            edit.table.redirects.remove(stack);
+            for own in self.parts(self.stacks.of(stack)).filter_map(|own| own.stacks.redirects.get(stack)) {
+                edit.table.redirects.entry(stack.clone()).or_default().extend(own);
+            }
         }
         for address in edit.leases {
             match self.parts(self.leases.of(&address)).find_map(|own| own.lease_servers.get(&address)) {
@@ -148,6 +152,9 @@ impl NameIndex {
         edit.labels.insert(workload.name().clone());
         edit.labels.extend(self.aliases.replace(workload, &old.aliases, &new.aliases));
         edit.changed.stacks.extend(self.stacks.replace(workload, &old.stacks.stacks, &new.stacks.stacks));
+        if old.stacks.redirects != new.stacks.redirects {
+            edit.changed.stacks.extend(old.stacks.redirects.keys().chain(new.stacks.redirects.keys()).cloned());
+        }
         edit.leases.extend(self.leases.replace(workload, &old.lease_servers, &new.lease_servers));
         if new != WorkloadNames::default() {
             self.workloads.insert(workload.clone(), new);

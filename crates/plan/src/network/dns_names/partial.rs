@@ -31,6 +31,7 @@ pub(crate) fn select(state: &ClusterState, all: &NameTable, server: &Name, stack
     let mut table = NameTable {
         names: covered.iter().filter_map(entry).map(|(name, own)| (name.clone(), own.clone())).collect(),
         stacks: stacks.iter().filter_map(|stack| Some((stack.clone(), all.stacks.get(stack)?.clone()))).collect(),
+        redirects: stacks.iter().filter_map(|stack| Some((stack.clone(), all.redirects.get(stack)?.clone()))).collect(),
         hosts: all.hosts.clone(),
         domains: all.domains.clone(),
         networks: all.networks.clone(),
@@ -45,6 +46,13 @@ pub(crate) fn select(state: &ClusterState, all: &NameTable, server: &Name, stack
         table.lease_servers = listed.filter_map(|address| Some((*address, all.lease_servers.get(address)?.clone()))).collect();
     }
     table
+}
+
+/// Returns `stacks`, and the stacks that have an instance in one of these networks.
+pub(crate) fn with_neighbours(state: &ClusterState, stacks: &BTreeSet<Name>, networks: &BTreeSet<Name>) -> BTreeSet<Name> {
+    let members = networks.iter().flat_map(|network| state.last_index.leases(network, ipnet::Ipv4Net::default()));
+    let scopes = members.filter_map(|(_, placed)| placed.spec.as_ref()?.template_of(&placed.placement)?.stack.as_ref());
+    scopes.map(|scope| &scope.name).chain(stacks).cloned().collect()
 }
 
 /// Adds the servers of the routes' backends in additional networks, which an agent polls while the manager is down.

@@ -2,12 +2,15 @@
 
 use super::{address, routable_by_slot};
 use crate::{
+    network::{compose::container_name, kept_addresses::in_use},
     planner::cluster_view::{ClusterView, ObservedState},
+    resource::network::by_name,
     workload::Workload,
 };
 use api::{
     Name,
-    plan::{Placement, Wanted},
+    assignment::StackRedirects,
+    plan::{Owner, Placement, Wanted},
     spec::StackScope,
 };
 use std::{
@@ -30,6 +33,8 @@ pub(super) struct StackNames {
     pub stacks: BTreeMap<Name, BTreeMap<String, Candidates>>,
     /// The server of each address in an additional network that a name may resolve to.
     pub lease_servers: BTreeMap<Ipv4Addr, Name>,
+    /// The addresses that the workload keeps but does not serve at, each with the one that takes its place.
+    pub redirects: StackRedirects,
 }
 
 impl StackNames {
@@ -37,6 +42,8 @@ impl StackNames {
     pub fn add_workload(&mut self, view: &ClusterView<'_>, workload: Workload<'_>, current: &StackScope) {
         self.add(current, "", false, &[]);
         let ready = routable_by_slot(view, workload.placements());
+        let redirects = redirects(view, workload, &ready);
+        self.redirects.extend((!redirects.is_empty()).then(|| (current.name.clone(), redirects)));
         for placement in workload.placements() {
             let Some(template) = workload.template_of(placement) else { continue };
             let Some(address) = address(view.state, template, placement) else { continue };
@@ -48,6 +55,9 @@ impl StackNames {
             let scope = template.stack.as_ref().unwrap_or(current);
             let own: Vec<Ipv4Addr> = placement.leases.iter().map(|lease| lease.address).chain([address]).collect();
             self.lease_servers.extend(placement.leases.iter().map(|lease| (lease.address, placement.server.clone())));
+            if let Some(name) = container_name(template, placement.slot).filter(|_| !scope.names.is_empty()) {
+                self.add(&StackScope { name: scope.name.clone(), names: vec![name] }, "", is_ready, &own);
+            }
             match workload.vip() {
                 Some(vip) => {
                     self.add(scope, "", is_ready, if is_ready { std::slice::from_ref(&vip) } else { &own });
@@ -66,6 +76,23 @@ impl StackNames {
             candidates.extend(addresses);
         }
     }
+}
+
+/// Returns where the addresses that a job keeps lead: to the slot's ready instance, or else to its newest one, or else to another
+/// slot. The target is in the same network if the instance still is.
+fn redirects(view: &ClusterView<'_>, workload: Workload<'_>, ready: &BTreeMap<u32, &Placement>) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
+    let Owner::Job(job) = workload.owner() else { return BTreeMap::new() };
+    let Some(plan) = view.state.job_plans.get(job) else { return BTreeMap::new() };
+    let target = |from: Ipv4Addr, slot: u32| {
+        let newest = || plan.placements.iter().rfind(|one| one.slot == slot && is_expected(view, workload, one));
+        let other = || ready.values().nth(slot as usize % ready.len().max(1)).copied();
+        let placement = ready.get(&slot).copied().or_else(newest).or_else(other)?;
+        let has_address =
+            |name: &Name| by_name(view.state, name).and_then(|own| own.subnet).is_some_and(|own| own.contains(&from));
+        let leased = placement.leases.iter().find(|lease| has_address(&lease.network)).map(|lease| lease.address);
+        leased.or_else(|| in_use(workload.template_of(placement)?, placement).next()).filter(|to| *to != from)
+    };
+    plan.addresses.iter().filter_map(|(from, slot)| Some((*from, target(*from, *slot)?))).collect()
 }
 
 /// Merges the parts that workloads have in the names of a stack. Returns `None` if none has a part.

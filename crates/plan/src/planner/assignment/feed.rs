@@ -10,7 +10,10 @@ use api::{
     assignment::{AssignedSection, Assignment, NameTable, NetworkAssignment, Route, delta::AssignmentDelta, holders},
     cluster::generations::REPLICATED_SECTION,
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The assignment that one agent was last given.
 #[derive(Clone)]
@@ -19,6 +22,8 @@ pub struct ServerFeed {
     /// Whether the agent can work with a partial name table.
     asks_for_names: bool,
     pods: ServerPods,
+    /// The stacks that a partial name table has: those of the pods, and those that share a network with them.
+    stacks: BTreeSet<Name>,
     /// The assignment without its pods.
     frame: Option<Assignment>,
     stale: Stale,
@@ -48,6 +53,7 @@ impl ServerFeed {
             server,
             asks_for_names,
             pods: ServerPods::default(),
+            stacks: BTreeSet::new(),
             frame: None,
             stale: Stale { pods: true, networks: true, rest: true },
         }
@@ -61,7 +67,7 @@ impl ServerFeed {
         self.stale.rest |= impact.everywhere || impact.servers.contains(&self.server);
         self.stale.rest |= !impact.projects.is_disjoint(&self.pods.projects);
         self.stale.rest |= impact.has_new_names
-            && (frame.names.covered.is_none() || partial::is_outdated(&frame.names, &self.pods.stacks, &impact.names));
+            && (frame.names.covered.is_none() || partial::is_outdated(&frame.names, &self.stacks, &impact.names));
     }
 
     /// Whether [`Self::refresh`] may find a change.
@@ -95,6 +101,7 @@ impl ServerFeed {
             return Refreshed::Unchanged;
         }
         let former = self.refresh_pods(tables);
+        self.refresh_stacks(tables);
         let Some(mut new) = self.next_frame(tables) else { return Refreshed::Removed };
         adapt(&mut new);
         let refreshed = if let Some(mut old) = self.frame.take() {
@@ -128,6 +135,7 @@ impl ServerFeed {
     /// Returns the whole assignment of a new feed, without generations.
     pub(super) fn unnumbered(mut self, tables: &ClusterTables) -> Option<Assignment> {
         self.refresh_pods(tables);
+        self.refresh_stacks(tables);
         Some(Assignment { pods: self.pods.all(), ..self.next_frame(tables)? })
     }
 
@@ -136,6 +144,13 @@ impl ServerFeed {
         let fresh = self.stale.pods.then(|| ServerPods::new(tables, &self.server, &self.pods))?;
         self.stale.networks |= fresh.networks != self.pods.networks;
         Some(std::mem::replace(&mut self.pods, fresh))
+    }
+
+    fn refresh_stacks(&mut self, tables: &ClusterTables) {
+        let was_partial = self.frame.as_ref().is_some_and(|frame| frame.names.covered.is_some());
+        if tables.names_on_demand && self.asks_for_names && (self.stale.pods || self.stale.networks || !was_partial) {
+            self.stacks = partial::with_neighbours(tables.state(), &self.pods.stacks, &self.pods.networks);
+        }
     }
 
     fn next_frame(&self, tables: &ClusterTables) -> Option<Assignment> {
@@ -169,11 +184,9 @@ impl ServerFeed {
     fn names(&self, tables: &ClusterTables, routes: &[Route]) -> Arc<NameTable> {
         let all = tables.names.table();
         match tables.names_on_demand && self.asks_for_names {
-            true => Arc::new(partial::with_backends(
-                partial::select(tables.state(), all, &self.server, &self.pods.stacks),
-                all,
-                routes,
-            )),
+            true => {
+                Arc::new(partial::with_backends(partial::select(tables.state(), all, &self.server, &self.stacks), all, routes))
+            }
             false => Arc::clone(all),
         }
     }

@@ -1,7 +1,7 @@
 //! The pods of one server's assignment.
 
 use super::tables::ClusterTables;
-use crate::workload::template::template_digest;
+use crate::workload::{power, template::template_digest};
 use api::{
     Bytes, ClusterState, Cpu, InstanceId, Name,
     assignment::PodAssignment,
@@ -120,9 +120,14 @@ impl Pod {
             address: placement.primary_address(spec.template_of(placement)?.network).unwrap_or(Ipv4Addr::LOCALHOST),
             leases: placement.leases.clone(),
             wanted: placement.wanted,
-            power: container.map_or(Power::On, |container| container.power),
-            restarts: container.map_or(0, |container| container.restarts),
-            grace: container.and_then(|container| container.grace),
+            power: match spec {
+                WorkloadSpec::Job(job) => power::assigned(job, placement),
+                WorkloadSpec::Container(container) => container.power,
+            },
+            restarts: container.map_or(placement.power.restarts, |container| container.restarts),
+            grace: container
+                .and_then(|container| container.grace)
+                .or_else(|| power::grace(job?, placement).filter(|_| placement.power.off)),
             checks: offers.checks.clone(),
             keeps_files: self.keeps_files,
             once: job.is_some_and(|job| job.is_task_at(placement.revision)) && !spec.template_of(placement)?.restart_in_place,

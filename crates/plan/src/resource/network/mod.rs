@@ -156,12 +156,11 @@ pub(super) fn check_bgp(state: &ClusterState, name: &Name, spec: &Network) -> Re
 fn admit_change(state: &ClusterState, name: &Name, spec: Network, before: &Network) -> Result<Network> {
     let fresh = Network { subnet: spec.subnet.or(before.subnet), number: before.number, ..spec };
     if fresh.kind != before.kind || fresh.subnet != before.subnet {
-        return Err(
-            Error::usage(format!("network {name} keeps its type and its subnet")).hint("create another network, and join that")
-        );
+        return Err(Error::usage(format!("network {name} cannot change its type or its subnet"))
+            .hint("create another network, and join that"));
     }
     if fresh.lan != before.lan {
-        return Err(Error::usage(format!("network {name} keeps its interface, gateway and range"))
+        return Err(Error::usage(format!("network {name} cannot change its interface, gateway or range"))
             .hint("create another network, and join that"));
     }
     if fresh.has_ipv6() && !before.has_ipv6() || fresh.subnet6.is_some_and(|asked| Some(asked) != before.subnet6) {

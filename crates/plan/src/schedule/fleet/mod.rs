@@ -11,11 +11,17 @@ pub(crate) use index::{Index, Key, cpu_bucket, free_memory_key, share_key, size_
 pub(crate) use neighbours::Neighbours;
 pub(crate) use server_map::{ByServer, ServerSet};
 
-use crate::{network::address::AddressPool, planner::cluster_view::ClusterView};
+use crate::{
+    network::{
+        address::AddressPool,
+        kept_addresses::{Replica, spare},
+    },
+    planner::cluster_view::ClusterView,
+};
 use api::{
     Bytes, Cpu, InstanceId,
     cluster::{
-        index::{Placed, ServerPlacements},
+        index::{Placed, PlacementIndex, ServerPlacements},
         server::{Liveness, ServerSpec},
     },
     image::Platform,
@@ -157,6 +163,10 @@ pub(crate) struct Fleet<'a> {
     job_ports: PortOwners,
     pub anti_affinity: AntiAffinity<'a>,
     pub neighbours: Neighbours<'a>,
+    /// The stored placements, with the addresses that jobs keep.
+    pub stored: PlacementIndex,
+    /// How many more addresses the replicas that were placed in this pass will keep, by subnet of an additional network.
+    pub new_leases: BTreeMap<ipnet::Ipv4Net, usize>,
     indexes: Vec<Index>,
     next_instance: u64,
     /// The number of times that a server was examined. Tests use it to verify that placement does not scan all servers.
@@ -200,6 +210,8 @@ impl<'a> Fleet<'a> {
             job_ports: PortOwners::default(),
             anti_affinity: AntiAffinity::new(view),
             neighbours: Neighbours::default(),
+            stored: view.placements().clone(),
+            new_leases: BTreeMap::new(),
             indexes: Vec::new(),
             next_instance: view.state.next_instance.max(1),
             visits: Cell::new(0),
@@ -251,9 +263,15 @@ impl<'a> Fleet<'a> {
     /// Allocates the next instance id, and returns it with the requested address or a free one on this server.
     pub fn allocate(&mut self, server: usize, requested: Option<Ipv4Addr>) -> Option<(InstanceId, Ipv4Addr)> {
         let id = InstanceId(self.next_instance);
-        let address = requested.or_else(|| self.hosts[server].addresses.choose(id))?;
+        let address =
+            requested.or_else(|| self.spare_address(server, None)).or_else(|| self.hosts[server].addresses.choose(id))?;
         self.next_instance += 1;
         Some((id, address))
+    }
+
+    /// Returns a free address on a server that no other replica keeps.
+    pub fn spare_address(&self, server: usize, replica: Option<Replica<'_>>) -> Option<Ipv4Addr> {
+        spare(&self.hosts[server].addresses, &self.stored, replica, InstanceId(self.next_instance))
     }
 
     /// Returns the lowest instance id that has not been allocated.

@@ -9,6 +9,7 @@
 
 mod jobs;
 mod location;
+pub mod new_volumes;
 mod paths;
 pub mod warnings;
 mod workers;

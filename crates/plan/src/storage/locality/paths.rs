@@ -59,12 +59,20 @@ pub(crate) fn has_data(state: &ClusterState, template: &PodTemplate) -> bool {
 
 /// Adds to a job's `next` template the anonymous volumes of its `previous` template, and those that the images declare. The
 /// volumes then stay mounted when a new image no longer declares them, and stay known when an image is untagged.
-pub fn carry_volumes(state: &ClusterState, previous: Option<&PodTemplate>, next: &mut PodTemplate) {
+///
+/// A volume keeps its size, and a new one gets a size if the project has a quota for storage.
+pub fn carry_volumes(state: &ClusterState, job: &Name, previous: Option<&PodTemplate>, next: &mut PodTemplate) {
     for container in &mut next.containers {
-        let before = previous.into_iter().flat_map(|template| &template.containers).filter(|one| one.name == container.name);
-        let all = before.chain([&*container]).flat_map(|one| anonymous::paths(one, declared_volumes(state, one)));
+        let before = previous.into_iter().flat_map(|template| &template.containers).find(|one| one.name == container.name);
+        let all = before.into_iter().chain([&*container]).flat_map(|one| anonymous::paths(one, declared_volumes(state, one)));
         let missing: BTreeSet<String> = all.map(str::to_owned).filter(|path| !container.volumes.contains(path)).collect();
         container.volumes.extend(missing);
+        let size = |key: &str| match before.filter(|old| anonymous::size_keys(old).any(|known| known == key)) {
+            Some(old) => old.volume_sizes.get(key).copied(),
+            None => state.projects.get(job.project())?.settings.quota.volume_size(container.volume_sizes.get(key).copied()),
+        };
+        let sizes = anonymous::size_keys(container).filter_map(|key| Some((key.to_owned(), size(key)?))).collect();
+        container.volume_sizes = sizes;
     }
 }
 

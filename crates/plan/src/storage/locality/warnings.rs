@@ -75,15 +75,17 @@ pub fn remove_container(state: &ClusterState, spec: &ContainerSpec) -> Vec<Strin
 pub fn create_job(state: &ClusterState, spec: &JobSpec, homes: &[Home]) -> Vec<String> {
     let (name, template) = (&spec.name, spec.template.as_ref());
     let mut lines = Vec::new();
+    // A job of a stack comes from a file, which has keys and no flags.
+    let (tmpfs, on) = if template.stack.is_some() { ("tmpfs", "its placement") } else { ("--tmpfs", "--on") };
     let anonymous = anonymous_paths(state, template);
     if !anonymous.is_empty() {
         let paths = list(anonymous);
-        lines.push(format!("each instance keeps {paths} in a volume and stays on its server; use --tmpfs if that is not data"));
+        lines.push(format!("each instance keeps {paths} in a volume and stays on its server; use {tmpfs} if that is not data"));
     }
     let directories = host_paths(template);
     if !directories.is_empty() {
         let paths = list(directories);
-        lines.push(format!("each instance uses {paths} of its own server and stays there; --on chooses the servers"));
+        lines.push(format!("each instance uses {paths} of its own server and stays there; {on} chooses the servers"));
     }
     let mut previous = previous_homes(state, spec, &|_| true);
     for (slot, (_, servers)) in slot_volumes(state, spec) {

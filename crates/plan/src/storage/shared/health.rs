@@ -138,11 +138,7 @@ pub fn explain(cluster: &ClusterState, target: &Target, answer: Result<Explanati
     let about = |name: &Name| {
         let record = find(cluster, name)?;
         let StorageHealth { state, problems, fix, .. } = health(cluster, record)?;
-        Some(Explanation {
-            answer: format!("{} {name} is {}", record.spec.kind().as_str(), state.as_str()),
-            facts: problems,
-            fix,
-        })
+        Some(Explanation::new(format!("{} {name} is {}", record.spec.kind().as_str(), state.as_str()), problems, fix))
     };
     let name = &target.name;
     let template =
@@ -151,7 +147,7 @@ pub fn explain(cluster: &ClusterState, target: &Target, answer: Result<Explanati
     let mut why = answer?;
     let sources: BTreeSet<_> =
         template.volumes().filter_map(|volume| cluster.volumes.get(volume)?.storage.source.as_ref()).collect();
-    for Explanation { answer, facts, fix } in sources.into_iter().filter_map(about) {
+    for Explanation { answer, facts, fix, .. } in sources.into_iter().filter_map(about) {
         why.facts.extend(facts.first().map(|fact| format!("{answer}: {fact}")));
         why.fix = why.fix.or(fix);
     }

@@ -173,7 +173,7 @@ fn repin_container(next: &mut ClusterState, name: &Name, to: &Name, old_placemen
 }
 
 /// Whether a container has ended and would stay down. The last report of a lost server may be older than a start or a restart.
-fn has_ended(spec: &ContainerSpec, report: &InstanceReport) -> bool {
+pub(crate) fn has_ended(spec: &ContainerSpec, report: &InstanceReport) -> bool {
     let is_restart_due = report.asked.is_some_and(|asked| asked < spec.restarts);
     // Under the policy `always`, only a system container can end by itself, by powering off.
     let first = spec.template.containers.first();

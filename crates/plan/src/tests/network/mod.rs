@@ -1,6 +1,7 @@
 //! Tests of user-created networks, the WireGuard mesh and network path checks.
 
-pub mod mesh;
+pub mod kept_addresses;
+mod mesh;
 mod names_on_demand;
 pub mod path_check;
 mod policies;

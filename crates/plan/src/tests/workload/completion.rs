@@ -22,7 +22,7 @@ fn a_completed_slot_is_not_rerun_when_its_server_is_lost_or_drained() {
     assert_eq!(placed_slots(&world, "sum"), before, "it may come back with its logs");
     world.run("drain s2\nsettle");
     assert_eq!(placed_slots(&world, "sum"), [before[0].clone(), before[2].clone()]);
-    assert!(world.why("sum/2").starts_with("sum/2 has done its work"), "{}", world.why("sum/2"));
+    assert!(world.why("sum/2").starts_with("sum/2 has completed"), "{}", world.why("sum/2"));
     world.run("lose s3\nundrain s2\nsettle");
     assert_eq!(world.ready_count("sum"), 1, "the unfinished slot restarts elsewhere");
     assert_eq!(world.plan("sum").completed.len(), 2);

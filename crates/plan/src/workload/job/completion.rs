@@ -1,6 +1,7 @@
 //! Jobs that run to completion: a slot is completed when its process exits with code 0.
 //!
-//! This applies to tasks, and to other jobs with the restart policy `on-failure`. The plan records completion, so that the work is not repeated when
+//! This applies to tasks, to persistent jobs, and to other jobs with the restart policy `on-failure`.
+//! The plan records completion, so that the work is not repeated when
 //! a server is later lost or drained. The instance is kept for its logs and files as long as its server is in the cluster.
 
 use super::{Draft, Groups};
@@ -18,7 +19,7 @@ impl Draft<'_> {
         let (spec, now) = (self.spec, view.now.max(self.spec.created));
         let finite =
             self.plan.placements.iter().filter(|one| one.wanted == Wanted::Run && runs_to_completion(spec, one.revision));
-        for one in finite.filter(|one| view.observe(one) == ObservedState::Completed) {
+        for one in finite.filter(|one| view.observe(one) == ObservedState::Completed && !spec.awaits_start(one)) {
             if !is_completed(&self.plan, one.slot, one.revision) && !self.is_on_trial(view, groups, one) {
                 let at = self.plan.completed.partition_point(|done| done.slot <= one.slot);
                 self.plan.completed.insert(at, Completed { slot: one.slot, revision: one.revision, at: now });

@@ -1,6 +1,7 @@
 //! Plans jobs: compares the spec, the plan and the reports, and decides what has to change. Changes that need no new placement
 //! come first (this file, `slot`, `rollout`), so that all released capacity is known before any is allocated (`place`).
 
+mod addresses;
 mod availability;
 mod completion;
 mod data_homes;
@@ -9,6 +10,7 @@ mod hold;
 mod limits;
 mod moves;
 mod notes;
+mod persistent;
 mod place;
 mod rollout;
 mod slot;
@@ -36,7 +38,7 @@ use crate::{
 use api::{
     Name, Span, Timestamp,
     cluster::event::EventReason,
-    plan::{JobPlan, SlotFailures, WaitReason, Waiting, Wanted, retry_delay},
+    plan::{JobPlan, Placement, SlotFailures, WaitReason, Waiting, Wanted, retry_delay},
     spec::JobSpec,
 };
 use std::collections::{HashMap, HashSet};
@@ -187,12 +189,14 @@ impl<'a> Draft<'a> {
         }
         if self.plan.hold.is_none() {
             self.leave_task();
+            self.retire_ended(view);
             self.start_rollout(view);
         }
         self.check_rollout(view);
         self.target = self.update_held_revision().unwrap_or_else(|| effective_revision(self.spec, Some(&self.plan)));
         self.record_kept_revision();
         self.update_moves(view, groups);
+        self.switch_power(view);
         self.stop_exited(view);
         self.record_completions(view, groups);
         self.reset_failures(view);
@@ -269,12 +273,17 @@ impl<'a> Draft<'a> {
     /// revision that are not ready.
     fn stop_exited(&mut self, view: &ClusterView<'_>) {
         let abandoned = self.abandoned_revision();
+        let is_kept = |one: &&Placement| self.keeps_ended(view, one);
+        let kept: HashSet<_> = self.plan.placements.iter().filter(is_kept).map(|one| one.id).collect();
         let mut failed = Vec::new();
         for placement in self.plan.placements.iter_mut().filter(|placement| placement.wanted == Wanted::Run) {
             let observed = view.observe(placement);
             if abandoned == Some(placement.revision) && !matches!(observed, ObservedState::Serving | ObservedState::Completed) {
                 placement.wanted = Wanted::Stop;
-            } else if observed == ObservedState::Ended && !self.moves.iter().any(|one| one.is_replacement(placement)) {
+            } else if observed == ObservedState::Ended
+                && !kept.contains(&placement.id)
+                && !self.moves.iter().any(|one| one.is_replacement(placement))
+            {
                 placement.wanted = Wanted::Stop;
                 failed.push(placement.clone());
             }
@@ -356,7 +365,7 @@ impl<'a> Draft<'a> {
             && self.plan.failures.is_empty()
             && self.plan.placements.iter().all(|one| one.revision != self.target);
         let awaited = if is_first { start_order::awaited_by_revision(view, self.spec) } else { None };
-        let (after, reason) = match awaited.or_else(|| start_order::unmet_dependency(view, template)) {
+        let (after, reason) = match awaited.or_else(|| start_order::awaited_by_replacement(view, template)) {
             Some(after) => (after.name.clone(), start_order::waiting_reason(view, after)),
             None => {
                 let Some(name) = is_first.then(|| start_order::stopping_predecessor(view, template)).flatten() else { return };
@@ -422,6 +431,7 @@ pub(crate) fn are_instances_steady(view: &ClusterView<'_>, groups: &Groups, Job 
             && placement.wanted == Wanted::Run
             && (placement.revision == target || spec.update.keeps(placement.slot))
             && !spec.replaced.contains(&placement.id)
+            && !spec.awaits_start(placement)
             && placement.belongs_to(spec.created)
             && match view.observe(placement) {
                 ObservedState::Serving => availability::has_min_ready(spec, plan, placement),

@@ -202,13 +202,16 @@ impl Placer<'_, '_> {
         let slot = Slot { current, avoid, homes };
         let view = SchedulingContext { fleet: self.fleet, request: &self.request, slot_counts: &self.slot_counts };
         let is_free = |server: &usize| need.cause != Cause::Outdated || !taken.contains(server);
-        match self.search.choose(view, &slot).filter(|server| !busy && is_free(server)) {
+        let chosen = draft.former_server(view, &need, &slot).or_else(|| self.search.choose(view, &slot));
+        let is_short = chosen.is_some_and(|server| draft.awaits_own_address(self.view, view, &need, server));
+        match chosen.filter(|server| !busy && !is_short && is_free(server)) {
             Some(server) => self.add_instance(draft, need, server, &slot),
             None => match need.cause {
                 Cause::Outdated | Cause::Unhealthy => return self.handle_no_capacity(draft, &need, &slot),
                 // An instance that must be both moved and upgraded blocks the upgrade, so treat it as outdated.
                 Cause::Moved(_) if self.is_outdated(draft, need.slot) => return self.handle_no_capacity(draft, &need, &slot),
                 Cause::Moved(_) => {}
+                Cause::New if is_short => {}
                 Cause::New if draft.is_limited() && !draft.spec.paused && !draft.spec.update.keeps(need.slot) => {
                     draft.unplaced.push(need.slot);
                     return self.wait_for_capacity(draft, &slot, &need);
@@ -230,7 +233,9 @@ impl Placer<'_, '_> {
     fn add_instance(&mut self, draft: &mut Draft<'_>, need: Need, server: usize, slot: &Slot) {
         let reason = self.reason(server, slot, &need.cause);
         // This should not fail, because the filters exclude servers without a free address.
-        let Some((id, address)) = self.fleet.allocate(server, None) else { return draft.unplaced.push(need.slot) };
+        let Some((id, address)) = draft.allocate(self.view, self.fleet, need.slot, server) else {
+            return draft.unplaced.push(need.slot);
+        };
         let placement = Placement {
             id,
             slot: need.slot,
@@ -241,6 +246,7 @@ impl Placer<'_, '_> {
             placed: self.view.now.max(draft.spec.created),
             reason,
             leases: Vec::new(),
+            power: Default::default(),
         };
         self.fleet.add_placement(server, &placement, self.request.resources);
         self.fleet.anti_affinity.add(draft.name, server);

@@ -98,12 +98,14 @@ impl Draft<'_> {
             placement.wanted == Wanted::Run && counts && heard
         };
         let youngest = self.plan.placements.iter().filter(new).map(|placement| placement.placed).max();
+        let is_tolerant = self.spec.template.restart_in_place && !self.spec.template.persistent;
         // An instance that restarts in place may be unready long after its start, so only a lack of progress fails the upgrade.
-        let progress = youngest.max(Some(rollout.last_batch)).filter(|_| self.spec.template.restart_in_place);
+        let progress = youngest.max(Some(rollout.last_batch)).filter(|_| is_tolerant);
         let mut wake: Option<Timestamp> = None;
         let mut failure = None;
         for placement in self.plan.placements.iter().filter(new) {
-            let observed = view.observe(placement);
+            let is_crashing = self.spec.template.persistent && view.report(placement).is_some_and(keeps_crashing);
+            let observed = if is_crashing { ObservedState::Ended } else { view.observe(placement) };
             if matches!(observed, ObservedState::Serving | ObservedState::Completed) {
                 continue;
             }
@@ -111,7 +113,7 @@ impl Draft<'_> {
                 return;
             }
             let due = progress.unwrap_or(placement.placed).after(healthy_deadline(&self.spec.template));
-            let relapsed = !self.spec.template.restart_in_place
+            let relapsed = !is_tolerant
                 && rollout.healthy_since.is_some_and(|since| placement.placed < since)
                 && has_regressed(view, placement);
             if observed == ObservedState::Ended || relapsed || due <= view.now {
@@ -207,7 +209,10 @@ impl Draft<'_> {
         let sentence = message.lines().next().unwrap_or_default();
         let note = match template_of(self.spec, rollout.from) {
             Some(_) => format!("upgrade to revision {} failed, going back to {}: {sentence}", rollout.to, rollout.from),
-            None => format!("upgrade to revision {} failed, and revision {} is forgotten: {sentence}", rollout.to, rollout.from),
+            None => format!(
+                "upgrade to revision {} failed, and revision {} is no longer stored: {sentence}",
+                rollout.to, rollout.from
+            ),
         };
         self.notes.push((EventReason::RolloutFailed, note));
         rollout.state = RolloutState::RollingBack;
@@ -289,6 +294,11 @@ pub(crate) fn healthy_deadline(template: &PodTemplate) -> Span {
     Span(template.healthy_deadline.0.saturating_add(template.start_allowance().0))
 }
 
+/// Whether an instance has exited three times. Its agent would give it up then, if it did not restart in place.
+fn keeps_crashing(report: &InstanceReport) -> bool {
+    report.phase == Phase::BackOff && report.restarts >= 2
+}
+
 /// Whether an instance that was healthy is now failing. A frozen instance, or one whose server was restarted, does not count as
 /// failing.
 fn has_regressed(view: &ClusterView<'_>, placement: &Placement) -> bool {
@@ -300,7 +310,8 @@ fn has_regressed(view: &ClusterView<'_>, placement: &Placement) -> bool {
 pub(crate) fn failure_message(report: &InstanceReport) -> Option<String> {
     let exit = report.exit_code.filter(|_| matches!(report.phase, Phase::Exited | Phase::Failed | Phase::BackOff));
     match (&report.message, exit.map(describe_exit_code)) {
-        (Some(message), Some(exit)) if !message.contains("exit code") => Some(format!("{message}; {exit}")),
+        // For a pod of several containers, the message says which one ended, and how.
+        (Some(message), Some(exit)) if report.containers.is_empty() => Some(format!("{message}; {exit}")),
         (Some(message), _) => Some(message.clone()),
         (None, exit) => exit.map(|exit| format!("its program ended with {exit}")),
     }

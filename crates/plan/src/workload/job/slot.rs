@@ -122,6 +122,7 @@ impl Draft<'_> {
         order.retain(|at| self.plan.placements[*at].wanted == Wanted::Run);
         order.sort_by_key(|at| (self.plan.placements[*at].slot, self.plan.placements[*at].id));
         let mut judging = Evaluation { view, groups, slots: SlotSummary::default(), retained: self.surplus_to_keep(view) };
+        judging.retained.extend(self.stopped_to_keep(view, groups));
         let mut rest = order.as_slice();
         let wanted = self.wanted.clone();
         for slot in wanted.iter() {
@@ -182,13 +183,18 @@ impl Draft<'_> {
         let placement = &self.plan.placements[at];
         let moving = self.move_of(placement.slot);
         let is_on_trial = moving.is_some_and(|moving| moving.is_replacement(placement));
-        let stays = || template_of(self.spec, placement.revision).is_some_and(|template| template.restart_in_place);
+        let stays = || {
+            template_of(self.spec, placement.revision).is_some_and(|template| template.restart_in_place || template.persistent)
+        };
         LiveInstance {
             at,
             observed: match view.observe(placement) {
                 ObservedState::Unhealthy | ObservedState::Ended | ObservedState::Completed if is_on_trial => {
                     ObservedState::Pending
                 }
+                ObservedState::Ended | ObservedState::Completed if self.spec.awaits_start(placement) => ObservedState::Pending,
+                // The instance fills its slot until a user starts it again.
+                ObservedState::Ended if self.keeps_ended(view, placement) => ObservedState::Serving,
                 ObservedState::Unhealthy if stays() => ObservedState::Pending,
                 ObservedState::Serving if !has_min_ready(self.spec, &self.plan, placement) => ObservedState::Pending,
                 observed => observed,

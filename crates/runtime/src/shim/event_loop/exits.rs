@@ -124,12 +124,14 @@ impl EventLoop<'_> {
         let layout = CgroupLayout::detect();
         let mut turns = self.pod.running(self.task).turns();
         turns.retain(|_, turn| matches!(turn, StartState::Ended { .. }));
+        let oom_kill = layout.as_ref().ok().and_then(|layout| self.oom_kill(layout));
         let record = ExitRecord {
             turns,
             started: Some(self.pod.started),
             ended: at,
             exit_code: self.exit_code(),
-            message: layout.as_ref().ok().and_then(|layout| self.message(layout)),
+            oom_killed: oom_kill.is_some(),
+            message: oom_kill.or_else(|| self.message()),
         };
         let written = if self.interrupted { Ok(()) } else { record.write(&self.task.paths.exit_file()) };
         if let Ok(layout) = layout {
@@ -175,8 +177,8 @@ impl EventLoop<'_> {
         self.pod.find(&self.task.pod.containers.first()?.name)
     }
 
-    /// Returns the reason for the exit, if the exit code alone does not explain it.
-    fn message(&self, layout: &CgroupLayout) -> Option<String> {
+    /// Describes the kill for lack of memory that ended a container, if there was one.
+    fn oom_kill(&self, layout: &CgroupLayout) -> Option<String> {
         // Read the saved configuration, because the limits may have changed since the start.
         let pod = read_json(&self.task.paths.pod_file()).ok().flatten();
         let asked = pod.as_ref().unwrap_or(&self.task.pod);
@@ -187,14 +189,19 @@ impl EventLoop<'_> {
                 if container.kind == ContainerKind::App { container.killed_externally } else { container.exit_code != Some(0) };
             if fell && layout.oom_kills(&container.cgroup) > 0 {
                 let limit = asked.limits.memory.map_or_else(|| "this server's".to_owned(), |m| format!("its limit of {m}"));
-                return Some(format!("container {} was killed for want of memory: it reached {limit}", container.name));
+                return Some(format!("container {} was killed for lack of memory: it reached {limit}", container.name));
             }
         }
+        None
+    }
+
+    /// Returns any other reason for the exit that the exit code does not explain.
+    fn message(&self) -> Option<String> {
         if let Some(refusal) = &self.start_failure {
             return Some(refusal.message.clone());
         }
         let (name, code) = self.first_exit.as_ref()?;
-        Some(if asked.containers.iter().any(|container| container.init_container && container.name == *name) {
+        Some(if self.task.pod.containers.iter().any(|container| container.init_container && container.name == *name) {
             format!("init container {name} ended with exit code {code}, so the others were not started")
         } else {
             format!("container {name} ended with exit code {code}, so the pod was stopped")

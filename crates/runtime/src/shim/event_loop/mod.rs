@@ -344,7 +344,10 @@ impl<'a> EventLoop<'a> {
         let at = base::env::instant() + grace;
         self.kill_at = Some(self.kill_at.map_or(at, |before| before.min(at)));
         self.stopping = true;
-        self.request_stop(false);
+        // Without a grace period, a program must not begin a shutdown that it cannot finish.
+        if !grace.is_zero() {
+            self.request_stop(false);
+        }
         self.thaw();
     }
 

@@ -118,7 +118,7 @@ impl EventLoop<'_> {
 
     fn open_console(&mut self, client: usize, container: usize, whole: bool) -> Result<ConsoleInfo, String> {
         if self.clients.iter().filter(|client| client.console.is_some()).count() >= CONSOLES_MAX {
-            return Err(format!("{CONSOLES_MAX} are attached to it already: end one of them first"));
+            return Err(format!("{CONSOLES_MAX} clients are attached to the container already: detach one first"));
         }
         let target = &mut self.pod.containers[container];
         if whole {

@@ -181,7 +181,7 @@ impl WorkloadRestore {
             && backup_contents::database(state, name).is_some_and(|db| db.replica.is_some())
         {
             return Err(Error::conflict(format!(
-                "the replica of {name} cannot follow it back in time: remove the replica first"
+                "the replica of {name} cannot be restored to an earlier state: remove the replica first"
             )));
         }
         check::stopped(state, &self.target, &self.deliveries)

@@ -15,12 +15,15 @@ use api::{
     operation::{OperationKind, OperationProgress, OperationResult, OperationView},
 };
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt as _, stream};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
 use operation::{Context, Procedure, Start};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqldump::{Options, Target};
-use tokio::io;
+use tokio::{
+    io::{self, AsyncReadExt as _},
+    task::coop::unconstrained,
+};
 use wire::framing::exec::{self, CommandExit};
 
 /// The maximum number of dumps that are converted at once; further restores wait. Each conversion holds a thread, and one
@@ -134,10 +137,10 @@ impl Restoring {
         let permit = self.0.conversions.clone().acquire_owned().await.map_err(|error| Error::failed(error.to_string()))?;
         let (target, verb) = (self.target(data).await?, if data.options.verify_only { "verify" } else { "restore" });
         let stream = self.0.open_script(&data.instance, &[verb, &data.database, &target.nonce]).await?;
-        let (script, writer) = io::duplex(BUFFER_BYTES);
+        let (mut script, writer) = io::duplex(BUFFER_BYTES);
         let converting = convert::run(counted(ctx.clone(), dump), writer, target, permit);
-        let running = exec::run(stream, script, io::sink());
-        tokio::pin!(converting, running);
+        let mut running = Box::pin(exec::run(stream, &mut script, io::sink()));
+        tokio::pin!(converting);
         let mut notes = None;
         let ended = loop {
             tokio::select! {
@@ -149,7 +152,10 @@ impl Restoring {
         let ended = ended.map_err(|error| if data.options.verify_only { error } else { error.detail(UNKNOWN_END) })?;
         // The instance sees the end of the script before the conversion's result arrives here. A failed conversion truncates the
         // script, and its error says why.
-        if notes.is_none() && (ended.code == 0 || ended.stderr.contains("did not arrive whole")) {
+        drop(running);
+        let is_at_end = matches!(unconstrained(script.read(&mut [0])).now_or_never(), Some(Ok(0)));
+        drop(script);
+        if notes.is_none() && (ended.code == 0 || is_at_end) {
             notes = Some(converting.await?);
         }
         Ok((ended, notes.unwrap_or_default()))

@@ -8,11 +8,10 @@ use super::{
     access::{KAPP_ORIGINAL, LAST_APPLIED},
     delete::own_job,
     errors::api_error,
-    pull::login_in,
+    pull::PullSecrets,
     revisions::REVISION,
-    stored::{ManifestId, set, take},
+    stored::{ManifestId, containers, secret_data, set, take},
 };
-use admit::secret_values::decrypt_secret;
 use api::{
     ClusterState, Error, Name, Result,
     collections::CollectMap as _,
@@ -23,7 +22,7 @@ use api::{
     spec::{ImageRef, JobSpec},
     view::Login,
 };
-use kubeobject::{Kind, Resource, convert, defaults, resource::Origin};
+use kubeobject::{Kind, convert, resource::Origin};
 use plan::workload::follow_tag::effective_template;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -54,13 +53,9 @@ impl Declared {
     pub fn parse(name: &Name, spec: Value) -> Result<Self> {
         let Listed { mut document, digests } =
             api::json::from_value(spec).map_err(|error| Error::usage(format!("the spec is not valid: {error}")))?;
-        let text = |pointer: &str| document.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
-        let resource = Resource::find(text("/apiVersion"), text("/kind"))
-            .filter(|resource| resource.origin == Origin::Stored && resource.kind != Kind::Namespace)
-            .ok_or_else(|| Error::usage("the document needs an apiVersion and a kind that a stack can hold"))?;
-        let id = ManifestId::new(name.project(), resource.kind, text("/metadata/name"))?;
-        if id.record != *name {
-            return Err(Error::usage(format!("the manifest of this document must have the name {}", id.record.local())));
+        let (id, resource) = ManifestId::of_document(name, &document)?;
+        if resource.origin != Origin::Stored {
+            return Err(Error::usage("the document needs a kind that a stack can hold"));
         }
         remove_maintained(&mut document);
         Ok(Self { id, document: convert::to_preferred(resource, document).map_err(api_error)?, digests })
@@ -84,14 +79,9 @@ impl Declared {
         self.id.kind.preferred().is_namespaced || (self.id.project().is_default() && actor.is_admin())
     }
 
-    fn pod(&self) -> &Value {
-        let template = self.id.kind.pod_template().and_then(|pointer| self.document.pointer(pointer));
-        template.map_or(&Value::Null, |template| &template["spec"])
-    }
-
     /// Returns the images that may be pulled, with stored names.
     pub fn images(&self) -> Vec<ImageRef> {
-        let containers = ["initContainers", "containers"].into_iter().filter_map(|key| self.pod()[key].as_array()).flatten();
+        let containers = containers(self.id.pod(&self.document));
         let names = containers.filter(|one| one["imagePullPolicy"] != "Never").filter_map(|one| one["image"].as_str());
         let images = names.map(|name| ImageRef { name: name.to_owned(), digest: self.digests.get(&digest_key(name)).cloned() });
         images.filter_map(|image| image.qualified(ProjectScope::One(self.id.project())).ok()).collect()
@@ -146,12 +136,6 @@ fn is_autoscaled(state: &ClusterState, id: &ManifestId) -> bool {
     own_job(state, id).is_some_and(|job| state.records.get(resource::Kind::Autoscaler, &job).is_some())
 }
 
-/// Returns a Secret's data, unless its key has been abandoned.
-fn secret_data(manifest: &Manifest, keys: &Keys) -> Option<Value> {
-    let part: Value = api::json::from_str(&decrypt_secret(manifest.confidential.as_ref()?, keys).ok()?).ok()?;
-    Some(part["data"].as_object().cloned().unwrap_or_default().into())
-}
-
 /// Returns the spec with which a stack lists a stored manifest. Only with `keys` does it have a Secret's data, a Service's address
 /// and the digests of images.
 pub(crate) fn listed(state: &ClusterState, object: &ObjectRef, keys: Option<&Keys>) -> Option<Value> {
@@ -176,22 +160,9 @@ pub(crate) fn listed(state: &ClusterState, object: &ObjectRef, keys: Option<&Key
     Some(json!({"document": document, "digests": digests}))
 }
 
-/// Returns the credentials for an image from the `imagePullSecrets` of a stack's pods, or of their ServiceAccounts. The stack's own
-/// objects have not been stored yet, and take precedence.
+/// Returns the credentials that the pods of a stack name for an image.
 pub(crate) fn login(state: &ClusterState, keys: &Keys, all: &[&Declared], image: &str) -> Option<Login> {
-    let project = all.first()?.id.project();
-    let own = |kind: Kind, name: &str| all.iter().find(|one| one.id.kind == kind && one.id.name == name).map(|one| &one.document);
-    let stored = |kind: Kind, name: &str| ManifestId::new(project, kind, name).ok()?.manifest(state);
-    let in_secret = |name: &str| {
-        let mut secret = own(Kind::Secret, name).cloned().unwrap_or_else(|| json!({}));
-        defaults::apply(Kind::Secret, &mut secret, None);
-        let data = secret.get("data").cloned().or_else(|| secret_data(stored(Kind::Secret, name)?, keys))?;
-        login_in(&data, local_name(image))
-    };
-    all.iter().filter(|one| one.images().iter().any(|used| used.name == image)).find_map(|user| {
-        let name = user.pod()["serviceAccountName"].as_str().unwrap_or("default");
-        let account = own(Kind::ServiceAccount, name).or_else(|| Some(&*stored(Kind::ServiceAccount, name)?.document));
-        let secrets = user.pod()["imagePullSecrets"].as_array().or_else(|| account?["imagePullSecrets"].as_array())?;
-        secrets.iter().find_map(|secret| in_secret(secret["name"].as_str()?))
-    })
+    let secrets = PullSecrets { state, keys, unstored: all.iter().map(|one| (&one.id, &one.document)).collect() };
+    let mut users = all.iter().filter(|one| one.images().iter().any(|used| used.name == image));
+    users.find_map(|user| secrets.login(user.id.project(), user.id.pod(&user.document), image))
 }

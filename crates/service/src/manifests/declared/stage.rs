@@ -7,16 +7,13 @@ use crate::manifests::{
     revisions::REVISION,
     staging::{Admitted, Staging},
     stored::{set, take},
-    write::{authorise, own_write, rfc3339},
+    write::{authorise, own_write},
 };
 use admit::manifests::is_released;
 use api::{ClusterState, Result, volume::Volume};
-use cluster::{Transaction, clock};
+use cluster::Transaction;
 use kubemap::compile::CompiledJob;
-use kubeobject::{
-    Kind,
-    write::{Change, Write},
-};
+use kubeobject::{Kind, write::Change};
 use serde_json::Value;
 
 /// The annotation by which `kubectl rollout restart` changes a pod template.
@@ -50,9 +47,7 @@ impl Declared {
 
     fn admit<'a>(&self, state: &ClusterState, document: Value, current: Option<&'a Value>) -> Result<Admitted<'a>> {
         let (id, change) = (&self.id, if current.is_some() { Change::Replace(document) } else { Change::Create(document) });
-        let write =
-            Write { namespace: Some(id.snapshot(state).namespace.to_owned()), ..own_write(id.kind.preferred(), id, change) };
-        let document = write.apply(current, &rfc3339(clock::now())).map_err(api_error)?.document;
+        let document = id.written(state, own_write(id.kind.preferred(), id, change), current).map_err(api_error)?.document;
         Admitted::new(state, id, document, current).map_err(api_error)
     }
 

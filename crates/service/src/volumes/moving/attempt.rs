@@ -86,7 +86,7 @@ impl Attempt<'_> {
         let (state, server) = (self.volumes.cluster.state(), &self.data.moving.to);
         let is_missing = |digest: &String| state.reports.get(server).is_none_or(|report| !report.images.contains(digest));
         let templates = self.data.epochs.keys().flat_map(|name| plan::storage::volume::mounting(&state, name));
-        let images: Vec<_> = templates.flat_map(|(_, template)| &template.containers).map(|one| one.image.clone()).collect();
+        let images: Vec<_> = templates.flat_map(|(_, template)| template.images()).cloned().collect();
         for image in images {
             let Some(digest) = image.digest.filter(is_missing) else { continue };
             let copy = ImageCopy { image: image.name, digest, server: server.clone() };
@@ -129,7 +129,7 @@ impl Attempt<'_> {
     /// Shows the progress with the operation and with each volume.
     fn show(&self, progress: TransferProgress) {
         let message = format!("round {}", progress.round);
-        self.ctx.progress(OperationProgress { message, done: Some(progress.done), total: Some(progress.total) });
+        self.ctx.progress(OperationProgress { message, done: Some(progress.done), total: Some(progress.total), blocked: false });
         self.set_volume_progress(Some(progress));
     }
 

@@ -69,7 +69,7 @@ fn open(host: &Handle<RoleHost>) -> Result<Opened> {
     };
     let (own, next) = (Handle::new(Rc::downgrade(&host)), host.next_authority.borrow().clone());
     let options = control::Options {
-        has_console: false,
+        has_console: host.has_console.get(),
         server: host.settings.name.clone(),
         identity: Identity::clone(&host.settings.identity.current()),
         authority: AuthorityKeys { issuer: host.authority().ok_or_else(not_a_manager)?, next },

@@ -69,6 +69,8 @@ pub struct RoleHost {
     pub etcd_version: Cell<&'static str>,
     /// Whether conversions between the embedded store and etcd fail.
     pub fails_conversion: Cell<bool>,
+    /// Whether the manager serves the web console from its next start.
+    pub has_console: Cell<bool>,
 }
 
 fn failed(error: impl ToString) -> Error {
@@ -91,6 +93,7 @@ impl RoleHost {
             followed: Cell::new(followed),
             etcd_version: Cell::new(etcd::VERSION),
             fails_conversion: Cell::new(false),
+            has_console: Cell::new(false),
         })
     }
 

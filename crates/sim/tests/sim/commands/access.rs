@@ -24,7 +24,7 @@ fn wrong_links_save_nothing() {
         assert_fails(add(ok(lab, "token create").text()), 2, "that is not a link");
         assert_fails(add(head), 2, "the link is damaged");
         assert_fails(add(&format!("{head}/{}", "0".repeat(64))), 8, "does not belong to the cluster");
-        assert_fails(add(&link.replace("roost_", "roost_0")), 5, "no API token of this cluster");
+        assert_fails(add(&link.replace("roost_", "roost_0")), 5, "not an API token of this cluster");
         assert_eq!(lab.laptop("context list -q").run().assert_code(0).text(), "local");
         assert_eq!(find_token(lab, "").api.unwrap().last_used, None);
         assert_fails(lab.laptop("--context absent ls").run(), 3, "no context absent");

@@ -1,14 +1,14 @@
 //! Tests `roost compose` on a simulated cluster.
 
-use super::harness::{Lab, Output, TIMEOUT, TestCommand, eventually, ok, with_tiny, words};
+use super::harness::{Lab, Output, TIMEOUT, TestCommand, advance, eventually, fails, ok, with_tiny, words};
 use api::{InstanceId, view::ContainerView};
 use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt as _, time::Duration};
 
 /// The simulated time that a change of a stack may take.
-const CHANGE: Duration = Duration::from_secs(300);
+pub(super) const CHANGE: Duration = Duration::from_secs(300);
 
 /// Writes a file of the project `shop`.
-fn write(lab: &Lab, path: &str, text: &str) {
+pub(super) fn write(lab: &Lab, path: &str, text: &str) {
     let file = lab.files().join("shop").join(path);
     fs::create_dir_all(file.parent().unwrap()).unwrap();
     fs::write(&file, text).unwrap();
@@ -17,18 +17,18 @@ fn write(lab: &Lab, path: &str, text: &str) {
 }
 
 /// Writes the project's file. Each service has the image `tiny` and the given settings.
-fn project(lab: &Lab, services: &[(&str, &str)], rest: &str) {
+pub(super) fn project(lab: &Lab, services: &[(&str, &str)], rest: &str) {
     let lines = services.iter().map(|(name, settings)| format!("  {name}: {{image: tiny, command: sleep 600, {settings}}}\n"));
     write(lab, "compose.yaml", &format!("services:\n{}{rest}\n", lines.collect::<Vec<_>>().concat()));
 }
 
-fn command(lab: &Lab, line: &str) -> TestCommand {
+pub(super) fn command(lab: &Lab, line: &str) -> TestCommand {
     let file = lab.files().join("shop/compose.yaml");
     lab.command(&[&["compose", "-f", file.to_str().unwrap()], &words(line)[..]].concat())
 }
 
 #[track_caller]
-fn compose(lab: &Lab, line: &str, code: i32) -> Output {
+pub(super) fn compose(lab: &Lab, line: &str, code: i32) -> Output {
     command(lab, line).start().wait(CHANGE).assert_code(code)
 }
 
@@ -103,23 +103,24 @@ fn services_that_share_data_run_together_and_find_it_after_down() {
         ok(lab, "server drain s1");
         let first = compose(lab, "up -d", 0);
         ok(lab, "server undrain s1");
-        assert!(first.stderr.contains("\"./two\" is written to, so it becomes the volume shop_dir_two"), "{first}");
+        assert!(first.stderr.contains("\"./two\" is copied once to the volume shop_dir_two"), "{first}");
         let servers = || ["a", "b", "c", "d", "e"].map(|name| lab.container(&format!("shop-{name}/1")).server.unwrap());
         let before = servers();
         assert!(before[0] == before[1] && before[1] == before[2] && before[3] == before[4], "{before:?}");
+        lab.write("shop-a/1", "/one/file", "deleted");
         lab.write("shop-b/1", "/two/file", "kept");
         compose(lab, "down", 0);
         compose(lab, "up -d", 0);
         assert_eq!((servers(), lab.read("shop-c/1", "/two/file").as_deref()), (before, Some("kept")));
 
         compose(lab, "down", 0);
-        assert_eq!(compose(lab, "down -v --dry-run", 2).stdout.lines().count(), 3);
+        assert_eq!(compose(lab, "down -v --dry-run", 2).stdout.lines().count(), 2);
         compose(lab, "down -v", 0);
-        assert_eq!(ok(lab, "volume list -q").text(), "");
+        assert_eq!(ok(lab, "volume list -q").text(), "shop_dir_two");
         compose(lab, "up -d", 0);
-        assert_eq!(lab.read("shop-c/1", "/two/file"), None);
+        assert_eq!((lab.read("shop-c/1", "/one/file"), lab.read("shop-c/1", "/two/file").as_deref()), (None, Some("kept")));
         compose(lab, "down -v", 0);
-        assert_eq!(ok(lab, "volume list -q").text(), "");
+        assert_eq!(ok(lab, "volume list -q").text(), "shop_dir_two");
     });
 }
 
@@ -179,7 +180,8 @@ fn a_project_is_managed_by_its_name_without_its_file() {
         let missing = lab.fails(&words("compose -p shop logs mx_web"), 3);
         assert!(missing.stderr.contains("did you mean my_web"), "{missing}");
 
-        assert_eq!(affected(lab, || drop(ok(lab, "compose -p shop restart db"))), ["shop-db/1"]);
+        assert_eq!(affected(lab, || drop(ok(lab, "compose -p shop restart db"))), [""; 0]);
+        assert_eq!(["shop-db/1", "shop-my-web/1"].map(|name| lab.container(name).restarts), [1, 0]);
         ok(lab, "compose -p shop stop my_web");
         assert_eq!(ok(lab, "compose -p shop ps -q").text(), "shop-db/1");
         lab.fails(&words("compose -p shop exec my_web ls -l"), 3);
@@ -192,14 +194,14 @@ fn a_project_is_managed_by_its_name_without_its_file() {
 }
 
 /// Waits for a running instance whose name starts with `prefix`.
-fn running(lab: &Lab, prefix: &str) -> ContainerView {
+pub(super) fn running(lab: &Lab, prefix: &str) -> ContainerView {
     let find =
         || lab.containers().into_iter().find(|one| one.name.starts_with(prefix) && one.pid.is_some() && one.exit_code.is_none());
     eventually(TIMEOUT, prefix, || find().is_some());
     find().unwrap()
 }
 
-fn end(lab: &Lab, instance: &ContainerView, code: i32) {
+pub(super) fn end(lab: &Lab, instance: &ContainerView, code: i32) {
     lab.server(instance.server.as_ref().unwrap().as_str()).fakes.runtime.simulate_exit(instance.id.unwrap(), Some(code));
 }
 
@@ -213,16 +215,20 @@ fn one_shot_services_complete_and_run_returns_its_exit_code() {
         assert!(lab.job("shop-web").instances.is_empty());
         end(lab, &running(lab, "shop-migrate/"), 0);
         up.wait(CHANGE).assert_code(0);
-        assert_eq!(affected(lab, || drop(compose(lab, "up -d", 0))), [""; 0]);
+        let repeat = |line: &str| {
+            let again = command(lab, line).start();
+            ["shop-seed/", "shop-migrate/"].iter().for_each(|name| end(lab, &running(lab, name), 0));
+            again.wait(CHANGE).assert_code(0);
+        };
+        assert_eq!(affected(lab, || repeat("up -d")), ["shop-migrate/1"]);
         assert_eq!((lab.job("shop-seed").completed, compose(lab, "ps --services", 0).text()), (1, "web"));
 
-        let run = command(lab, "run --rm -e A=1 tool echo -n hello").start();
+        let run = command(lab, "run -T --interactive=false -e A=1 tool echo -n hello").start();
         let instance = running(lab, "shop-tool-");
-        lab.print(&instance.name, "hello");
         end(lab, &instance, 5);
-        assert_eq!(run.wait(CHANGE).assert_code(5).stdout, "hello\n");
-        compose(lab, "start", 0);
-        assert!(lab.job("shop-tool").spec.stopped);
+        run.wait(CHANGE).assert_code(5);
+        repeat("start");
+        assert!(!ok(lab, "job list -q").stdout.contains("shop-tool"));
     });
 }
 
@@ -255,7 +261,7 @@ fn no_deps_does_not_wait_for_a_stopped_dependency() {
 #[test]
 fn a_secret_that_breaks_its_service_is_rolled_back() {
     with_tiny(1, |lab| {
-        project(lab, &[("db", "secrets: [password]")], "secrets: {password: {file: pw}}");
+        project(lab, &[("db", "secrets: [password], restart: always")], "secrets: {password: {file: pw}}");
         write(lab, "pw", "right");
         compose(lab, "up -d", 0);
         write(lab, "pw", "wrong");
@@ -297,18 +303,43 @@ x-roost:
 }
 
 #[test]
+fn an_undo_does_not_replace_a_deleted_external_volume_with_an_empty_one() {
+    with_tiny(1, |lab| {
+        lab.ok(&["volume", "add", "data", "--server", "s1"]);
+        for (settings, rest) in [("volumes: ['data:/d']", "volumes: {data: {external: true}}"), ("init: true", "")] {
+            project(lab, &[("web", settings)], rest);
+            compose(lab, "up -d", 0);
+        }
+
+        advance(TIMEOUT);
+        lab.ok(&["volume", "delete", "data"]);
+        fails(lab, "stack undo shop", 3, "the external volume data does not exist");
+        lab.ok(&["volume", "add", "data", "--server", "s1"]);
+        ok(lab, "stack undo shop");
+    });
+}
+
+#[test]
 fn what_cannot_be_done_is_refused_and_changes_nothing() {
     with_tiny(1, |lab| {
         for (settings, rest, line, code, message) in [
             ("pre_stop: [{command: x}], isolation: hyperv", "", "up -d", 1, "2 settings of the project are refused"),
             ("volumes: ['data:/d']", "volumes: {data: {external: true}}", "up -d", 3, "the external volume data does not exist"),
+            (
+                "volumes: ['aa:/a', 'bb:/b'], networks: [lan]",
+                "volumes: {aa: {external: true}, bb: {external: true}}\nnetworks: {lan: {external: true}}",
+                "up -d",
+                3,
+                "the external volume bb is missing too",
+            ),
+            ("networks: {lan: {ipv4_address: 192.168.4.20}}", "networks: {lan: {external: true}}", "up -d", 3, "a fixed address"),
             ("secrets: [key]", "secrets: {key: {external: true}}", "up -d", 3, "compose.yaml:2:3"),
             ("ports: ['7443:1']", "", "up -d", 4, "compose.yaml:2:3"),
             ("build: missing", "", "build", 3, "compose.yaml:2:"),
             ("init: true", "", "up -d wbe", 3, "there is no service wbe"),
             ("init: true", "", "up -d --scale db=2", 3, "--scale names db"),
-            ("init: true", "", "up --exit-code-from web", 2, "--exit-code-from is not supported"),
-            ("init: true", "", "run -p 80:80 web", 2, "publishing ports is not supported"),
+            ("init: true", "", "up --exit-code-from db", 3, "db is not among the services"),
+            ("init: true", "", "run -p 80:http web", 1, "--publish:1"),
             ("init: true", "", "restart", 3, "has no services in this cluster"),
         ] {
             project(lab, &[("web", settings)], rest);

@@ -21,10 +21,10 @@ fn every_list_is_json_with_the_fields_of_the_contract() {
     populated_lab(|lab| {
         lab.ok(&["token", "create"]);
         lab.print("one", "served");
-        let container = "address checked created digest exit_code health id image job kind labels limits limits_in_force message metadata name phase pid publish restarts revision server slot started state wanted";
+        let container = "address checked created diagnosis digest exit_code health id image job kind labels limits limits_in_force message metadata name phase pid publish restarts revision server slot started state wanted";
         let table = [
             ("ls", format!("{container} cpu_seconds memory")),
-            ("listjobs", "completed count created deleting healthy history instances metadata name placement revision rollout running template update waiting".to_owned()),
+            ("listjobs", "completed count created deleting diagnosis healthy history instances metadata name placement revision rollout running template update waiting".to_owned()),
             ("image list", "config created digest metadata name size".to_owned()),
             (
                 "server list",

@@ -5,9 +5,9 @@ use api::image::ImageRecord;
 use sim::stand_ins::database::{Engine, Instance};
 use std::time::Duration;
 
-const ADD: &str = "db add mysql s1 ann shop -n db -p secret --image mariadb";
+pub const ADD: &str = "db add mysql s1 ann shop -n db -p secret --image mariadb";
 
-fn with_image(servers: u8, body: impl FnOnce(&Lab) + Send + 'static) {
+pub fn with_image(servers: u8, body: impl FnOnce(&Lab) + Send + 'static) {
     up(servers, |lab| {
         lab.import("mariadb");
         let images: Vec<ImageRecord> = super::harness::block_on(lab.cluster.root.get(api::path::IMAGES)).unwrap();

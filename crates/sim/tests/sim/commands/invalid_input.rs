@@ -63,14 +63,14 @@ fn containers() {
         assert_snapshot!(rejected(lab, "run -d c1 tiny --memory 12X", 2), @r#"error: --memory: "12X" is not a size: write a number and K, M, G or T, as in 512M"#);
         assert_snapshot!(rejected(lab, "run -d c1 tiny --memory 1K", 2), @"error: memory 1K of container main is too small: at least 4M");
         assert_snapshot!(rejected(lab, "run -d c1 tiny --cpu x", 2), @r#"error: --cpu: "x" is not a number of cores: write cores, as in 0.5 or 2"#);
-        assert_snapshot!(rejected(lab, "run -d c1 tiny --pids 0", 2), @"error: container main may have 0 processes: at least 1");
+        assert_snapshot!(rejected(lab, "run -d c1 tiny --pids 0", 2), @"error: the process limit of container main is 0: use at least 1");
         assert_snapshot!(rejected(lab, "run -d c1 tiny --network other", 3), @r"
         error: no network other
-          make it first: roost network --help
+          create it first: roost network --help
         ");
         assert_snapshot!(rejected(lab, "run -d c1 tiny --ip 10.9.9.9 --server s1", 2), @"error: address 10.9.9.9 is outside the subnet: use one of 10.0.1.0/24 on s1");
         assert_snapshot!(rejected(lab, "run -d c1 tiny --ip 10.9.9.9", 2), @"error: address 10.9.9.9 is outside the subnet: use one of 10.0.1.0/24 on s1, 10.0.2.0/24 on s2");
-        assert_snapshot!(rejected(lab, "run -d c1 tiny --ip 10.0.1.1 --server s1", 2), @"error: address 10.0.1.1 is the network's own: use another of 10.0.1.0/24");
+        assert_snapshot!(rejected(lab, "run -d c1 tiny --ip 10.0.1.1 --server s1", 2), @"error: address 10.0.1.1 is reserved by the network: use another address in 10.0.1.0/24");
         assert_snapshot!(rejected(lab, "run -d c1 tiny --ip 10.0.1.2 --server s1", 4), @"error: address 10.0.1.2 is taken by web");
         assert_snapshot!(rejected(lab, "run -d c1 tiny --server s4", 3), @"error: no server s4 (did you mean s1, s2?)");
         assert_snapshot!(rejected(lab, "run -d c1 tiny -p 80.", 2), @r#"error: --publish: "80." is not a port: leave out the full stop, as in 80"#);
@@ -78,7 +78,7 @@ fn containers() {
         assert_snapshot!(rejected(lab, "run -d c1 tiny -v x:y", 2), @r#"error: --volume: "x:y" is not a mount: the path in the container begins with /, as in data:/data"#);
         assert_snapshot!(rejected(lab, "kill -s SIGNO c1", 2), @r#"error: --signal: "SIGNO" is not a signal: use a name, as in SIGTERM, or 1 to 64"#);
         assert_snapshot!(rejected(lab, "run -d c1 tiny --health-http x", 2), @r#"error: "x" is not an HTTP check: write a port and a path, as in 80/health"#);
-        assert_snapshot!(rejected(lab, "run -d gateway tiny", 2), @"error: gateway means something else on a network: choose another name");
+        assert_snapshot!(rejected(lab, "run -d gateway tiny", 2), @"error: gateway is a reserved host name: choose another name");
         assert_snapshot!(rejected(lab, "rename web s2", 4), @"error: there is a server s2: choose another name");
         assert_snapshot!(rejected(lab, "run --rm --restart always c1 tiny", 2), @"error: a container that always restarts is never removed: leave out --rm or --restart always");
         assert_snapshot!(rejected(lab, "run -d c1 tiny -v /srv:/data -v /tmp:/data/", 2), @"error: /data of container main is mounted twice: leave one out");
@@ -120,7 +120,7 @@ fn containers() {
         ");
         assert_snapshot!(rejected(lab, "cp /nothing /tmp", 2), @"error: neither side is in a container: write container:/path for one of them");
         assert_snapshot!(rejected(lab, "show nobody", 3), @r"
-        error: nothing here is named nobody
+        error: no object is named nobody
           see: roost ls
         ");
         assert_snapshot!(rejected(lab, "why nobody", 3), @r"
@@ -158,7 +158,7 @@ fn jobs() {
         ");
         assert_snapshot!(rejected(lab, "addjob tiny -1", 2), @"error: -1 is not a number of instances: use 0 to 100000");
         assert_snapshot!(rejected(lab, "addjob tiny 1000000", 2), @"error: 1000000 is not a number of instances: use 0 to 100000");
-        assert_snapshot!(rejected(lab, "addjob tiny x", 2), @r#"error: "x" is no value of COUNT: write a whole number"#);
+        assert_snapshot!(rejected(lab, "addjob tiny x", 2), @r#"error: "x" is not a valid value for COUNT: write a whole number"#);
         assert_snapshot!(rejected(lab, "addjob tiny 3 --name front", 4), @r"
         error: there is a job front already
           see: roost job show front
@@ -191,7 +191,7 @@ fn jobs() {
         assert_snapshot!(rejected(lab, "rollbackjob front", 3), @"error: job front has no earlier revision to go back to");
         assert_snapshot!(rejected(lab, "rollbackjob front 7", 3), @r"
         error: job front has no revision 7
-          it has had no other
+          the job has no earlier revisions
         ");
         assert_snapshot!(rejected(lab, "deljob nojob", 3), @r"
         error: no job nojob
@@ -207,7 +207,7 @@ fn jobs() {
           see: roost why front/7
         ");
         assert_snapshot!(rejected(lab, "exec front -- /bin/true", 2), @r"
-        error: front has 2 instances: say which
+        error: front has 2 instances: name one of them
           one of front/1, front/2
         ");
     });
@@ -240,7 +240,7 @@ fn unknown_commands_flags_and_values() {
         assert_snapshot!(rejected(lab, "adjob web 3", 2), @"error: there is no command adjob (did you mean addjob?)");
         assert_snapshot!(rejected(lab, "job lst", 2), @"error: there is no command lst (did you mean list?)");
         assert_snapshot!(rejected(lab, "run -d c1 tiny --memry 4M", 2), @"error: there is no flag --memry (did you mean --memory?)");
-        assert_snapshot!(rejected(lab, "ls -o xml", 2), @r#"error: "xml" is no value of --output: use one of table, wide, json, yaml, name, csv"#);
+        assert_snapshot!(rejected(lab, "ls -o xml", 2), @r#"error: "xml" is not a valid value for --output: use one of table, wide, json, yaml, name, csv"#);
         assert_snapshot!(rejected(lab, "ls --filter nope=1", 2), @"error: no column nope: use one of name, kind, image, server, address, state, health, cpu, memory, up, ports, pid, restarts, exit, revision, id, message");
         assert_snapshot!(rejected(lab, "ls --filter nope", 2), @r#"error: --filter: "nope" is not of the form key=value"#);
         assert_snapshot!(rejected(lab, "ls --sort nope", 2), @"error: no column nope: use one of name, kind, image, server, address, state, health, cpu, memory, up, ports, pid, restarts, exit, revision, id, message");
@@ -249,7 +249,7 @@ fn unknown_commands_flags_and_values() {
           see: roost job add --help
         ");
         assert_snapshot!(rejected(lab, "image import a b c", 2), @r#"
-        error: "c" is one word too many
+        error: "c" is an unexpected argument
           see: roost image import --help
         "#);
     });

@@ -12,7 +12,7 @@ use http::Method;
 use serde_json::{Value, json};
 use sim::stand_ins::database::Engine;
 
-const APP_FILE: &str = r#"
+pub const APP_FILE: &str = r#"
 title = "Demo"
 summary = "An app for tests"
 category = "Admin tools"
@@ -93,7 +93,10 @@ fn create(lab: &Lab, kind: ObjectKind) -> String {
         ObjectKind::Token => drop(ok(lab, "token create --role read")),
         ObjectKind::Project => drop(ok(lab, "project add one")),
         ObjectKind::User => drop(ok(lab, "user add one")),
-        ObjectKind::Site => unreachable!("a site has no metadata"),
+        ObjectKind::Site => {
+            send(lab, Method::PUT, "/v1/webservers/edge", resource_spec(lab, Kind::Webserver));
+            ok(lab, "site add one.example 192.0.2.9:80");
+        }
         ObjectKind::Operation => {
             let started = send(lab, Method::POST, api::prune::PATH, json!({"images": "unnamed"}));
             lab.ok(&["operation", "wait", started["operation"].as_str().unwrap()]);
@@ -115,12 +118,12 @@ fn create(lab: &Lab, kind: ObjectKind) -> String {
 fn commands(kind: ObjectKind) -> (Option<String>, Option<String>) {
     let (show, delete) = (Some(format!("{kind} show")), Some(format!("{kind} delete")));
     match kind {
-        ObjectKind::Cluster | ObjectKind::Site => (None, None),
+        ObjectKind::Cluster => (None, None),
         ObjectKind::Server => (show, Some("server delete --force --no-uninstall".to_owned())),
         ObjectKind::Container => (Some("show".to_owned()), Some("rm".to_owned())),
         ObjectKind::App => (Some("apps got".to_owned()), Some("apps delete".to_owned())),
         ObjectKind::Token => (None, Some("token revoke".to_owned())),
-        ObjectKind::Project => (show, delete),
+        ObjectKind::Project | ObjectKind::Site => (show, delete),
         ObjectKind::User => (None, delete),
         ObjectKind::Operation => (show, None),
         ObjectKind::Job | ObjectKind::Image | ObjectKind::Volume | ObjectKind::Stack | ObjectKind::Other(_) => (show, delete),
@@ -172,7 +175,8 @@ fn check_kind(lab: &Lab, kind: ObjectKind) {
     }
     ok(lab, &format!("{delete} {name}"));
     lab.fails(&["object", "show", kind.as_str(), &name], 3);
-    eventually(TIMEOUT, "its containers are gone", || kind == Kind::Autoscaler.into() || lab.containers().is_empty());
+    let has_no_containers = matches!(kind, ObjectKind::Site | ObjectKind::Other(Kind::Autoscaler));
+    eventually(TIMEOUT, "its containers are gone", || has_no_containers || lab.containers().is_empty());
     let again = create(lab, kind);
     assert!(again == name || kind == ObjectKind::Token, "only a token's name is random");
     assert!(list(lab, kind, "team").is_empty(), "the new object has the labels of the old one");

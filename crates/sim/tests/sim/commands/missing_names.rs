@@ -41,7 +41,7 @@ const MISSING: &str = "
     rebalance nope; drill nope
     endpoint show nope; endpoint delete nope
     lb show nope; lb set nope mode source; lb backends add nope c:80; lb backends delete nope c:80; lb delete nope
-    lb list -f server=nope; lb add haproxy nope
+    lb list -f server=nope; lb add haproxy nope; lb add l4 nope; db add mysql s1 u d --replica nope
     network set nope --mtu 1400; network set net --servers nope; network add n2 --servers nope
     network add n3 --type bgp --reflectors nope; network show nope; network delete nope; network join nope c
     network join net nope; network leave nope c; network leave net nope; network leave net c; network check nope c
@@ -57,7 +57,7 @@ const MISSING: &str = "
     webhook set nope --event job; webhook show nope; webhook test nope; webhook delete nope
     webserver show nope; webserver delete nope; webserver add nope
     ip set nope 10.0.1.98; ip set c 10.0.1.98 --network nope
-    site add nope a.test c:80; site list nope; site delete nope a.test
+    site add nope a.test c:80; site list nope; site show a.test; site delete nope a.test
     service add nope s 80; service list nope; service list nope:c; service list j/9; service delete nope; service delete c
     service delete j; service delete c nope; service list -f server=nope
     check add nope k tcp 80; check list nope; check delete nope k; check delete c nope

@@ -1,11 +1,18 @@
 //! Tests of the real command line on the simulated cluster: its output, its refusals, and what the manager decides over time.
 
 mod access;
+mod apps;
 mod compose;
+mod compose_addresses;
+mod compose_commands;
+mod compose_directories;
+mod compose_lifecycle;
+mod compose_removal;
 mod containers;
 mod contract;
 mod data_conflicts;
 mod databases;
+mod diagnosis;
 mod first_commands;
 pub mod harness;
 mod invalid_input;
@@ -13,7 +20,7 @@ mod job_logs;
 mod jobs;
 mod large_jobs;
 mod managers;
-mod metadata;
+pub mod metadata;
 mod missing_names;
 mod networks;
 mod objects;
@@ -22,6 +29,7 @@ mod reconnects;
 mod scaling;
 mod servers;
 mod services;
+mod sites;
 mod stacks;
 mod start_order;
 mod swarm;

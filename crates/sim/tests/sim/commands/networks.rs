@@ -45,7 +45,7 @@ fn invalid_virtual_addresses_are_rejected() {
         ok(lab, "addjob tiny 1 --name web --vip 10.0.0.9 --vip-port 80:8080 -- /bin/sleep 600");
         let sleep = ["--", "/bin/sleep", "600"];
         for (words, code, why) in [
-            (&["--vip", "10.0.0.9", "--vip-port", "80"][..], 4, "is another job's"),
+            (&["--vip", "10.0.0.9", "--vip-port", "80"][..], 4, "is taken by another job"),
             (&["--vip", "10.0.1.9", "--vip-port", "80"], 2, "is outside of 10.0.0.0/24"),
             (&["--vip", "auto"], 2, "needs a port"),
             (&["--vip", "auto", "--vip-port", "80", "--vip-weight", "s1=0"], 2, "use 1 to 100"),

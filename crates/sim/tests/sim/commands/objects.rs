@@ -278,6 +278,24 @@ fn a_dry_run_of_apply_finds_port_conflicts_and_reserves_no_port() {
 }
 
 #[test]
+fn apply_orders_its_objects_owns_none_and_replaces_no_workload() {
+    with_tiny(1, |lab| {
+        let main = json!({"name": "main", "image": {"name": "tiny"}});
+        let template = json!({"containers": [main], "attachments": [{"network": "back"}], "after": [{"name": "first"}]});
+        let job = json!({"kind": "job", "name": "web", "spec": {"base": "tiny", "count": 1, "template": template}});
+        let network = |labels: Value| json!({"kind": "network", "name": "back", "spec": {}, "labels": labels});
+        apply(lab, &[job.clone(), publisher("first", 8080), network(json!({"a": "1"}))], false).unwrap();
+        for workload in [job, publisher("first", 8081)] {
+            assert_eq!(apply(lab, &[network(json!({"c": "3"})), workload], false).unwrap_err().kind, Kind::Conflict);
+        }
+        apply(lab, &[network(json!({"b": "2"}))], false).unwrap();
+        let back = metadata(lab, "network back");
+        assert_eq!((json!(back.labels), back.owner), (json!({"a": "1", "b": "2"}), None));
+        eventually(TIMEOUT, "both workloads run", || lab.pods("s1").len() == 2);
+    });
+}
+
+#[test]
 fn a_prune_keeps_a_volume_without_a_record_that_was_created_again() {
     with_tiny(2, |lab| {
         let create_by_mount = |server: &str, volume: &str| {

@@ -64,9 +64,6 @@ fn a_dependency_cycle_is_rejected() {
         run("three", &["--after", "two"]).assert_code(0);
         lab.ok(&["rm", "-f", "one"]);
         let out = run("one", &["--after", "three"]).assert_code(2);
-        assert!(
-            out.stderr.contains("each of these would come after the next, and none would begin: one, three, two, one"),
-            "{out}"
-        );
+        assert!(out.stderr.contains("the start order has a cycle, so none of these could start: one, three, two, one"), "{out}");
     });
 }

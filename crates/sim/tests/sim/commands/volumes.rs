@@ -48,7 +48,7 @@ fn a_job_with_a_volume_waits_for_its_server_and_has_its_data_again() {
         lab.ok(&["upgradejob", "db", "-e", "A=1", "--monitor", "1s"]);
         assert!(is_kept());
         let out = lab.fails(&["job", "start-empty", "db/1"], 4);
-        assert!(out.stderr.contains("nothing has to be given up"), "{out}");
+        assert!(out.stderr.contains("the instance can start with its data"), "{out}");
         lab.server(&home).power_off();
         eventually(TIMEOUT, "it is lost", || lab.roost(&["why", "db/1"]).stdout.contains("is waiting for"));
         lab.ok(&["job", "start-empty", "db/1"]);

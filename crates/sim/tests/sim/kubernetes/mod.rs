@@ -1,5 +1,6 @@
 //! Tests of the Kubernetes adapter.
 
 mod access;
+mod quotas;
 mod rest;
 mod stacks;

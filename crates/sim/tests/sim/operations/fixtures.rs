@@ -26,6 +26,16 @@ pub async fn converge(cluster: &Cluster) {
     cluster.wait_until(is_at_rest).await.unwrap();
 }
 
+/// Like [`converge`], for a cluster with only managed services, whose containers are not stored.
+pub async fn converge_services(cluster: &Cluster) {
+    let is_at_rest = async || {
+        let all: Vec<Value> = cluster.root.get(path::CONTAINERS).await?;
+        let are_running = all.iter().all(|one| one["state"] == "running");
+        require(are_running && all.len() == running_pods(cluster).len(), "exactly the listed containers run")
+    };
+    cluster.wait_until(is_at_rest).await.unwrap();
+}
+
 /// Turns a condition into a result for [`Cluster::wait_until`].
 pub fn require(holds: bool, condition: &str) -> Result<()> {
     if holds { Ok(()) } else { Err(Error::failed(format!("it is not true that {condition}"))) }

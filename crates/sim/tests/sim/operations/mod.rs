@@ -2,8 +2,11 @@
 
 mod app_install;
 pub mod fixtures;
+mod images;
 pub mod kill_points;
 mod launch;
+mod provision;
+mod proxy_move;
 mod prune;
 mod rebalance;
 mod rollout;

@@ -2,7 +2,7 @@
 
 use super::{
     objects::{SPECS, fill, name_in},
-    situations::{alice, with_shop},
+    situations::{alice, assert_refused, root, with_shop},
 };
 use crate::{
     commands::harness::{TIMEOUT, advance, block_on, eventually, fails, ok, run_with_stdin, with_tiny, words},
@@ -73,7 +73,7 @@ fn the_creation_and_deletion_of_each_resource_is_recorded_once() {
             let route = format!("/v1/{collection}/{}", name_in(collection));
             block_on(blog.send::<_, Value>(Method::DELETE, &route, &())).unwrap();
             let mut own = block_on(records(&lab.cluster.root, "project=blog"));
-            own.retain(|record| record.path == route && record.result == AuditResult::Committed);
+            own.retain(|record| record.path == route && record.result == AuditResult::Committed && record.operation.is_none());
             assert_eq!(own.iter().map(|record| record.method.as_str()).collect::<Vec<_>>(), ["PUT", "DELETE"], "{route}");
             let object = match *collection {
                 "stacks" => "operation ".to_owned(),
@@ -230,5 +230,113 @@ fn failed_sign_ins_are_slowed_while_valid_tokens_keep_working() {
         let own = records(&cluster.root, &format!("user=token:{id}")).await;
         assert_eq!((own.len(), own[0].status, own[0].verb.as_str()), (1, Some(403), "audit"));
         assert!(own[0].address.is_some() && own[0].address == refusals[0].address);
+    });
+}
+
+#[test]
+fn an_entry_says_what_changed_and_whether_it_was_real() {
+    with_shop("--instances 4", |lab| {
+        let file = lab.files().join("site.yaml");
+        std::fs::write(&file, "stack: site\nconfigs: {page: {text: hunter2}}").unwrap();
+        let (plan, apply) = (format!("plan -f {}", file.display()), format!("apply -f {}", file.display()));
+        ok(lab, "user grant alice owner --project shop");
+        alice(lab, "image tag tiny next").assert_code(0);
+        for (line, outcome, detail) in [
+            ("job add tiny 1 --name web --dry-run -- /bin/sleep 600", "dry run", "create job web"),
+            ("job add tiny 1 --name web -- /bin/sleep 600", "committed", "create job web"),
+            ("job add tiny 9 --name big -- /bin/sleep 600", "failed", "job big"),
+            ("job scale web 2 --dry-run", "dry run", "change job web [count: 1 -> 2]"),
+            ("job scale web 2", "committed", "change job web [count: 1 -> 2]"),
+            ("job scale web 2", "accepted", "job web"),
+            ("job upgrade web -e image.name=hunter2 --monitor 1s", "committed", "env.image.name"),
+            ("job upgrade web --image next --monitor 1s", "committed", "image.name: tiny -> next"),
+            ("job delete web --dry-run", "dry run", "delete job web"),
+            ("user grant group:dev viewer", "committed", "roles.shop: none -> viewer"),
+            (&plan, "dry run", "create config page"),
+            (&apply, "committed", "create config page"),
+            (&apply, "accepted", "stack site"),
+            ("stack delete site", "committed", "delete config page"),
+        ] {
+            advance(SECOND);
+            let seen = block_on(records(&lab.cluster.root, "user=alice&project=shop")).len();
+            let out = alice(lab, line);
+            let new = block_on(records(&lab.cluster.root, "user=alice&project=shop")).split_off(seen);
+            let is_expected = |record: &AuditRecord| record.outcome() == outcome && record.details().concat().contains(detail);
+            assert!(new.iter().any(is_expected), "{line}: {new:#?}\n{out}");
+        }
+        let log = ok(lab, "audit -o json").stdout;
+        assert!(!log.contains("hunter2") && !log.contains("/bin/sleep"), "{log}");
+        ok(lab, "audit verify");
+    });
+}
+
+#[test]
+fn only_a_dry_run_that_takes_effect_is_recorded_as_one() {
+    sim::test(1, async |cluster| {
+        let (route, map) =
+            ("/api/v1/namespaces/default/configmaps", json!({"metadata": {"name": "a"}, "data": {"k": "hunter2"}}));
+        for (method, target, body, dry_run) in [
+            (Method::POST, format!("{route}?dryRun=All"), map.clone(), true),
+            (Method::POST, route.to_owned(), map, false),
+            (Method::DELETE, format!("{route}/a"), json!({"dryRun": ["All"]}), true),
+            (Method::GET, format!("{route}/a?dry_run=true&dryRun=All"), Value::Null, false),
+            (Method::PUT, "/v1/configs/b?dryRun=All".to_owned(), json!({"text": "hunter2"}), false),
+        ] {
+            cluster.advance(SECOND).await;
+            cluster.send(method.clone(), &target, body).await.unwrap();
+            let last = records(&cluster.root, "tail=1").await.remove(0);
+            assert!(last.method == method.as_str() && last.dry_run == dry_run && !last.objects.is_empty(), "{target}: {last:?}");
+            assert!(!format!("{last:?}").contains("hunter2"), "{last:?}");
+        }
+    });
+}
+
+#[test]
+fn an_owner_reads_only_the_entries_of_their_project() {
+    with_shop("", |lab| {
+        ok(lab, "--project shop network add earlier");
+        assert_refused(&alice(lab, "audit"), "may not read the audit log");
+        root(lab, "project delete shop --force").assert_code(0);
+        assert!(ok(lab, "--project shop audit").stdout.contains("network earlier"));
+        advance(SECOND);
+        for line in [
+            "project add shop",
+            "user grant alice owner --project shop",
+            "network add foreign",
+            "--project shop user add foreign",
+        ] {
+            ok(lab, line);
+        }
+        let follower = lab.laptop("--context alice --project shop audit -f").start();
+        ok(lab, "--project shop network add own");
+        eventually(TIMEOUT, "the change is shown", || follower.stdout().contains("create network own"));
+        let log = alice(lab, "audit -o json").assert_code(0).stdout;
+        assert!(log.contains("network own") && !log.contains("foreign") && !log.contains("earlier"), "{log}");
+        assert_refused(&alice(lab, "audit verify"), "may not read the audit log");
+        let client = block_on(lab.cluster.client_with_token(json!({"role": "user", "user": "alice"}))).unwrap();
+        let client = client.in_project(Some(&"shop".parse().unwrap()));
+        assert_eq!(block_on(client.get::<Value>(&format!("{PATH}?project=default"))).unwrap_err().kind, Kind::NotAllowed);
+        ok(lab, "user grant alice deployer --project shop");
+        assert_ne!(follower.wait(TIMEOUT).code, 0);
+    });
+}
+
+#[test]
+fn a_change_or_removal_of_an_entrys_details_is_detected() {
+    with_shop("", |lab| {
+        lab.ok(&["network", "add", "back"]);
+        lab.ok(&["audit", "verify"]);
+        let key = lab.cluster.store.keys("audit/change/0").into_iter().max().unwrap();
+        let stored: AuditEntry = lab.cluster.store.get(&key).unwrap();
+        let mut edited = [stored.clone(), stored.clone(), stored.clone(), stored.clone(), stored.clone()];
+        edited[0].record.changes.clear();
+        edited[1].record.changes[0].fields.push("count".to_owned());
+        edited[2].record.dry_run = true;
+        edited[3].record.operation = Some("1".to_owned());
+        for entry in edited {
+            block_on(lab.cluster.store.write(Commit::new().put(key.clone(), serde_json::to_vec(&entry).unwrap()))).unwrap();
+            let verdict: AuditVerdict = block_on(lab.cluster.root.get(VERIFY_PATH)).unwrap();
+            assert_eq!(verdict.problems.is_empty(), entry == stored, "{entry:?}");
+        }
     });
 }

@@ -38,7 +38,7 @@ fn a_follower_passes_on_the_user_and_the_project() {
         let link: Link = token.api.unwrap().link.unwrap().parse().unwrap();
         let address = cluster.server(follower).machine.address.to_string();
         let addresses = vec![format!("{address}:{}", path::MANAGER_PORT).parse().unwrap()];
-        let outside = Client::from_link(Link { addresses, ..link }).unwrap();
+        let outside = Client::from_link(Link { addresses, ..link }).unwrap().in_project(Some(&"default".parse().unwrap()));
         let inside = outside.in_project(Some(&shop));
         inside.put::<_, Value>("/v1/configs/motd", &json!({"text": "of shop"})).await.unwrap();
         let check = async || {

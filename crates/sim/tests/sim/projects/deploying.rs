@@ -47,6 +47,7 @@ fn an_app_is_installed_with_its_database_and_site() {
         allow_pulls(lab);
         alice(lab, "get wordpress -u blog.shop.test");
         assert!(alice(lab, "site list").stdout.contains("blog.shop.test"));
+        assert!(alice(lab, "site show blog.shop.test").stdout.contains("app wordpress"));
         let variables: Vec<_> = lab.pods("s1").iter().flat_map(|pod| pod.containers[0].env.clone()).collect();
         assert!(variables.iter().any(|one| one.starts_with("WORDPRESS_DB_HOST=wordpress-db.")), "{variables:?}");
     });

@@ -30,6 +30,7 @@ pub const SPECS: &[(&str, &str)] = &[
     ("vservices", r#"{"ports": [{"port": 80}]}"#),
     ("webhooks", r#"{"url": "http://127.0.0.1:9/in", "secret": SIGNING, "events": ["server"]}"#),
     ("webservers", r#"{"server": "s1", "image": {"name": "tiny"}}"#),
+    ("sites", r#"{"backend": "job:theirs:80"}"#),
 ];
 
 /// Valid bodies by the end of the route, where `{}` is not one.
@@ -37,6 +38,7 @@ const BODIES: &[(&str, &str)] = &[
     ("/address", r#"{"address": "10.0.1.77"}"#),
     ("/clone", r#"{"name": "copy"}"#),
     ("/commit", r#"{"image": "copy"}"#),
+    ("/directories", r#"{"directories": [{"path": "data"}]}"#),
     ("/exec", r#"{"command": ["/bin/true"]}"#),
     ("/failover", r#"{"accept_loss": 1000}"#),
     ("/follow", r#"{"follow": true}"#),
@@ -44,12 +46,17 @@ const BODIES: &[(&str, &str)] = &[
     ("/grant", r#"{"user": "app", "database": "app"}"#),
     ("/install", r#"{"app": "unknown", "dry_run": true}"#),
     ("/limits", r#"{"pids": 100}"#),
+    ("/lbs/{name}/move", r#"{"servers": ["s2"]}"#),
+    ("/webservers/{name}/move", r#"{"servers": ["s2"]}"#),
     ("/move", r#"{"to": "s2"}"#),
+    ("/names", r#"{"source": "mine", "keys": {}}"#),
     ("/networks", r#"{"attachment": {"network": "default"}}"#),
     ("/offers", r#"{"service": {"name": "web", "offer": {"port": 80}}}"#),
+    ("/power", r#"{"action": "stop", "jobs": ["theirs"]}"#),
     ("/publish", r#"{"port": {"host": 8000, "container": 80}}"#),
     ("/rename", r#"{"to": "copy"}"#),
     ("/scale", r#"{"count": 2}"#),
+    ("/set-password", r#"{"user": "app"}"#),
     ("/share", r#"{"shared": true}"#),
     ("/tag", r#"{"to": "copy"}"#),
     ("/transfer", r#"{"server": "s2", "name": "copy"}"#),
@@ -57,7 +64,13 @@ const BODIES: &[(&str, &str)] = &[
 ];
 
 /// Required queries by the end of the route.
-const QUERIES: &[(&str, &str)] = &[("/archive", "?path=/etc"), ("/drop", "?database=app"), ("/services/{name}", "?kind=service")];
+const QUERIES: &[(&str, &str)] = &[
+    ("/volumes/{volume}/archive", "?server=absent"),
+    ("/archive", "?path=/etc"),
+    ("/drop", "?database=app"),
+    ("/image", "?engine_version=11"),
+    ("/services/{name}", "?kind=service"),
+];
 
 fn with_secrets(spec: &str) -> String {
     spec.replace("SECRET", r#"{"value": "YSBsb25nIHBhc3NwaHJhc2U="}"#)
@@ -72,6 +85,7 @@ pub fn name_in(collection: &str) -> &'static str {
         "endpoints" => "dns",
         "lbs" | "chains" => "lb",
         "manifests" => "serviceaccount-theirs",
+        "sites" => "theirs.example",
         "webservers" => "front",
         _ => "theirs",
     }
@@ -139,9 +153,23 @@ impl Request {
         Self { method: method.to_uppercase().parse().unwrap(), target: parts.join("/") + query, body, creates: spec.is_some() }
     }
 
+    /// Whether the route serves the records that a client prepares before a stack exists.
+    fn precedes_stack(&self) -> bool {
+        self.target.starts_with("/v1/stacks/") && ["/directories", "/names"].iter().any(|end| self.target.ends_with(end))
+    }
+
     fn send(&self, client: &Client) -> (StatusCode, String) {
         let answer = block_on(client.relay(self.method.clone(), &self.target, self.body.clone().into()));
         let (status, body) = answer.unwrap_or_else(|error| panic!("{self:?}: {error}"));
+        if self.precedes_stack() {
+            // The store's revision and the ranking of servers change with the whole cluster.
+            let mut view: Value = serde_json::from_slice(&body).unwrap();
+            view["revision"].take();
+            if let Some(servers) = view["servers"].as_array_mut() {
+                servers.sort_by_key(Value::to_string);
+            }
+            return (status, view.to_string());
+        }
         (status, String::from_utf8_lossy(&body).into_owned())
     }
 }
@@ -182,9 +210,12 @@ fn every_route_answers_for_an_object_of_another_project_as_for_a_missing_one() {
         // A request that is refused as malformed would not reach the object.
         for request in routes.iter().map(|route| &route[0]) {
             let (status, body) = request.send(&callers[1]);
-            assert!(status == StatusCode::NOT_FOUND || (request.creates && status.is_success()), "{request:?}: {status} {body}");
+            let needs_no_object = request.creates || request.precedes_stack();
+            assert!(status == StatusCode::NOT_FOUND || (needs_no_object && status.is_success()), "{request:?}: {status} {body}");
         }
         let answers = |request: &Request| callers.each_ref().map(|caller| request.send(caller));
+        // The callers write their own records first, so that both rounds read the same ones.
+        routes.iter().flatten().filter(|request| request.precedes_stack()).for_each(|request| drop(answers(request)));
         let existing: Vec<_> = routes.iter().flatten().map(|request| (request, answers(request))).collect();
         assert_eq!(versions(), before);
 

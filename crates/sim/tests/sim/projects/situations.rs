@@ -239,3 +239,21 @@ fn the_audit_entry_of_a_refusal_names_the_user_even_after_their_deletion() {
         }
     });
 }
+
+#[test]
+fn a_user_with_one_project_need_not_select_it() {
+    with_shop("", |lab| {
+        let plain = |line: &str| lab.laptop(&format!("--context alice {line}")).run();
+        plain("network add back").assert_code(0);
+        assert!(ok(lab, "--project shop network list").stdout.contains("back"));
+        assert_refused(&plain("user list"), "may not");
+        assert!(ok(lab, "--project shop audit --refused").stdout.contains("/v1/users"));
+        assert_refused(&plain("--project default ls"), "no project default");
+        ok(lab, "project add blog");
+        ok(lab, "user grant alice viewer --project blog");
+        assert_refused(&plain("network delete back"), "choose one with --project");
+        ok(lab, "user revoke alice viewer --project blog");
+        ok(lab, "user grant alice admin");
+        assert!(!plain("network list").assert_code(0).stdout.contains("back"));
+    });
+}

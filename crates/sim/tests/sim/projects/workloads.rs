@@ -43,14 +43,14 @@ fn stored_name(lab: &Lab, local: &str) -> String {
     all.into_iter().map(|view| view.name).find(|name| name.ends_with(&format!("--{local}"))).unwrap()
 }
 
-struct Client<'a> {
-    lab: &'a Lab,
-    project: &'static str,
-    token: String,
+pub struct Client<'a> {
+    pub lab: &'a Lab,
+    pub project: &'static str,
+    pub token: String,
 }
 
 impl<'a> Client<'a> {
-    fn owner(lab: &'a Lab, project: &'static str) -> Self {
+    pub fn owner(lab: &'a Lab, project: &'static str) -> Self {
         ok(lab, &format!("user add {project}-owner"));
         ok(lab, &format!("user grant {project}-owner owner --project {project}"));
         let token = ok(lab, &format!("token create --user {project}-owner")).stdout.trim().to_owned();
@@ -58,20 +58,25 @@ impl<'a> Client<'a> {
     }
 
     /// Returns the status and the body. A stream is read until it pauses.
-    fn send(&self, method: &str, path: &str, body: &Value) -> (u16, String) {
+    pub fn send(&self, method: &str, path: &str, body: &Value) -> (u16, String) {
         let request = http::Request::builder().method(method).uri(path).header(api::project::HEADER, self.project);
         let request = request.header("authorization", format!("Bearer {}", self.token));
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        block_on(async {
-            let response = self.lab.cluster.root.forward(request.body(body.into()).unwrap()).await.unwrap();
-            let (status, mut bytes) = (response.status().as_u16(), Vec::new());
-            let mut chunks = response.into_body().into_data_stream();
-            while let Ok(Some(chunk)) = tokio::time::timeout(Duration::from_millis(50), chunks.next()).await {
-                bytes.extend_from_slice(&chunk.unwrap());
-            }
-            (status, String::from_utf8_lossy(&bytes).into_owned())
-        })
+        let response = exchange(&self.lab.cluster.root, request, body);
+        (response.status().as_u16(), response.into_body())
     }
+}
+
+/// Sends a request, and reads the response until it ends or pauses.
+pub fn exchange(server: &wire::client::Client, request: http::request::Builder, body: String) -> http::Response<String> {
+    block_on(async {
+        let (head, body) = server.forward(request.body(body.into()).unwrap()).await.unwrap().into_parts();
+        let (mut chunks, mut bytes) = (body.into_data_stream(), Vec::new());
+        while let Ok(Some(chunk)) = tokio::time::timeout(Duration::from_millis(50), chunks.next()).await {
+            bytes.extend_from_slice(&chunk.unwrap());
+        }
+        http::Response::from_parts(head, String::from_utf8_lossy(&bytes).into_owned())
+    })
 }
 
 #[test]

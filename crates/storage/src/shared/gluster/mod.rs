@@ -154,7 +154,7 @@ pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<MountMethod>>
     if daemon.is_running()
         && let Some((_, part)) = pool.parts.iter().enumerate().find(is_coming)
     {
-        return Err(io::Error::other(format!("it waits for the new part {part}")));
+        return Err(io::Error::other(format!("the mount waits until the pool's new part {part} accepts connections")));
     }
     daemon.reload_with("vol", &volfile::mount(here, pool))?;
     // With ACLs, the client checks permissions instead of the kernel. Disable the kernel's entry cache, because a cached name

@@ -17,6 +17,13 @@ pub fn ascii_url(url: &str) -> String {
     format!("{scheme}{}{rest}", ascii_host(host))
 }
 
+/// Splits a URL into its ASCII host name and its path, without a trailing slash.
+pub fn split_url(url: &str) -> (String, &str) {
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    (ascii_host(host), path.trim_end_matches('/'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -43,5 +50,12 @@ mod tests {
         assert_eq!(ascii_url("https://Bücher.example.:8443/Ä"), "https://xn--bcher-kva.example:8443/Ä");
         assert_eq!(ascii_url("Bücher.example/A?to=http://B"), "xn--bcher-kva.example/A?to=http://B");
         assert_eq!(ascii_url("/Path"), "/Path");
+    }
+
+    #[test]
+    fn urls_are_split_into_host_and_path() {
+        for (url, path) in [("myminio.org", ""), ("http://MyMinio.org/", ""), ("https://myminio.org/a/B/", "/a/B")] {
+            assert_eq!(split_url(url), ("myminio.org".to_owned(), path));
+        }
     }
 }

@@ -10,7 +10,7 @@ mod tests;
 
 pub use chain::{chain_for, check_certificates, has_certificate_for, warnings};
 pub use file::{CertificateFile, split_certificates_and_key};
-pub use host::{ascii_host, ascii_url};
+pub use host::{ascii_host, ascii_url, split_url};
 
 use crate::authority::{ValidityPeriod, params};
 use chain::Certificate;

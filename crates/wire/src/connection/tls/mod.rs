@@ -98,7 +98,7 @@ impl ClientCertificate {
     fn key(&self) -> Result<CertifiedKey> {
         let identity = self.0.current();
         CertifiedKey::from_der(vec![identity.certificate_der()?], identity.key_der()?, &provider())
-            .map_err(|e| Error::failed(format!("certificate and key do not fit: {e}")))
+            .map_err(|e| Error::failed(format!("the certificate does not match the key: {e}")))
     }
 
     fn expired(&self) -> Error {
@@ -140,7 +140,7 @@ pub(crate) fn server_config(identity: &Identity, lineage: &str) -> Result<Arc<Se
         .map_err(|e| Error::failed(format!("cannot speak TLS 1.3: {e}")))?
         .with_client_cert_verifier(verifier)
         .with_single_cert(sent, identity.key_der()?)
-        .map_err(|e| Error::failed(format!("certificate and key do not fit: {e}")))?;
+        .map_err(|e| Error::failed(format!("the certificate does not match the key: {e}")))?;
     // A resumed session would skip verifying the client's certificate, which may have expired since.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -327,7 +327,7 @@ fn explain_certificate(why: &CertificateError, remote: &Remote) -> Error {
         }
         CertificateError::Revoked => Error::unreachable(format!("server at {address} is not a known member of this cluster")),
         CertificateError::Other(OtherError(other)) if other.is::<WrongServer>() || other.is::<NotManager>() => {
-            Error::unreachable(format!("server at {address} is another one: {other}"))
+            Error::unreachable(format!("server at {address} has an unexpected identity: {other}"))
         }
         CertificateError::ApplicationVerificationFailure | CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             Error::not_allowed(format!("server at {address} does not belong to this cluster"))

@@ -72,7 +72,7 @@ pub fn draft(facts: &Facts, parts: &[Part], images: &BTreeMap<Name, Image>) -> R
     builder.draft.main = builder.configure(main, workload(main)?)?;
     let (mut draft, app) = (builder.draft, entry(main));
     if app.web.is_none() && facts.choices.port.is_none() && facts.choices.address()?.is_some() {
-        return Err(Error::usage(format!("{} answers no HTTP: leave --url out", app.id)));
+        return Err(Error::usage(format!("{} does not serve HTTP: leave --url out", app.id)));
     }
     let tcp = app.ports.iter().filter(|port| port.protocol == Protocol::Tcp).map(|port| port.number);
     draft.ports = Some((app.web.map_or_else(|| tcp.collect(), |web| vec![web]), "the app store names"));

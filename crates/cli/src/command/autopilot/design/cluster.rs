@@ -46,10 +46,4 @@ impl ClusterFacts {
         let kind = kind.into();
         self.all.iter().find(|object| object.kind == kind && object.name == name)
     }
-
-    /// Returns the name of the image that one of the stack's jobs runs.
-    pub fn image_of(&self, job: &Name) -> Option<&str> {
-        let found = self.owned(ObjectKind::Job).find(|object| object.name == job.as_str())?;
-        found.spec["template"]["containers"][0]["image"]["name"].as_str()
-    }
 }

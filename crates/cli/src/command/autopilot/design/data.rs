@@ -7,7 +7,6 @@ use super::{
     facts::Facts,
     variables,
 };
-use crate::managed_service;
 use api::{
     Error, Name, Result,
     backup::Location,
@@ -41,12 +40,10 @@ pub struct Database<'a> {
 /// Adds a database, and returns the marker of its password. One that exists keeps its servers, image and settings.
 pub fn add_database(draft: &mut Draft, facts: &Facts, wanted: &Database<'_>) -> Result<String> {
     let Database { name, engine, client, has_tls } = *wanted;
-    let app = if engine == Engine::Mysql { "mariadb" } else { "postgresql" };
     let mut object = facts.cluster.find(Kind::Db, name.as_str()).cloned().unwrap_or_else(|| {
         let spec = json!({
             "engine": engine,
             "server": facts.cluster.data_server,
-            "image": managed_service::image_or_default(None, app),
             "clients": [format!("job:{client}")],
             "databases": [ACCOUNT],
             "users": {ACCOUNT: {"databases": [ACCOUNT], "password": {}}},

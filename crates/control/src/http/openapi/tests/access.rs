@@ -89,6 +89,7 @@ async fn every_route_has_a_row_and_every_role_gets_what_the_table_says() {
             for project in ["shop", "blog", "default", "absent", "*"] {
                 let expected = match project {
                     _ if !route.per_project => by_table(if is_global { role } else { "user" }),
+                    _ if is_global && route.verb == access::Verb::Audit => 200,
                     "absent" => 404,
                     _ if is_global => by_table(role),
                     "shop" if role != "user" => by_table(role),

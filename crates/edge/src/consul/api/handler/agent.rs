@@ -212,7 +212,7 @@ async fn report(ctx: &Context<'_>, verb: &str) -> Result<Reply> {
         _ => {
             let given: CheckUpdateBody = ctx.call.json()?;
             let status = Status::parse(&given.status);
-            let wrong = || Error::usage(format!("{:?} is no status: use passing, warning or critical", given.status));
+            let wrong = || Error::usage(format!("{:?} is not a status: use passing, warning or critical", given.status));
             (status.ok_or_else(wrong)?, given.output)
         }
     };

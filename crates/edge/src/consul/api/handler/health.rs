@@ -18,7 +18,7 @@ pub async fn handle(ctx: &Context<'_>, path: &[&str]) -> Result<Reply> {
         ["state", ..] => {
             let wanted = Status::parse(name);
             if wanted.is_none() && name != "any" {
-                return Err(Error::usage(format!("{name:?} is no state: use any, passing, warning or critical")));
+                return Err(Error::usage(format!("{name:?} is not a state: use any, passing, warning or critical")));
             }
             read(ctx, Topic::Health, |state| checks(ctx, state, |check| wanted.is_none_or(|wanted| check.status == wanted))).await
         }

@@ -70,7 +70,7 @@ fn put(ctx: &Context<'_>) -> Result<KeyCommand> {
         [("acquire", Verb::Lock), ("release", Verb::Unlock)].into_iter().find_map(|(word, verb)| Some((call.get(word)?, verb)));
     let index = call.number("cas")?;
     if locks.is_some() && index.is_some() {
-        return Err(Error::usage("cas goes with neither acquire nor release"));
+        return Err(Error::usage("cas cannot be combined with acquire or release"));
     }
     let (session, verb) = locks.unwrap_or(("", if index.is_some() { Verb::Cas } else { Verb::Set }));
     Ok(KeyCommand {
@@ -126,9 +126,9 @@ impl TryFrom<Part> for KeyCommand {
     type Error = Error;
 
     fn try_from(part: Part) -> Result<Self> {
-        let given = part.kv.ok_or_else(|| Error::usage("transactions are about keys only here: each part is a KV"))?;
+        let given = part.kv.ok_or_else(|| Error::usage("Roost supports only KV operations in a transaction"))?;
         let verb = serde_json::from_value(Value::from(given.verb.as_str()));
-        let verb = verb.map_err(|_| Error::usage(format!("{:?} is nothing that a transaction can do to a key", given.verb)))?;
+        let verb = verb.map_err(|_| Error::usage(format!("{:?} is not a KV verb of a transaction", given.verb)))?;
         let (key, value) = (given.key, given.value);
         Ok(Self { verb, key, value, flags: given.flags, index: given.index, session: given.session })
     }

@@ -73,7 +73,7 @@ impl CreateSessionBody {
         let behavior = match self.behavior.as_str() {
             "" | "release" => Behavior::Release,
             "delete" => Behavior::Delete,
-            other => return Err(Error::usage(format!("{other:?} is no behavior: use release or delete"))),
+            other => return Err(Error::usage(format!("{other:?} is not a behavior: use release or delete"))),
         };
         let services = self.servicechecks.into_iter().map(|check| check.id);
         let mut checks = match (self.nodechecks, self.checks) {

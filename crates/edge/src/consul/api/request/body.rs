@@ -6,6 +6,7 @@ use crate::consul::prober::request;
 use discovery::{Check, Labels, Probe, Request, Service, Status, TaggedAddress, Tls, Weights};
 use model::{
     Error, Result,
+    primitives::duration::{Dialect, MILLISECOND},
     spec::{HttpOptions, oversized_tags},
 };
 use serde::{Deserialize, de::DeserializeOwned};
@@ -57,30 +58,10 @@ const MILLIS_MAX: u64 = i64::MAX as u64 / 1_000_000;
 
 /// Parses a Go duration such as `1m30s` or `500ms` into milliseconds.
 pub fn parse_duration(text: &str) -> Result<u64> {
-    let wrong = || Error::usage(format!("{text:?} is no duration: write it like 10s or 1m30s"));
-    let (mut rest, mut sum) = (text, 0.0);
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
-        let number: f64 = rest[..digits].parse().map_err(|_| wrong())?;
-        let unit = rest[digits..].find(|c: char| c.is_ascii_digit()).map_or(rest.len(), |end| digits + end);
-        sum += number * scale(&rest[digits..unit]).ok_or_else(wrong)?;
-        rest = &rest[unit..];
-    }
-    let long = || Error::usage(format!("{text:?} is longer than 292 years"));
-    Some(sum.round() as u64).filter(|millis| *millis <= MILLIS_MAX).ok_or_else(long)
-}
-
-/// Returns the number of milliseconds in a duration unit. A number without a unit means seconds, as in `wait=5`.
-fn scale(unit: &str) -> Option<f64> {
-    Some(match unit {
-        "ns" => 1e-6,
-        "us" | "µs" => 1e-3,
-        "ms" => 1.0,
-        "s" | "" => 1e3,
-        "m" => 6e4,
-        "h" => 3.6e6,
-        _ => return None,
-    })
+    let wrong = || Error::usage(format!("{text:?} is not a duration: write it like 10s or 1m30s"));
+    let nanos = if text.is_empty() { 0 } else { Dialect::Consul.nanoseconds(text).ok_or_else(wrong)? };
+    let millis = u64::try_from(nanos.saturating_add(MILLISECOND / 2) / MILLISECOND).ok();
+    millis.filter(|millis| *millis <= MILLIS_MAX).ok_or_else(|| Error::usage(format!("{text:?} is longer than 292 years")))
 }
 
 /// A duration in a request body: either Go's text form or a number of nanoseconds.
@@ -204,7 +185,7 @@ impl CheckDefinition {
         let status = match self.status.as_str() {
             "" => before(&id).unwrap_or_default(),
             word => Status::parse(word)
-                .ok_or_else(|| Error::usage(format!("{word:?} is no status: use passing, warning or critical")))?,
+                .ok_or_else(|| Error::usage(format!("{word:?} is not a status: use passing, warning or critical")))?,
         };
         if !self.node.is_empty() && self.node != node {
             return Err(Error::usage(format!("check {id:?} names node {:?}, but is registered on {node}", self.node)));
@@ -278,7 +259,7 @@ impl ServiceDefinition {
     pub fn to_service(&self, node: &str) -> Result<Service> {
         if !self.kind.is_empty() {
             return Err(Error::usage(format!(
-                "services of the kind {:?} belong to Connect, which Roost does without",
+                "services of the kind {:?} belong to Connect, which Roost does not support",
                 self.kind
             )));
         }

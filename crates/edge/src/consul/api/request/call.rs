@@ -90,7 +90,8 @@ impl ApiCall {
 
     /// Parses a query parameter as a number, if it is present.
     pub fn number(&self, name: &str) -> Result<Option<u64>> {
-        let parsed = self.get(name).map(|value| value.parse().map_err(|_| Error::usage(format!("{name}={value} is no number"))));
+        let parsed =
+            self.get(name).map(|value| value.parse().map_err(|_| Error::usage(format!("{name}={value} is not a number"))));
         parsed.transpose()
     }
 

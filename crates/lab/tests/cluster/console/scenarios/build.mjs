@@ -1,4 +1,4 @@
-// A form follows a real image build. The base image already has HAProxy and a script for apt-get, so no mirror is needed.
+// A form leads to the operation of a real image build. The base image already has HAProxy and a script for apt-get, so no mirror is needed.
 import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { scenario } from "../support/browser.mjs";
@@ -26,19 +26,21 @@ await scenario(async (tab) => {
   await tab.signIn();
   await setInstaller("sleep 2; echo E: Unable to locate package haproxy >&2; exit 100");
   await begin(tab);
-  await tab.sees(/Building an image[^]*Hit:1/, "#result");
-  await tab.sees(/image of haproxy could not be built[^]*exit code 100/, "#result");
-  assert.equal((await tab.text("#result")).match(/Unable to locate package/g).length, 1);
+  await tab.sees(/image of haproxy could not be built[^]*exit code 100/, "main");
+  assert.equal((await tab.text("main")).match(/Unable to locate package/g).length, 1);
+  assert.doesNotMatch(await roost("lb list"), /built/);
 
   await setInstaller('for n in $(seq 30); do echo "Unpacking <b>$n"; sleep 0.4; done');
-  await tab.page.click("[value=run]");
-  await tab.sees("Unpacking <b>2", "#result");
-
-  // Leaving abandons the change, but not the build.
-  await tab.open("/balancers");
-  assert.doesNotMatch(await roost("lb list"), /built/);
   await begin(tab);
-  await tab.sees("waiting for an earlier build", "#result");
+  await tab.sees("Unpacking <b>", "main");
+
+  // The change goes on without the page, and is not started twice.
+  const { pathname, search } = new URL(tab.page.url());
+  await begin(tab);
+  await tab.sees("still building its image", "#result");
+  await tab.open(pathname + search);
+  await tab.sees("succeeded", "#status");
+  await tab.follow("Continue");
   await tab.sees("built", "h1");
   assert((await roost("image list -o json")).includes(image));
 });

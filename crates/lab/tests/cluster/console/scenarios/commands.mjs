@@ -90,7 +90,7 @@ const EQUIVALENT = { "/v1/apps/nginx/get": "/v1/apps/nginx/install", "/v1/launch
 
 async function audit() {
   const records = (await roost("audit -o json")).split("\n").map((line) => JSON.parse(line).record);
-  return records.filter(({ actor }) => !/^(system|server):/.test(actor));
+  return records.filter(({ actor, operation }) => !operation && !/^(system|server):/.test(actor));
 }
 
 /** Returns the last change that a user has committed, and the snapshots, which servers store themselves. */

@@ -39,11 +39,12 @@ await scenario(async (tab) => {
     assert.match(await viewer.text(".notice"), /crasher/, `the problem is missing after ${second} s`);
     assert.match(await tab.text("#status"), /failing/, `the job is not failing after ${second} s`);
     assert.match(await list.text("table"), /failing/, `the list hides the failure after ${second} s`);
+    assert.doesNotMatch(await list.text("table"), /\b1 of 1\s+1\b/, "the list counts the instance as healthy");
     assert.doesNotMatch(await viewer.text(".notice"), /crasher has 1 of 1/);
     assert.doesNotMatch(await tab.text(), /Terminal/, "the buttons move between crashes");
     await sleep(1000);
   }
-  await viewer.sees(/The latest run of report failed[^]*no printer/);
+  await viewer.sees(/the latest run of report failed[^]*no printer/);
   await viewer.sees(/Backup wiki: .*failed/);
   assert.doesNotMatch(await viewer.text(".notice"), /import|Not checked/);
   const records = (await roost("audit -o json")).split("\n").map((line) => JSON.parse(line).record);

@@ -56,7 +56,7 @@ await situations({
     await signOut(tab);
     const arrived = await arriveFrom(tab, "127.0.0.1");
     await enterToken(arrived, "wrong");
-    await arrived.sees("no API token", "#message.bad");
+    await arrived.sees("not an API token", "#message.bad");
     await enterToken(arrived, ` ${token} `);
     await showsInnerPage(arrived);
   },

@@ -118,18 +118,25 @@ pub(crate) fn refusal_at(state: &ClusterState, address: Ipv4Addr, client: &Name)
     Some(format!("{message}; {hint}"))
 }
 
-/// Extends the `roost why` explanation of a container or job with the databases whose firewall blocks it. Databases that the
-/// workload's template mentions come first.
+/// Extends the `roost why` explanation of a container or job with the databases whose firewall blocks it. A database counts
+/// only if the workload's variables, command or last log lines have its host name or address.
 pub(crate) fn with_refusals(state: &ClusterState, target: &Target, mut why: Explanation) -> Explanation {
     let Some((owner, placement)) = instances(state, target).next().filter(|_| !state.owners.contains_key(&target.name)) else {
         return why;
     };
-    let text = template(state, owner, placement).and_then(|own| serde_json::to_string(own.as_ref()).ok()).unwrap_or_default();
-    let mut names: Vec<&Name> =
-        databases(state).map(|(name, _)| name).filter(|name| name.project() == target.name.project()).collect();
-    names.sort_by_key(|name| !text.contains(name.as_str()));
-    let refusals = names.into_iter().filter_map(|name| refusal(state, name, target)).take(EXAMPLES_MAX);
-    why.facts.extend(refusals.map(|Refusal { message, hint }| format!("database {message}; if it is a client: {hint}")));
+    let containers = template(state, owner, placement).into_iter().flat_map(|own| &own.containers);
+    let texts = containers.flat_map(|one| one.env.values().chain(one.entrypoint.iter().chain(&one.command).flatten()));
+    let words = texts.chain(&why.last_lines).flat_map(|text| text.split(|c: char| !c.is_alphanumeric() && !"-_.".contains(c)));
+    let words: Vec<&str> = words.collect();
+    let domain = state.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str());
+    let is_mentioned = |name: &Name| {
+        let addresses = state.placements_named(name).map(|(_, one)| one.address.to_string());
+        addresses.chain([name.local().to_owned(), format!("{}.{domain}", name.local())]).any(|host| words.contains(&&*host))
+    };
+    let names =
+        databases(state).map(|(name, _)| name).filter(|name| name.project() == target.name.project() && is_mentioned(name));
+    let refusals = names.filter_map(|name| refusal(state, name, target)).take(EXAMPLES_MAX);
+    why.facts.extend(refusals.map(|Refusal { message, hint }| format!("database {message}; to allow it: {hint}")));
     why
 }
 

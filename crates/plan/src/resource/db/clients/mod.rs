@@ -99,7 +99,7 @@ fn resolve_one(state: &ClusterState, project: ProjectId, spec: &Db, client: &DbC
         }
         ([only], _) => Ok((*only).clone()),
         ([first, second, ..], _) => Err(Error::usage(format!("{name} is ambiguous: write {first} or {second}"))),
-        ([], Some(other)) => Err(Error::not_found(format!("there is no {client}")).hint(format!("did you mean {other}?"))),
+        ([], Some(other)) => Err(Error::not_found(format!("there is no {client}")).did_you_mean(&[other.to_string()])),
         ([], None) => {
             let what =
                 if is_bare { format!("job, container, network or server {name}") } else { client.to_string().replace(':', " ") };

@@ -213,7 +213,7 @@ impl Lab {
 pub fn host_path(pod: &PodRun, path: &str) -> Option<PathBuf> {
     pod.containers[0].mounts.iter().rev().find_map(|mount| {
         let inside = Path::new(path).strip_prefix(&mount.target).ok()?;
-        Some(mount.source.components().chain(inside.components()).collect())
+        Some(mount.source.iter().chain(mount.subpath.iter().flatten()).chain(inside).collect())
     })
 }
 

@@ -104,11 +104,13 @@ fn a_run_that_is_killed_before_its_stack_exists_can_be_repeated() {
         let first = lab.command(&words(&line)).start();
         let is_created = (0..10_000).any(|_| {
             advance(Duration::from_millis(1));
-            !lab.cluster.store.keys(api::cluster::store_key::RESOURCES).is_empty()
+            file.exists()
         });
         assert!(is_created, "{}", first.wait(TIMEOUT));
         drop(first);
-        assert_eq!((webservers().as_str(), ok(lab, "stack list -q").stdout.as_str()), ("nginx1\n", ""));
+        assert_eq!((webservers().as_str(), ok(lab, "stack list -q").stdout.as_str()), ("", ""));
+        // The manager completes a request that it has received.
+        advance(TIMEOUT);
         let passphrase = fs::read(&file).unwrap();
         ok(lab, &line);
         assert_eq!((webservers().as_str(), fs::read(&file).unwrap()), ("nginx1\n", passphrase));

@@ -24,7 +24,7 @@ fn any_setting_changes_as_one_revision_that_a_rollback_restores() {
         lab.write("web/1", "/data/file", "kept");
         fails(lab, "job upgrade web --global", 4, "have data");
         fails(lab, "job upgrade web --on s9", 3, "no server s9");
-        fails(lab, "job upgrade web --after web", 2, "none would begin");
+        fails(lab, "job upgrade web --after web", 2, "has a cycle");
     });
 }
 

@@ -1,0 +1,72 @@
+//! Admission checks that need a resource's decrypted secrets. One unusable certificate would keep all sites of a web server down.
+
+use crate::{access::Actor, https};
+use api::{
+    Error, Result, Timestamp,
+    collections::CollectMap as _,
+    resource::{Record, Secret, Spec},
+};
+use base64::Engine as _;
+use std::collections::BTreeMap;
+use wire::encryption::Keys;
+
+/// The maximum length of a database user's password, in bytes.
+const PASSWORD_MAX: usize = 256;
+
+/// Rejects missing secrets, and new certificates and keys that are corrupt or do not match.
+pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys, now: Timestamp) -> Result<Record> {
+    if let Some((what, _)) = record.spec.secrets().into_iter().find(|(_, secret)| secret.sealed.is_none()) {
+        let error = Error::usage(format!("{what} is missing"));
+        let is_key = record.spec.frontends().iter().filter_map(|front| front.tls).any(|tls| tls.key.sealed.is_none());
+        return Err(if is_key { error.hint("name its file with -k, or put it into the certificate's file") } else { error });
+    }
+    match &record.spec {
+        Spec::Webhook(webhook) => drop(wire::webhook::Receiver::open(&webhook.target, &webhook.secret, secrets)?),
+        Spec::Db(db) => db.users.values().try_for_each(|account| check_password(&decrypt_secret(&account.password, secrets)?))?,
+        _ => {}
+    }
+    let before = before.map(|before| &before.spec);
+    https::check(&mut record.spec, &record.name, before, &|key| decrypt_secret(key, secrets))?;
+    https::check_expiry(&record.spec, before, now)?;
+    Ok(record)
+}
+
+/// Refuses an encrypted value in a request, unless the stored resource has it in the same place. All projects' secrets have the
+/// same key, so the manager would decrypt another project's value for the caller.
+pub fn check_supplied(actor: &Actor, requested: &Spec, before: Option<&Record>) -> Result<()> {
+    if actor.is_admin() {
+        return Ok(());
+    }
+    let (mut requested, mut before) = (requested.clone(), before.map(|before| before.spec.clone()));
+    let known: BTreeMap<_, _> = before.iter_mut().flat_map(Spec::secrets).collect_map();
+    for (what, secret) in requested.secrets() {
+        if secret.sealed.is_some() && known.get(&what).is_none_or(|known| known.sealed != secret.sealed) {
+            return Err(Error::not_allowed(format!("{what} is encrypted by the manager: give its value")));
+        }
+    }
+    Ok(())
+}
+
+/// Returns warnings about the certificates that a request changes.
+pub fn warnings(requested: &Spec, before: Option<&Record>, secrets: &Keys, now: Timestamp) -> Vec<String> {
+    https::warnings(requested, before.map(|before| &before.spec), &|key| decrypt_secret(key, secrets), now)
+}
+
+fn check_password(text: &str) -> Result<()> {
+    if text.is_empty() || text.len() > PASSWORD_MAX || text.contains(char::is_control) {
+        return Err(Error::usage(format!("a password has 1 to {PASSWORD_MAX} printable characters")));
+    }
+    Ok(())
+}
+
+/// Decrypts a secret and returns its plain text.
+pub fn decrypt_secret(secret: &Secret, secrets: &Keys) -> Result<String> {
+    decrypt_text(secret.sealed.as_deref().unwrap_or_default(), secrets)
+}
+
+/// Decrypts the encrypted value of a secret and returns its plain text.
+pub fn decrypt_text(sealed: &str, secrets: &Keys) -> Result<String> {
+    let wrong = || Error::usage("a key or password is not text in Base64");
+    let value = base64::engine::general_purpose::STANDARD.decode(secrets.open(sealed)?).map_err(|_| wrong())?;
+    String::from_utf8(value).map_err(|_| wrong())
+}

@@ -1,0 +1,16 @@
+//! Admission of containers, jobs and their volumes.
+
+pub mod address;
+pub mod committed_image;
+pub mod container;
+pub mod image;
+pub mod job;
+pub mod mounts;
+pub mod network_attach;
+pub mod published_ports;
+pub mod references;
+pub mod snapshot;
+pub mod target;
+pub mod transfer;
+pub mod trial_placement;
+pub mod volume;

@@ -1,0 +1,82 @@
+//! Where the data is that a stack's files name by relative paths. The record outlives the stack, as the data does.
+
+use crate::{Name, reader::content, view::VolumeView};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The prefix of the store keys of [`DirectoryList`], by stack.
+pub const KEY_PREFIX: &str = "stack-directories/";
+
+/// A file or directory of one server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ServerPath {
+    /// The server.
+    pub server: Name,
+    /// The absolute path.
+    #[serde(serialize_with = "content::user_text")]
+    pub path: String,
+}
+
+/// The place of one relative path that a service writes to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StackDirectory {
+    /// The path from the directory of the stack's files, such as `data/db`. It is empty for that directory itself.
+    #[serde(serialize_with = "content::user_text")]
+    pub path: String,
+    /// The path that has the data. If absent, the data is in a volume that is named after `path`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<ServerPath>,
+    /// Whether the volume lacks the client's files, which are instead mounted on top of it.
+    #[serde(default)]
+    pub overlaid: bool,
+}
+
+/// The places of a stack's relative paths.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DirectoryList {
+    /// The places, newest first. A path that has moved also has its previous place, to which a rollback may have returned.
+    pub directories: Vec<StackDirectory>,
+}
+
+/// The query parameters that describe the directory of a client which may run on a server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct DirectoriesQuery {
+    /// The absolute path of the directory of the stack's files.
+    pub path: Option<String>,
+    /// The number of its device.
+    pub device: u64,
+    /// The number of its inode.
+    pub inode: u64,
+}
+
+/// A server that can take new data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DataServer {
+    /// The server's name.
+    pub name: Name,
+    /// Its labels, including the built-in ones.
+    #[serde(serialize_with = "content::user_text")]
+    pub labels: BTreeMap<String, String>,
+}
+
+/// What a client must know to translate relative paths.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DirectoriesView {
+    /// The recorded places, newest first.
+    pub directories: Vec<StackDirectory>,
+    /// The caller's server, if it has the directory that the query describes.
+    pub here: Option<Name>,
+    /// Whether the caller may create volumes and images from archives.
+    pub may_copy: bool,
+    /// The servers that can take new data, best first.
+    pub servers: Vec<DataServer>,
+    /// The volumes that the caller sees, without their settings.
+    pub volumes: Vec<VolumeView>,
+    /// The paths of servers that the stack's jobs mount.
+    pub mounted: Vec<ServerPath>,
+    /// The paths in the stack's containers that have uploaded files.
+    #[serde(serialize_with = "content::user_text")]
+    pub uploaded: BTreeSet<String>,
+}

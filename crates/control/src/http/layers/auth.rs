@@ -1,0 +1,215 @@
+//! The middleware in front of every route: authenticates the caller and rejects requests that the caller may not make.
+
+use crate::http::ApiState;
+use admit::access::{self, Actor, Caller, Verb};
+use api::{
+    ClusterState, Error, Name, Result, Timestamp,
+    cluster::audit::AuditRecord,
+    path,
+    project::{self, ProjectScope},
+};
+use axum::{
+    extract::{Request, State},
+    http::{HeaderValue, StatusCode, header},
+    middleware::Next,
+    response::{IntoResponse, Response},
+};
+use cluster::{CachedState, token_record::id};
+use service::tokens::usage::Bearer;
+use wire::{
+    identity::{ClusterAuthority, Principal},
+    server::{ApiError, Breaker, Certificate, Json},
+};
+
+/// The maximum number of host names that API tokens can add to the manager's certificate. TLS clients reject a very large
+/// certificate.
+const HOSTS_MAX: usize = 100;
+
+enum Refusal {
+    /// The caller is not authenticated (401).
+    Unknown(Error),
+    /// The caller is authenticated but lacks the permission (403), or has no role in the project (404).
+    Denied(Error),
+}
+
+/// The middleware that authenticates and authorises every request.
+pub async fn authorise(State(api): State<ApiState>, mut request: Request, next: Next) -> Response {
+    let is_instance = request.headers().get(header::AUTHORIZATION).and_then(instance_token).is_some();
+    if is_instance && let Err(error) = api.tokens.identities.load_key().await {
+        return ApiError(error).into_response();
+    }
+    match identify(&api, &mut request) {
+        Ok(()) => next.run(request).await,
+        Err(Refusal::Denied(error)) => ApiError(error).into_response(),
+        Err(Refusal::Unknown(error)) => {
+            (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, "Bearer realm=\"roost\"")], Json(error)).into_response()
+        }
+    }
+}
+
+/// Authorises a request. If it has a token, only the token counts, even on root's socket. The token is removed from the request,
+/// which may be forwarded to an agent.
+fn identify(api: &ApiState, request: &mut Request) -> Result<(), Refusal> {
+    if access::is_open_path(request.uri().path()) {
+        return Ok(());
+    }
+    let header = request.headers_mut().remove(header::AUTHORIZATION).filter(|_| request.uri().path() != path::JOIN);
+    if let Some(token) = header.as_ref().and_then(instance_token) {
+        return admit_instance(api, token, request);
+    }
+    if let Some(header) = header {
+        let bearer = secret(&header).and_then(|secret| api.tokens.authenticate(secret));
+        return admit_bearer(api, bearer.map_err(Refusal::Unknown)?, request).map_err(Refusal::Denied);
+    }
+    let who = request.extensions().get::<Principal>().unwrap_or(&Principal::Anonymous);
+    let refusal = if *who == Principal::Anonymous { Refusal::Unknown } else { Refusal::Denied };
+    let state = api.cluster.state();
+    access::authorise_without_token(&state, who, request.uri().path()).map_err(refusal)?;
+    let selected = request.headers().get(project::HEADER).map(|value| value.to_str().unwrap_or_default());
+    let call = admit::worker::Call { method: request.method().as_str(), path: request.uri().path(), project: selected };
+    admit::worker::authorise(&state, who, &call).map_err(Refusal::Denied)?;
+    close_with_rights(api, &state, who, request);
+    let caller = match who {
+        _ if access::is_join_path(request.uri().path()) => return Ok(()),
+        // With several managers, the caller must show which server this is.
+        Principal::Root if api.cluster.replication().is_some() => Caller::Server(api.cluster.server().clone()),
+        Principal::Root => Caller::Root,
+        Principal::Server { name, .. } => Caller::Server(name.clone()),
+        Principal::User(name) => Caller::User(name.clone()),
+        Principal::Token(_) | Principal::Anonymous => return Ok(()),
+    };
+    admit_actor(&state, &Actor::admin(caller), request).map(drop).map_err(Refusal::Denied)
+}
+
+/// Makes a request that a server sends as an administrator end when the server becomes a worker.
+fn close_with_rights(api: &ApiState, state: &ClusterState, who: &Principal, request: &Request) {
+    let route = request.uri().path();
+    if !route.starts_with("/v1/agent/")
+        && let Some(server) = access::calling_server(state, who).ok().filter(|spec| !spec.worker)
+        // A server that gives up its own rights must still receive the response.
+        && route.rsplit_once('/') != Some((path::SERVERS, server.name.as_str()))
+        && let Some(breaker) = request.extensions().get::<Breaker>()
+    {
+        breaker.arm(&api.tokens.servers.ended(&api.cluster, &server.name));
+    }
+}
+
+/// Finds the rights that a credential has in the request's project, and checks them against the route.
+fn admit_actor(state: &ClusterState, credential: &Actor, request: &mut Request) -> Result<Actor> {
+    cluster::audit::identify(credential);
+    let (uri, now) = (request.uri().clone(), Timestamp(base::env::now_millis()));
+    if kubeobject::path::is_kubernetes(uri.path()) {
+        return crate::http::kubernetes::admit_actor(state, credential, request, now);
+    }
+    let route = access::route(request.method().as_str(), uri.path());
+    // Administrators and auditors also read the entries of projects that no longer exist.
+    let reads_whole_log = route.verb == Verb::Audit && credential.in_scope(state, ProjectScope::All, now)?.sees_all_projects();
+    let mut actor = if route.per_project && !reads_whole_log {
+        let selected = request.headers().get(project::HEADER).map(|value| String::from_utf8_lossy(value.as_bytes()));
+        credential.select(state, selected.as_deref(), now)?
+    } else {
+        credential.in_scope(state, ProjectScope::All, now)?
+    };
+    let is_own_stack = actor.enter_stack(state, request.method().as_str(), uri.path());
+    cluster::audit::select_project(state, &actor);
+    request.extensions_mut().insert(actor.clone());
+    // The handlers of the agents' routes check the certificate themselves.
+    if !is_own_stack && (route.verb != Verb::Agent || matches!(actor.caller, Caller::Token(_))) {
+        actor.may_call(route.verb, route.job)?;
+    }
+    if !actor.sees_all_names(state) && access::names_workloads(uri.path()) {
+        return Err(Error::not_allowed("only administrators and auditors may read this, because it covers all projects"));
+    }
+    Ok(actor)
+}
+
+fn secret(header: &HeaderValue) -> Result<&str> {
+    // Accept a token without `Bearer`: the service discovery of Prometheus 2.42 sends no scheme unless its configuration names
+    // one.
+    let parts = header.to_str().ok().map(str::trim).map(|text| text.split_once(' ').unwrap_or(("bearer", text)));
+    let secret = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, secret)| secret.trim());
+    secret.ok_or_else(|| Error::not_allowed("the Authorization header must be: Bearer <token>"))
+}
+
+fn instance_token(header: &HeaderValue) -> Option<&str> {
+    secret(header).ok().filter(|token| wire::jwt::is_jwt(token))
+}
+
+fn admit_instance(api: &ApiState, token: &str, request: &mut Request) -> Result<(), Refusal> {
+    let (credential, claims) = api.tokens.identities.authenticate(token).map_err(Refusal::Unknown)?;
+    let actor = admit_actor(&api.cluster.state(), &credential, request).map_err(Refusal::Denied)?;
+    // A job that deletes itself or gives up its role must still receive the response.
+    if let Some(breaker) = request.extensions().get::<Breaker>().filter(|_| request.method().as_str() != "DELETE") {
+        breaker.arm(&api.tokens.identities.rights_ended(&claims, &actor));
+    }
+    request.extensions_mut().insert(Principal::Token(format!("instance-{}", claims.instance_id)));
+    Ok(())
+}
+
+fn admit_bearer(api: &ApiState, bearer: Bearer, request: &mut Request) -> Result<()> {
+    if let Some(owner) = bearer.session_owner()
+        && let Some(open) = cluster::audit::current_request()
+    {
+        let (actor, user) = (format!("console:{}", id(&bearer.hash)), Some(owner.to_owned()));
+        open.identified.get_or_init(|| AuditRecord { actor, user, ..open.received.clone() });
+    }
+    let actor = admit_actor(&api.cluster.state(), &bearer.actor(), request)?;
+    // A caller that revokes its own token or role must still receive the response.
+    let revokes = matches!(request.method().as_str(), "PUT" | "DELETE")
+        && [path::TOKENS, api::user::PATH, api::cluster::console::SESSION_PATH]
+            .iter()
+            .any(|prefix| request.uri().path().starts_with(prefix));
+    let extensions = request.extensions_mut();
+    if let Some(breaker) = extensions.get::<Breaker>().filter(|_| !revokes) {
+        breaker.arm(&api.tokens.usage.rights_ended(&bearer, &actor, api.cluster.changed()));
+    }
+    extensions.insert(Principal::Token(id(&bearer.hash)));
+    extensions.insert(bearer);
+    Ok(())
+}
+
+/// Returns the manager's certificate, which covers its name, the current addresses of all managers, loopback, and the addresses that tokens were
+/// created for.
+pub fn certificate(
+    name: Name,
+    authority: std::sync::Arc<ClusterAuthority>,
+    cached: impl Fn() -> CachedState + Send + Sync + 'static,
+) -> Result<Certificate> {
+    Certificate::for_hosts(authority, move || {
+        let cached = cached();
+        let asked = cached.api_tokens.values().flat_map(|record| &record.grant.addresses).map(|address| &address.host);
+        let asked: std::collections::BTreeSet<&String> = asked.collect();
+        let managers = cached.state.membership.members.keys().chain([&name]);
+        let address = managers.filter_map(|name| cached.state.servers.get(name)).map(|server| server.address.to_string());
+        let own = [name.as_str(), "localhost", "127.0.0.1"].map(str::to_owned);
+        asked.into_iter().take(HOSTS_MAX).cloned().chain(address).chain(own).chain(cached.state.console.host.clone()).collect()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use admit::access::authorise_without_token;
+    use cluster::sample;
+
+    #[tokio::test]
+    async fn only_cluster_members_are_authorised() {
+        let state = sample::cluster().await.state();
+        let spec = state.servers.values().next().unwrap();
+        let server = |name: &str, fingerprint: &str| Principal::Server {
+            name: name.parse().unwrap(),
+            fingerprint: fingerprint.to_owned(),
+        };
+        let own = server(spec.name.as_str(), &spec.key_fingerprint);
+        let removed = server("gone", &spec.key_fingerprint);
+        let replaced = server(spec.name.as_str(), "0a");
+        for (who, may) in
+            [(&Principal::Root, true), (&own, true), (&removed, false), (&replaced, false), (&Principal::Anonymous, false)]
+        {
+            for path in [path::CONTAINERS, path::AGENT_KEY, path::METRICS] {
+                assert_eq!(authorise_without_token(&state, who, path).is_ok(), may, "{who} {path}");
+            }
+            assert!(authorise_without_token(&state, who, path::JOIN).is_ok(), "{who} joins, if it has a token");
+        }
+    }
+}

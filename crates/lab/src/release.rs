@@ -1,0 +1,29 @@
+//! The binaries of earlier releases, which tests upgrade from.
+
+use std::{fs, path::Path};
+
+/// A release that `.ci/release` builds from its commit.
+pub struct Release {
+    commit: &'static str,
+    /// The format of its stored data.
+    pub format: u32,
+}
+
+pub const FIRST: Release = Release { commit: "befae8b", format: 1 };
+pub const PREVIOUS: Release = Release { commit: "972971a0", format: 4 };
+
+impl Release {
+    pub fn binary(&self) -> String {
+        // The test's own program is in `target/debug/deps`.
+        let test = std::env::current_exe().unwrap_or_else(|error| panic!("cannot find the test program: {error}"));
+        let file = format!("{}/tmp/releases/{}/roost", test.ancestors().nth(3).unwrap_or(&test).display(), self.commit);
+        assert!(Path::new(&file).exists(), "{file} is missing: run `make releases`");
+        file
+    }
+}
+
+/// Replaces a binary that may be running, as a package does.
+pub fn install(from: impl AsRef<Path>, to: &Path) {
+    fs::copy(from, to.with_extension("new")).unwrap_or_else(|error| panic!("cannot copy the binary: {error}"));
+    fs::rename(to.with_extension("new"), to).unwrap_or_else(|error| panic!("cannot replace the binary: {error}"));
+}

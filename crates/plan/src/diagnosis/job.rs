@@ -1,0 +1,102 @@
+//! Diagnoses a job from its plan and the diagnoses of its instances.
+
+use super::instance::{Finding, of_instances};
+use crate::{
+    autoscale,
+    workload::{
+        runs,
+        slots::eligible_servers,
+        template::{effective_revision, task_status},
+    },
+};
+use api::{
+    ClusterState, Name, Timestamp,
+    plan::{JobPlan, Placement, RolloutState},
+    spec::JobSpec,
+    view::{JobDiagnosis, JobState, Problem},
+};
+use std::collections::BTreeSet;
+
+pub fn of_job(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> JobDiagnosis {
+    of_job_visiting(state, spec, now, &mut |_, _| {})
+}
+
+/// Like [`of_job`], but also passes each instance to `visit`, so that the caller needs no second pass over a large job.
+pub fn of_job_visiting<'a>(
+    state: &'a ClusterState,
+    spec: &JobSpec,
+    now: Timestamp,
+    visit: &mut dyn FnMut(&'a Placement, Finding<'a>),
+) -> JobDiagnosis {
+    let plan = state.job_plans.get(&spec.name).map(AsRef::as_ref);
+    let (mut problem, mut healthy) = (plan.and_then(|plan| plan_problem(spec, plan)), Vec::new());
+    for (placement, found) in plan.into_iter().flat_map(|plan| of_instances(state, plan, now)) {
+        let found = found.with_requests(spec, placement);
+        problem = problem.into_iter().chain(found.diagnosis.problem.filter(|_| found.is_expected)).min();
+        healthy.extend(found.diagnosis.is_healthy().then_some(placement.slot));
+        visit(placement, found);
+    }
+    // A slot has two instances while one replaces the other.
+    healthy.sort_unstable();
+    healthy.dedup();
+    let healthy = u32::try_from(healthy.len()).unwrap_or(u32::MAX);
+    let (wanted, completed) = slot_counts(state, spec);
+    let shown = match (plan.and_then(|plan| rollout_state(spec, plan)), problem) {
+        _ if task_status(state, spec).is_some_and(|task| task.failure.is_some()) => JobState::Failed,
+        _ if spec.stopped => JobState::Stopped,
+        _ if wanted == 0 && autoscale::rule_of(state, &spec.name).is_some() => JobState::Asleep,
+        _ if failed_run(state, spec).is_some() => JobState::RunFailed,
+        _ if spec.schedule.is_some() => JobState::Scheduled,
+        (Some(RolloutState::Running), _) if !spec.paused => JobState::Upgrading,
+        (Some(RolloutState::RollingBack), _) => JobState::RollingBack,
+        (_, Some(Problem::Failing)) => JobState::Failing,
+        (Some(RolloutState::Running), _) => JobState::Paused,
+        (_, Some(Problem::Unplaced | Problem::Blocked)) => JobState::Waiting,
+        (_, Some(Problem::RolledBack)) => JobState::RolledBack,
+        _ if completed > 0 && completed == wanted => JobState::Completed,
+        _ if !spec.is_task() && healthy + completed < wanted => JobState::Starting,
+        _ => JobState::Running,
+    };
+    let problem = if matches!(shown, JobState::Failed | JobState::RunFailed) { Some(Problem::Failing) } else { problem };
+    JobDiagnosis { state: shown, problem: problem.filter(|_| !spec.stopped), healthy }
+}
+
+/// Returns the number of a job's slots, and of those that have run to completion. A global job has one for each eligible server.
+pub fn slot_counts(state: &ClusterState, spec: &JobSpec) -> (u32, u32) {
+    let plan = state.job_plans.get(&spec.name).map(AsRef::as_ref);
+    let (revision, servers) = (effective_revision(spec, plan), spec.placement.global.then(|| eligible_servers(state, spec)));
+    let placements = plan.iter().filter(|_| spec.is_persistent()).flat_map(|plan| &plan.placements);
+    let restarted: BTreeSet<u32> = placements.filter(|one| spec.awaits_start(one)).map(|one| one.slot).collect();
+    let is_wanted =
+        |slot: u32| !restarted.contains(&slot) && servers.as_ref().map_or(slot <= spec.count, |servers| servers.contains(&slot));
+    let completed = plan.iter().flat_map(|plan| &plan.completed).filter(|done| done.revision == revision && is_wanted(done.slot));
+    let narrow = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    (servers.as_ref().map_or(spec.count, |servers| narrow(servers.len())), narrow(completed.count()))
+}
+
+fn rollout_state(spec: &JobSpec, plan: &JobPlan) -> Option<RolloutState> {
+    plan.rollout.as_ref().filter(|rollout| rollout.to == spec.revision).map(|rollout| rollout.state)
+}
+
+fn plan_problem(spec: &JobSpec, plan: &JobPlan) -> Option<Problem> {
+    if plan.waiting.iter().any(|slot| slot.paused) {
+        Some(Problem::Failing)
+    } else if plan.waiting.iter().any(|slot| slot.is_unplaced()) {
+        Some(Problem::Unplaced)
+    } else if matches!(rollout_state(spec, plan), Some(RolloutState::RollingBack | RolloutState::RolledBack)) {
+        Some(Problem::RolledBack)
+    } else {
+        (plan.hold.is_some() || !plan.waiting.is_empty()).then_some(Problem::Blocked)
+    }
+}
+
+/// Returns the name and the failure of a scheduled job's latest finished run, if that run failed.
+pub(crate) fn failed_run<'a>(state: &'a ClusterState, spec: &JobSpec) -> Option<(&'a Name, &'a str)> {
+    spec.schedule.as_ref()?;
+    let finished = runs::of_job(state, &spec.name).into_iter().filter_map(|run| {
+        let task = task_status(state, run).filter(|task| task.ended.is_some())?;
+        Some((run.run.as_ref()?.at, &run.name, task.failure.as_deref()))
+    });
+    let (_, name, failure) = finished.max()?;
+    Some((name, failure?))
+}

@@ -1,0 +1,240 @@
+//! Obtains an app's image, either by pulling it from the upstream registry or by building it from a distribution's packages.
+
+use super::{Images, PROGRESS_BUFFER, Progress, is_temporary};
+use admit::{Actor, Verb};
+use api::{
+    Error, Result,
+    cluster::app::{GetProgress, Origin},
+    image::{
+        ImageProgress, ImageRecord,
+        build::{BuildRequest, CONTEXT, Secret},
+    },
+    project::ProjectId,
+    view::{BootstrapRequest, Login, PullRequest},
+};
+use base::sync::IgnorePoison as _;
+use catalogue::{App, Catalogue, Packages, no_packages_error};
+use cluster::Cluster;
+use std::{
+    collections::BTreeMap,
+    io::{self, Cursor},
+    path::Path,
+    sync::Arc,
+};
+use tarball::pack::{Options, Packer};
+use tokio::sync::{Mutex, mpsc};
+
+/// The line of the generated Dockerfile that installs the packages.
+const INSTALL_LINE: u32 = 2;
+
+/// The channel for progress updates to the client, which may have disconnected.
+pub type ProgressSender = mpsc::Sender<GetProgress>;
+
+/// Returns the built-in catalogue, extended by the user's own app files.
+pub fn catalogue(files: &BTreeMap<String, String>) -> Result<Catalogue> {
+    let files = files.iter().map(|(id, text)| (id.as_str(), text.as_str()));
+    Ok(Catalogue::builtin()?.extended(files)?)
+}
+
+/// The locks of the projects' base images. See [`ImageProvider::base_in_use`].
+#[derive(Default)]
+pub struct BaseLocks(std::sync::Mutex<BTreeMap<ProjectId, Arc<Mutex<()>>>>);
+
+impl BaseLocks {
+    /// Returns the lock of a project's base image, and forgets the unused locks.
+    pub fn of(&self, project: ProjectId) -> Arc<Mutex<()>> {
+        let mut all = self.0.lock().ignore_poison();
+        all.retain(|_, lock| Arc::strong_count(lock) > 1);
+        Arc::clone(all.entry(project).or_default())
+    }
+}
+
+impl Images {
+    pub(crate) fn provider<'a>(
+        &'a self,
+        actor: &'a Actor,
+        logins: &'a BTreeMap<String, Login>,
+        progress: &'a ProgressSender,
+    ) -> ImageProvider<'a> {
+        let base_in_use = self.base_locks.of(actor.scope.project());
+        ImageProvider { cluster: &self.cluster, images: self, actor, base_in_use, logins, progress }
+    }
+}
+
+/// Pulls or builds the images of apps and reports the progress.
+pub struct ImageProvider<'a> {
+    pub cluster: &'a Cluster,
+    pub images: &'a Images,
+    pub actor: &'a Actor,
+    /// Held while an image is built on the project's base image, so that one build cannot replace the base that another is using.
+    pub base_in_use: Arc<Mutex<()>>,
+    /// The registry credentials, by image name.
+    pub logins: &'a BTreeMap<String, Login>,
+    /// The channel for progress updates to the client.
+    pub progress: &'a ProgressSender,
+}
+
+impl ImageProvider<'_> {
+    /// Obtains an app's image and returns its name.
+    pub async fn image(&self, app: &App, from: Option<Origin>) -> Result<String> {
+        let packages = self.obtain(app, from).await?;
+        self.stored(&app.packages.as_ref().filter(|_| packages).map_or(app.image.clone(), |packages| packages.image(&app.id)))
+    }
+
+    /// Returns the name under which the caller's project stores an image that an app file names.
+    fn stored(&self, image: &str) -> Result<String> {
+        self.actor.scope.project().qualify(image)
+    }
+
+    /// Pulls or builds an app's image, and returns whether it was built from packages. `origin` forces one of the two.
+    pub async fn obtain(&self, app: &App, origin: Option<Origin>) -> Result<bool> {
+        match (origin, &app.packages) {
+            (Some(Origin::Packages), Some(packages)) => self.build_from_packages(app, packages).await.map(|()| true),
+            (Some(Origin::Packages), None) => Err(no_packages_error(app)),
+            (Some(Origin::Image), _) | (None, None) => self.pull(app).await.map(|()| false),
+            (None, Some(packages)) => match self.pull(app).await {
+                Ok(()) => Ok(false),
+                Err(error) if is_temporary(&error) => Err(error.hint("try again later, or add --from packages")),
+                Err(error) => {
+                    let (image, id) = (&app.image, &app.id);
+                    let message = format!("image {image} cannot be pulled ({error}): {id} is made of Debian's packages");
+                    let _ = self.progress.send(GetProgress::Note(message)).await;
+                    self.build_from_packages(app, packages).await.map(|()| true)
+                }
+            },
+        }
+    }
+
+    fn has_image(&self, image: &str) -> bool {
+        self.stored(image).is_ok_and(|image| admit::image::find(&self.cluster.state(), &image).is_ok())
+    }
+
+    async fn pull(&self, app: &App) -> Result<()> {
+        if self.has_image(&app.image) {
+            return Ok(());
+        }
+        let login = self.logins.get(&app.image).cloned();
+        let image = self.stored(&app.image)?;
+        let request = PullRequest { login, ..PullRequest::new(&image) };
+        let pulled = |progress| async move { self.images.pull_through_outage(self.actor, &request, &progress).await };
+        with_progress(self.progress, &app.image, pulled).await
+    }
+
+    /// Builds an app's image from the shared base image, its packages and its files. Images that already exist are not rebuilt.
+    async fn build_from_packages(&self, app: &App, packages: &Packages) -> Result<()> {
+        let name = packages.image(&app.id);
+        if self.has_image(&name) {
+            return Ok(());
+        }
+        let is_busy = self.base_in_use.try_lock().is_err();
+        if is_busy {
+            let _ = self.progress.send(GetProgress::Note("waiting for an earlier build to finish".to_owned())).await;
+        }
+        let _turn = self.base_in_use.lock().await;
+        if self.has_image(&name) {
+            return Ok(());
+        }
+        let was_there = self.has_image(&packages.base());
+        match self.build_on_base(&name, packages).await {
+            Err(error) if was_there && !self.has_image(&packages.base()) => {
+                let message = format!("{} cannot install packages, so it is made again", packages.base());
+                tracing::warn!(%error, "{message}");
+                let _ = self.progress.send(GetProgress::Note(message)).await;
+                self.build_on_base(&name, packages).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Builds an image on the base image, which is created first if it is missing. A base that cannot install packages is
+    /// deleted, so that the next attempt uses the server's package sources at that time.
+    async fn build_on_base(&self, name: &str, packages: &Packages) -> Result<()> {
+        if !self.has_image(&packages.base()) {
+            let request = BootstrapRequest { name: Some(self.stored(&packages.base())?), ..base_image_request(packages) };
+            let made = |progress| async move { self.images.bootstrap(self.actor, request, &progress).await };
+            with_progress(self.progress, &packages.base(), made).await?;
+        }
+        let (request, files) = build_request(&self.stored(name)?, packages, self.actor)?;
+        let built = |progress| async move { self.images.build(self.actor, request, files, &progress).await };
+        let outcome = with_progress(self.progress, name, built).await;
+        if outcome.as_ref().is_err_and(is_fault_of_base) {
+            let record = admit::image::find(&self.cluster.state(), &self.stored(&packages.base())?).cloned();
+            if let Ok(record) = record
+                && let Err(error) = self.images.delete(self.actor, &record, false).await
+            {
+                tracing::warn!(%error, "the broken base image cannot be deleted");
+            }
+        }
+        outcome
+    }
+}
+
+/// Whether the base image may be to blame for a failed build: installing packages failed, and not because the mirror lacks a
+/// package.
+fn is_fault_of_base(error: &Error) -> bool {
+    let says = |words: &[&str]| error.details.iter().any(|line| words.iter().any(|word| line.contains(word)));
+    let is_unknown_package = says(&["Hit:", "Fetched "]) && says(&["Unable to locate package", "has no installation candidate"]);
+    error.part.as_ref().is_some_and(|part| part.line == Some(INSTALL_LINE)) && !is_unknown_package
+}
+
+/// Returns the request for the minimal base image that all package-built apps share. It is not a full system image.
+fn base_image_request(packages: &Packages) -> BootstrapRequest {
+    BootstrapRequest {
+        distribution: Packages::DISTRIBUTION.to_owned(),
+        release: packages.release.to_owned(),
+        include: Vec::new(),
+        name: Some(packages.base()),
+        command: vec!["/bin/sh".to_owned()],
+        server: None,
+    }
+}
+
+/// Returns the request that builds an app's image from packages, and its build context.
+///
+/// The caller can replace the base image, and so choose the code that installs the packages. That step therefore gets the
+/// server's network and apt settings only with the permission for root.
+fn build_request(name: &str, packages: &Packages, actor: &Actor) -> Result<(BuildRequest, Cursor<Vec<u8>>)> {
+    let (name, file) = (name.to_owned(), "Dockerfile".to_owned());
+    let (text, secrets) = if actor.may(Verb::Root).is_ok() {
+        let (text, secret) = packages.recipe_for_server();
+        (text, [(secret, Secret(String::new()))].into())
+    } else {
+        (packages.recipe(), BTreeMap::new())
+    };
+    let text = text.replacen(Packages::BASE, &packages.base(), 1);
+    let request = BuildRequest { name, file, text, secrets, ..BuildRequest::default() };
+    let files = archive(&packages.context()).map_err(|error| Error::failed(format!("cannot pack an app's files: {error}")))?;
+    Ok((request, Cursor::new(files)))
+}
+
+/// Packs the files that the recipe copies into a build context archive.
+fn archive(files: &[(String, Vec<u8>)]) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let mut out = Packer::new(&mut bytes, Options::default());
+    for (path, content) in files {
+        out.add_bytes(Path::new(&format!("{CONTEXT}{path}")), content)?;
+    }
+    out.finish()?;
+    Ok(bytes)
+}
+
+/// Runs an image operation, and forwards its progress and result to the client.
+async fn with_progress<F>(client: &ProgressSender, name: &str, work: impl FnOnce(Progress) -> F) -> Result<()>
+where
+    F: Future<Output = Result<ImageRecord>>,
+{
+    let (sender, mut lines) = mpsc::channel(PROGRESS_BUFFER);
+    let line = |progress| GetProgress::Image { name: name.to_owned(), progress };
+    let passing = async {
+        while let Some(progress) = lines.recv().await {
+            let _ = client.send(line(progress)).await;
+        }
+    };
+    let (outcome, ()) = tokio::join!(work(sender), passing);
+    let last = match &outcome {
+        Ok(image) => ImageProgress::Done { image: Box::new(image.clone()) },
+        Err(error) => ImageProgress::Failed { error: error.clone() },
+    };
+    let _ = client.send(line(last)).await;
+    outcome.map(drop)
+}

@@ -1,0 +1,84 @@
+//! Fills in the images and passwords that the spec of a managed service leaves to the manager.
+
+use crate::images::defaults::{of_app, of_engine};
+use api::{
+    Result,
+    resource::{Secret, Spec, Vip, lb::Engine},
+    spec::ImageRef,
+    stack::generated::Generator,
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+
+/// The form of a generated password, which never needs quoting.
+pub const PASSWORD: Generator = Generator::Characters(24);
+/// The form of a VRRP password, which is the longest that the protocol carries.
+const VRRP_PASSWORD: Generator = Generator::Characters(8);
+
+/// Returns a random value of the given form.
+pub fn generate(generator: Generator) -> String {
+    let random = std::iter::repeat_with(base::env::random_bytes::<64>).flatten();
+    match generator {
+        Generator::Characters(length) => random.filter(u8::is_ascii_alphanumeric).take(length).map(char::from).collect(),
+        Generator::Hex(length) => hex::encode(random.take(length).collect::<Vec<u8>>()),
+        Generator::Base64(length) => STANDARD.encode(random.take(length).collect::<Vec<u8>>()),
+    }
+}
+
+/// Wraps plain text as a secret that is not encrypted yet.
+pub fn secret(text: &str) -> Secret {
+    Secret { value: Some(STANDARD.encode(text)), sealed: None }
+}
+
+const fn floating_ip(spec: &mut Spec) -> Option<&mut Vip> {
+    match spec {
+        Spec::Vip(vip) => Some(vip),
+        Spec::Lb(lb) => lb.vip.as_mut(),
+        Spec::Webserver(webserver) => webserver.vip.as_mut(),
+        _ => None,
+    }
+}
+
+fn fill(image: &mut ImageRef, stored: Option<&ImageRef>, default: impl FnOnce() -> Result<ImageRef>) -> Result<()> {
+    if *image == ImageRef::default() {
+        *image = stored.cloned().map_or_else(default, Ok)?;
+    }
+    Ok(())
+}
+
+/// Replaces each image that a spec omits with that of the stored spec, or else with the default one.
+pub fn fill_images(spec: &mut Spec, stored: Option<&Spec>) -> Result<()> {
+    if let Some(vip) = floating_ip(spec) {
+        fill(&mut vip.image, stored.and_then(Spec::floating_ip).map(|vip| &vip.image), || of_app("keepalived"))?;
+    }
+    let known = match (stored, &*spec) {
+        (Some(Spec::Db(before)), _) => Some(&before.image),
+        (Some(Spec::Webserver(before)), _) => Some(&before.image),
+        (Some(Spec::Lb(before)), Spec::Lb(lb)) if before.engine == lb.engine => before.image.as_ref(),
+        _ => None,
+    };
+    match spec {
+        Spec::Db(db) => fill(&mut db.image, known, || of_engine(db.engine, None)),
+        Spec::Webserver(webserver) => fill(&mut webserver.image, known, || of_app("nginx")),
+        Spec::Lb(lb) if lb.engine != Engine::L4 => fill(lb.image.get_or_insert_default(), known, || of_app(lb.engine.as_str())),
+        _ => Ok(()),
+    }
+}
+
+/// Generates the passwords that neither a spec nor the stored spec has. The others are inherited when the spec is stored.
+pub fn fill_passwords(spec: &mut Spec, stored: Option<&Spec>) {
+    let has_vip = stored.and_then(Spec::floating_ip).is_some();
+    if let Some(vip) = floating_ip(spec).filter(|vip| !has_vip && vip.password == Secret::default()) {
+        vip.password = secret(&generate(VRRP_PASSWORD));
+    }
+    let Spec::Db(db) = spec else { return };
+    let stored = if let Some(Spec::Db(stored)) = stored { Some(stored) } else { None };
+    if stored.is_none() && db.replication == Secret::default() {
+        db.replication = secret(&generate(PASSWORD));
+    }
+    for (user, account) in db.users.iter_mut().filter(|(_, account)| account.password == Secret::default()) {
+        match stored.and_then(|stored| stored.users.get(user)) {
+            Some(known) => account.unseen = known.unseen,
+            None => (account.password, account.unseen) = (secret(&generate(PASSWORD)), true),
+        }
+    }
+}

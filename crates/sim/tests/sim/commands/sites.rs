@@ -1,0 +1,210 @@
+//! Tests sites as objects: their routes, metadata and owners, and the web server that the manager creates for them.
+
+use super::harness::{Lab, TIMEOUT, advance, block_on, eventually, fails, ok, run_with_stdin, with_tiny, words};
+use api::{
+    Kind, Result,
+    object::{ObjectMeta, site::SiteView},
+};
+use http::Method;
+use serde_json::{Value, json};
+
+const BACKEND: &str = "192.0.2.9:80";
+
+fn with_edge(body: impl FnOnce(&Lab) + Send + 'static) {
+    with_tiny(1, |lab| {
+        ok(lab, "webserver add s1 -n edge --image tiny");
+        body(lab);
+    });
+}
+
+fn put(lab: &Lab, path: &str, body: Value) -> Result<Value> {
+    block_on(lab.cluster.send(Method::PUT, path, body))
+}
+
+fn metadata(lab: &Lab, host: &str) -> ObjectMeta {
+    lab.get::<SiteView>(&["site", "show", host]).metadata.unwrap()
+}
+
+fn owner(lab: &Lab, host: &str) -> Option<String> {
+    metadata(lab, host).owner.map(|owner| owner.to_string())
+}
+
+fn objects(lab: &Lab, flags: &str) -> Vec<String> {
+    lab.get::<Vec<ObjectMeta>>(&words(&format!("{flags} object list site"))).into_iter().map(|one| one.name).collect()
+}
+
+#[test]
+fn concurrent_changes_lose_nothing_and_a_stale_one_is_refused() {
+    with_edge(|lab| {
+        let urls = (1..=4).flat_map(|number| [format!("s{number}.test"), format!("paths.test/p{number}")]);
+        let all: Vec<_> = urls.map(|url| lab.command(&["site", "add", &url, BACKEND]).start()).collect();
+        all.into_iter().for_each(|command| drop(command.wait(TIMEOUT).assert_code(0)));
+        assert_eq!(ok(lab, "site list -q").stdout.lines().count(), 8);
+        assert_eq!(["s1.test", "paths.test"].map(|host| metadata(lab, host).generation), [1, 4]);
+
+        let write = |query: &str| put(lab, &format!("/v1/sites/S1.test?{query}"), json!({"backend": "192.0.2.8:80"}));
+        assert_eq!(write("generation=0").unwrap_err().kind, Kind::Conflict);
+        write("generation=1&dry_run=true").unwrap();
+        write("generation=1").unwrap();
+        assert_eq!(write("generation=2").unwrap()["unchanged"], true);
+        block_on(lab.cluster.send(Method::DELETE, "/v1/sites/s1.test", Value::Null)).unwrap();
+        assert_eq!(write("generation=2").unwrap_err().kind, Kind::Conflict, "a stale write must not restore the site");
+
+        fails(lab, "site delete s2.test paths.test/none", 3, "edge has no site paths.test/none");
+        ok(lab, "site delete s2.test s3.test paths.test/p1");
+        assert_eq!(objects(lab, "--project default"), ["paths.test", "s4.test"]);
+    });
+}
+
+#[test]
+fn a_site_keeps_its_key_and_metadata_through_both_routes() {
+    with_edge(|lab| {
+        ok(lab, &format!("site add a.test {BACKEND} -s"));
+        ok(lab, "object label site a.test team=shop");
+        let (first, shown) = (metadata(lab, "a.test"), lab.json(&words("site show a.test"))["spec"].take());
+        assert_eq!(shown["tls"]["key"], json!({}));
+        assert_eq!(put(lab, "/v1/sites/a.test", shown).unwrap()["unchanged"], true);
+
+        let mut spec = lab.json(&words("webserver show edge"))["spec"].take();
+        spec["sites"]["b.test"] = json!({"backend": BACKEND});
+        put(lab, "/v1/webservers/edge", spec).unwrap();
+        assert_eq!((metadata(lab, "a.test"), metadata(lab, "b.test").generation), (first.clone(), 1));
+
+        for (host, backend, kind) in [
+            ("nodots", BACKEND, Kind::Usage),
+            ("0p3fa91c--x.test", BACKEND, Kind::Usage),
+            ("c.test", "no port", Kind::Usage),
+            ("c.test", "job:absent:80", Kind::NotFound),
+            ("c.test?webserver=absent", BACKEND, Kind::NotFound),
+        ] {
+            assert_eq!(put(lab, &format!("/v1/sites/{host}"), json!({"backend": backend})).unwrap_err().kind, kind, "{host}");
+        }
+
+        ok(lab, "webserver add s1 -n second --image tiny -p 8080:80");
+        fails(lab, &format!("site add c.test {BACKEND}"), 2, "the web servers edge,second");
+        ok(lab, &format!("site add second a.test {BACKEND}"));
+        fails(lab, "site delete a.test", 2, "a.test is on the web servers edge,second");
+        ok(lab, "webserver delete edge");
+        assert_eq!(objects(lab, "--project default"), ["a.test"]);
+        assert_eq!(metadata(lab, "a.test").uid, first.uid);
+    });
+}
+
+#[test]
+fn a_project_sees_and_labels_only_its_own_sites() {
+    with_edge(|lab| {
+        ok(lab, "project add shop --host edge=*.shop.test");
+        ok(lab, &format!("site add own.test {BACKEND}"));
+        ok(lab, "--project shop site add *.shop.test job:web:80 --allow-missing");
+        ok(lab, "--project shop site add *.shop.test --rate 5");
+        ok(lab, "--project shop object label site *.shop.test team=shop");
+        let view: SiteView = lab.get(&words("--project shop site show *.shop.test"));
+        assert_eq!((view.spec.backend.as_str(), view.metadata.unwrap().project.as_str()), ("job:web:80", "shop"));
+        assert_eq!(objects(lab, "--project shop"), ["*.shop.test"]);
+        assert_eq!(objects(lab, "--project default"), ["own.test"]);
+        fails(lab, "--project shop site show own.test", 3, "no web server has the site");
+        fails(lab, "site delete edge *.shop.test", 3, "has no site");
+        fails(lab, &format!("site add *.shop.test {BACKEND}"), 5, "not available");
+    });
+}
+
+#[test]
+fn the_manager_creates_one_web_server_for_the_sites_of_stacks() {
+    with_tiny(2, |lab| {
+        ok(lab, "run -d --name s1:other -p 80:80 tiny /bin/sleep 600");
+        let request = |host: &str| json!({"objects": [{"kind": "site", "name": host, "spec": {"backend": BACKEND}}]});
+        let plan = put(lab, "/v1/stacks/a?dry_run=true", request("a.test")).unwrap();
+        assert_eq!(plan["changes"][0]["object"], json!({"kind": "webserver", "name": "nginx1"}));
+        assert_eq!(ok(lab, "webserver list -q").stdout, "");
+        // A simulated build has no content that another server could copy.
+        lab.import(plan["fetching"][0].as_str().unwrap());
+        for plan in ["a", "b"].map(|name| put(lab, &format!("/v1/stacks/{name}"), request(&format!("{name}.test"))).unwrap()) {
+            lab.ok(&["operation", "wait", plan["operation"].as_str().unwrap()]);
+        }
+        assert_eq!(ok(lab, "webserver list -q").stdout, "nginx1\n");
+        assert_eq!(lab.json(&words("webserver show nginx1"))["spec"]["server"], "s2");
+
+        let file = format!("stack: a\nsites: {{a.test: {{backend: '{BACKEND}', labels: {{team: shop}}}}}}");
+        run_with_stdin(lab, "apply -f -", &file).assert_code(0);
+        put(lab, "/v1/sites/a.test", json!({"backend": BACKEND, "rate": 5, "owner": {"stack": "b"}})).unwrap();
+        let mut spec = lab.json(&words("webserver show nginx1"))["spec"].take();
+        spec["sites"]["a.test"]["owner"] = spec["sites"]["b.test"]["owner"].take();
+        assert_eq!(put(lab, "/v1/webservers/nginx1", spec).unwrap()["unchanged"], true);
+        assert_eq!(["a.test", "b.test"].map(|host| owner(lab, host).unwrap()), ["stack a", "stack b"]);
+        assert_eq!(metadata(lab, "a.test").labels["team"], "shop");
+        ok(lab, "stack delete a");
+        assert_eq!(objects(lab, "--project default"), ["b.test"]);
+    });
+}
+
+#[test]
+fn the_oldest_ingress_of_a_host_name_owns_its_site() {
+    with_edge(|lab| {
+        for name in ["old", "new"] {
+            let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+            let paths = json!([{"path": format!("/{name}"), "pathType": "Prefix", "backend": backend}]);
+            let spec = json!({"rules": [{"host": "a.test", "http": {"paths": paths}}]});
+            let document =
+                json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": name}, "spec": spec});
+            put(lab, &format!("/v1/manifests/ingress-{name}"), json!({"document": document})).unwrap();
+            advance(std::time::Duration::from_secs(1));
+        }
+        for name in ["old", "new"] {
+            assert_eq!(owner(lab, "a.test"), Some(format!("manifest ingress-{name}")));
+            block_on(lab.cluster.send(Method::DELETE, &format!("/v1/manifests/ingress-{name}"), Value::Null)).unwrap();
+        }
+        eventually(TIMEOUT, "the site is gone", || objects(lab, "--project default").is_empty());
+    });
+}
+
+#[test]
+fn the_manager_merges_a_change_into_a_site() {
+    with_edge(|lab| {
+        let patch = |body: Value| block_on(lab.cluster.send(Method::PATCH, "/v1/sites/a.test", body));
+        let site = || lab.get::<SiteView>(&words("site show a.test")).spec;
+        assert_eq!(patch(json!({"rate": 5})).unwrap_err().kind, Kind::NotFound);
+        ok(lab, &format!("site add a.test {BACKEND} -s --rate 5 --idle-timeout 9s --request-header X-A=1"));
+        patch(json!({"path": "/api", "backend": BACKEND})).unwrap();
+        let first = site();
+        for (body, kind) in [
+            (json!({"backend": "192.0.2.8:80"}), Kind::Conflict),
+            (json!({"tls": first.tls, "keep_certificate": true}), Kind::Conflict),
+            (json!({"path": "/new"}), Kind::NotFound),
+            (json!({"path": "/api", "rate": 1}), Kind::Usage),
+            (json!({"path": "no slash", "backend": BACKEND}), Kind::Usage),
+            (json!({"http": {"reset": ["timeout"]}}), Kind::Usage),
+        ] {
+            assert_eq!(patch(body.clone()).unwrap_err().kind, kind, "{body}");
+        }
+        assert_eq!(patch(json!({"rate": 5})).unwrap()["unchanged"], true);
+        ok(lab, "site add a.test 192.0.2.8:80 --replace --rate 0 --idle-timeout none --remove-request-header X-B");
+        let last = site();
+        assert_eq!(json!(last.http), json!({"request_headers": {"X-A": "1", "X-B": null}}));
+        assert_eq!((last.backend.as_str(), last.rate, last.tls, last.paths), ("192.0.2.8:80", None, first.tls, first.paths));
+    });
+}
+
+#[test]
+fn sites_are_applied_with_their_web_server_and_backend_or_not_at_all() {
+    with_tiny(1, |lab| {
+        let apply = |objects: Value| block_on(lab.cluster.send(Method::POST, "/v1/apply", json!({"objects": objects})));
+        let site = |host: &str, backend: &str| json!({"kind": "site", "name": host, "spec": {"backend": backend, "rate": 5}, "labels": {"team": "a"}});
+        let webserver = |name: &str, port: u16| {
+            let spec = json!({"server": "s1", "image": {"name": "tiny"}, "publish": [{"host": port, "container": 80}]});
+            json!({"kind": "webserver", "name": name, "spec": spec})
+        };
+        assert_eq!(apply(json!([site("a.test", BACKEND)])).unwrap_err().message, "site a.test: there is no web server");
+        let template = json!({"containers": [{"name": "main", "image": {"name": "tiny"}, "command": ["/bin/sleep", "600"]}]});
+        let job = json!({"kind": "job", "name": "web", "spec": {"base": "tiny", "count": 1, "template": template}});
+        let with = |last: Value| {
+            apply(json!([site("a.test", "job:web:80"), webserver("aside", 8080), webserver("edge", 80), job, last]))
+        };
+        assert_eq!(with(site("b.test", "job:absent:80")).unwrap_err().kind, Kind::NotFound);
+        assert_eq!(with(site("B.test", BACKEND)).unwrap_err().kind, Kind::Usage);
+        assert_eq!(ok(lab, "webserver list -q").stdout, "");
+        with(site("b.test", BACKEND)).unwrap();
+        assert_eq!(ok(lab, "site list edge -q").stdout.lines().count(), 2);
+        assert_eq!((owner(lab, "a.test"), metadata(lab, "a.test").labels["team"].as_str()), (None, "a"));
+        assert_eq!(apply(json!([site("b.test", BACKEND)])).unwrap()["unchanged"], true);
+    });
+}

@@ -1,0 +1,110 @@
+//! Sends requests to each of the manager's APIs with one role.
+
+use super::planting::mark;
+use crate::{
+    commands::harness::{Lab, advance, block_on, ok},
+    projects::workloads::exchange,
+};
+use api::{cluster::console::SOCKET_NAME, path::REGISTRY_PORT};
+use serde_json::Value;
+use std::time::Duration;
+use wire::client::Client;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Api {
+    Roost,
+    Kubernetes,
+    Registry,
+    Discovery,
+    Console,
+}
+
+impl Api {
+    pub fn request(self, method: &str, path: impl Into<String>) -> Request {
+        let body = if matches!(method, "GET" | "DELETE") { "" } else { "{}" };
+        Request { api: self, method: method.to_owned(), path: path.into(), body: body.to_owned() }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    pub api: Api,
+    pub method: String,
+    pub path: String,
+    pub body: String,
+}
+
+impl Request {
+    pub fn with(self, body: &Value) -> Self {
+        Self { body: body.to_string(), ..self }
+    }
+
+    /// Replaces `@` with the start of a name.
+    pub fn naming(&self, stem: &str) -> Self {
+        Self { path: self.path.replace('@', stem), body: self.body.replace('@', stem), ..self.clone() }
+    }
+}
+
+pub struct Caller {
+    pub project: &'static str,
+    pub role: &'static str,
+    token: String,
+    /// The cookie of the console's session. It is empty if the role cannot sign in.
+    cookie: String,
+    manager: Client,
+    registry: Client,
+    console: Client,
+}
+
+impl Caller {
+    pub fn new(lab: &Lab, project: &'static str, role: &'static str) -> Self {
+        let flags = match role {
+            "admin" | "read" | "metrics" => format!("--role {role}"),
+            "deploy" => format!("--project {project} --role deploy:{}-job", mark(project)),
+            "stack" => format!("--project {project} --stack {}-stack", mark(project)),
+            _ => {
+                ok(lab, &format!("user add {project}-{role}"));
+                let place = if role == "auditor" { String::new() } else { format!("--project {project} ") };
+                ok(lab, &format!("{place}user grant {project}-{role} {role}"));
+                format!("--user {project}-{role}")
+            }
+        };
+
+        let (token, server) = (ok(lab, &format!("token create {flags}")).text().to_owned(), lab.server("s1"));
+        let (registry, console) = block_on(async {
+            let registry = Client::tls((server.machine.address, REGISTRY_PORT).into(), server.role.identity()).unwrap();
+            (registry, Client::unix(server.layout.run().join(SOCKET_NAME)))
+        });
+        let sign_in = http::Request::post("/sign-in").header("sec-fetch-site", "same-origin");
+        let response = exchange(&console, sign_in, format!("token={token}"));
+        let cookie = response.headers().get("set-cookie").and_then(|value| value.to_str().ok()?.split(';').next());
+        let cookie = cookie.unwrap_or_default().to_owned();
+        Self { project, role, token, cookie, manager: lab.cluster.root.clone(), registry, console }
+    }
+
+    /// Returns the status and the body of the response, after waiting out any rate limit.
+    pub fn send(&self, request: &Request) -> (u16, String) {
+        for _ in 0..5 {
+            let head = http::Request::builder().method(request.method.as_str()).uri(request.path.as_str());
+            let head = match request.api {
+                Api::Console => head.header("cookie", self.cookie.as_str()),
+                _ => head.header("authorization", format!("Bearer {}", self.token)).header(api::project::HEADER, self.project),
+            };
+            let (server, head) = match request.api {
+                Api::Roost | Api::Discovery => (&self.manager, head),
+                Api::Kubernetes if request.method != "PATCH" => (&self.manager, head),
+                Api::Kubernetes => (&self.manager, head.header("content-type", "application/merge-patch+json")),
+                Api::Registry => (&self.registry, head),
+                Api::Console => (&self.console, head),
+            };
+            let response = exchange(server, head, request.body.clone());
+            // The console shows the API's refusal within a page.
+            let shows_limit = request.api == Api::Console && response.body().contains("has sent too many requests");
+            if response.status().as_u16() != 429 && !shows_limit {
+                return (response.status().as_u16(), response.into_body());
+            }
+            advance(Duration::from_secs(60));
+        }
+        panic!("{request:?} stays rate-limited");
+    }
+}
