@@ -7,6 +7,7 @@
 mod check;
 mod context;
 mod daemon;
+mod dht_layout;
 mod firewall;
 mod gluster;
 mod moosefs;

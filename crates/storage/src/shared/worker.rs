@@ -3,6 +3,7 @@
 use super::{
     check::check,
     context::{create_private_dir, remove},
+    dht_layout::LayoutChange,
     mount_table,
     subprocess::{self, DEFAULT_TIMEOUT},
 };
@@ -52,12 +53,7 @@ pub enum Operation {
         key: String,
         value: String,
     },
-    /// Adds a new GlusterFS replica set to the layout of every directory, and then creates the file `done`.
-    LayOut {
-        root: PathBuf,
-        set: String,
-        done: PathBuf,
-    },
+    LayOut(LayoutChange),
     Create {
         root: PathBuf,
         volume: String,
@@ -115,7 +111,7 @@ fn execute(operation: Operation) -> io::Result<Value> {
         }
         Operation::Unmount { at, force } => unmount(&at, force)?,
         Operation::SetAttribute { path, key, value } => xattr::set(path, key, value.as_bytes())?,
-        Operation::LayOut { root, set, done } => lay_out(&root, &set, &done)?,
+        Operation::LayOut(change) => change.apply(VOLUMES)?,
         Operation::Create { root, volume, storage } => create(&root, &volume, &storage)?,
         Operation::Bind { root, volume, at } => bind(&root, volume.as_deref(), &at)?,
         Operation::Destroy { root, volume } => {
@@ -126,31 +122,6 @@ fn execute(operation: Operation) -> io::Result<Value> {
         }
     }
     Ok(Value::Null)
-}
-
-fn lay_out(root: &Path, set: &str, done: &Path) -> io::Result<()> {
-    let reached = xattr::get(root, "trusted.glusterfs.pathinfo")?.unwrap_or_default();
-    if !String::from_utf8_lossy(&reached).contains(&format!(":{set}>")) {
-        return Err(io::Error::other("the mount is not connected to the pool's new parts yet"));
-    }
-    lay_out_tree(&root.join(VOLUMES))?;
-    fs::write(done, "")
-}
-
-/// Adds the new GlusterFS replica set to the layout of every directory in a tree, children first. If a parent came first, its
-/// listings would omit the subdirectories that the new set does not have yet.
-fn lay_out_tree(directory: &Path) -> io::Result<()> {
-    let walk = || {
-        let mut below = Vec::new();
-        for entry in fs::read_dir(directory)? {
-            below
-                .extend(Some(entry?).filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path()));
-        }
-        below.iter().try_for_each(|path| lay_out_tree(path))?;
-        xattr::set(directory, "distribute.fix.layout", b"yes")
-    };
-    // Ignore missing directories, because containers keep removing some during the walk.
-    walk().or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 fn probe(path: &Path) -> io::Result<Option<Space>> {

@@ -120,7 +120,9 @@ pub fn check_server_loss(lab: &Lab) {
     });
     ok(lab, &format!("pool grow gl {}", parts(lab, "s3 s4 s1", "more")));
     ok(lab, &format!("pool grow moo {}", part(lab, "s1", "moo")));
-    wait_for_health(lab, "gl", |_| {
+    eventually(TIMEOUT, "the layout includes the new bricks", || lab.files().join("more-s3/laid-out").exists());
+    wait_for_writes(lab, "gl");
+    eventually(TIMEOUT * 2, "new files go to the new bricks", || {
         fs::read_dir(lab.files().join("more-s3/brick/.volumes/gl-log")).is_ok_and(|files| files.count() > 0)
     });
     for pool in POOLS {

@@ -5,6 +5,7 @@
 use super::volfile;
 use crate::shared::{
     context::Context,
+    dht_layout::LayoutChange,
     part,
     worker::{self, Operation},
 };
@@ -19,6 +20,8 @@ pub fn ensure(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<()> {
     if index == 0 || index + REPLICA_SET_SIZE != pool.parts.len() || done.exists() {
         return Ok(());
     }
-    let operation = Operation::LayOut { root: here.layout.mount_point(here.name), set: volfile::set_name(index), done };
+    let sets = (0..pool.parts.len()).step_by(REPLICA_SET_SIZE).map(volfile::set_name).collect();
+    let (root, brick) = (here.layout.mount_point(here.name), volfile::directory(part).into());
+    let operation = Operation::LayOut(LayoutChange { root, sets, brick, done });
     part::daemon(here, "layout", part).ensure(&mut worker::command(&operation)?)
 }
