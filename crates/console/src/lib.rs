@@ -16,3 +16,8 @@ pub fn action_routes() -> impl Iterator<Item = &'static str> {
 pub fn screen_paths() -> impl Iterator<Item = &'static str> {
     screens::screens().map(|screen| screen.path)
 }
+
+/// Returns the id of each action, for the test of what each role sees.
+pub fn action_ids() -> impl Iterator<Item = &'static str> {
+    screens::actions().map(|action| action.id)
+}

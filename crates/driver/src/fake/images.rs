@@ -14,6 +14,7 @@ use model::{
     stream::{ChangeKind, FileChange},
     view::{ArchiveFormat, BootstrapRequest, LoginRequest, PullRequest, PushRequest},
 };
+use sha2::{Digest as _, Sha256};
 use std::{
     collections::BTreeMap,
     fs::File,
@@ -162,11 +163,10 @@ impl Images for FakeImages {
 
     fn blob(&self, digest: &str) -> Result<File> {
         self.faults.enter("blob", digest)?;
-        let image = lock(&self.state)
-            .get(digest)
-            .cloned()
-            .ok_or_else(|| DriverError::fatal(format!("{digest} is not on this server")))?;
-        let content = serde_json::to_vec(&image.config).map_err(|e| DriverError::fatal(e.to_string()))?;
+        let config = lock(&self.state).get(digest).map(|image| serde_json::to_vec(&image.config));
+        let config = config.transpose().map_err(|e| DriverError::fatal(e.to_string()))?;
+        let content = config.or_else(|| lock(&self.held).get(digest).cloned());
+        let content = content.ok_or_else(|| DriverError::fatal(format!("{digest} is not on this server")))?;
         unlinked_file(&content).map_err(|e| DriverError::fatal(format!("{digest}: {e}")))
     }
 }
@@ -211,9 +211,7 @@ impl Uploads for FakeImages {
 impl Content for FakeImages {
     fn hold(&self, manifest: &[u8], media_type: &str) -> Result<HeldManifest, OciError> {
         self.record_call("hold", media_type)?;
-        let mut hasher = DefaultHasher::new();
-        manifest.hash(&mut hasher);
-        let digest = format!("sha256:{:064x}", hasher.finish());
+        let digest = format!("sha256:{}", hex::encode(Sha256::digest(manifest)));
         lock(&self.held).insert(digest.clone(), manifest.to_vec());
         Ok(HeldManifest {
             digest,

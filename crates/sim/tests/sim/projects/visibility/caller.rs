@@ -1,6 +1,6 @@
 //! Sends requests to each of the manager's APIs with one role.
 
-use super::planting::mark;
+use super::{forms, planting::mark};
 use crate::{
     commands::harness::{Lab, advance, block_on, ok},
     projects::workloads::exchange,
@@ -82,19 +82,29 @@ impl Caller {
         Self { project, role, token, cookie, manager: lab.cluster.root.clone(), registry, console }
     }
 
-    /// Returns the status and the body of the response, after waiting out any rate limit.
+    /// Returns the status and the body of the response. A form of the console is opened first, and its page is part of the result.
     pub fn send(&self, request: &Request) -> (u16, String) {
+        if (request.api, request.method.as_str()) != (Api::Console, "POST") {
+            return self.exchange(request);
+        }
+        let (_, form) = self.exchange(&Api::Console.request("GET", &request.path));
+        let (status, preview) = self.exchange(&Request { body: forms::filled(&form), ..request.clone() });
+        (status, form + &preview)
+    }
+
+    /// Sends one request, after waiting out any rate limit.
+    fn exchange(&self, request: &Request) -> (u16, String) {
         for _ in 0..5 {
             let head = http::Request::builder().method(request.method.as_str()).uri(request.path.as_str());
             let head = match request.api {
-                Api::Console => head.header("cookie", self.cookie.as_str()),
+                Api::Console => head.header("cookie", self.cookie.as_str()).header("sec-fetch-site", "same-origin"),
                 _ => head.header("authorization", format!("Bearer {}", self.token)).header(api::project::HEADER, self.project),
             };
             let (server, head) = match request.api {
                 Api::Roost | Api::Discovery => (&self.manager, head),
                 Api::Kubernetes if request.method != "PATCH" => (&self.manager, head),
                 Api::Kubernetes => (&self.manager, head.header("content-type", "application/merge-patch+json")),
-                Api::Registry => (&self.registry, head),
+                Api::Registry => (&self.registry, head.header("content-type", "application/vnd.oci.image.manifest.v1+json")),
                 Api::Console => (&self.console, head),
             };
             let response = exchange(server, head, request.body.clone());

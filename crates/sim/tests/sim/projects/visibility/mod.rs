@@ -1,7 +1,8 @@
-//! Tests that no route of any API and no page of the console shows a role what it may not see, and that users' text is returned
+//! Tests that no route of any API and no page or form of the console shows a role what it may not see, and that users' text is returned
 //! unchanged.
 
 mod caller;
+mod forms;
 mod pages;
 mod planting;
 mod requests;
@@ -81,8 +82,12 @@ fn assert_no_leaks(project: &'static str, roles: &'static [&str]) {
         let ((mut all, unopened), changes) = (pages::crawl(&owner), requests::changes(project));
         let mut found = invalid(&owner, &changes);
         found.extend(unopened.iter().map(|path| format!("the screen {path} never opens")));
-        all.extend([changes, requests::roost(lab, &revision), requests::kubernetes(lab)].concat());
-        all.extend([requests::registry(lab), requests::discovery(lab)].concat());
+        let previews = forms::previews(project, &all);
+        let accepted = forms::accepted(&owner, &previews);
+        let refused = ["job-upgrade", "job-scale", "job-add", "container-delete", "stack-delete"].into_iter();
+        found.extend(refused.filter(|id| !accepted.contains(id)).map(|id| format!("the preview of {id} is never accepted")));
+        all.extend([changes, previews, requests::roost(lab, &revision), requests::kubernetes(lab)].concat());
+        all.extend([requests::registry(lab), requests::manifests(lab), requests::discovery(lab)].concat());
         for &role in roles {
             let caller = (role != owner.role).then(|| Caller::new(lab, project, role));
             found.extend(leaks(caller.as_ref().unwrap_or(&owner), &all));

@@ -2,11 +2,12 @@
 
 use super::{
     caller::{Api, Caller, Request},
-    planting::mark,
+    planting::{VALUE, mark},
 };
 use crate::commands::harness::{Lab, block_on};
 use api::object::ObjectKind;
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 
 pub fn get(lab: &Lab, path: &str) -> Value {
@@ -151,6 +152,30 @@ pub fn registry(lab: &Lab) -> Vec<Request> {
         }
     }
     all
+}
+
+/// Pushes a manifest with a marked value to each project, and returns requests for both through either repository.
+pub fn manifests(lab: &Lab) -> Vec<Request> {
+    let admin = Caller::new(lab, "default", "admin");
+    let pushed = [("default", ""), ("shop", "shop/")].map(|(project, prefix)| {
+        let (repository, value) = (format!("{prefix}{}-artifact", mark(project)), format!("{VALUE}-{}", mark(project)));
+        let manifest = json!({"schemaVersion": 2, "layers": [], "annotations": {"a": value}});
+        let path = format!("/v2/{repository}/manifests/latest");
+        let (status, text) = admin.send(&Api::Registry.request("PUT", &path).with(&manifest));
+        assert_eq!(status, 201, "{text}");
+        let digest = format!("sha256:{}", hex::encode(Sha256::digest(manifest.to_string())));
+        let path = format!("/v2/{repository}/manifests/{digest}");
+        assert_eq!(admin.send(&Api::Registry.request("GET", path)), (200, manifest.to_string()));
+        (repository, digest)
+    });
+    let mut paths = Vec::new();
+    for (repository, _) in &pushed {
+        paths.extend(["tags/list", "manifests/latest"].map(|rest| format!("/v2/{repository}/{rest}")));
+        for (_, digest) in &pushed {
+            paths.extend(["manifests", "blobs", "referrers"].map(|part| format!("/v2/{repository}/{part}/{digest}")));
+        }
+    }
+    paths.into_iter().map(|path| Api::Registry.request("GET", path)).collect()
 }
 
 /// Returns requests for the feeds from which the Consul-compatible endpoints answer every read.
