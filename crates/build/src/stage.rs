@@ -56,7 +56,7 @@ impl BuildSession<'_> {
         let prefix = if several { format!("[{}] ", self.stage_name(stage.id)) } else { String::new() };
         let place = self.place(stage.line);
         let (mut state, mut chain, from) = self.start_stage(stage).map_err(|error| error.with_place(&place))?;
-        self.report_step(&Step { number: first, total, text: &from, prefix: &prefix, place: &place, line: stage.line }, true);
+        self.report_step(&Step { number: first, total, text: &from, prefix: &prefix, place: &place, line: stage.line }, false);
         for (instruction, number) in state.instructions().iter().zip(first + 1..) {
             self.check_cancelled()?;
             let place = self.place(instruction.first);

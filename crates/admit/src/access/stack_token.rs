@@ -64,10 +64,7 @@ impl Actor {
         let rest = path.strip_prefix(&format!("{}/{}", api::stack::PATH, stack.local()));
         if !matches!(
             (method, rest),
-            ("GET" | "PUT", Some(""))
-                | ("POST", Some("/undo" | "/confirm"))
-                | ("GET" | "POST", Some("/directories"))
-                | ("GET", Some("/names"))
+            ("GET" | "PUT", Some("")) | ("POST", Some("/undo" | "/confirm")) | ("GET" | "POST", Some("/directories" | "/names"))
         ) {
             return false;
         }

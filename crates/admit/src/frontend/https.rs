@@ -7,6 +7,7 @@ use api::{
     Error, Name, Result, Timestamp,
     collections::CollectMap as _,
     resource::{Lb, Record, Secret, Spec, Tls, Webserver, webserver::REDIRECT},
+    view::SummaryLine,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use std::{collections::BTreeMap, sync::Arc};
@@ -169,7 +170,7 @@ fn activate_staged_pair(lb: &mut Lb, open: Decrypt<'_>) -> Result<()> {
 
 /// Returns one warning for each reason why clients may reject the certificates that a request changes. The secrets in `requested`
 /// must already be encrypted.
-pub fn warnings(requested: &Spec, before: Option<&Spec>, open: Decrypt<'_>, now: Timestamp) -> Vec<String> {
+pub fn warnings(requested: &Spec, before: Option<&Spec>, open: Decrypt<'_>, now: Timestamp) -> Vec<SummaryLine> {
     if requested.frontends().is_empty() {
         return Vec::new();
     }
@@ -187,7 +188,7 @@ pub fn warnings(requested: &Spec, before: Option<&Spec>, open: Decrypt<'_>, now:
         let chain = site::chain_for(&tls.certificate, &open(&tls.key).ok()?).ok()?;
         let all = site::warnings(&chain, staged.as_ref().unwrap_or(&tls.certificate), front.host, now);
         let subject = front.host.map(|host| format!("{host}: ")).unwrap_or_default();
-        Some(all.into_iter().map(move |warning| format!("warning: {subject}{warning}")))
+        Some(all.into_iter().map(move |warning| SummaryLine::warning(format!("{subject}{warning}"))))
     });
     warned.flatten().collect()
 }

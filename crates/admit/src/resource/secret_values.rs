@@ -5,6 +5,7 @@ use api::{
     Error, Result, Timestamp,
     collections::CollectMap as _,
     resource::{Record, Secret, Spec},
+    view::SummaryLine,
 };
 use base64::Engine as _;
 use std::collections::BTreeMap;
@@ -48,7 +49,7 @@ pub fn check_supplied(actor: &Actor, requested: &Spec, before: Option<&Record>) 
 }
 
 /// Returns warnings about the certificates that a request changes.
-pub fn warnings(requested: &Spec, before: Option<&Record>, secrets: &Keys, now: Timestamp) -> Vec<String> {
+pub fn warnings(requested: &Spec, before: Option<&Record>, secrets: &Keys, now: Timestamp) -> Vec<SummaryLine> {
     https::warnings(requested, before.map(|before| &before.spec), &|key| decrypt_secret(key, secrets), now)
 }
 

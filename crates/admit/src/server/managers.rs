@@ -2,8 +2,9 @@
 
 use crate::container::{check_server_alive, no_server};
 use api::{
-    ClusterState, Error, Name, Result, Span,
+    ClusterState, Error, Name, Reason, Result, Span,
     cluster::managers::{MAX_MEMBERS, MemberRole, Membership, etcd_version, host::HostCheck},
+    view::{ChangeWarning, SummaryLine},
 };
 use plan::managers::{Observed, requested};
 
@@ -73,9 +74,15 @@ fn managers(membership: &Membership) -> usize {
     membership.members.values().filter(|role| **role == MemberRole::Manager).count()
 }
 
+/// Returns the warning for a number of members that survives no more losses than a smaller one would.
+pub fn size_warning(membership: &Membership) -> Option<SummaryLine> {
+    let message = api::cluster::managers::size_warning(membership.members.len())?;
+    Some(SummaryLine::Warning(ChangeWarning { message, reason: Some(Reason::MemberCount) }))
+}
+
 /// Checks the servers that are about to run etcd, and returns notes for the user. `running` has the versions of the present
 /// members. If there are none, the first server founds the store.
-pub fn preflight(checks: &[(Name, HostCheck)], running: &[String]) -> Result<Vec<String>> {
+pub fn preflight(checks: &[(Name, HostCheck)], running: &[String]) -> Result<Vec<SummaryLine>> {
     let mut notes = Vec::new();
     let mut oldest = running.iter().min_by_key(|version| etcd_version::numbers(version));
     for (name, HostCheck { etcd_version: installed, flush_time }) in checks {
@@ -84,9 +91,9 @@ pub fn preflight(checks: &[(Name, HostCheck)], running: &[String]) -> Result<Vec
             return Err(Error::conflict(format!("{disk}, and the store allows {} ms", MAX_FLUSH.0))
                 .hint("repeat the command when the disk is less busy, or use a faster one"));
         }
-        notes.extend((*flush_time > SLOW_FLUSH).then(|| format!("warning: {disk}, which slows every change")));
+        notes.extend((*flush_time > SLOW_FLUSH).then(|| SummaryLine::warning(format!("{disk}, which slows every change"))));
         let Some(version) = installed else {
-            notes.push(format!("install etcd on {name}"));
+            notes.push(format!("install etcd on {name}").into());
             continue;
         };
         notes.extend(check_version(name, version, oldest.get_or_insert(version))?);
@@ -95,7 +102,7 @@ pub fn preflight(checks: &[(Name, HostCheck)], running: &[String]) -> Result<Vec
 }
 
 /// Checks that an etcd can join a store whose oldest member has version `oldest`. Returns a warning if they differ in their series.
-fn check_version(name: &Name, version: &str, oldest: &str) -> Result<Option<String>> {
+fn check_version(name: &Name, version: &str, oldest: &str) -> Result<Option<SummaryLine>> {
     let found = format!("server {name} has etcd {version}, and another member has version {oldest}");
     if etcd_version::is_older_series(version, oldest) {
         return Err(Error::conflict(found).hint(format!(
@@ -106,7 +113,7 @@ fn check_version(name: &Name, version: &str, oldest: &str) -> Result<Option<Stri
         return Err(Error::conflict(found).hint(format!("upgrade etcd on all members to {step} first")));
     }
     let advice = "replace or upgrade the older members too, because an older etcd cannot join again once they have all left";
-    Ok(etcd_version::is_older_series(oldest, version).then(|| format!("warning: {found}; {advice}")))
+    Ok(etcd_version::is_older_series(oldest, version).then(|| SummaryLine::warning(format!("{found}; {advice}"))))
 }
 
 #[cfg(test)]
@@ -116,7 +123,8 @@ mod tests {
     fn check_beside(running: &[&str], version: &str, millis: u64) -> std::result::Result<Vec<String>, String> {
         let check = HostCheck { etcd_version: Some(version.to_owned()), flush_time: Span::millis(millis) };
         let running: Vec<_> = running.iter().map(ToString::to_string).collect();
-        preflight(&[("s2".parse().unwrap(), check)], &running).map_err(|error| error.message)
+        let lines = preflight(&[("s2".parse().unwrap(), check)], &running).map_err(|error| error.message)?;
+        Ok(lines.iter().map(ToString::to_string).collect())
     }
 
     #[test]

@@ -7,7 +7,7 @@ use model::{
     collections::{CollectMap as _, Order as _},
     network::{
         dataplane::{
-            BRIDGE, Bridge, CrossNetworkRule, Dataplane, ExtraLink, LinkIpv6, LinkLan, Overlay, PodLink, Remote, TUNNEL,
+            BRIDGE, Bridge, CrossNetworkRule, Dataplane, ExtraLink, LinkIpv6, LinkLan, Overlay, PodLink, Remote, Segment, TUNNEL,
             VXLAN_PORT, tunnel_mac,
         },
         ipv6::Prefix,
@@ -80,15 +80,20 @@ pub fn pod_link(id: InstanceId, told: &Desired<'_>, assignment: &Assignment) -> 
 }
 
 /// Computes a pod's links to additional networks. If the pod is not in the cluster's default network, the first of these links
-/// has the default route. The first link with IPv6 has the IPv6 default route.
+/// has the default route. The first link with IPv6 has the IPv6 default route. Links to internal networks come last for both.
 fn further_links(told: &Desired<'_>, assignment: &Assignment) -> Vec<ExtraLink> {
     let networks = &assignment.networks;
     let has_default6 = assignment.network.ipv6.is_some() && told.template.network == NetworkMode::Cluster;
     let parts = told.pod.leases.iter().filter_map(|lease| Some((lease, networks.get(&lease.network)?)));
-    let first6 = parts.clone().position(|(_, segment)| segment.ipv6.is_some() && !has_default6);
+    let preferred = |is_usable: &dyn Fn(&Segment) -> bool| {
+        let usable = parts.clone().enumerate().filter(|(_, (_, segment))| is_usable(segment));
+        usable.min_by_key(|(_, (_, segment))| segment.internal).map(|(at, _)| at)
+    };
+    let first = preferred(&|_| told.template.network == NetworkMode::Attached);
+    let first6 = preferred(&|segment| segment.ipv6.is_some() && !has_default6);
     let to_ipv6 = |range: &Ipv4Net| Some(ipv6_prefix(assignment, *range)?.subnet(*range));
     let links = parts.enumerate().map(|(at, (lease, segment))| {
-        let out = at == 0 && told.template.network == NetworkMode::Attached;
+        let out = first == Some(at);
         let bridge = segment.bridge();
         let beyond = (segment.range != segment.subnet).then_some(segment.range);
         // A pod needs no route to a connected network if it is attached to that network itself.

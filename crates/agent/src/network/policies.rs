@@ -30,11 +30,13 @@ pub fn filter(assignment: &Assignment, pods: &Pods, applied: Option<&PolicyFilte
     filter
 }
 
-/// Whether the firewall has all policies and addresses of a pod. Until then, the pod must get no interface.
+/// Whether the firewall has all policies and addresses of a pod, and its isolation group. Until then, the pod must get no interface.
 pub fn is_enforced(applied: &PolicyFilter, assignment: &Assignment, id: InstanceId) -> bool {
-    assignment.network.policies.pods.get(&id).is_none_or(|wanted| {
+    let assigned = &assignment.network.policies;
+    let has_policies = assigned.pods.get(&id).is_none_or(|wanted| {
         applied.pods.get(&id).is_some_and(|own| own.policies == wanted.policies && own.addresses.is_superset(&wanted.addresses))
-    })
+    });
+    has_policies && assigned.group_of(id).is_none_or(|wanted| applied.group_of(id) == Some(wanted))
 }
 
 #[cfg(test)]
@@ -48,7 +50,8 @@ mod tests {
         let (mut assignment, mut pods) = (testing::assignment(1), Pods::default());
         let (id, pod, name) = (InstanceId(1), testing::pod("web/1", 9), testing::name("p"));
         let selected = SelectedPod { addresses: [pod.address].into(), policies: [name.clone()].into() };
-        assignment.network.policies = PolicyFilter { pods: [(id, selected)].into(), policies: [(name, Arc::default())].into() };
+        assignment.network.policies =
+            PolicyFilter { pods: [(id, selected)].into(), policies: [(name, Arc::default())].into(), ..Default::default() };
         assignment.pods.insert(id, pod.clone());
         let running = filter(&assignment, &pods, None);
         assert!(!is_enforced(&PolicyFilter::default(), &assignment, id) && is_enforced(&running, &assignment, id));

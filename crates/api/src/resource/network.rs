@@ -48,6 +48,9 @@ pub struct Network {
     /// The MTU in bytes. Detected automatically when absent.
     #[serde(default)]
     pub mtu: Option<u32>,
+    /// Whether the network gives its containers no connection to the outside, and no answers of outside DNS servers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub internal: bool,
     /// For the type `bgp`: the settings for announcing routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bgp: Option<Bgp>,
@@ -123,6 +126,9 @@ impl Resource for Network {
             Some(_) if self.has_ipv6() => out.push("a network on an interface has IPv4 only: leave out IPv6".to_owned()),
             lan => out.extend(lan.iter().flat_map(|lan| lan.validate(self.subnet))),
         }
+        if self.internal && (self.lan.is_some() || self.bgp.iter().any(|bgp| !bgp.routers.is_empty())) {
+            out.push("an internal network cannot be on an interface or have routers".to_owned());
+        }
         match &self.bgp {
             Some(_) if self.kind != NetworkType::Bgp => {
                 out.push(format!(
@@ -163,6 +169,7 @@ mod tests {
             (r#"{"type": "bgp", "bgp": {"routers": [{"address": "10.0.0.1", "as": 65001}]}}"#, 0),
             (r#"{"type": "bgp", "bgp": {"as": 0}}"#, 1),
             (r#"{"type": "routed", "bgp": {}}"#, 1),
+            (r#"{"type": "bridge", "subnet": "10.9.0.0/24", "lan": {"interface": "eth1"}, "internal": true}"#, 1),
             (r#"{"type": "bridge", "subnet": "10.9.0.0/24", "lan": {"interface": "eth1.20", "gateway": "10.9.0.254"}}"#, 0),
             (r#"{"type": "bridge", "subnet": "10.9.0.0/24", "lan": {"interface": "eth1", "gateway": "10.9.0.255"}}"#, 1),
             (r#"{"type": "bridge", "subnet": "10.9.0.0/24", "lan": {"interface": "eth1", "ip_range": "10.9.0.0/23"}}"#, 1),

@@ -9,7 +9,7 @@ mod request;
 mod site;
 
 pub use plan::{Action, FieldChange, ObjectChange, StackPlan};
-pub use power::{PowerAction, StackPowerRequest, StackStartRules};
+pub use power::{PowerAction, StackPowerRequest, StackPowerResult, StackStartRules};
 pub use request::{
     DiffQuery, ExternalKind, ExternalObject, StackDeleteQuery, StackObject, StackOrigin, StackRequest, UndoRequest,
 };

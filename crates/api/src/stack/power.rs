@@ -1,6 +1,6 @@
 //! The requests that stop and start the jobs of a stack without changing their settings.
 
-use crate::{Name, Span};
+use crate::{Name, Span, view::ChangeSummary};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +16,15 @@ pub struct StackPowerRequest {
     /// Default: each template's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace: Option<Span>,
+}
+
+/// The response to a [`StackPowerRequest`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StackPowerResult {
+    /// The requested jobs that were not in the requested state yet.
+    pub jobs: Vec<Name>,
+    /// What was written.
+    pub changed: ChangeSummary,
 }
 
 /// A change to whether a job's instances run.

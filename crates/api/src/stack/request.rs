@@ -26,6 +26,9 @@ pub struct StackRequest {
     /// Volumes and networks that the objects use, but that do not belong to the stack.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub external: Vec<ExternalObject>,
+    /// The names that the change adds to the stack's reservations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub names: Option<super::names::StackNames>,
     /// Whether the stack's name comes from a directory, and not from the user. Kubernetes manifests that would replace all of the
     /// stack's objects are then refused.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

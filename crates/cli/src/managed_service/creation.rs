@@ -88,5 +88,5 @@ pub async fn follow_build(client: &Client, name: &Name, started: ChangeSummary) 
     let result = result_of(&operation_progress::follow(client, watch).await?)?;
     result.warnings.iter().for_each(|line| message::note(line));
     let operation = result.value.and_then(|value| value["operation"].as_str().map(str::to_owned));
-    Ok(ChangeSummary { summary: result.summary, operation, ..started })
+    Ok(ChangeSummary { summary: result.summary, warnings: Vec::new(), operation, ..started })
 }

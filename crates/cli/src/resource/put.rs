@@ -54,7 +54,7 @@ impl PutOptions {
         if self.dry_run {
             return;
         }
-        changed.summary.iter().filter(|line| line.starts_with("warning: ")).for_each(|line| message::note(line));
+        changed.warnings.iter().for_each(|warning| message::note(&warning.to_string()));
         if !changed.unchanged {
             progress::wait_for_routes(client).await;
         }

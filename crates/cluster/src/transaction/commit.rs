@@ -120,13 +120,13 @@ impl Cluster {
     /// Commits an admitted transaction. Returns `None` if it has to be staged again.
     async fn finish(&self, txn: Transaction) -> Result<Option<ChangeSummary>> {
         if !txn.has_writes() {
-            return Ok(Some(ChangeSummary { revision: 0, unchanged: true, summary: txn.summary, operation: txn.operation }));
+            return Ok(Some(ChangeSummary { unchanged: true, ..txn.to_summary() }));
         }
         let mut commit = txn.to_commit()?;
         keyring::fence(self, &txn.base, &mut commit).await?;
         shared_keys::follow_keyring(self, &mut commit)?;
         if txn.dry_run {
-            return Ok(Some(ChangeSummary { summary: txn.summary, ..ChangeSummary::default() }));
+            return Ok(Some(ChangeSummary { operation: None, ..txn.to_summary() }));
         }
         commit.writes.extend(txn.pending_record(self)?);
         match self.commit(commit).await {
@@ -145,6 +145,7 @@ impl Cluster {
 
     /// Records a committed transaction's events, and waits until the cached state shows its writes.
     async fn acknowledge(&self, txn: Transaction, revision: Revision) -> ChangeSummary {
+        let changed = ChangeSummary { revision, ..txn.to_summary() };
         txn.confirm_record(self);
         for (object, reason, message) in txn.events {
             let metadata = txn.staged.state.metadata_of(&object).or_else(|| txn.base.state.metadata_of(&object));
@@ -152,11 +153,17 @@ impl Cluster {
             self.events().record(&txn.actor, ObjectRef { uid, ..object }, reason, message);
         }
         self.cache().wait_for_revision(revision).await;
-        ChangeSummary { revision, unchanged: false, summary: txn.summary, operation: txn.operation }
+        changed
     }
 }
 
 impl Transaction {
+    fn to_summary(&self) -> ChangeSummary {
+        let mut changed = ChangeSummary { operation: self.operation.clone(), ..ChangeSummary::default() };
+        changed.extend(self.summary.iter().cloned());
+        changed
+    }
+
     fn to_commit(&self) -> Result<Commit> {
         // The planner changes plans without changing either key that stands for the whole state, so written keys are guarded too.
         let written = self.writes.keys().map(String::as_str).filter(|key| !key.starts_with(store_key::METADATA));

@@ -24,6 +24,7 @@ use api::{
     cluster::{event::EventReason, store_key},
     object::ObjectRef,
     plan::{Home, JobPlan},
+    view::SummaryLine,
 };
 use bytes::Bytes;
 use serde::Serialize;
@@ -46,7 +47,7 @@ pub struct Transaction {
     writes: BTreeMap<String, Option<Bytes>>,
     guards: Vec<Guard>,
     trial: Trial,
-    summary: Vec<String>,
+    summary: Vec<SummaryLine>,
     events: Vec<(ObjectRef, EventReason, String)>,
     operation: Option<String>,
 }
@@ -211,17 +212,22 @@ impl Transaction {
     }
 
     /// Adds a line to the summary that the user sees.
-    pub fn note(&mut self, line: impl Into<String>) {
+    pub fn note(&mut self, line: impl Into<SummaryLine>) {
         self.summary.push(line.into());
     }
 
     /// Adds lines to the summary that the user sees.
-    pub fn notes(&mut self, lines: impl IntoIterator<Item = String>) {
-        self.summary.extend(lines);
+    pub fn notes(&mut self, lines: impl IntoIterator<Item = impl Into<SummaryLine>>) {
+        self.summary.extend(lines.into_iter().map(Into::into));
+    }
+
+    /// Adds a warning to the summary that the user sees.
+    pub fn warn(&mut self, message: impl Into<String>) {
+        self.note(SummaryLine::warning(message));
     }
 
     /// Returns the lines of the summary that have been added so far.
-    pub fn summary(&self) -> &[String] {
+    pub fn summary(&self) -> &[SummaryLine] {
         &self.summary
     }
 

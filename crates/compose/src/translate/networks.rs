@@ -8,7 +8,7 @@ use api::{
     network::ipv6::Prefix,
     object::ObjectRef,
     resource::{Kind, Network, NetworkType, network::Lan},
-    spec::{Attachment, NetworkMode},
+    spec::{Attachment, Isolation, NetworkMode},
 };
 use ipnet::{IpNet, Ipv4Net};
 use std::{cmp::Reverse, net::Ipv4Addr};
@@ -20,13 +20,28 @@ const PREFIX_LENGTHS: std::ops::RangeInclusive<u8> = 12..=29;
 
 /// What a Compose network is in the cluster.
 enum Resolved {
+    /// The project's implicit default network, which is an isolation group in the cluster's.
+    Implicit,
     Mode(NetworkMode),
     Named(Name),
 }
 
-/// Returns the network mode and the further networks of a service that has a network namespace of its own.
-pub(super) fn membership(translator: &mut Translator, entry: Entry) -> (NetworkMode, Vec<Attachment>) {
-    let mut modes = Vec::new();
+/// The networks of a service that has a network namespace of its own.
+pub(super) struct Membership {
+    pub mode: NetworkMode,
+    pub attachments: Vec<Attachment>,
+    /// The service's group in the cluster's default network. It has none if it asks for that network by name.
+    pub isolation: Option<Isolation>,
+}
+
+/// Whether all networks of a service are internal.
+pub(super) fn is_internal(translator: &Translator, entry: Entry) -> bool {
+    let is_internal = |key| translator.project.model.networks.get(key).is_some_and(|network| network.internal);
+    !entry.service.networks.is_empty() && entry.service.networks.keys().all(is_internal)
+}
+
+pub(super) fn membership(translator: &mut Translator, entry: Entry) -> Membership {
+    let (mut modes, mut is_in_implicit) = (Vec::new(), false);
     match entry.service.network_mode.as_str() {
         "" if !entry.service.networks.is_empty() => {}
         "" | "bridge" | "default" => modes.push(NetworkMode::Cluster),
@@ -49,9 +64,10 @@ pub(super) fn membership(translator: &mut Translator, entry: Entry) -> (NetworkM
             Some(Resolved::Named(network)) if attachments.iter().all(|other| other.network != network) => {
                 attachments.push(Attachment { network, address, aliases: Vec::new() });
             }
-            Some(Resolved::Mode(_)) if address.is_some() => {
+            Some(Resolved::Implicit | Resolved::Mode(_)) if address.is_some() => {
                 translator.report.refuse(at, "ipv4_address needs a network with a subnet")
             }
+            Some(Resolved::Implicit) => is_in_implicit = true,
             Some(Resolved::Mode(mode)) => modes.push(mode),
             _ => {}
         }
@@ -61,7 +77,12 @@ pub(super) fn membership(translator: &mut Translator, entry: Entry) -> (NetworkM
         translator.report.refuse(entry.at(&["networks"]), format!("a service can join at most {most} networks besides default"));
     }
     let special = modes.iter().find(|mode| **mode != NetworkMode::Cluster);
-    (special.or(modes.first()).copied().unwrap_or(NetworkMode::Attached), attachments)
+    let (mode, isolation) = match special.or(modes.first()) {
+        Some(mode) => (*mode, None),
+        None if is_in_implicit => (NetworkMode::Cluster, Some(Isolation::Stack)),
+        None => (NetworkMode::Attached, None),
+    };
+    Membership { mode, attachments, isolation }
 }
 
 fn fixed_address(settings: Option<&NetworkAttachment>) -> Option<&str> {
@@ -74,13 +95,17 @@ fn resolve(translator: &mut Translator, key: &str) -> Result<Resolved> {
     let (name, at) = (translator.resource_name("networks", key)?, project.position(&["networks", key]));
     let network = project.model.networks.get(key).ok_or_else(|| at.error("this network is not defined"))?;
     let has_own_name = network.name != format!("{}_{key}", project.model.name);
-    let is_plain = !has_own_name && !network.external && network.ipam.config.is_empty() && network.enable_ipv6 != Some(true);
+    let is_plain = !has_own_name
+        && !network.external
+        && !network.internal
+        && network.ipam.config.is_empty()
+        && network.enable_ipv6 != Some(true);
     let reference = ObjectRef::new(Kind::Network, &name);
     match (name.as_str(), network.driver.as_str()) {
         ("host", _) | (_, "host") => return Ok(Resolved::Mode(NetworkMode::Host)),
         ("none", _) | (_, "none" | "null") => return Ok(Resolved::Mode(NetworkMode::None)),
         ("default" | "bridge", _) => return Ok(Resolved::Mode(NetworkMode::Cluster)),
-        (_, "" | "bridge" | "overlay") if key == "default" && is_plain => return Ok(Resolved::Mode(NetworkMode::Cluster)),
+        (_, "" | "bridge" | "overlay") if key == "default" && is_plain => return Ok(Resolved::Implicit),
         _ if network.external || project.names.foreign.contains(&reference.path()) => {
             drop(translator.externals.insert(reference, at.clone()))
         }
@@ -95,7 +120,7 @@ fn resolve(translator: &mut Translator, key: &str) -> Result<Resolved> {
 
 fn specification(translator: &mut Translator, key: &str, network: &model::Network) -> Result<Network> {
     let project = translator.project;
-    let mut spec = Network { ipv6: network.enable_ipv6 == Some(true), ..Network::default() };
+    let mut spec = Network { ipv6: network.enable_ipv6 == Some(true), internal: network.internal, ..Network::default() };
     let mut ipv4_pool = None;
     for (index, pool) in network.ipam.config.iter().enumerate().filter(|(_, pool)| !pool.subnet.is_empty()) {
         let at = project.position(&["networks", key, "ipam", "config", &index.to_string(), "subnet"]);
@@ -118,6 +143,7 @@ fn specification(translator: &mut Translator, key: &str, network: &model::Networ
     }
     let at = project.position(&["networks", key, "driver"]);
     match (network.driver.as_str(), network.driver_opts.get("parent"), ipv4_pool) {
+        ("macvlan" | "ipvlan", ..) if network.internal => return Err(at.error("a network on a LAN cannot be internal")),
         ("macvlan" | "ipvlan", Some(interface), Some((pool, at))) => {
             let gateway = super::given(&pool.gateway).map(|text| text.parse()).transpose();
             let ip_range = super::given(&pool.ip_range).map(|text| text.parse()).transpose();

@@ -1,11 +1,12 @@
 //! Answers a query from the cluster's zone, or decides that it must be forwarded or held. It performs no I/O.
 
 use super::{
-    question::{Question, Transport, Verdict, error_reply},
+    question::{Question, Transport, Uncovered, Verdict, error_reply},
     reply::{NXDOMAIN, Owner, Reply, Section, encode_name, kind, matches_type},
     zone::{Content, Zone, ZoneLookup},
 };
 use hickory_proto::op::ResponseCode;
+use std::{net::IpAddr, sync::Arc};
 
 /// Parses one query, and decides whether to answer, forward, hold or ignore it.
 pub fn handle_query(zone: &Zone, bytes: &[u8], transport: Transport) -> Verdict {
@@ -26,6 +27,17 @@ pub fn handle_query(zone: &Zone, bytes: &[u8], transport: Transport) -> Verdict 
         ZoneLookup::NotReady => Verdict::Reply(error_reply(bytes, ResponseCode::ServFail)),
         ZoneLookup::Unknown => Verdict::Reply(respond(zone, &question, transport, None)),
         ZoneLookup::Known(content) => Verdict::Reply(respond(zone, &question, transport, Some(&content))),
+    }
+}
+
+/// Like [`handle_query`], for one client. A client in an internal network must not send data out through outside DNS servers.
+pub fn handle_client(zone: Arc<Zone>, client: IpAddr, bytes: &[u8], transport: Transport) -> Verdict {
+    let zone = zone.for_client(client);
+    match handle_query(&zone, bytes, transport) {
+        Verdict::Forward if zone.is_internal(client) => Verdict::Reply(error_reply(bytes, ResponseCode::ServFail)),
+        Verdict::Alias(reply) if zone.is_internal(client) => Verdict::Reply(reply),
+        Verdict::Hold(key) if zone.is_internal(client) => Verdict::Hold(Uncovered { may_be_external: false, ..key }),
+        verdict => verdict,
     }
 }
 
@@ -214,6 +226,25 @@ mod tests {
         for kind in [RecordType::AAAA, RecordType::MX] {
             assert_eq!(ask("10.88.1.5", "cache.", kind), "NoError", "{kind}");
         }
+    }
+
+    #[test]
+    fn a_query_from_an_internal_network_is_answered_but_never_forwarded() {
+        let networks = vec!["172.20.0.0/24".parse().unwrap(), "172.21.0.0/24".parse().unwrap()];
+        let mut table = NameTable { internal: networks[..1].to_vec(), networks, ..NameTable::default() };
+        table.names.insert("web".to_owned(), vec![[172, 20, 0, 7].into()]);
+        let zone = Arc::new(zone(0).with_names(Arc::new(table)));
+        let ask = |client: &str, name: &str| match handle_client(
+            Arc::clone(&zone),
+            client.parse().unwrap(),
+            &question(name, RecordType::A, None),
+            Transport::Udp,
+        ) {
+            Verdict::Reply(bytes) => format!("{:?}", Message::from_vec(&bytes).unwrap().metadata.response_code),
+            other => format!("{other:?}"),
+        };
+        assert_eq!([ask("172.20.0.5", "web."), ask("172.20.0.5", "example.org.")], ["NoError", "ServFail"]);
+        assert_eq!(ask("172.21.0.5", "example.org."), "Forward");
     }
 
     /// Returns a zone whose table covers `web`, `gone` and two addresses. The pod 10.88.1.5 has the address 172.20.0.5 too.

@@ -104,7 +104,7 @@ struct Shared {
 
 impl serve::QueryHandler for Shared {
     fn handle(&self, question: &[u8], how: Transport, from: IpAddr) -> Verdict {
-        answer::handle_query(&self.zone().for_client(from), question, how)
+        answer::handle_client(self.zone(), from, question, how)
     }
 
     fn hold(&self, uncovered: &Uncovered, from: IpAddr) -> Option<Hold> {

@@ -48,3 +48,43 @@ fn a_resolved_address_survives_an_upgrade_and_opens_no_network() {
     }
     assert_eq!(fetch("shop-far/1"), "");
 }
+
+/// Returns a service that serves its version on a server, with further settings.
+fn service(name: &str, server: &str, rest: &str) -> String {
+    let command = format!("sh -c 'echo {name} >/www/version; exec httpd -f -h /www'");
+    let placement = format!("{{constraints: [node.hostname == {server}]}}");
+    format!("  {name}: {{image: tiny, init: true, command: \"{command}\", deploy: {{placement: {placement}}}, {rest}}}\n")
+}
+
+#[test]
+fn projects_and_internal_networks_are_isolated_on_every_server() {
+    let lab = &Lab::with_tiny(2);
+    let shop = [service("db", "s1", "ports: ['8080:80']"), service("app", "s2", "")];
+    up(lab, "shop", &format!("services:\n{}", shop.concat()));
+    let blog = [
+        service("near", "s1", ""),
+        service("far", "s2", "networks: [back, default]"),
+        service("both", "s1", "networks: [back, front]"),
+        service("closed", "s2", "networks: [back]"),
+    ];
+    up(lab, "blog", &format!("services:\n{}networks: {{back: {{internal: true}}, front: }}", blog.concat()));
+    lab.ok(&["run", "-d", "--name", "plain", "tiny", "/bin/sleep", "600"]);
+    let fetch =
+        |client: &str, host: &str| inside(lab, client, &format!("busybox timeout 2 wget -qO- http://{host}/version")).stdout;
+    let own = lab.container("shop-db/1").address.unwrap().to_string();
+    let published = format!("{}:8080", lab.address("s1"));
+    for (client, host, answer) in [
+        ("shop-app/1", "db", "db"),
+        ("plain", &own, "db"),
+        ("blog-near/1", "far", "far"),
+        ("blog-near/1", &published, "db"),
+        ("blog-far/1", &published, "db"),
+        ("blog-both/1", &published, "db"),
+        ("blog-closed/1", "both", "both"),
+    ] {
+        eventually(TIMEOUT, &format!("{client} reaches {host}"), || fetch(client, host).trim() == answer);
+    }
+    for (client, host) in [("blog-near/1", &own), ("blog-far/1", &own), ("blog-closed/1", &published)] {
+        assert_eq!(fetch(client, host), "", "{client} reaches {host}");
+    }
+}

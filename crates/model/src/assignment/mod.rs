@@ -249,6 +249,9 @@ pub struct NameTable {
     /// The entries of `networks` that are physical LANs. Other DNS servers resolve the hosts there that are not containers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lans: Vec<ipnet::Ipv4Net>,
+    /// The entries of `networks` that are internal. Queries from there are not forwarded.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub internal: Vec<ipnet::Ipv4Net>,
     /// IPv6 subnets of networks, by their IPv4 subnets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ipv6: BTreeMap<ipnet::Ipv4Net, Prefix>,

@@ -117,6 +117,8 @@ pub enum Reason {
     NotUndone,
     /// An instance of a job failed, and the job tries again.
     Retrying,
+    /// The number of managers and witnesses survives no more losses than a smaller one would.
+    MemberCount,
     /// A reason added by a later version.
     #[serde(other)]
     Unknown,

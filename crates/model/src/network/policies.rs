@@ -1,6 +1,7 @@
 //! What a server needs to know to enforce policies. The manager has resolved all labels and names to addresses and numbers.
 
-use crate::{InstanceId, Name, spec::Protocol};
+use crate::{InstanceId, Name, project::ProjectId, spec::Protocol};
+use imbl::OrdMap;
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -16,18 +17,34 @@ pub const FEATURE: &str = "policies";
 /// The rules of one direction, each under its position in the policy.
 pub type Permits = BTreeMap<String, Permit>;
 
-/// The pods of one server that policies select, and those policies.
+/// The isolation group of each address in the default network that has one, by project.
+pub type Groups = BTreeMap<ProjectId, OrdMap<Ipv4Addr, String>>;
+
+/// The pods of one server that policies select or that have an isolation group, and what limits them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyFilter {
     /// The selected pods.
     pub pods: BTreeMap<InstanceId, SelectedPod>,
     /// Their policies, by stored name.
     pub policies: BTreeMap<Name, Arc<ResolvedPolicy>>,
+    /// The addresses of the pods that have an isolation group, unless it is the only one of its project.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub grouped: BTreeMap<InstanceId, Ipv4Addr>,
+    /// The groups in the projects of those pods.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(with = "BTreeMap<String, BTreeMap<Ipv4Addr, String>>")]
+    pub groups: Groups,
 }
 
 impl PolicyFilter {
     pub fn is_empty(&self) -> bool {
-        self.pods.is_empty()
+        self.pods.is_empty() && self.grouped.is_empty()
+    }
+
+    /// Returns the project and the isolation group of one of the server's pods.
+    pub fn group_of(&self, id: InstanceId) -> Option<(ProjectId, &str)> {
+        let address = self.grouped.get(&id)?;
+        self.groups.iter().find_map(|(project, own)| Some((*project, own.get(address)?.as_str())))
     }
 }
 

@@ -32,6 +32,9 @@ pub struct Segment {
     /// The MTU in bytes. It is detected if absent.
     #[serde(default)]
     pub mtu: Option<u32>,
+    /// Whether connections from the network to the outside are dropped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub internal: bool,
     /// The uplink to containers on other servers.
     pub beyond: Uplink,
     /// The rules for connections between this network and others, in both directions.

@@ -50,7 +50,7 @@ pub(crate) use ports::{is_one_port, one_port};
 pub use rebalancing::{InstanceMove, Rebalancing};
 pub use revisions::JobSettings;
 pub use service_tags::{invalid_tags, oversized_tags};
-pub use stack_scope::StackScope;
+pub use stack_scope::{Isolation, StackScope};
 pub use start_order::{Condition, StartDependency};
 pub use task::{CatchUp, Overlap, Run, Schedule, SkippedRun, TaskRules, Timetable};
 pub use template::{ContainerTemplate, CopiedVolume, Mount, PodTemplate, default_drain, default_grace, default_healthy};

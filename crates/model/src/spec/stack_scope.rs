@@ -14,3 +14,13 @@ pub struct StackScope {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub names: Vec<String>,
 }
+
+/// The isolation group of a pod in the default network. Pods of different groups reach each other there only at published ports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Isolation {
+    /// The pods of the stack that have this setting.
+    Stack,
+    /// The instances of the job, or the container alone.
+    Workload,
+}

@@ -72,6 +72,9 @@ pub struct PodTemplate {
     /// The stack whose short names the pod resolves, and the pod's own names in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stack: Option<StackScope>,
+    /// Separates the pod from those of other isolation groups in the default network. Pods without a group reach all groups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<super::Isolation>,
     /// The ports that virtual services and policies can refer to by name.
     #[serde(default, rename = "named_ports", skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<super::NamedPort>,
@@ -120,6 +123,7 @@ impl PodTemplate {
             instance_name: None,
             shared: HostNamespaces::default(),
             stack: None,
+            isolation: None,
             ports: Vec::new(),
             scratch: BTreeMap::new(),
             volume_group: None,

@@ -1,11 +1,13 @@
 //! The bodies of the API that an agent reads or returns too.
 
+mod change;
 mod diagnosis;
 mod hello;
 mod image;
 mod instance_state;
 mod start_outcome;
 
+pub use change::{ChangeSummary, ChangeWarning, SummaryLine};
 pub use diagnosis::{InstanceDiagnosis, Problem};
 pub use hello::{Hello, HelloResponse};
 pub use image::{
@@ -129,21 +131,6 @@ pub struct ContainerDetail {
     /// Whether the container is removed as soon as its program exits.
     #[serde(default)]
     pub remove_on_exit: bool,
-}
-
-/// The response to a change: what was written, and the store revision from which a client can watch.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "Changed")]
-pub struct ChangeSummary {
-    /// The store revision that the change was committed at. It is 0 for a dry run or when nothing changed.
-    pub revision: u64,
-    /// Whether nothing had to be changed.
-    pub unchanged: bool,
-    /// One line for each action that was taken, or would be in a dry run.
-    pub summary: Vec<String>,
-    /// The id of the operation that carries the change out, if it started one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub operation: Option<String>,
 }
 
 /// A named volume on a server. Several servers may each have one of the same name.

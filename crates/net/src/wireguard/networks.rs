@@ -99,7 +99,16 @@ mod tests {
         let others = others.iter().map(|(slice, server)| (slice.parse().unwrap(), keeper(*server))).collect();
         let subnet = format!("10.{number}.1.0/24").parse().unwrap();
         let range = format!("10.{number}.0.0/16").parse().unwrap();
-        Segment { number, range, subnet, ipv6: None, mtu: None, beyond: Uplink::Encrypted(others), crossings: Vec::new() }
+        Segment {
+            number,
+            range,
+            subnet,
+            ipv6: None,
+            mtu: None,
+            internal: false,
+            beyond: Uplink::Encrypted(others),
+            crossings: Vec::new(),
+        }
     }
 
     fn dataplane(segments: &[Segment]) -> Dataplane {

@@ -101,7 +101,11 @@ impl<'a> PathEnd<'a> {
         let (Some(from), Some(to)) = (self.owner.zip(self.container), to.owner.zip(to.container)) else { return check };
         let mut is_dropped = false;
         for step in check.steps.iter_mut().filter(|step| step.hop == Hop::Container) {
-            if let Some(message) = policies::explain::refusal(state, from, to, &step.attempt.what) {
+            if let Some(message) = policies::explain::separation(state, from, to) {
+                step.message = message;
+                step.hint = "put both into one external network, or use a published port".to_owned();
+                is_dropped = true;
+            } else if let Some(message) = policies::explain::refusal(state, from, to, &step.attempt.what) {
                 step.message = message;
                 step.hint = "see what the policies allow: roost policy list".to_owned();
                 is_dropped = true;

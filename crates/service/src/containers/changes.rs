@@ -15,6 +15,8 @@ use cluster::Transaction;
 impl Containers {
     /// Starts a container. If its program has exited by itself, this restarts it.
     pub async fn start(&self, actor: &Actor, target: &Target, dry_run: bool) -> Result<ChangeSummary> {
+        // Without its report, an exited container would count against the quota already, and its start would not be checked.
+        self.cluster.wait_for_reports().await;
         self.cluster.transact(actor, dry_run, |txn| stage_power(txn, target, Power::On)).await
     }
 
@@ -34,6 +36,7 @@ impl Containers {
             (spec.power, spec.grace) = (Power::On, grace);
             spec.restarts += 1;
         };
+        self.cluster.wait_for_reports().await;
         self.cluster.transact(actor, dry_run, |txn| stage_edit(txn, "restart", target, restart)).await
     }
 

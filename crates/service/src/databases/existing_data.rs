@@ -1,16 +1,16 @@
 //! Checks a new instance against the volumes that an earlier instance of the same name has left.
 
-use api::{ClusterState, Error, Name, Result, primitives::name::database_volume, resource::Db};
+use api::{ClusterState, Error, Name, Result, primitives::name::database_volume, resource::Db, view::SummaryLine};
 
 /// Fails if the data of an earlier instance is only on other servers, so that the new one does not start empty by mistake. Returns
 /// the lines for the summary, which warn if several servers have such data.
-pub fn check_existing_data(state: &ClusterState, name: &Name, db: &Db) -> Result<Vec<String>> {
+pub fn check_existing_data(state: &ClusterState, name: &Name, db: &Db) -> Result<Vec<SummaryLine>> {
     let volume = database_volume(name);
     let unused = admit::volume::views(state).into_iter().filter(|one| one.name == volume && one.used_by.is_empty());
     check_homes(name, db, &unused.filter_map(|one| one.server).collect::<Vec<_>>())
 }
 
-fn check_homes(name: &Name, Db { server, engine, .. }: &Db, homes: &[Name]) -> Result<Vec<String>> {
+fn check_homes(name: &Name, Db { server, engine, .. }: &Db, homes: &[Name]) -> Result<Vec<SummaryLine>> {
     let volume = database_volume(name);
     if homes.is_empty() {
         return Ok(Vec::new());
@@ -22,10 +22,10 @@ fn check_homes(name: &Name, Db { server, engine, .. }: &Db, homes: &[Name]) -> R
     }
     let warnings = homes.iter().filter(|home| *home != server).map(|other| {
         format!(
-            "warning: {other} has a volume {volume} too. If the last primary ran there, the data on {server} is older: \
+            "{other} has a volume {volume} too. If the last primary ran there, the data on {server} is older: \
              delete {name}, and add it on {other}"
         )
     });
     let taken_over = format!("{name} takes over the {} data in volume {volume}, if there is any", engine.as_str());
-    Ok([taken_over].into_iter().chain(warnings).collect())
+    Ok([taken_over.into()].into_iter().chain(warnings.map(SummaryLine::warning)).collect())
 }

@@ -78,7 +78,7 @@ impl Databases {
         let lag = format!("replica on {to}: lag {lag} behind what it has received. It lacks any changes that {from} never sent");
         let started = self.cluster.transact(actor, dry_run, |txn| {
             self.promoted_record(&txn.state(), &data)?;
-            txn.notes([action.clone(), lag.clone()].into_iter().chain(promotion.warning()));
+            txn.notes([action.as_str().into(), lag.as_str().into()].into_iter().chain(promotion.warning()));
             let steps = vec![Step::CatchUp, Step::Compare, Step::Switch];
             let start = Start { target: db_ref(name), description: action.clone(), steps, data: data.clone(), secret: None };
             operation::start::<Promoting>(txn, start).map(drop)
@@ -211,7 +211,7 @@ impl Procedure for Promoting {
         }
         OperationResult {
             summary: vec![format!("the primary of {} is on {}, and it has no replica", data.name, data.to)],
-            warnings: data.compared.iter().filter_map(Promotion::warning).collect(),
+            warnings: data.compared.iter().filter_map(Promotion::warning).map(|line| line.to_string()).collect(),
             value: None,
         }
     }

@@ -49,7 +49,7 @@ impl Databases {
             Protected::from_actor(&state, actor, name.project()).check_database(&state, name)?;
             let database = choose_database(&state, name, Some(database))?;
             let description = format!("delete all data in {database} of {name}");
-            txn.note(&description);
+            txn.note(description.as_str());
             let data = Data { instance: InstanceRef::find(&state, name)?, database, is_unlisted: false };
             let start = Start { target: db_ref(name), description, steps: vec![Step::Drop, Step::Revoke], data, secret: None };
             operation::start::<Dropping>(txn, start).map(drop)

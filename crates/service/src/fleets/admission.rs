@@ -41,7 +41,7 @@ impl Fleets {
             (Ok(offer), Some(known)) => keep_listed_kinds(offer, known, spec),
             (Ok(offer), None) => (offer, None),
             (Err(failure), Some(known)) => {
-                (known.offer.clone(), Some(format!("warning: the provider {} fails: {}", spec.provider, failure.message)))
+                (known.offer.clone(), Some(format!("the provider {} fails: {}", spec.provider, failure.message)))
             }
             (Err(failure), None) => {
                 return Err(Error::failed(format!("the provider {} cannot be used: {}", spec.provider, failure.message)));
@@ -61,7 +61,7 @@ pub fn check_deletion(txn: &mut Transaction, name: &Name) -> Result<()> {
         let keep = format!("to keep them: roost fleet delete {name} --keep-servers");
         return Err(error.hint(format!("{keep}; to delete them, first run: roost fleet set {name} --resume")));
     }
-    txn.note(format!("warning: the machines of fleet {name} are deleted once they are not needed; see: roost fleet show {name}"));
+    txn.warn(format!("the machines of fleet {name} are deleted once they are not needed; see: roost fleet show {name}"));
     Ok(())
 }
 
@@ -72,7 +72,7 @@ fn keep_listed_kinds(mut offer: Offer, known: &FleetState, spec: &Fleet) -> (Off
     missing.retain(|old| known.spec.kinds.contains(&old.kind) && spec.kinds.contains(&old.kind));
     missing.retain(|old| offer.kinds.iter().all(|new| new.kind != old.kind));
     let names = missing.iter().map(|old| old.kind.as_str()).collect::<Vec<_>>().join(", ");
-    let warning = (!missing.is_empty()).then(|| format!("warning: the provider {} does not offer {names} now", spec.provider));
+    let warning = (!missing.is_empty()).then(|| format!("the provider {} does not offer {names} now", spec.provider));
     offer.kinds.extend(missing);
     (offer, warning)
 }
@@ -119,7 +119,7 @@ impl Checked {
             }
             _ => fresh,
         };
-        txn.notes(warning.clone());
+        warning.iter().for_each(|warning| txn.warn(warning));
         txn.put_at(store_key::for_name(store_key::FLEETS, name), &fleet)
     }
 }

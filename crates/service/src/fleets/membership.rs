@@ -50,6 +50,6 @@ pub fn stage_user_removal(txn: &mut Transaction, name: &Name, force: bool) -> Re
         let error = Error::conflict(format!("fleet {owner} would delete the machine of server {name}, and {data}"));
         return Err(error.hint("move that data to another server first, or repeat with --force"));
     }
-    txn.note(format!("warning: fleet {owner} deletes the machine of {name}"));
+    txn.warn(format!("fleet {owner} deletes the machine of {name}"));
     Ok(())
 }

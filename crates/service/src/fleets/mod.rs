@@ -161,7 +161,7 @@ impl Fleets {
                     Phase::Deleting => "but its deletion had begun and may still finish",
                     _ => "and Roost will not delete it",
                 };
-                txn.note(format!("warning: machine {server} (id {id}) is left to you, {fate}"));
+                txn.warn(format!("machine {server} (id {id}) is left to you, {fate}"));
             }
             txn.event(object(name), EventReason::Deleted, format!("deleted, leaving {} machines", fleet.machines.len()));
             txn.delete(store_key::for_resource(Kind::Fleet, name))?;

@@ -33,7 +33,7 @@ pub(crate) fn stage_limits(txn: &mut Transaction, name: &Name) -> Result<()> {
     txn.notes(warnings::scale_job(&state, &JobSpec { count, ..JobSpec::clone(spec) }, spec.count));
     stage_count(txn, spec, count, &format!("the rule allows {} to {} instances", rule.awake_min(), rule.max))?;
     if let Err(error) = admit::place(&txn.state(), name, txn.now()) {
-        txn.note(format!("warning: {}, so they wait for room; see: roost why {name}", error.message));
+        txn.warn(format!("{}, so they wait for room; see: roost why {name}", error.message));
     }
     Ok(())
 }

@@ -146,7 +146,7 @@ fn stage_change(txn: &mut Transaction, data: &mut Data, id: &str) -> Result<()> 
             data.result.rollout = Some(jobs::stage_upgrade(txn, &job, &request)?);
         }
     }
-    (data.result.applied, data.summary) = (true, txn.summary().to_vec());
+    (data.result.applied, data.summary) = (true, txn.summary().iter().map(ToString::to_string).collect());
     Ok(())
 }
 

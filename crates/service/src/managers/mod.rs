@@ -21,7 +21,7 @@ use api::{
     collections::Order as _,
     object::{ObjectKind, ObjectRef},
     path,
-    view::ChangeSummary,
+    view::{ChangeSummary, SummaryLine},
 };
 use base::sync::IgnorePoison as _;
 use cluster::{Cluster, Transaction};
@@ -175,7 +175,7 @@ impl Managers {
             }
             txn.note(format!("make {name} a {role}"));
             txn.notes(notes.iter().cloned());
-            txn.notes(api::cluster::managers::size_warning(fresh.members.len()).map(|warning| format!("warning: {warning}")));
+            txn.notes(admit::managers::size_warning(&fresh));
             txn.event(ObjectRef::new(ObjectKind::Server, name), EventReason::Changed, format!("is promoted to a {role}"));
             stage_manager_flag(txn, name, role == MemberRole::Manager)?;
             txn.put(&fresh)
@@ -183,7 +183,7 @@ impl Managers {
         promoted.await
     }
 
-    async fn preflight(&self, name: &Name, dry_run: bool) -> Result<Vec<String>> {
+    async fn preflight(&self, name: &Name, dry_run: bool) -> Result<Vec<SummaryLine>> {
         let mut checks = vec![self.check(name, !dry_run)];
         let mut running = Vec::new();
         if let Some(replication) = self.cluster.replication() {
@@ -219,7 +219,7 @@ impl Managers {
                 return Ok(());
             }
             txn.note(format!("make {name} an ordinary server"));
-            txn.notes(api::cluster::managers::size_warning(fresh.members.len()).map(|warning| format!("warning: {warning}")));
+            txn.notes(admit::managers::size_warning(&fresh));
             txn.event(ObjectRef::new(ObjectKind::Server, name), EventReason::Changed, "is demoted");
             txn.put(&fresh)
         });

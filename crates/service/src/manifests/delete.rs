@@ -106,7 +106,7 @@ impl Manifests {
         }
         if affects_ingresses(id.kind) {
             let warnings = self.stage_ingresses(txn, id.project())?;
-            txn.notes(warnings.iter().map(|warning| format!("warning: {warning}")));
+            warnings.iter().for_each(|warning| txn.warn(warning));
         }
         Ok(())
     }

@@ -136,7 +136,7 @@ impl Manifests {
         }
         let write = own_write(resource, &id, Change::Patch(PatchType::Apply, document));
         let outcome = self.stage_write(txn, id.project(), &write).map_err(api_error)?;
-        txn.notes(outcome.warnings.iter().map(|warning| format!("warning: {warning}")));
+        outcome.warnings.iter().for_each(|warning| txn.warn(warning));
         Ok(outcome)
     }
 }

@@ -19,7 +19,7 @@ use api::{
     image::normalise,
     project::local_name,
     resource::{Kind, Spec, is_roost_image},
-    view::{ChangeSummary, ProvisionQuery, Provisioned},
+    view::{ChangeSummary, ProvisionQuery, Provisioned, SummaryLine},
 };
 use cluster::{Cluster, Transaction};
 use operation::Operations;
@@ -90,7 +90,7 @@ impl Provisioner {
         for spec in &fallbacks {
             match self.store_new(actor, spec, &query).await {
                 Ok(mut stored) => {
-                    stored.changed.summary.push(rules::fewer_ports_warning(&stored.name, spec, &conflict));
+                    stored.changed.extend([rules::fewer_ports_warning(&stored.name, spec, &conflict)]);
                     return Ok(stored);
                 }
                 Err(error) if error.kind == api::Kind::Conflict => last = error,
@@ -146,6 +146,7 @@ impl Provisioner {
         let (stored, requested) = (state.records.get(id.kind, &id.name), wanted.spec.clone());
         defaults::fill_images(&mut wanted.spec, stored.map(|record| &record.spec))?;
         defaults::fill_passwords(&mut wanted.spec, stored.map(|record| &record.spec));
+        stored.iter().for_each(|record| rules::publish_https(&mut wanted.spec, &record.spec));
         let unpinned = wanted.spec.images().into_iter().filter(|image| image.digest.is_none());
         let missing = self.missing(&id.name, &unpinned.map(|image| image.name.clone()).collect::<Vec<_>>())?;
         if wanted.spec != requested || !missing.is_empty() {
@@ -159,7 +160,7 @@ impl Provisioner {
         } else if dry_run {
             let mut tried = self.try_assuming(actor, &wanted, &missing).await?;
             tried.summary.extend(built.iter().map(|image| format!("build image {image} first")));
-            tried.summary.extend(others.iter().map(|image| format!("warning: image {image} has to be pulled first")));
+            tried.extend(others.iter().map(|image| SummaryLine::warning(format!("image {image} has to be pulled first"))));
             tried
         } else {
             self.try_assuming(actor, &wanted, &missing).await?;

@@ -67,7 +67,9 @@ impl Provisioner {
             // A database with settings gets a further operation, which waits until they are in effect.
             let next = txn.cached().operations.keys().find(|id| !earlier.contains_key(*id)).cloned();
             data.result.value = next.map(|id| serde_json::json!({"operation": id}));
-            data.result.summary = txn.summary().to_vec();
+            for line in txn.summary() {
+                if line.is_warning() { &mut data.result.warnings } else { &mut data.result.summary }.push(line.to_string());
+            }
             Ok(())
         });
         committed.await

@@ -8,6 +8,7 @@ use api::{
         db::TlsMode,
         lb::{Engine, Traffic},
     },
+    view::SummaryLine,
 };
 use serde_json::Value;
 
@@ -49,10 +50,19 @@ pub(super) fn complete(spec: &mut Spec, body: &Value) -> Result<Vec<Spec>> {
 }
 
 /// Returns the warning for a web server that was created without all of its default ports.
-pub(super) fn fewer_ports_warning(name: &Name, spec: &Spec, conflict: &Error) -> String {
+pub(super) fn fewer_ports_warning(name: &Name, spec: &Spec, conflict: &Error) -> SummaryLine {
     let port = if let Spec::Webserver(webserver) = spec { webserver.publish.first() } else { None };
     let reached = port.map_or_else(|| "its own address only".to_owned(), |port| format!("port {}", port.host));
-    format!("warning: {}; {name} is reached at {reached}", conflict.message)
+    SummaryLine::warning(format!("{}; {name} is reached at {reached}", conflict.message))
+}
+
+/// Publishes port 443 when a load balancer gets its first certificate, because it then redirects its clients there.
+pub(super) fn publish_https(spec: &mut Spec, stored: &Spec) {
+    if let (Spec::Lb(lb), Spec::Lb(stored)) = (spec, stored)
+        && !stored.is_secure()
+    {
+        lb.publish_https();
+    }
 }
 
 /// Refuses to replace the floating IP of a load balancer or web server, because its clients would lose the service.
@@ -69,6 +79,22 @@ pub(super) fn check_floating_ip(name: &Name, spec: &Spec, stored: &Spec) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_first_certificate_publishes_the_port_for_https() {
+        let balancer = |acme: Option<Value>| {
+            let publish = [serde_json::json!({"host": 80, "container": 80})];
+            Spec::Lb(api::json::from_value(serde_json::json!({"port": 80, "publish": publish, "acme": acme})).unwrap())
+        };
+        let (plain, secure) =
+            (balancer(None), balancer(Some(serde_json::json!({"email": "admin@example.org", "url": "https://ca.example.org/"}))));
+        for (stored, new, ports) in [(&plain, &secure, &[80, 443][..]), (&secure, &secure, &[80]), (&plain, &plain, &[80])] {
+            let mut spec = new.clone();
+            publish_https(&mut spec, stored);
+            let Spec::Lb(lb) = spec else { unreachable!() };
+            assert_eq!(lb.publish.iter().map(|port| port.host).collect::<Vec<_>>(), ports);
+        }
+    }
 
     #[test]
     fn a_floating_ip_can_be_added_kept_and_removed_but_not_replaced() {

@@ -65,7 +65,7 @@ impl Prune {
 
     async fn start_operation(&self, actor: &Actor, request: &PruneRequest, transfer_timeout: Duration) -> Result<ChangeSummary> {
         let started = self.cluster.transact(actor, false, |txn| {
-            let pending = selection::select(&txn.state(), actor.scope, request);
+            let pending = selection::select(&txn.cached(), actor.scope, request);
             if !request.force {
                 selection::check_no_data_is_lost(&pending)?;
             }
@@ -85,7 +85,7 @@ impl Prune {
 
     async fn dry_run(&self, actor: &Actor, request: &PruneRequest) -> Result<PruneResponse> {
         let (mut report, mut summary) = (PruneReport::default(), Vec::new());
-        for candidate in selection::select(&self.cluster.state(), actor.scope, request) {
+        for candidate in selection::select(&self.cluster.cached(), actor.scope, request) {
             let outcome = self.remove(actor, &candidate, true).await;
             summary.extend(outcome.summary.iter().cloned());
             candidate.kind.outcomes(&mut report).push(outcome);

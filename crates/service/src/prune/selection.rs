@@ -1,6 +1,6 @@
 //! Selects the containers and volumes that a prune removes, and recognises them again later. Does no I/O.
 
-use crate::view;
+use crate::{stacks::directories::holds_directory, view};
 use api::{
     ClusterState, Error, Name, Result,
     object::{ObjectKind, ObjectRef, Selector, Uid},
@@ -9,6 +9,7 @@ use api::{
     report::Phase,
     view::{ContainerView, InstanceState, VolumeView},
 };
+use cluster::CachedState;
 use serde::{Deserialize, Serialize};
 
 /// The kind of a selected object.
@@ -43,8 +44,8 @@ pub struct Candidate {
 }
 
 /// Returns the containers and then the volumes that a request selects.
-pub fn select(state: &ClusterState, scope: ProjectScope, request: &PruneRequest) -> Vec<Candidate> {
-    let (mut all, selector) = (Vec::new(), Selector::of_filters(&request.labels));
+pub fn select(cached: &CachedState, scope: ProjectScope, request: &PruneRequest) -> Vec<Candidate> {
+    let (state, mut all, selector) = (&cached.state, Vec::new(), Selector::of_filters(&request.labels));
     if request.containers {
         let views = scope.entries(&state.containers).map(|(_, spec)| view::container(state, spec));
         let stopped = views.filter(|view| view.job.is_none() && is_stopped(view) && selector.matches(&view.labels));
@@ -56,7 +57,7 @@ pub fn select(state: &ClusterState, scope: ProjectScope, request: &PruneRequest)
         let views = admit::volume::views_in(state, scope).into_iter();
         let unused = views.filter(|view| view.used_by.is_empty() && !view.is_whole_share() && is_labelled(view));
         let claim = |view: &VolumeView| admit::manifests::owner_of(state, &ObjectRef::new(ObjectKind::Volume, &view.name));
-        all.extend(unused.filter(|view| claim(view).is_none()).map(volume));
+        all.extend(unused.filter(|view| claim(view).is_none() && !holds_directory(cached, &view.name)).map(volume));
     }
     all
 }

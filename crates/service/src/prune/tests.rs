@@ -85,8 +85,11 @@ async fn a_new_container_of_a_selected_name_is_kept() {
 /// Removes the selected object of this name while a transaction that replaces it is under way, and checks that it is kept.
 async fn assert_kept_during(prune: &Prune, name: &str, replace: impl Fn(&mut cluster::Transaction) -> Result<()> + Send + Sync) {
     let before = prune.cluster.state();
-    let selected =
-        selection::select(&before, api::project::ProjectScope::All, &PruneRequest { volumes: true, ..containers(true) });
+    let selected = selection::select(
+        &prune.cluster.cached(),
+        api::project::ProjectScope::All,
+        &PruneRequest { volumes: true, ..containers(true) },
+    );
     let candidate = selected.iter().find(|candidate| candidate.name == name).unwrap();
     let removal = async {
         assert_eq!(prune.cluster.state().revision, before.revision, "the removal must begin before the change is visible");

@@ -7,6 +7,7 @@ use api::{
     ClusterState, Error, Name, Result,
     cluster::{generations::ConflictSubject, server::Liveness},
     resource::{Db, Record, db::Engine},
+    view::SummaryLine,
 };
 use serde::{Deserialize, Serialize};
 
@@ -33,10 +34,12 @@ impl Promotion {
     }
 
     /// Returns a warning if the primary's server is lost, so that the replica cannot be compared with it.
-    pub fn warning(&self) -> Option<String> {
+    pub fn warning(&self) -> Option<SummaryLine> {
         let from = &self.from;
         self.is_lost.then(|| {
-            format!("warning: {from} cannot be asked. If the replica was away when {from} failed, it lacks all writes since then")
+            SummaryLine::warning(format!(
+                "{from} cannot be asked. If the replica was away when {from} failed, it lacks all writes since then"
+            ))
         })
     }
 }

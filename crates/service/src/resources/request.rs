@@ -9,6 +9,7 @@ use api::{
     ClusterState, Result,
     project::ProjectId,
     resource::{Record, Spec},
+    view::SummaryLine,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -54,7 +55,7 @@ pub struct Prepared {
     /// What the provider of a fleet has answered.
     pub(super) fleet: Option<crate::fleets::admission::Checked>,
     /// Further lines for the summary.
-    pub(super) notes: Vec<String>,
+    pub(super) notes: Vec<SummaryLine>,
 }
 
 impl Prepared {

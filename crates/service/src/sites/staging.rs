@@ -9,6 +9,7 @@ use api::{
     project::ProjectId,
     resource::{Kind, Secret, Site, Spec, Tls, Webserver},
     spec::{ImageRef, Protocol, PublishedPort, validate},
+    view::SummaryLine,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use cluster::{Cluster, Transaction, keyring};
@@ -36,7 +37,7 @@ pub fn spec_of(state: &ClusterState, name: &Name) -> Result<Webserver> {
 }
 
 /// Admits and stages a web server whose sites have been edited, unless it equals the stored one. Returns the warnings about it.
-pub fn store(txn: &mut Transaction, cluster: &Cluster, name: &Name, edited: Webserver) -> Result<Vec<String>> {
+pub fn store(txn: &mut Transaction, cluster: &Cluster, name: &Name, edited: Webserver) -> Result<Vec<SummaryLine>> {
     let state = txn.state();
     let before = records::find(&state, Kind::Webserver, name)?;
     let spec = admit::https::normalise(edited.into(), name, Some(&before))?;

@@ -33,6 +33,7 @@ use api::{
     resource::{Kind, Spec},
     spec::OnChange,
     stack::{Action, ObjectChange, Stack, StackObject, StackRequest},
+    view::SummaryLine,
     volume::Volume,
 };
 use cluster::Transaction;
@@ -214,8 +215,7 @@ impl Stacks {
         let content = content(after, change, &in_use, exact)?;
         let restorable = members.iter().chain(&effects.adopted).filter(|_| !txn.is_dry_run());
         let before = export::objects(before, restorable, exact)?;
-        let warnings = change.warnings.iter().chain(&effects.warnings);
-        effects.warnings = warnings.map(|line| line.trim_start_matches("warning: ").to_owned()).collect();
+        effects.warnings.splice(..0, change.warnings.iter().cloned());
         Ok(Staged { changes, content, before, effects })
     }
 
@@ -224,6 +224,7 @@ impl Stacks {
         change.owner.stage(txn, change.request)?;
         let mut effects = Effects::default();
         if let Owner::Stack(name) = change.owner {
+            change.request.names.iter().try_for_each(|names| super::names::stage_reservation(txn, name, names))?;
             effects.warnings = super::requirements::stage(txn, &self.cluster, name, change.request)?;
         }
         effects.leftovers.remove_data = change.request.remove_data;
@@ -299,7 +300,7 @@ impl Stacks {
             (ItemSpec::Job(name, definition), _) => {
                 let mode = if change.purpose == Purpose::Apply { DefineMode::Apply } else { DefineMode::Restore };
                 jobs::stage_definition(txn, name, definition, mode)?;
-                Ok(txn.summary()[first..].to_vec())
+                Ok(txn.summary().iter().skip(first).map(SummaryLine::message).collect())
             }
             (ItemSpec::Container(name, definition), _) => {
                 let may_lose_data = change.request.remove_data || change.purpose == Purpose::Rollback;
@@ -328,7 +329,7 @@ impl Stacks {
             (_, Ready::Resource(prepared)) => {
                 self.resources.stage(txn, prepared)?;
                 // The first line names the change itself.
-                Ok(txn.summary().get(first + 1..).unwrap_or_default().to_vec())
+                Ok(txn.summary().iter().skip(first + 1).map(SummaryLine::message).collect())
             }
             (ItemSpec::Resource(id, _), Ready::Unchanged(expected)) => {
                 if id.kind == Kind::Autoscaler && !txn.state().jobs.contains_key(&id.name) {

@@ -7,6 +7,7 @@ use crate::containers;
 use api::{
     ClusterState, Error, Name, Result,
     spec::{ContainerDefinition, ContainerKind, ContainerSpec, PodTemplate, Power},
+    view::SummaryLine,
 };
 use cluster::Transaction;
 use std::sync::Arc;
@@ -38,7 +39,7 @@ pub(super) fn stage(txn: &mut Transaction, wanted: Wanted<'_>, keys: &Keys) -> R
     admit::references::check_not_owned(&state, name.as_str())?;
     let Some(before) = state.containers.get(name) else {
         containers::stage_create(txn, &new_spec(name, wanted.clone(), txn))?;
-        return Ok(txn.summary()[first..].to_vec());
+        return Ok(txn.summary().iter().skip(first).map(SummaryLine::message).collect());
     };
     let mut wanted = with_earlier_choices(wanted.clone(), before);
     admit::image::resolve(&state, &mut wanted.template)?;

@@ -7,7 +7,7 @@ mod change;
 mod container;
 mod describe;
 mod diff;
-mod directories;
+pub(crate) mod directories;
 mod documents;
 mod export;
 mod generated;

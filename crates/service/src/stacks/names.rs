@@ -55,6 +55,36 @@ fn used_by(state: &ClusterState, members: &[ObjectRef]) -> BTreeSet<ObjectRef> {
     used
 }
 
+/// Whether an object's name starts with that of the stack. A stack's token sees and reserves only such names.
+fn has_prefix(path: &str, stack: &Name) -> bool {
+    let name = path.split_once('/').map_or(path, |(_, name)| name).to_ascii_lowercase().replace(['_', '.'], "-");
+    name.strip_prefix(stack.local()).is_some_and(|rest| rest.starts_with('-'))
+}
+
+/// Adds names to a stack's record. Fails if one of them stands for something else.
+pub(super) fn stage_reservation(txn: &mut Transaction, stack: &Name, new: &StackNames) -> Result<()> {
+    let (cached, mut keys) = (txn.cached(), new.keys.clone());
+    keys.retain(|path, _| txn.actor().stack().is_none() || has_prefix(path, stack));
+    let members = export::members(&cached.state, stack);
+    let (mut own, others) = (own_names(&cached, stack, &members), reserved(&cached, stack, &members));
+    let is_taken = keys.iter().any(|(path, key)| own.keys.get(path).or(others.get(path)).is_some_and(|old| old != key));
+    if is_taken || !own.source.is_empty() && own.source != new.source {
+        let error = Error::conflict(format!("another project or service has taken a name of stack {stack} meanwhile"));
+        return Err(error.hint("repeat the command"));
+    }
+    own.source.clone_from(&new.source);
+    own.keys.extend(keys);
+    let size = own.source.len() + own.keys.iter().map(|(path, key)| path.len() + key.len()).sum::<usize>();
+    if own.source.is_empty() || size > RECORD_MAX {
+        return Err(Error::usage(format!("the names of a stack need a source, and take at most {} KiB", RECORD_MAX >> 10)));
+    }
+    if cached.stack_names.get(stack).is_some_and(|known| **known == own) {
+        return Ok(());
+    }
+    txn.note(format!("reserve the names of stack {stack}"));
+    txn.put_at(format!("{KEY_PREFIX}{stack}"), &own)
+}
+
 /// Releases the names of a stack that is being deleted, unless it leaves objects or data that a later deployment would find.
 pub(super) fn stage_release(txn: &mut Transaction, stack: &Name) -> Result<()> {
     let cached = txn.cached();
@@ -79,7 +109,7 @@ impl Stacks {
         let volumes = members.iter().filter(|object| object.kind == ObjectKind::Volume);
         let mut view = StackNamesView {
             own: own_names(&cached, name, &members),
-            may_reserve: may_deploy && actor.stack().is_none(),
+            may_reserve: may_deploy,
             volumes: volumes.map(|object| local_name(&object.name).to_owned()).collect(),
             ..StackNamesView::default()
         };
@@ -90,42 +120,21 @@ impl Stacks {
         let mut foreign = export::owned(state, name.project(), |owner| {
             owner.is_some_and(|owner| owner.kind == ObjectKind::Stack && owner.name != name.as_str())
         });
-        if view.may_reserve {
-            view.reserved = reserved(&cached, name, &members);
+        view.reserved = reserved(&cached, name, &members);
+        if actor.stack().is_none() {
             foreign.retain(|object| object.kind != ObjectKind::Other(Kind::Config) && may_see(actor, object));
         } else {
             let used = used_by(state, &members);
             foreign.retain(|object| used.contains(object));
+            view.reserved.retain(|path, _| has_prefix(path, name));
         }
         view.foreign = foreign.iter().map(local_path).collect();
         view
     }
 
-    /// Adds names to a stack's record. Fails if one of them stands for something else.
+    /// Reserves names before a stack's change, for a client that first has to record or copy directories.
     pub async fn reserve_names(&self, actor: &Actor, name: &Name, new: &StackNames) -> Result<ChangeSummary> {
         actor.may(Verb::Deploy)?;
-        let recorded = self.cluster.transact(actor, false, |txn| {
-            let cached = txn.cached();
-            let members = export::members(&cached.state, name);
-            let (mut own, others) = (own_names(&cached, name, &members), reserved(&cached, name, &members));
-            let is_taken =
-                new.keys.iter().any(|(path, key)| own.keys.get(path).or(others.get(path)).is_some_and(|old| old != key));
-            if is_taken || !own.source.is_empty() && own.source != new.source {
-                let error = Error::conflict(format!("another project or service has taken a name of stack {name} meanwhile"));
-                return Err(error.hint("repeat the command"));
-            }
-            own.source.clone_from(&new.source);
-            own.keys.extend(new.keys.clone());
-            let size = own.source.len() + own.keys.iter().map(|(path, key)| path.len() + key.len()).sum::<usize>();
-            if own.source.is_empty() || size > RECORD_MAX {
-                return Err(Error::usage(format!(
-                    "the names of a stack need a source, and take at most {} KiB",
-                    RECORD_MAX >> 10
-                )));
-            }
-            txn.note(format!("reserve the names of stack {name}"));
-            txn.put_at(format!("{KEY_PREFIX}{name}"), &own)
-        });
-        recorded.await
+        self.cluster.transact(actor, false, |txn| stage_reservation(txn, name, new)).await
     }
 }

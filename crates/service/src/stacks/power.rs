@@ -9,8 +9,7 @@ use api::{
     plan::{Owner, Wanted},
     project::{NameAction, ObjectNames as _},
     spec::JobSpec,
-    stack::{PowerAction, StackPowerRequest},
-    view::ChangeSummary,
+    stack::{PowerAction, StackPowerRequest, StackPowerResult},
 };
 use cluster::Transaction;
 use plan::workload::power;
@@ -91,34 +90,35 @@ pub(super) fn stage_recreation(txn: &mut Transaction, before: &ClusterState, nam
 }
 
 impl Stacks {
-    /// Changes whether some jobs of a stack run. The summary has a line for each job that this affects.
+    /// Changes whether some jobs of a stack run.
     pub async fn power(
         &self,
         actor: &Actor,
         name: &Name,
         mut request: StackPowerRequest,
         dry_run: bool,
-    ) -> Result<ChangeSummary> {
+    ) -> Result<StackPowerResult> {
         actor.may(Verb::Operate)?;
         request.jobs.visit_names(NameAction::Qualify(name.project()))?;
         if let Some(grace) = request.grace.filter(|grace| *grace > GRACE_MAX) {
             return Err(Error::usage(format!("{grace} is too long for a grace period: use at most {GRACE_MAX}")));
         }
         self.cluster.wait_for_reports().await;
-        let changed = self.cluster.transact(actor, dry_run, |txn| {
+        let staged = self.cluster.transact_with(actor, dry_run, |txn| {
             history::find(&txn.cached(), name)?;
-            let members = export::members(&txn.state(), name);
+            let (members, mut affected) = (export::members(&txn.state(), name), Vec::new());
             for job in &request.jobs {
                 if !members.contains(&ObjectRef::new(ObjectKind::Job, job)) {
                     return Err(Error::not_found(format!("stack {name} has no job {job}")));
                 }
                 if stage(txn, job, request.action, request.grace)? {
                     txn.note(format!("{} job {job}", request.action.as_str()));
+                    affected.push(job.clone());
                 }
             }
-            Ok(())
+            Ok(affected)
         });
-        changed.await
+        staged.await.map(|(jobs, changed)| StackPowerResult { jobs, changed })
     }
 
     /// Stops the persistent jobs of a stack that are not kept, and waits for them. The instances of deleted jobs would all stop at

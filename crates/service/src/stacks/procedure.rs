@@ -312,9 +312,14 @@ impl Stacks {
     async fn commit_rollback(&self, ctx: &Context<Data>, data: &Data, revisions: Revisions) -> Result<()> {
         let name = &data.stack;
         ctx.progress(OperationProgress::message("rolling back"));
-        let request = StackRequest { objects: self.read_content(name, Content::BeforeChange).await?, ..StackRequest::default() };
+        let objects = self.read_content(name, Content::BeforeChange).await?;
+        let items = item::parse_all(&objects)?;
+        // The servers' reports list the volumes that have no record.
+        self.cluster.wait_for_reports().await;
+        let external = super::requirements::external_volumes(&self.cluster.state(), &items);
+        let request = StackRequest { objects, external, ..StackRequest::default() };
         let mut change = Change::new(Owner::Stack(name), &request, Purpose::Rollback);
-        self.prepare(ctx.actor(), &mut change, item::parse_all(&request.objects)?, false).await?;
+        self.prepare(ctx.actor(), &mut change, items, false).await?;
         let _blocker = self.images.block_pruning().await;
         let committed = ctx.transact(|txn, data| {
             if data.progress.rolled_back.is_some() {

@@ -17,6 +17,7 @@ use api::{
     primitives::name::database_volume,
     project::local_name,
     resource::Kind,
+    view::SummaryLine,
     volume::anonymous::Slot,
 };
 use cluster::{CachedState, Transaction};
@@ -87,8 +88,8 @@ pub(super) fn stage(txn: &mut Transaction, resources: &Resources, object: &Objec
         _ => return Err(Error::failed(format!("{object} cannot be removed by a transaction"))),
     }
     // The other lines of a manifest name the objects that it owned.
-    let is_warning = |line: &&String| object.kind != Kind::Manifest.into() || line.starts_with("warning: ");
-    Ok(txn.summary().iter().skip(first).filter(is_warning).cloned().collect())
+    let is_warning = |line: &&SummaryLine| object.kind != Kind::Manifest.into() || line.is_warning();
+    Ok(txn.summary().iter().skip(first).filter(is_warning).map(SummaryLine::message).collect())
 }
 
 impl Stacks {

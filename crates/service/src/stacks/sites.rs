@@ -96,7 +96,7 @@ impl Stacks {
         if checks_backend {
             admit::backends::check(&state, &self.resources.discovery.current(name.project()), name, &webserver.clone().into())?;
         }
-        staging::store(txn, &self.cluster, name, webserver)
+        Ok(staging::store(txn, &self.cluster, name, webserver)?.iter().map(api::view::SummaryLine::message).collect())
     }
 }
 

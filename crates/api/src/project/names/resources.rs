@@ -249,6 +249,7 @@ impl ObjectNames for StackRequest {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
         let Self {
             objects,
+            names: _,
             keep,
             external,
             building,

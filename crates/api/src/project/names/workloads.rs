@@ -44,7 +44,8 @@ names! {
     PodTemplate {
         containers, after, attachments, naming, stack;
         instance_name, publish, publish_locally, scratch, volume_group, wait_for_all,
-        ports, stop_grace, drain_timeout, healthy_deadline, restart_in_place, persistent, labels, network, allow, shared
+        ports, stop_grace, drain_timeout, healthy_deadline, restart_in_place, persistent, labels, network, allow, shared,
+        isolation
     }
     ContainerTemplate {
         variables, bundle_mounts,

@@ -50,7 +50,7 @@ where
 fn format_progress(progress: &ImageProgress) -> Option<String> {
     match progress {
         ImageProgress::Step { number, of, text, cached } => {
-            let cached = if *cached && !text.contains("FROM ") { "   (cached)" } else { "" };
+            let cached = if *cached { "   (cached)" } else { "" };
             Some(format!("{number}/{of} {text}{cached}"))
         }
         ImageProgress::Output { number, line } => Some(format!("  {number} | {line}")),

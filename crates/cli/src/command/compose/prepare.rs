@@ -71,6 +71,7 @@ pub(super) async fn apply(client: &Client, loaded: &Loaded, how: Preparation, op
     let request = StackRequest {
         objects,
         external,
+        names: loaded.translation.new_names.clone(),
         keep: how.keep,
         start: how.start,
         recreate: how.recreate,

@@ -10,8 +10,8 @@ use api::{
     Error, Name, Result, Span,
     object::{ObjectKind, ObjectRef},
     path,
-    stack::{PowerAction, StackPowerRequest, StackRequest},
-    view::{ChangeSummary, ContainerView, InstanceState, JobView},
+    stack::{PowerAction, StackPowerRequest, StackPowerResult, StackRequest},
+    view::{ContainerView, InstanceState, JobView},
 };
 use clap::Args;
 use compose::Project;
@@ -127,7 +127,7 @@ fn names(jobs: &[&JobView]) -> Vec<Name> {
     jobs.iter().map(|job| job.spec.name.clone()).collect()
 }
 
-async fn send(session: &Session, stack: &Name, request: &StackPowerRequest) -> Result<ChangeSummary> {
+async fn send(session: &Session, stack: &Name, request: &StackPowerRequest) -> Result<StackPowerResult> {
     session.client.post(&format!("{}/power?dry_run={}", stack_client::path_of(stack), session.dry_run), request).await
 }
 
@@ -140,17 +140,17 @@ pub async fn perform(session: &Session, stack: &Name, request: StackPowerRequest
         PowerAction::Freeze => ("pause", "paused"),
         PowerAction::Thaw => ("unpause", "unpaused"),
     };
-    let lines = if request.jobs.is_empty() { Vec::new() } else { send(session, stack, &request).await?.summary };
+    let StackPowerResult { jobs, changed } =
+        if request.jobs.is_empty() { StackPowerResult::default() } else { send(session, stack, &request).await? };
     if !session.dry_run {
         settle::after(&session.client, &request.jobs, request.action, request.grace).await?;
     }
-    if lines.is_empty() {
+    if jobs.is_empty() {
         message::note(&format!("there is no service to {verb}"));
     } else if session.dry_run {
-        return print_planned_action(&lines.join("\n"));
+        return print_planned_action(&changed.summary.join("\n"));
     } else {
-        let is_affected = |job: &&Name| lines.iter().any(|line| line.split(' ').next_back() == Some(job.as_str()));
-        request.jobs.iter().filter(is_affected).for_each(|job| message::done(&format!("{job}   {result}")));
+        jobs.iter().for_each(|job| message::done(&format!("{job}   {result}")));
     }
     Ok(0)
 }
@@ -206,6 +206,10 @@ pub async fn kill(session: &Session, args: KillArgs) -> Result<u8> {
     if let Some(job) = jobs.iter().find(|job| signal != SIGKILL && !job.instances.iter().any(has_process)) {
         let error = Error::conflict(format!("no signal was sent, because {} has no process that can be reached", job.spec.name));
         return Err(error.hint(format!("see: roost why {}", job.spec.name)));
+    }
+    if let Some(one) = jobs.iter().flat_map(|job| &job.instances).find(|one| signal != SIGKILL && one.is_server_lost()) {
+        let error = Error::unreachable(format!("no signal was sent, because the server of {} does not answer", one.name));
+        return Err(error.hint("to signal single instances: roost kill -s HUP <instance>"));
     }
     if session.dry_run {
         let lines: Vec<String> = jobs.iter().map(|job| format!("send signal {signal} to job {}", job.spec.name)).collect();

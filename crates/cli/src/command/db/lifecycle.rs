@@ -147,10 +147,10 @@ impl InstanceArgs {
     async fn promote(&self, client: &Client, force: bool) -> Result<u8> {
         let (name, dry_run) = (&self.name, self.change.dry_run);
         let path = format!("{}?force={force}&dry_run={dry_run}", action_path(name, "promote"));
-        let ChangeSummary { summary, operation: id, .. } = client.post(&path, &()).await?;
-        for line in summary.iter().skip(1) {
-            message::note(&format!("{}{line}", if line.starts_with("warning: ") { "" } else { "  " }));
-        }
+        let changed: ChangeSummary = client.post(&path, &()).await?;
+        changed.actions().skip(1).for_each(|line| message::note(&format!("  {line}")));
+        changed.warnings.iter().for_each(|warning| message::note(&warning.to_string()));
+        let ChangeSummary { summary, operation: id, .. } = changed;
         let Some(id) = id else { return print_planned_action(summary.first().map_or("", String::as_str)) };
         let mut interrupt = Interrupt::listen()?;
         tokio::select! {

@@ -233,12 +233,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     if args.change.dry_run {
         return print_dry_run(added);
     }
-    added
-        .summary
-        .iter()
-        .skip(1)
-        .filter(|line| !line.starts_with("warning: "))
-        .for_each(|line| message::note(&format!("  {line}")));
+    added.actions().skip(1).for_each(|line| message::note(&format!("  {line}")));
     lifecycle::wait_until_ready(client, name).await?;
     clients::print_allowed_clients(client, name).await?;
     users::print_password_hint(client, name).await?;

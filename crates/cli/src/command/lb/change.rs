@@ -180,7 +180,7 @@ pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
 
 impl SetArgs {
     fn apply(&self, spec: &mut Lb) -> Result<()> {
-        let (value, was_secure) = (Some(self.value.as_str()).filter(|value| *value != "none"), spec.is_secure());
+        let value = Some(self.value.as_str()).filter(|value| *value != "none");
         let wrong = |right: &str| Error::usage(format!("{:?} is not a value for this setting: use {right}", self.value));
         let switch = || match value {
             Some("on") => Ok(true),
@@ -217,9 +217,6 @@ impl SetArgs {
             | Setting::TrustedProxy
             | Setting::BackendCa
             | Setting::BackendName => as_flag(self.setting, &self.value).apply(spec)?,
-        }
-        if !was_secure {
-            spec.publish_https();
         }
         Ok(())
     }

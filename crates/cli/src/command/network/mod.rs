@@ -82,6 +82,9 @@ pub struct AddArgs {
     /// Limit the network to these servers
     #[arg(long, value_name = "SERVER,…", value_delimiter = ',')]
     pub servers: Vec<Name>,
+    /// Give the containers no connection to the outside through this network
+    #[arg(long)]
+    pub internal: bool,
     /// Maximum packet size in bytes (default: detected automatically)
     #[arg(long, value_name = "BYTES")]
     pub mtu: Option<u32>,
@@ -317,6 +320,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         kind,
         servers: args.servers,
         mtu: args.mtu,
+        internal: args.internal,
         bgp: args.bgp.apply_to(None),
         ..args.addresses.network(args.driver.as_deref() == Some("macvlan"))?
     };

@@ -16,7 +16,7 @@ use crate::{
 use api::{
     Error, Kind, Name, Result,
     cluster::managers::{
-        MAX_MEMBERS, MemberRole, size_warning,
+        MemberRole,
         status::{ClusterStatus, MemberState},
     },
     path,
@@ -107,10 +107,6 @@ struct RoleChange {
     step: RefCell<String>,
 }
 
-fn is_size_warning(line: &str) -> bool {
-    (1..=MAX_MEMBERS).filter_map(size_warning).any(|warning| line.ends_with(&warning))
-}
-
 impl RoleChange {
     async fn run(&self, servers: &[Name], detach: bool, all: &mut Batch) -> Result<()> {
         let mut accepted = Vec::new();
@@ -120,8 +116,8 @@ impl RoleChange {
                 Ok(changed) => {
                     // The final status says what the cluster survives. A warning about that may be untrue after the next request.
                     let is_final = detach && servers.last() == Some(server);
-                    let warnings = changed.summary.iter().filter(|line| line.starts_with("warning: "));
-                    warnings.filter(|line| is_final || !is_size_warning(line)).for_each(|line| self.line.note(line));
+                    let warnings = changed.warnings.iter().filter(|one| is_final || one.reason != Some(api::Reason::MemberCount));
+                    warnings.for_each(|warning| self.line.note(&warning.to_string()));
                     accepted.push(server.clone());
                 }
                 Err(error) if is_no_quorum(&error) => return Err(error),

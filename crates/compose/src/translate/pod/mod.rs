@@ -44,8 +44,10 @@ pub(super) struct Pods<'a> {
     awaited: BTreeSet<&'a str>,
     /// The names that `links` give to each service.
     link_aliases: BTreeMap<&'a str, Vec<&'a str>>,
-    /// The services that have to reach a managed service, or be reached by one, in the cluster's default network.
-    in_default_network: BTreeSet<&'a str>,
+    /// The services that a site leads to.
+    with_sites: BTreeSet<&'a str>,
+    /// Whether the project has managed databases, which are in the cluster's default network.
+    has_databases: bool,
 }
 
 impl<'a> Pods<'a> {
@@ -66,11 +68,12 @@ impl<'a> Pods<'a> {
         for (name, alias) in translator.all().flat_map(|entry| &entry.service.links).filter_map(|link| link.split_once(':')) {
             link_aliases.entry(name).or_default().push(alias);
         }
-        let is_managed = |name: &&str| !project.databases.is_empty() || project.sites.values().any(|site| site.service == *name);
+        let has_site = |name: &&str| project.sites.values().any(|site| site.service == *name);
         Ok(Self {
             names: translator.scoped(api::object::ObjectKind::Job, &keys)?,
             awaited: awaited.map(|(name, _)| name.as_str()).collect(),
-            in_default_network: leaders.keys().copied().filter(is_managed).collect(),
+            with_sites: leaders.keys().copied().filter(has_site).collect(),
+            has_databases: !project.databases.is_empty(),
             members,
             leaders,
             settings,
@@ -124,14 +127,11 @@ impl<'a> Pods<'a> {
             initialisers.extend(container::initialisers(*entry, &own)?);
             containers.push(own);
         }
-        let (network, attachments) = networks::membership(translator, leader);
+        let networks::Membership { mode: network, attachments, isolation } = networks::membership(translator, leader);
         let first = containers.remove(0);
-        let mut template = PodTemplate { network, attachments, ..PodTemplate::new(first) };
+        let mut template = PodTemplate { network, attachments, isolation, ..PodTemplate::new(first) };
         template.containers.extend(containers.into_iter().chain(initialisers));
-        ports::publish(members, &mut template, &mut translator.report);
-        if template.network == NetworkMode::Attached && members.iter().any(|entry| self.in_default_network.contains(entry.name)) {
-            template.network = NetworkMode::Cluster;
-        }
+        self.open_to_outside(translator, members, &mut template);
         template.after = self.dependencies_outside(translator, members);
         template.shared = self.shared_namespaces(translator, members);
         template.naming = naming::dns_options(members, template.network, &mut translator.report);
@@ -146,6 +146,31 @@ impl<'a> Pods<'a> {
             checks.map(|check| Span(check.interval.0.saturating_add(check.timeout.0).saturating_mul(check.retries.into()))).max();
         template.healthy_deadline = slowest.unwrap_or_default().max(HEALTHY_DEADLINE);
         Ok(template)
+    }
+
+    /// Publishes a pod's ports, and adds the pod to the cluster's default network if they, a site or a managed database need that.
+    fn open_to_outside(&self, translator: &mut Translator, members: &[Entry], template: &mut PodTemplate) {
+        let was_attached = template.network == NetworkMode::Attached;
+        if was_attached && networks::is_internal(translator, members[0]) {
+            for entry in members {
+                if !entry.service.ports.is_empty() {
+                    translator.report.note(entry.at(&["ports"]), "as in Docker, ports have no effect in internal networks");
+                }
+                if self.with_sites.contains(entry.name) {
+                    translator
+                        .report
+                        .refuse(members[0].at(&["networks"]), "a service with a site needs a network that is not internal");
+                }
+            }
+            return;
+        }
+        ports::publish(members, template, &mut translator.report);
+        if was_attached && (self.has_databases || members.iter().any(|entry| self.with_sites.contains(entry.name))) {
+            template.network = NetworkMode::Cluster;
+        }
+        if was_attached && template.network == NetworkMode::Cluster {
+            template.isolation = Some(api::spec::Isolation::Workload);
+        }
     }
 
     /// Returns the name of a service's container. The first of a pod is `main`, as in every other job.

@@ -176,7 +176,7 @@ const NETWORK: &[(&str, Verdict)] = &[
     ("ipam.config.*.gateway ipam.config.*.ip_range", Supported("It applies only to `macvlan` and `ipvlan`.")),
     ("attachable", Supported("Any container can join any network.")),
     ("enable_ipv4", Supported("A network always has IPv4.")),
-    ("internal", NoEffect("containers can open connections to the outside from every network")),
+    ("internal", Supported("It is refused for `macvlan` and `ipvlan`.")),
     ("ipam.driver ipam.options ipam.config.*.aux_addresses", NoEffect("Roost assigns the addresses itself")),
     ("labels", NO_LABELS),
 ];

@@ -5,7 +5,10 @@
 
 use api::{
     Error, Name, Result,
-    stack::{ExternalObject, StackObject},
+    stack::{
+        ExternalObject, StackObject,
+        names::{StackNames, StackNamesView},
+    },
 };
 use base::supervise::Scope;
 use compose::{
@@ -32,6 +35,8 @@ static PARSER: Semaphore = Semaphore::const_new(1);
 
 pub struct Pasted {
     pub stack: Name,
+    /// The names that the stack has, and those that it cannot have.
+    pub names: StackNamesView,
     pub project: String,
     pub text: String,
     pub variables: Variables,
@@ -41,6 +46,8 @@ pub struct Loaded {
     pub objects: Vec<StackObject>,
     /// The volumes and networks that the stack uses but does not own.
     pub externals: Vec<ExternalObject>,
+    /// The names that the stack has to reserve.
+    pub names: Option<StackNames>,
     pub notes: Vec<String>,
 }
 
@@ -104,12 +111,16 @@ impl Pasted {
             working_directory: DIRECTORY.to_owned(),
             environment: self.variables.clone(),
             files: vec![FILE_NAME.to_owned()],
-            name: Some(self.stack.to_string()),
+            // The names of a deployed project's volumes have its own spelling, such as `my_shop`.
+            name: Some(self.names.own.source.clone())
+                .filter(|source| !source.is_empty())
+                .or_else(|| Some(self.stack.to_string())),
             keep_unnamed_services: true,
             ..Options::default()
         };
         let mut warnings = Vec::new();
-        let project = compose::load(&options, self, &mut warnings)?;
+        let mut project = compose::load(&options, self, &mut warnings)?;
+        project.assign_stack(self.stack.clone(), self.names.clone());
         let mut notes = Vec::new();
         for (name, service) in &project.model.services {
             if service.build.is_some() {
@@ -129,7 +140,12 @@ impl Pasted {
             return Err(Error::usage("the file has no enabled service").hint("set the variable COMPOSE_PROFILES"));
         }
         notes.extend(warnings.iter().chain(&translation.notes).map(ToString::to_string));
-        Ok(Loaded { objects: translation.objects()?, externals: translation.external_objects(), notes })
+        Ok(Loaded {
+            objects: translation.objects()?,
+            externals: translation.external_objects(),
+            names: translation.new_names,
+            notes,
+        })
     }
 
     fn parse_manifests(&self) -> Result<Loaded> {
@@ -147,7 +163,7 @@ impl Pasted {
             }
             objects.extend(namespace.objects);
         }
-        Ok(Loaded { objects, externals: Vec::new(), notes })
+        Ok(Loaded { objects, externals: Vec::new(), names: None, notes })
     }
 }
 
@@ -191,7 +207,24 @@ mod tests {
 
     fn pasted(text: &str) -> Pasted {
         let variables = variables("# The version\r\nTAG='2'\r\n").unwrap();
-        Pasted { stack: "shop".parse().unwrap(), project: "default".to_owned(), text: text.to_owned(), variables }
+        Pasted {
+            stack: "shop".parse().unwrap(),
+            names: StackNamesView::default(),
+            project: "default".to_owned(),
+            text: text.to_owned(),
+            variables,
+        }
+    }
+
+    #[test]
+    fn a_deployed_project_keeps_the_names_of_its_volumes_and_takes_none_of_another() {
+        let mut file = pasted("services: {db: {image: tiny, volumes: ['rows:/rows']}}\nvolumes: {rows: }");
+        (file.stack, file.names.own.source, file.names.may_reserve) = ("my-shop".parse().unwrap(), "my_shop".to_owned(), true);
+        file.names.reserved.insert("job/my-shop-db".to_owned(), "shop-db".to_owned());
+        let loaded = file.parse().unwrap();
+        let names: Vec<_> = loaded.objects.iter().map(|object| object.name.as_str()).collect();
+        assert!(names.contains(&"my_shop_rows") && names.iter().any(|name| name.starts_with("my-shop-db-")), "{names:?}");
+        assert!(loaded.names.unwrap().keys.contains_key("volume/my_shop_rows"));
     }
 
     fn assert_refused(text: &str, reason: &str) {

@@ -120,8 +120,9 @@ async fn apply(cx: &Context) -> Result<Change> {
         return Ok(change);
     }
     let (text, variables) = (cx.required("file")?.to_owned(), pasted::variables(cx.value("variables"))?);
-    let loaded = Pasted { stack, project: cx.project.clone(), text, variables }.load().await?;
-    (request.objects, request.external) = (loaded.objects, loaded.externals);
+    let names = cx.get(&format!("{}/names", change.path)).await?;
+    let loaded = Pasted { stack, names, project: cx.project.clone(), text, variables }.load().await?;
+    (request.objects, request.external, request.names) = (loaded.objects, loaded.externals, loaded.names);
     Ok(Change { body: json!(request), notes: loaded.notes, preview: Some(|_, plan| show_plan(plan)), ..change })
 }
 

@@ -9,8 +9,8 @@ use crate::http::{
 use api::{
     Name,
     stack::{
-        DiffQuery, EXPORT_PATH, ObjectChange, PATH, StackDeleteQuery, StackObject, StackPlan, StackPowerRequest, StackRequest,
-        StackView, UndoRequest,
+        DiffQuery, EXPORT_PATH, ObjectChange, PATH, StackDeleteQuery, StackObject, StackPlan, StackPowerRequest,
+        StackPowerResult, StackRequest, StackView, UndoRequest,
         directories::{DirectoriesQuery, DirectoriesView, DirectoryList},
         names::{StackNames, StackNamesView},
     },
@@ -49,7 +49,7 @@ pub const OPERATIONS: &[Operation] = &[
     post(POWER, "power_stack", "Stop, start, restart, freeze or thaw jobs of a stack")
         .query::<StrictDryRun>()
         .request_body::<StackPowerRequest>()
-        .json_response::<ChangeSummary>(),
+        .json_response::<StackPowerResult>(),
     get(DIFF, "diff_stack", "Compare two revisions, or one with the current objects")
         .query::<DiffQuery>()
         .json_response::<Vec<ObjectChange>>(),
@@ -126,7 +126,7 @@ async fn power(
     Named(name): Named<Name>,
     Query(query): Query<StrictDryRun>,
     Body(request): Body<StackPowerRequest>,
-) -> JsonResult<ChangeSummary> {
+) -> JsonResult<StackPowerResult> {
     Ok(Json(subject.power(&actor, &name, request, query.dry_run).await?))
 }
 

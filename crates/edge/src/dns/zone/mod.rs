@@ -175,6 +175,12 @@ impl Zone {
         Arc::new(Self { client_networks, member, ..self.clone() })
     }
 
+    /// Whether a client asks from an internal network. A pod that also has another network asks from that one.
+    pub fn is_internal(&self, client: IpAddr) -> bool {
+        let IpAddr::V4(address) = client.to_canonical() else { return false };
+        self.names.iter().flat_map(|table| &table.internal).any(|network| network.contains(&address))
+    }
+
     /// Returns the subnet of the user-created network that contains an address, if any.
     fn network_of(&self, address: Ipv4Addr) -> Option<Ipv4Net> {
         self.names.as_ref()?.networks.iter().find(|network| network.contains(&address)).copied()

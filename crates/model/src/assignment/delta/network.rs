@@ -8,7 +8,7 @@ use crate::{
         ipv6::Prefix,
         isolation::{ProjectNetwork, ProjectNetworks},
         mesh::{Mesh, Relay, Rotation},
-        policies::{Permit, Permits, PermittedPorts, PolicyFilter, ResolvedPolicy, SelectedPod},
+        policies::{Groups, Permit, Permits, PermittedPorts, PolicyFilter, ResolvedPolicy, SelectedPod},
         segment::{BgpSpeaker, CrossNetworkRule, EncryptedPeer, Segment, Uplink},
         wireguard::PublicKey,
     },
@@ -24,7 +24,7 @@ use std::{
     sync::Arc,
 };
 
-replace_whole!(bool, IpAddr, Ipv4Addr, Name, Prefix, PublicKey, EncryptedPeer, SelectedPod);
+replace_whole!(bool, IpAddr, Ipv4Addr, Name, Prefix, PublicKey, EncryptedPeer, SelectedPod, String);
 
 patch_fields!(NetworkAssignment => NetworkPatch {
     replaced {
@@ -51,7 +51,12 @@ patch_fields!(ProjectNetwork => ProjectNetworkPatch {
 
 patch_fields!(PolicyFilter => PolicyFilterPatch {
     replaced {}
-    patched { pods: BTreeMap<InstanceId, SelectedPod>, policies: BTreeMap<Name, Arc<ResolvedPolicy>> }
+    patched {
+        pods: BTreeMap<InstanceId, SelectedPod>,
+        policies: BTreeMap<Name, Arc<ResolvedPolicy>>,
+        grouped: BTreeMap<InstanceId, Ipv4Addr>,
+        groups: Groups,
+    }
     ignored {}
 });
 
@@ -92,6 +97,7 @@ patch_fields!(Segment => SegmentPatch {
         subnet: Ipv4Net,
         ipv6: Option<Prefix>,
         mtu: Option<u32>,
+        internal: bool,
         crossings: Vec<CrossNetworkRule>,
     }
     patched { beyond: Uplink }
@@ -107,6 +113,7 @@ patch_fields!(NameTable => NameTablePatch {
         domains: BTreeMap<String, Vec<Ipv4Addr>>,
         networks: Vec<Ipv4Net>,
         lans: Vec<Ipv4Net>,
+        internal: Vec<Ipv4Net>,
         ipv6: BTreeMap<Ipv4Net, Prefix>,
         lease_servers: OrdMap<Ipv4Addr, Name>,
         vservices: Option<crate::assignment::vservices::VserviceTable>,

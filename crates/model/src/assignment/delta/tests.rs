@@ -59,7 +59,16 @@ fn segment(kind: u32, list: &[u32]) -> Segment {
         }
     };
     let range = address(0).into();
-    Segment { number: 1, range, subnet: range, ipv6: None, mtu: list.first().copied(), beyond, crossings: Vec::new() }
+    Segment {
+        number: 1,
+        range,
+        subnet: range,
+        ipv6: None,
+        mtu: list.first().copied(),
+        internal: false,
+        beyond,
+        crossings: Vec::new(),
+    }
 }
 
 fn speaker(list: &[u32]) -> Value {

@@ -26,8 +26,16 @@ fn dataplane() -> Dataplane {
             "number": 1, "remotes": [remote]},
     });
     let range = "10.9.0.0/24".parse().unwrap();
-    let segment =
-        Segment { number: 1, range, subnet: range, ipv6: None, mtu: None, beyond: Uplink::Nowhere, crossings: Vec::new() };
+    let segment = Segment {
+        number: 1,
+        range,
+        subnet: range,
+        ipv6: None,
+        mtu: None,
+        internal: false,
+        beyond: Uplink::Nowhere,
+        crossings: Vec::new(),
+    };
     Dataplane { segments: vec![segment], ..model::json::from_value(default).unwrap() }
 }
 

@@ -1,7 +1,9 @@
-//! The firewall for projects and policies, in tables of its own. A cluster with neither has none of it. This module does no I/O.
+//! The firewall for projects, policies and isolation groups, in tables of its own. A server that needs none of them has no such
+//! tables. This module does no I/O.
 
 mod bridge;
 mod forward;
+mod groups;
 mod policies;
 
 use ipnet::Ipv4Net;
@@ -33,7 +35,7 @@ pub struct ProjectRules {
 }
 
 impl ProjectRules {
-    /// Returns `None` if the cluster has no projects and no policy selects a pod of this server.
+    /// Returns `None` if the cluster has no projects, and no pod of this server has a policy or an isolation group.
     pub fn new(dataplane: &Dataplane) -> Option<Self> {
         if dataplane.projects.is_none() && dataplane.policies.is_empty() {
             return None;
@@ -98,17 +100,23 @@ pub fn changes(old: Option<&ProjectRules>, new: Option<&ProjectRules>) -> String
     if old == new {
         return String::new();
     }
-    let table = |family: &str, projects: fn(&ProjectRules) -> Content, add_policies: fn(&mut Content, &ProjectRules)| {
+    let table = |family: &str,
+                 projects: fn(&ProjectRules) -> Content,
+                 [add_policies, add_groups]: [fn(&mut Content, &ProjectRules); 2]| {
         let render = |rules: &ProjectRules| {
             let mut content = if rules.has_projects { projects(rules) } else { Content::default() };
-            if !rules.policies.is_empty() {
+            if !rules.policies.pods.is_empty() {
                 add_policies(&mut content, rules);
+            }
+            if !rules.policies.grouped.is_empty() {
+                add_groups(&mut content, rules);
             }
             content
         };
         old.map(render).unwrap_or_default().changes(family, &new.map(render).unwrap_or_default())
     };
-    table("inet", forward::render, policies::add_forward) + &table("bridge", bridge::render, policies::add_bridge)
+    table("inet", forward::render, [policies::add_forward, groups::add_forward])
+        + &table("bridge", bridge::render, [policies::add_bridge, groups::add_bridge])
 }
 
 /// Renders the commands that delete the table of a family, whether or not it exists.
@@ -149,7 +157,8 @@ mod tests {
         let permit = Permit { instances: peers.iter().copied().map(Ipv4Addr::from).collect(), ..Permit::default() };
         let policy = Arc::new(ResolvedPolicy { ingress: Some([("0".to_owned(), permit)].into()), egress: None });
         let pod = SelectedPod { addresses: [Ipv4Addr::new(10, 88, 1, 2)].into(), policies: [name.clone()].into() };
-        let policies = PolicyFilter { pods: [(InstanceId(1), pod)].into(), policies: [(name, policy)].into() };
+        let policies =
+            PolicyFilter { pods: [(InstanceId(1), pod)].into(), policies: [(name, policy)].into(), ..Default::default() };
         ProjectRules { has_projects: false, policies, ..rules(&[]) }
     }
 
@@ -169,6 +178,20 @@ mod tests {
         let before = whole.split_once("jump incoming-policies").unwrap().0;
         assert!(before.contains("ip6 saddr fe80::/10 drop") && before.contains("ip6 daddr fe80::/10 drop"), "{whole}");
         assert!(whole.lines().any(|line| line.contains("incoming-ip6") && line.contains("fe80::5253:a58:102")), "{whole}");
+    }
+
+    #[test]
+    fn a_further_member_of_an_isolation_group_changes_only_elements() {
+        let with_groups = |remote: &[(u8, &str)]| {
+            let own = (Ipv4Addr::new(10, 88, 1, 2), "a".to_owned());
+            let all =
+                remote.iter().map(|(host, group)| (Ipv4Addr::new(10, 88, 2, *host), (*group).to_owned())).chain([own.clone()]);
+            let (grouped, groups) = ([(InstanceId(1), own.0)].into(), [(ProjectId::DEFAULT, all.collect())].into());
+            ProjectRules { has_projects: false, policies: PolicyFilter { grouped, groups, ..Default::default() }, ..rules(&[]) }
+        };
+        let added = changes(Some(&with_groups(&[(2, "b")])), Some(&with_groups(&[(2, "b"), (3, "a"), (4, "c")])));
+        assert!(added.lines().all(|line| line.starts_with("add element inet")), "{added}");
+        assert!(added.contains("group-0-ip { 10.88.2.3 }") && added.contains("000000-ip { 10.88.2.3, 10.88.2.4 }"), "{added}");
     }
 
     #[test]

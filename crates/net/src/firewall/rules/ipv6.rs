@@ -69,7 +69,8 @@ pub fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
         ("peers6", rules.peers6.iter().map(ToString::to_string).collect()),
         ("networks6", rules.ipv6.keys().filter_map(range).collect()),
         ("within6", rules.ipv6.keys().filter_map(|own| pair(own, own)).collect()),
-        ("encrypted6", rules.encrypted.iter().filter_map(range).collect()),
+        ("encrypted6", rules.special.encrypted.iter().filter_map(range).collect()),
+        ("internal6", rules.special.internal.iter().filter_map(range).collect()),
         ("allowed6", those(true, None)),
         ("allowed_tcp6", those(true, Some(Protocol::Tcp))),
         ("allowed_udp6", those(true, Some(Protocol::Udp))),
@@ -83,6 +84,7 @@ const SETS: &str = "  set peers6 { type ipv6_addr; }
   set networks6 { type ipv6_addr; flags interval; }
   set within6 { type ipv6_addr . ipv6_addr; flags interval; }
   set encrypted6 { type ipv6_addr; flags interval; }
+  set internal6 { type ipv6_addr; flags interval; }
   set allowed6 { type ipv6_addr . ipv6_addr; flags interval; }
   set allowed_tcp6 { type ipv6_addr . ipv6_addr . inet_service; flags interval; }
   set allowed_udp6 { type ipv6_addr . ipv6_addr . inet_service; flags interval; }
@@ -145,6 +147,7 @@ impl TableConfig {
     ip6 saddr fe80::/10 accept
     ip6 daddr {{ fe80::/10, ff00::/8 }} accept
 {BETWEEN_NETWORKS}    ip6 saddr . ip6 daddr @within6 accept
+    ip6 saddr @internal6 drop
     iifname "{WIREGUARD_INTERFACE}" drop
     ip6 daddr @networks6 drop
   }}

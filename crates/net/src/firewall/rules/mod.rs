@@ -94,10 +94,7 @@ pub struct Ruleset {
     ranges: Vec<Route>,
     /// The cluster-wide address range and this server's subnet of each additional network.
     segments: BTreeSet<(Ipv4Net, Ipv4Net)>,
-    /// The ranges of the additional networks that are encrypted.
-    encrypted: BTreeSet<Ipv4Net>,
-    /// The ranges of the additional networks that are announced to external routers.
-    open: BTreeSet<Ipv4Net>,
+    special: segments::SpecialRanges,
     /// The rules that allow or deny connections between networks.
     crossings: BTreeSet<CrossNetworkRule>,
     /// IPv6 subnets of networks, by their IPv4 ranges.
@@ -191,10 +188,9 @@ impl Ruleset {
                 .filter(|segment| segment.lan().is_none())
                 .map(|segment| (segment.range.trunc(), segment.subnet.trunc()))
                 .collect(),
-            encrypted: segments::encrypted(&dataplane.segments),
+            special: segments::SpecialRanges::new(&dataplane.segments),
             ipv6: dataplane.prefixes().collect(),
             fences: dataplane.fences.clone(),
-            open: segments::open(&dataplane.segments),
             crossings: dataplane.segments.iter().flat_map(|segment| segment.crossings.iter().copied()).collect(),
         }
     }

@@ -12,16 +12,34 @@ use std::{collections::BTreeSet, fmt::Write as _};
 /// An extra bridge rule that applies the same anti-spoofing checks to links of additional networks.
 pub const BRIDGE: &str = "add rule bridge roost hear iifname \"rx*\" goto pod\n";
 
-/// Returns the ranges of the encrypted networks.
-pub fn encrypted(segments: &[Segment]) -> BTreeSet<Ipv4Net> {
-    let encrypted = segments.iter().filter(|segment| matches!(segment.beyond, Uplink::Encrypted(_)));
-    encrypted.map(|segment| segment.range.trunc()).collect()
+/// The definitions of the sets that [`elements`] fills.
+const SETS: &str = "  set networks { type ipv4_addr; flags interval; }
+  set within { type ipv4_addr . ipv4_addr; flags interval; }
+  set encrypted { type ipv4_addr . ipv4_addr; flags interval; }
+  set open { type ipv4_addr; flags interval; }
+  set internal { type ipv4_addr; flags interval; }
+";
+
+/// The ranges of the additional networks that have rules of their own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SpecialRanges {
+    pub encrypted: BTreeSet<Ipv4Net>,
+    /// The networks that are announced to external routers.
+    open: BTreeSet<Ipv4Net>,
+    /// The networks that have no connection to the outside.
+    pub internal: BTreeSet<Ipv4Net>,
 }
 
-/// Returns the ranges of the networks that are announced to external routers.
-pub fn open(segments: &[Segment]) -> BTreeSet<Ipv4Net> {
-    let has_routers = |segment: &&Segment| matches!(&segment.beyond, Uplink::Announced(speaker) if !speaker.routers.is_empty());
-    segments.iter().filter(has_routers).map(|segment| segment.range.trunc()).collect()
+impl SpecialRanges {
+    pub fn new(segments: &[Segment]) -> Self {
+        let ranges =
+            |applies: fn(&Segment) -> bool| segments.iter().filter(|one| applies(one)).map(|one| one.range.trunc()).collect();
+        Self {
+            encrypted: ranges(|one| matches!(one.beyond, Uplink::Encrypted(_))),
+            open: ranges(|one| matches!(&one.beyond, Uplink::Announced(speaker) if !speaker.routers.is_empty())),
+            internal: ranges(|one| one.internal),
+        }
+    }
 }
 
 /// Returns the name and elements of each set for additional networks.
@@ -31,8 +49,9 @@ pub fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
     vec![
         ("networks", ranges().map(Ipv4Net::to_string).collect()),
         ("within", ranges().map(within).collect()),
-        ("encrypted", rules.encrypted.iter().map(within).collect()),
-        ("open", rules.open.iter().map(Ipv4Net::to_string).collect()),
+        ("encrypted", rules.special.encrypted.iter().map(within).collect()),
+        ("internal", rules.special.internal.iter().map(Ipv4Net::to_string).collect()),
+        ("open", rules.special.open.iter().map(Ipv4Net::to_string).collect()),
     ]
 }
 
@@ -56,7 +75,7 @@ impl TableConfig {
     /// Traffic within an encrypted network may pass only between local containers and the WireGuard interface, and no other
     /// traffic may use that interface. A network that is announced to external routers is reachable from outside the cluster, and
     /// its containers are not masqueraded. Containers of other networks still cannot reach it, because their own server blocks
-    /// them.
+    /// them. A connection from an internal network stays in it, unless a rule between networks allows more.
     pub(super) fn segments(&self) -> String {
         let (links, port) = (self.links(), self.tunnel_port);
         let (sets, crossings, outside) = (between_networks::SETS, between_networks::CHAIN, self.external_match());
@@ -71,11 +90,7 @@ impl TableConfig {
         let (input, forward) =
             (self.block_control_ports("ip saddr @networks"), self.block_control_ports(&format!("{here} ip daddr @peers")));
         format!(
-            r#"  set networks {{ type ipv4_addr; flags interval; }}
-  set within {{ type ipv4_addr . ipv4_addr; flags interval; }}
-  set encrypted {{ type ipv4_addr . ipv4_addr; flags interval; }}
-  set open {{ type ipv4_addr; flags interval; }}
-{sets}  chain fence {{
+            r#"{SETS}{sets}  chain fence {{
     type filter hook prerouting priority raw; policy accept;
     {fence6}
     {here} ip saddr != @networks ip saddr . ip daddr != @crossed drop
@@ -94,8 +109,10 @@ impl TableConfig {
     ct state established ct direction original ct status & dnat == 0 jump denials
     ct status dnat ct direction original ct original ip daddr {range} ct original ip daddr != {gateway} jump denials
     ct state established,related accept
+    ct status dnat ip saddr @internal ip saddr . ip daddr != @within ip saddr . ip daddr != @crossed drop
     ct status dnat accept
 {crossings}    ip saddr . ip daddr @within accept
+    ip saddr @internal fib daddr type != {{ broadcast, multicast }} drop
     iifname {links} ip daddr @open drop
     {here} ip daddr @open drop
     iifname != "{WIREGUARD_INTERFACE}" ip daddr @open accept

@@ -131,6 +131,7 @@ impl NameIndex {
             domains: forwarded_domains(view),
             networks: network::subnets(view.state),
             lans: network::lan_subnets(view.state),
+            internal: network::internal_subnets(view.state),
             ipv6: network::ipv6_prefixes(view.state),
             vservices: self.vservices.table(),
             ..NameTable::clone(&self.table)

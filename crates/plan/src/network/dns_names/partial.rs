@@ -36,6 +36,7 @@ pub(crate) fn select(state: &ClusterState, all: &NameTable, server: &Name, stack
         domains: all.domains.clone(),
         networks: all.networks.clone(),
         lans: all.lans.clone(),
+        internal: all.internal.clone(),
         ipv6: all.ipv6.clone(),
         vservices: all.vservices.clone(),
         covered: Some(covered),

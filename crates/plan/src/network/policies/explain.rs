@@ -2,6 +2,7 @@
 
 use super::{
     candidates,
+    groups::group_of,
     resolve::{Direction, Instance, Resolver, project_labels},
 };
 use crate::workload::Workload;
@@ -44,6 +45,14 @@ pub(crate) fn refusal<'a>(state: &'a ClusterState, from: End<'a>, to: End<'a>, p
     });
     // An end that allows no port at all comes first.
     refusals.min_by_key(|(has_ports, _)| *has_ports).map(|(_, message)| message)
+}
+
+/// Returns a sentence if isolation groups drop the connections between two instances that share no other network.
+pub(crate) fn separation<'a>(state: &'a ClusterState, from: End<'a>, to: End<'a>) -> Option<String> {
+    let (own, other) = (group_of(&instance(state, from)?)?, group_of(&instance(state, to)?)?);
+    let shares_network = from.1.leases.iter().any(|lease| to.1.leases.iter().any(|theirs| theirs.network == lease.network));
+    let is_dropped = own != other && !shares_network && from.0.name().project() == to.0.name().project();
+    is_dropped.then(|| format!("{own} and {other} are isolated from each other in the default network"))
 }
 
 fn instance<'a>(state: &'a ClusterState, (owner, placement): End<'a>) -> Option<Instance<'a>> {

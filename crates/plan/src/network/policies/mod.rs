@@ -1,6 +1,7 @@
 //! Resolves policies to addresses, and selects those that a server needs.
 
 pub(crate) mod explain;
+pub(crate) mod groups;
 mod resolve;
 
 use api::{

@@ -163,7 +163,7 @@ impl ServerFeed {
             server: server.clone(),
             network: NetworkAssignment {
                 projects: tables.projects.on(&self.pods.projects),
-                policies: tables.policies.on(state, server),
+                policies: tables.groups.add_to(tables.policies.on(state, server), state, server),
                 ..tables.membership.network_of(state, spec)?
             },
             networks: kept.map_or_else(|| segments(state, spec, self.pods.networks.iter()), |kept| kept.networks.clone()),

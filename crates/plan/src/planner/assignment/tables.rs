@@ -8,7 +8,7 @@ use crate::{
             partial,
         },
         isolation::ProjectIndex,
-        policies::PolicyIndex,
+        policies::{PolicyIndex, groups::GroupIndex},
         routes::JobRoutes,
     },
     planner::{changes::Changes, cluster_view::ClusterView},
@@ -34,6 +34,7 @@ pub struct ClusterTables {
     pub(super) routes: JobRoutes,
     pub(super) projects: ProjectIndex,
     pub(super) policies: PolicyIndex,
+    pub(super) groups: GroupIndex,
     pub(super) membership: Membership,
     /// The instances that must not restart for changed files yet.
     deferred: BTreeMap<WorkloadId, BTreeSet<InstanceId>>,
@@ -108,6 +109,7 @@ impl ClusterTables {
             impact.everywhere |= self.projects.update_rules(&new, self.routes.shared());
         }
         impact.projects.extend(self.policies.update(&old, &new));
+        impact.projects.extend(self.groups.update(&new, &changes.workloads));
         impact.pods.extend(self.update_deferred(&old, &changes));
         impact.pods.extend(self.update_holds());
         // The holders in a proxy list the ready instances of a job that may sleep.

@@ -60,6 +60,11 @@ pub(crate) fn lan_subnets(state: &ClusterState) -> Vec<Ipv4Net> {
     all(state).filter_map(|(_, network)| network.lan.as_ref().and(network.subnet)).collect()
 }
 
+/// Returns the subnets of the internal networks.
+pub(crate) fn internal_subnets(state: &ClusterState) -> Vec<Ipv4Net> {
+    all(state).filter(|(_, network)| network.internal).filter_map(|(_, network)| network.subnet).collect()
+}
+
 /// Maps the IPv4 subnet of each dual-stack network to its IPv6 prefix. For the default network only the servers' subnets are
 /// listed, because virtual addresses have no IPv6 counterpart.
 pub(crate) fn ipv6_prefixes(state: &ClusterState) -> BTreeMap<Ipv4Net, Prefix> {

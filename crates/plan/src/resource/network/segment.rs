@@ -54,7 +54,16 @@ fn segment(state: &ClusterState, name: &Name, network: &Network, own: &ServerSpe
     };
     let (range, subnet) = (network.subnet?, network.server_subnet(own.number)?);
     let crossings = rule::cross_network_rules(state, name);
-    Some(Segment { number: network.number, range, subnet, ipv6: network.subnet6, mtu: network.mtu, beyond, crossings })
+    Some(Segment {
+        number: network.number,
+        range,
+        subnet,
+        ipv6: network.subnet6,
+        mtu: network.mtu,
+        internal: network.internal,
+        beyond,
+        crossings,
+    })
 }
 
 /// Returns a server's BGP sessions: with all other servers, or only between route reflectors and their clients if the network has

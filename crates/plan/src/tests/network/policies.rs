@@ -15,7 +15,7 @@ use api::{
     },
     project::{InboundRule, Project, ProjectId, ProjectSettings},
     resource::{Kind, policy::PROJECT_LABEL, vservice::INSTANCE_LABEL},
-    spec::{NamedPort, Protocol},
+    spec::{Isolation, NamedPort, Protocol, StackScope},
 };
 use serde_json::json;
 use std::sync::Arc;
@@ -39,6 +39,34 @@ fn peers_and_named_ports_follow_the_instances() {
     world.run("container b server=s2\nsettle");
     assert_eq!(first_permit(world).instances.len(), 4);
     assert!(assignment(&world.state, &name("s2")).unwrap().network.policies.is_empty());
+}
+
+#[test]
+fn a_server_gets_the_isolation_groups_once_a_project_has_two() {
+    let world = &mut world("server s1 8G 4\nserver s2 8G 4\nserver s3 8G 4");
+    let add = |world: &mut World, container: &str, server: &str, group: Option<(Isolation, &str)>| {
+        world.run(&format!("container {container} server={server}"));
+        let template = Arc::make_mut(&mut Arc::make_mut(world.state.containers.get_mut(container).unwrap()).template);
+        template.isolation = group.map(|(isolation, _)| isolation);
+        template.stack = group.map(|(_, stack)| StackScope { name: name(stack), names: Vec::new() });
+        world.run("settle");
+    };
+    let seen = |world: &World, server: &str| {
+        let filter = assignment(&world.state, &name(server)).unwrap().network.policies;
+        let mut groups = Vec::from_iter(filter.groups.values().flat_map(|all| all.values().cloned()));
+        groups.sort();
+        (filter.grouped.len(), groups.join(", "))
+    };
+    add(world, "a", "s1", Some((Isolation::Stack, "shop")));
+    add(world, "b", "s2", Some((Isolation::Stack, "shop")));
+    add(world, "plain", "s3", None);
+    assert_eq!(seen(world, "s1"), (0, String::new()));
+    add(world, "c", "s2", Some((Isolation::Workload, "shop")));
+    assert_eq!(seen(world, "s1"), (1, "c, stack shop, stack shop".to_owned()));
+    assert_eq!((seen(world, "s2").0, seen(world, "s3")), (2, (0, String::new())));
+    world.state.containers.remove("c");
+    world.run("settle");
+    assert_eq!(seen(world, "s1"), (0, String::new()));
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod moves;
 mod notes;
 mod persistent;
 mod place;
+mod project_server;
 mod rollout;
 mod slot;
 mod stop_first;

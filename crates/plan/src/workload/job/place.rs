@@ -202,7 +202,8 @@ impl Placer<'_, '_> {
         let slot = Slot { current, avoid, homes };
         let view = SchedulingContext { fleet: self.fleet, request: &self.request, slot_counts: &self.slot_counts };
         let is_free = |server: &usize| need.cause != Cause::Outdated || !taken.contains(server);
-        let chosen = draft.former_server(view, &need, &slot).or_else(|| self.search.choose(view, &slot));
+        let preferred = draft.former_server(view, &need, &slot).or_else(|| draft.project_server(self.view, view, &need, &slot));
+        let chosen = preferred.or_else(|| self.search.choose(view, &slot));
         let is_short = chosen.is_some_and(|server| draft.awaits_own_address(self.view, view, &need, server));
         match chosen.filter(|server| !busy && !is_short && is_free(server)) {
             Some(server) => self.add_instance(draft, need, server, &slot),

@@ -87,6 +87,7 @@ fn a_directory_of_another_machine_is_copied_once_and_never_deleted() {
             checkout.run("up --dry-run", 0);
             checkout.run("down -v", 0);
             ok(lab, "compose -p shop down -v");
+            ok(lab, "volume prune --all --force");
             checkout.run("up -d", 0);
             assert_rows(lab, "new");
         }

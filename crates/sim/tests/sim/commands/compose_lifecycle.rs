@@ -164,3 +164,19 @@ fn a_signal_that_reaches_no_process_is_an_error() {
         assert!(refused.stderr.contains("no signal was sent"), "{refused}");
     });
 }
+
+#[test]
+fn a_rollback_does_not_replace_a_deleted_external_volume_with_an_empty_one() {
+    with_tiny(1, |lab| {
+        ok(lab, "volume add rows --server s1");
+        project(lab, &[("db", "volumes: ['rows:/rows'], restart: always")], "volumes: {rows: {external: true}}");
+        compose(lab, "up -d", 0);
+        project(lab, &[("db", "restart: always")], "");
+        ok(lab, &format!("apply -f {}/shop/compose.yaml --confirm-within 1h", lab.files().display()));
+        advance(Duration::from_secs(30));
+        ok(lab, "volume delete rows --force");
+        let undone = lab.command(&["stack", "undo", "shop"]).start().wait(Duration::from_secs(900));
+        assert!(undone.code != 0 && undone.stderr.contains("the external volume rows does not exist"), "{undone}");
+        assert_eq!(ok(lab, "volume list -q").text(), "");
+    });
+}

@@ -138,6 +138,22 @@ fn volumes_stay_together_and_follow_a_service_that_has_data() {
 }
 
 #[test]
+fn anonymous_volumes_are_on_the_server_of_the_other_data() {
+    let anonymous = ["a", "b", "c", "d"].map(|name| (name, "volumes: [/data]"));
+    for server in [None, Some("s2"), Some("s3")] {
+        with_tiny(3, move |lab| {
+            let db = server.map(|name| {
+                format!("volumes: ['rows:/rows'], deploy: {{placement: {{constraints: [node.hostname == {name}]}}}}")
+            });
+            let services = Vec::from_iter(anonymous.into_iter().chain(db.as_deref().map(|db| ("db", db))));
+            project(lab, &services, "volumes: {rows: }");
+            compose(lab, "up -d", 0);
+            assert_eq!(servers(lab).len(), 1, "{server:?}");
+        });
+    }
+}
+
+#[test]
 fn data_on_two_servers_is_refused_before_anything_stops() {
     with_tiny(2, |lab| {
         let volumes = "volumes: {one: , two: , new: }";

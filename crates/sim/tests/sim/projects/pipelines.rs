@@ -240,6 +240,27 @@ fn a_stacks_token_does_not_build_where_that_would_avoid_a_policy() {
 }
 
 #[test]
+fn a_stacks_token_keeps_its_project_apart_from_similar_ones() {
+    with_tiny(1, |lab| {
+        allow_pulls(lab);
+        add_context(lab, ok(lab, "token create --stack my-shop --link"));
+        let line = |project: &str, service: &str, command: &str| {
+            let file = lab.files().join("compose.yaml");
+            std::fs::write(&file, format!("services: {{{service}: {{image: registry.test/web, volumes: [/data]}}}}")).unwrap();
+            format!("compose -p {project} -f {} {command}", file.display())
+        };
+        ok(lab, &line("my", "shop-db", "up -d"));
+        lab.write("my-shop-db/1", "/data/rows", "of another project");
+        ok(lab, &line("my", "shop-db", "down"));
+        pipeline(lab, &line("my_shop", "db", "up -d")).assert_code(0);
+        let [own] = &lab.containers()[..] else { panic!("{:?}", lab.containers()) };
+        assert_eq!(lab.read(&own.name, "/data/rows"), None);
+        ok(lab, &line("my-shop", "db", "up -d"));
+        assert_eq!(lab.containers().len(), 2);
+    });
+}
+
+#[test]
 fn a_stacks_token_applies_named_and_orphaned_services() {
     with_shop("", |lab| {
         add_context(lab, root(lab, "--project shop token create --stack site --repository tiny --link"));

@@ -87,7 +87,9 @@ impl<'a> Pending<'a> {
     /// Records the names and places, creates or copies the new directories, and uploads the images. The record comes first, because a
     /// volume without one is taken to lack the directory's files.
     pub async fn provide(&self, client: &Client) -> Result<()> {
-        super::names::reserve(client, self.translation).await?;
+        if self.fixes_places() {
+            super::names::reserve(client, self.translation).await?;
+        }
         let places = self.places();
         for place in places.iter().filter(|place| place.is_here && !Path::new(&place.source).exists()) {
             let failed = |error| Error::failed(format!("cannot create {}: {error}", place.shown()));
