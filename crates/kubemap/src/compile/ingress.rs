@@ -20,9 +20,6 @@ use crate::names;
 
 const NGINX: &str = "nginx.ingress.kubernetes.io/";
 const HONOURED: [&str; 5] = ["rewrite-target", "ssl-redirect", "proxy-body-size", "backend-protocol", "use-regex"];
-/// The annotations that restrict access. Ignoring one would make a private site public.
-const RESTRICTING: [&str; 6] =
-    ["auth-type", "auth-url", "auth-tls-secret", "whitelist-source-range", "allowlist-source-range", "denylist-source-range"];
 /// The endings with which a pattern means a prefix, each with the group that captures the rest of the path.
 const ENDINGS: [(&str, Option<&str>); 7] = [
     ("(/|$)(.*)", Some("$2")),
@@ -155,9 +152,6 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
     for (key, value) in document["metadata"]["annotations"].as_object().into_iter().flatten() {
         let field = format!("metadata.annotations[{key}]");
         match key.strip_prefix(NGINX) {
-            Some(name) if RESTRICTING.contains(&name) => {
-                return Err(input.refuse(field, "Roost does not apply this restriction, so the site would be open to everyone"));
-            }
             Some("proxy-body-size") if body_size(text(value)).is_none() => {
                 return Err(input.refuse(field, "use a size such as 8m"));
             }

@@ -2,12 +2,14 @@
 
 mod autoscaler;
 mod claim;
+mod cron;
 mod data;
 pub mod ingress;
 pub mod output;
 mod pod;
 mod policy;
 mod read;
+mod restrictions;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -24,6 +26,9 @@ const WARNINGS_MAX: usize = 32;
 /// Returns Roost's objects for a manifest, or the field that Roost cannot honour.
 pub fn compile(input: &Input<'_>) -> Result<Compiled, Failure> {
     let mut compiled = Compiled { warnings: crate::fields::check(input.kind, input.document)?, ..Compiled::default() };
+    if matches!(input.kind, Kind::Service | Kind::Ingress) {
+        restrictions::check(input)?;
+    }
     match input.kind {
         Kind::ConfigMap | Kind::Secret => data::compile(input, &mut compiled)?,
         Kind::Service => service::compile(input, &mut compiled)?,

@@ -26,28 +26,23 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
         compiled.warnings.push(format!("spec.selector: is empty, so {why}."));
     }
     if vservice.expose == Exposure::Servers {
-        check_load_balancer(input, compiled)?;
+        warn_about_load_balancer(input, compiled);
     }
     compiled.resources.push((name, vservice.into()));
     Ok(())
 }
 
 /// Reports the settings of a LoadBalancer that the table of fields cannot express.
-fn check_load_balancer(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), Failure> {
+fn warn_about_load_balancer(input: &Input<'_>, compiled: &mut Compiled) {
     if input.document["spec"]["allocateLoadBalancerNodePorts"] == false {
         compiled.warnings.push("spec.allocateLoadBalancerNodePorts: has no effect. Node ports are always opened.".to_owned());
     }
-    for (key, value) in read::text_map(&input.document["metadata"]["annotations"]) {
+    for key in read::text_map(&input.document["metadata"]["annotations"]).into_keys() {
         let field = format!("metadata.annotations[{key}]");
-        let is_open = value.split(',').all(|range| matches!(range.trim(), "" | "0.0.0.0/0" | "::/0"));
-        if key == "service.beta.kubernetes.io/load-balancer-source-ranges" && !is_open {
-            return Err(input.refuse(field, "the ports would be open to every client; restrict them in the servers' firewall"));
-        }
         if key.contains("load-balancer") || key.starts_with("metallb.") {
             compiled.warnings.push(format!("{field}: has no effect. The ports are open on every server."));
         }
     }
-    Ok(())
 }
 
 fn with_instances(input: &Input<'_>, spec: &Value) -> Result<Vservice, Failure> {
@@ -100,11 +95,12 @@ mod tests {
     fn settings_without_effect_are_reported() {
         let warnings = |annotations: Value| {
             let spec = json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false});
-            let (document, mut compiled) = (json!({"metadata": {"annotations": annotations}, "spec": spec}), Compiled::default());
+            let document = json!({"metadata": {"annotations": annotations}, "spec": spec});
             let input = Input { kind: kubeobject::Kind::Service, name: "web", namespace: "default", document: &document };
-            compile(&input, &mut compiled).ok().map(|()| compiled.warnings.len())
+            crate::compile::compile(&input).ok().map(|compiled| compiled.warnings.len())
         };
-        assert_eq!(warnings(json!({"networking.gke.io/load-balancer-type": "Internal"})), Some(3));
+        assert_eq!(warnings(json!({"networking.gke.io/load-balancer-type": "External"})), Some(3));
+        assert_eq!(warnings(json!({"networking.gke.io/load-balancer-type": "Internal"})), None);
         assert_eq!(warnings(json!({"service.beta.kubernetes.io/load-balancer-source-ranges": "10.0.0.0/8"})), None);
     }
 

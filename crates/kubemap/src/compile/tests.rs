@@ -42,6 +42,18 @@ fn deployment(container: Value, spec: Value) -> JobDefinition {
 }
 
 #[test]
+fn settings_that_protect_a_pod_work_or_are_refused() {
+    let probe = json!({"livenessProbe": {"tcpSocket": {"port": 80}, "terminationGracePeriodSeconds": 600}});
+    assert_eq!(deployment(probe, json!({})).template.stop_grace, Span::seconds(600));
+    for field in ["seccompProfile", "appArmorProfile"] {
+        let context = |profile: Value| template(json!({"securityContext": {field: profile}}), json!({}));
+        let own = context(json!({"type": "Localhost", "localhostProfile": "strict"}));
+        assert!(compiled(Kind::Deployment, json!({"template": own})).is_err(), "{field}");
+        assert!(compiled(Kind::Deployment, json!({"template": context(json!({"type": "RuntimeDefault"}))})).is_ok(), "{field}");
+    }
+}
+
+#[test]
 fn an_everyday_deployment_causes_no_warning() {
     let container = json!({
         "args": ["serve"], "ports": [{"name": "http", "containerPort": 80}],

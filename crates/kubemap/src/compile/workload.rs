@@ -22,12 +22,16 @@ const BACKOFF_LIMIT: u32 = 6;
 /// How long a pod without a readiness probe must run before it is available, so that a crash at its start completes no rollout.
 const STABLE_TIME: Span = Span::seconds(2);
 
+/// The annotation with which a workload asks for a failed rollout to be rolled back.
+const AUTO_ROLLBACK: &str = "roost/auto-rollback";
+
 pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), Failure> {
     let spec = &input.document["spec"];
     let name = names::job(input.kind, input.name).map_err(|error| input.refuse("metadata.name", error.to_string()))?;
     let mut definition = pod::compile(input, compiled)?;
     definition.template.healthy_deadline = seconds(&spec["progressDeadlineSeconds"]).unwrap_or(PROGRESS_DEADLINE);
     definition.update = update_rules(input.kind, spec);
+    definition.update.no_rollback = !asks_for_rollback(input)? && !matches!(input.kind, Kind::Pod | Kind::Job | Kind::CronJob);
     definition.count = Some(number(&spec["replicas"]).unwrap_or(1));
     match input.kind {
         Kind::DaemonSet => (definition.count, definition.placement.global) = (None, true),
@@ -60,6 +64,14 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
     }
     compiled.job = Some(CompiledJob { name, definition, is_paused: flag(&spec["paused"]) });
     Ok(())
+}
+
+fn asks_for_rollback(input: &Input<'_>) -> Result<bool, Failure> {
+    match input.document["metadata"]["annotations"][AUTO_ROLLBACK].as_str() {
+        None | Some("false") => Ok(false),
+        Some("true") => Ok(true),
+        Some(_) => Err(input.refuse(format!("metadata.annotations[{AUTO_ROLLBACK}]"), "use true or false")),
+    }
 }
 
 fn update_rules(kind: Kind, spec: &Value) -> UpdateRules {
@@ -113,7 +125,7 @@ fn set_task(spec: &Value, definition: &mut JobDefinition) {
 
 fn schedule(spec: &Value) -> Schedule {
     Schedule {
-        cron: text(&spec["schedule"]).trim().replace('?', "*").replace("@midnight", "@daily"),
+        cron: super::cron::translate(text(&spec["schedule"])),
         tz: given(&spec["timeZone"]),
         overlap: match text(&spec["concurrencyPolicy"]) {
             "Forbid" => Overlap::Skip,

@@ -88,8 +88,8 @@ fn failure(workload: &Workload<'_>) -> Option<String> {
     has_failed.then(|| format!("The rollout failed, so Roost restores the previous pods: {}", snapshot.message(cause)))
 }
 
-/// Whether no pod of the current template is ready, although each has had the time. The planner does not roll back a first
-/// revision, or one whose pods fit on no server.
+/// Whether a rollout continues after its deadline. The planner does not judge a first revision, which is overdue if none of its
+/// pods is ready although each has had the time.
 fn is_overdue(workload: &Workload<'_>, pods: &[Pod<'_>]) -> bool {
     let rollout = workload.plan().and_then(|planned| planned.rollout.as_ref());
     let is_late = |pod: &Pod<'_>| {
@@ -99,7 +99,9 @@ fn is_overdue(workload: &Workload<'_>, pods: &[Pod<'_>]) -> bool {
             && workload.snapshot.now.since(since) >= deadline(workload)
     };
     let mut updated = pods.iter().filter(|pod| pod.is_updated()).peekable();
-    rollout.is_none_or(|rollout| rollout.state == RolloutState::Running) && updated.peek().is_some() && updated.all(is_late)
+    let has_failed = rollout.is_some_and(|rollout| rollout.message.is_some() && workload.hash_at(rollout.to) == workload.hash);
+    let is_running = rollout.is_none_or(|rollout| rollout.state == RolloutState::Running);
+    is_running && (has_failed || updated.peek().is_some() && updated.all(is_late))
 }
 
 fn deployment(workload: &Workload<'_>, pods: &[Pod<'_>]) -> Value {

@@ -361,7 +361,8 @@ pub struct Rollout {
     /// Whether a pause has suspended the deadline, which starts again when the upgrade is resumed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub suspended: bool,
-    /// The reason for the failure, with the last log lines if there are any.
+    /// The reason for the failure, with the last log lines if there are any. A running upgrade has one if it continues
+    /// after a failure.
     #[serde(default, serialize_with = "content::message_with_logs")]
     pub message: Option<String>,
 }

@@ -44,6 +44,9 @@ pub struct UpdateRules {
     /// Gives a slot the new revision only when its instance is replaced for another reason.
     #[serde(default, skip_serializing_if = "is_default")]
     pub on_replacement: bool,
+    /// Lets an upgrade continue after it has failed, instead of returning to the previous revision.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_rollback: bool,
 }
 
 impl UpdateRules {

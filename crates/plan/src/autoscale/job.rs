@@ -68,8 +68,10 @@ pub fn observe(state: &ClusterState, spec: &JobSpec, rule: &Autoscaler) -> Obser
     let unplaced: Vec<_> = lacking.filter(|waiting| waiting.after.is_none() && !waiting.paused).collect();
     job.unplaced = u32::try_from(unplaced.len()).unwrap_or(u32::MAX);
     job.unplaced_reason = unplaced.first().map(|first| summary(&first.reasons)).unwrap_or_default();
-    job.rolling_out =
-        plan.rollout.as_ref().is_some_and(|rollout| matches!(rollout.state, RolloutState::Running | RolloutState::RollingBack));
+    // An upgrade that continues after a failure may never end, and must not prevent scaling.
+    job.rolling_out = plan.rollout.as_ref().is_some_and(|rollout| {
+        rollout.state == RolloutState::RollingBack || rollout.state == RolloutState::Running && rollout.message.is_none()
+    });
     job
 }
 

@@ -263,6 +263,9 @@ fn rollout_fact(spec: &JobSpec, plan: &JobPlan) -> Option<String> {
     let because = rollout.message.as_deref().map(|message| format!(": {}", split_failure(message).0)).unwrap_or_default();
     match rollout.state {
         RolloutState::Done => None,
+        RolloutState::Running if rollout.message.is_some() => {
+            Some(format!("the upgrade to revision {} has failed so far, and is not rolled back{because}", rollout.to))
+        }
         RolloutState::Running => Some(format!("an upgrade from revision {} to {} is under way", rollout.from, rollout.to)),
         RolloutState::RollingBack => {
             Some(format!("revision {} failed, {} is being brought back{because}", rollout.to, rollout.from))

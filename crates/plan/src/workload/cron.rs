@@ -3,7 +3,7 @@
 //! The rules at clock changes are Vixie cron's. An expression whose minute and hour have no `*` and no step names fixed times.
 //! Such a time runs once in a repeated hour, and right after the gap in a skipped one. Other expressions follow real time.
 
-use api::{Error, Result, Timestamp, spec::Schedule};
+use api::{Error, Result, Span, Timestamp, spec::Schedule};
 use croner::{
     Cron,
     parser::{CronParser, FixedTimeRule, Seconds, Year},
@@ -16,10 +16,36 @@ use jiff::{
 /// The maximum length of an expression in bytes. One that lists every value of every field is shorter.
 const EXPRESSION_MAX: usize = 512;
 
+/// The shortest interval of `@every`. The name of a run has its minute.
+pub const INTERVAL_MIN: Span = Span::seconds(60);
+
 /// A parsed schedule.
 pub struct Times {
-    cron: Cron,
+    rule: Rule,
     zone: TimeZone,
+}
+
+enum Rule {
+    Cron(Box<Cron>),
+    /// The multiples of this number of milliseconds since 1970.
+    Every(u64),
+}
+
+impl Rule {
+    fn parse(text: &str) -> Result<Self> {
+        if let Some(interval) = text.strip_prefix("@every ") {
+            let interval = interval.parse::<Span>().ok().filter(|interval| *interval >= INTERVAL_MIN);
+            let invalid = || Error::usage(format!("{text:?} needs an interval of at least a minute, as in '@every 90m'"));
+            return interval.map(|interval| Self::Every(interval.0)).ok_or_else(invalid);
+        }
+        let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed);
+        let cron = parser.fixed_time_rule(FixedTimeRule::NoWildcard).build().parse(text).map_err(|error| {
+            let message =
+                format!("{text:?} is not a cron expression: write minute, hour, day, month and weekday, as in '0 3 * * *'");
+            Error::usage(message).detail(error.to_string())
+        })?;
+        Ok(Self::Cron(Box::new(cron)))
+    }
 }
 
 impl Times {
@@ -29,16 +55,11 @@ impl Times {
         if text.len() > EXPRESSION_MAX || !text.is_ascii() {
             return Err(Error::usage(format!("a cron expression has at most {EXPRESSION_MAX} ASCII characters")));
         }
-        let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed);
-        let cron = parser.fixed_time_rule(FixedTimeRule::NoWildcard).build().parse(text).map_err(|error| {
-            let message =
-                format!("{text:?} is not a cron expression: write minute, hour, day, month and weekday, as in '0 3 * * *'");
-            Error::usage(message).detail(error.to_string())
-        })?;
+        let rule = Rule::parse(text)?;
         let zone = TimeZoneDatabase::bundled().get(schedule.zone()).ok().filter(|zone| !zone.is_unknown()).ok_or_else(|| {
             Error::usage(format!("{:?} is not a time zone: use a name such as UTC or Europe/Berlin", schedule.zone()))
         })?;
-        Ok(Self { cron, zone })
+        Ok(Self { rule, zone })
     }
 
     /// Checks that a schedule is valid, and that its time will come.
@@ -49,8 +70,12 @@ impl Times {
 
     /// Returns the first scheduled time that is later than `after`. The search ends at the year 5000.
     pub fn next(&self, after: Timestamp) -> Option<Timestamp> {
-        let found = self.cron.find_next_occurrence(&self.local(after)?, false).ok()?;
-        to_timestamp(&found).filter(|next| *next > after)
+        match &self.rule {
+            Rule::Cron(cron) => {
+                to_timestamp(&cron.find_next_occurrence(&self.local(after)?, false).ok()?).filter(|next| *next > after)
+            }
+            Rule::Every(interval) => (after.0 / interval + 1).checked_mul(*interval).map(Timestamp),
+        }
     }
 
     /// Returns the scheduled times after `after`, in order.
@@ -60,8 +85,11 @@ impl Times {
 
     /// Returns the scheduled times up to and including `until`, latest first.
     pub fn preceding(&self, until: Timestamp) -> impl Iterator<Item = Timestamp> {
-        let latest = |until: Timestamp| {
-            to_timestamp(&self.cron.find_previous_occurrence(&self.local(until)?, true).ok()?).filter(|found| *found <= until)
+        let latest = |until: Timestamp| match &self.rule {
+            Rule::Cron(cron) => {
+                to_timestamp(&cron.find_previous_occurrence(&self.local(until)?, true).ok()?).filter(|found| *found <= until)
+            }
+            Rule::Every(interval) => Some(Timestamp(until.0 - until.0 % interval)),
         };
         std::iter::successors(latest(until), move |at| latest(Timestamp(at.0.checked_sub(1)?)))
     }

@@ -167,7 +167,7 @@ impl BackupContext {
         }
         let (description, secret) = (format!("restore {}", restore.summary()), Some(self.backups.operations.seal(restore)?));
         self.stage_start(txn, Request::<RestoreRun> { description, steps: RestoreRun::steps(restore), secret })?;
-        txn.notes(restore.warnings().into_iter().map(SummaryLine::warning));
+        txn.notes(restore.warnings().iter().map(SummaryLine::warning));
         Ok(())
     }
 

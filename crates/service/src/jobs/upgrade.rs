@@ -21,6 +21,7 @@ pub fn stage_upgrade(txn: &mut Transaction, name: &Name, request: &UpgradeReques
     txn.actor().may_control(&fresh.template)?;
     txn.note(format!("upgrade job {name} to revision {}", fresh.revision));
     txn.notes(warnings::upgrade_job(&state, &fresh));
+    txn.notes(request.rollback.and_then(|_| warnings::roll_back(&state, name, &fresh.template)));
     txn.notes(settings_notes(&state, Some(spec), &fresh));
     txn.put(&fresh)?;
     Rollout::stage(txn, &fresh)

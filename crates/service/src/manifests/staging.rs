@@ -50,7 +50,11 @@ impl Manifests {
         admitted: Admitted<'_>,
         stack: Option<Staging<'_>>,
     ) -> Result<Vec<String>> {
-        let Admitted { mut document, objects, current } = admitted;
+        let Admitted { mut document, mut objects, current } = admitted;
+        if let Some(job) = objects.compiled.job.as_mut().filter(|_| stack.is_some()) {
+            // A stack goes back as a whole when one of its rollouts fails.
+            job.definition.update.no_rollback = false;
+        }
         let (state, id) = (txn.state(), &objects.id);
         let (before, revisions) = (id.manifest(&state), revisions::advance(&state, id, &mut document, txn.now()));
         let mut manifest = match before.filter(|_| current == Some(&document)) {

@@ -175,6 +175,14 @@ impl Staged {
     }
 }
 
+/// Returns the warning for a job with data that an undo or a rollback gives another revision.
+fn kept_data(before: &ClusterState, after: &ClusterState, object: &ObjectRef) -> Option<String> {
+    let own = || after.jobs.get(object.name.as_str()).filter(|_| object.kind == ObjectKind::Job).map(AsRef::as_ref);
+    let job = own().or_else(|| declared::job_of(after, object))?;
+    before.jobs.get(&job.name).filter(|old| old.revision != job.revision)?;
+    plan::storage::locality::warnings::roll_back(after, object, &job.template)
+}
+
 impl Stacks {
     /// Stages every object of a prepared change. The caller stages the revision.
     pub(super) fn stage(&self, txn: &mut Transaction, change: &Change<'_>) -> Result<Staged> {
@@ -205,6 +213,7 @@ impl Stacks {
             } else if restarts_in_place(before, item, &changes) {
                 effects.awaited.push(Awaited { restarts_in_place: true, ..Awaited::new(item.object.clone()) });
             }
+            effects.warnings.extend(kept_data(before, after, &item.object).filter(|_| change.purpose != Purpose::Apply));
             changes.extend((action != Action::Change || !one.fields.is_empty()).then_some(ObjectChange { action, ..one }));
         }
         for id in later.operations.keys().filter(|id| !earlier.operations.contains_key(*id)) {

@@ -15,6 +15,7 @@ use api::spec::{
     Protocol, PublishedPort, Restart, limits,
 };
 use kubeobject::{Failure, Kind};
+use serde_json::Value;
 
 use self::context::Pod;
 use super::output::{Compiled, Input};
@@ -44,7 +45,7 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<JobD
     let mut template = PodTemplate {
         containers,
         labels: pod.labels.clone(),
-        stop_grace: seconds(&spec["terminationGracePeriodSeconds"]).unwrap_or(Span::seconds(30)),
+        stop_grace: stop_grace(spec),
         restart_in_place: pod.restart() != Restart::No,
         wait_for_all: pod.restart() != Restart::Always,
         network: if is_host { NetworkMode::Host } else { NetworkMode::Cluster },
@@ -60,6 +61,14 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<JobD
         pod.warn("activeDeadlineSeconds", "has no effect in a template: set it in the spec of the Job");
     }
     Ok(JobDefinition { placement: placement::compile(&pod)?, ..JobDefinition::new(template) })
+}
+
+/// Returns the longest grace period of the pod and its probes. Roost has one for every stop, and must not kill earlier than asked.
+fn stop_grace(spec: &Value) -> Span {
+    let containers = items(&spec["containers"]).chain(items(&spec["initContainers"]));
+    let probes = containers.flat_map(|container| [&container["livenessProbe"], &container["startupProbe"]]);
+    let own = seconds(&spec["terminationGracePeriodSeconds"]).unwrap_or(Span::seconds(30));
+    probes.filter_map(|probe| seconds(&probe["terminationGracePeriodSeconds"])).fold(own, Span::max)
 }
 
 fn instance_name(pod: &Pod<'_>) -> InstanceName {

@@ -18,7 +18,7 @@ pub(crate) use jobs::{base_container, servers_of_slot};
 pub use jobs::{check_added_volumes, deleted_job_record, expired_records, group_data_server, initial_homes, slot_with_data_on};
 pub use location::{check_container, holders, share_volumes};
 pub(crate) use location::{conflicting_affinities, servers_with_all_volumes};
-pub use paths::{carry_volumes, instance_volumes};
+pub use paths::{carry_volumes, has_volumes, instance_volumes};
 pub(crate) use paths::{has_anonymous_volumes, has_data, sources};
 pub use workers::is_unconfirmed;
 pub(crate) use workers::is_worker;

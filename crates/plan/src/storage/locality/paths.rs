@@ -57,6 +57,11 @@ pub(crate) fn has_data(state: &ClusterState, template: &PodTemplate) -> bool {
     !sources(state, template).is_empty()
 }
 
+/// Whether a template keeps any data, on its server or in shared storage.
+pub fn has_volumes(state: &ClusterState, template: &PodTemplate) -> bool {
+    template.volumes().next().is_some() || has_data(state, template)
+}
+
 /// Adds to a job's `next` template the anonymous volumes of its `previous` template, and those that the images declare. The
 /// volumes then stay mounted when a new image no longer declares them, and stay known when an image is untagged.
 ///

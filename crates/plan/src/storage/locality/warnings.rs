@@ -166,6 +166,11 @@ pub fn upgrade_job(state: &ClusterState, spec: &JobSpec) -> Vec<String> {
     kept.into_iter().chain(temporary_files_warning(state, &spec.template)).collect()
 }
 
+/// Returns the warning for returning a workload with data to an earlier revision.
+pub fn roll_back(state: &ClusterState, name: impl Display, template: &PodTemplate) -> Option<String> {
+    super::has_volumes(state, template).then(|| format!("the data of {name} is not rolled back"))
+}
+
 /// The warnings for deleting a job.
 pub fn delete_job(state: &ClusterState, spec: &JobSpec) -> Vec<String> {
     let (name, paths) = (&spec.name, anonymous_paths(state, &spec.template));

@@ -114,11 +114,24 @@ fn a_fixed_time_runs_once_in_a_skipped_and_in_a_repeated_hour() {
 #[test]
 fn invalid_schedules_are_refused() {
     let now = Timestamp::parse("2026-01-01T00:00:00Z").unwrap();
-    for cron in
-        ["", "0 3 * *", "0 0 3 * * *", "60 * * * *", "*/0 * * * *", "@reboot", "0 0 30 2 *", "ä * * * *", &"1,".repeat(300)]
-    {
+    for cron in [
+        "",
+        "0 3 * *",
+        "0 0 3 * * *",
+        "60 * * * *",
+        "*/0 * * * *",
+        "@reboot",
+        "@every 59s",
+        "@every",
+        "0 0 30 2 *",
+        "ä * * * *",
+        &"1,".repeat(300),
+    ] {
         assert!(Times::check(&schedule(cron, "UTC"), now).is_err(), "{cron}");
     }
+    let every = Times::parse(&schedule("@every 90m", "UTC")).unwrap();
+    let minutes = |at: Timestamp| now.since(at).0 / 60_000;
+    assert_eq!(every.preceding(Timestamp(now.0 - 1)).take(2).map(minutes).collect::<Vec<_>>(), [90, 180]);
     for zone in ["", "Mars/Olympus", "../etc/passwd", "Etc/Unknown"] {
         assert!(Times::check(&schedule("0 3 * * *", zone), now).is_err(), "{zone}");
     }

@@ -18,7 +18,6 @@ use crate::{
     workload::template::{failures_of, template_of},
 };
 use api::{
-    Timestamp,
     cluster::event::EventReason,
     plan::{JobPlan, Placement, PlacementReason, RolloutState, ServerChoice, Waiting, Wanted},
     spec::{JobSpec, Strategy},
@@ -101,7 +100,7 @@ fn place_target<'f>(draft: &mut Draft<'_>, view: &ClusterView<'f>, fleet: &mut F
     let failed = needs.into_iter().find_map(|need| work.place_slot(draft, need));
     work.finish(draft);
     if let Some(message) = failed {
-        draft.fail_rollout(message);
+        draft.fail_rollout(view, message);
         return true;
     }
     false
@@ -283,7 +282,7 @@ impl Placer<'_, '_> {
                 self.rescheduled.insert(need.slot);
             }
             Cause::Unhealthy => draft.count_failure(need.slot, self.view.now),
-            Cause::Outdated => draft.mark_batch(self.view.now),
+            Cause::Outdated => draft.mark_progress(self.view.now),
             _ => {}
         }
     }
@@ -390,7 +389,12 @@ impl Placer<'_, '_> {
             return None;
         }
         let why = summary(&explain(self.context(), slot).reasons);
-        Some(format!("{}/{}: no room for revision {}: {why}", draft.name, need.slot, draft.target))
+        let message = format!("{}/{}: no room for revision {}: {why}", draft.name, need.slot, draft.target);
+        if draft.spec.update.no_rollback {
+            draft.report_failure(message);
+            return None;
+        }
+        Some(message)
     }
 
     fn finish(self, draft: &mut Draft<'_>) {
@@ -402,22 +406,6 @@ impl Placer<'_, '_> {
             !gone && !moved
         });
         draft.notes.extend(notes(draft, self.view, self.placed).into_iter().map(|note| (EventReason::Placed, note)));
-    }
-}
-
-impl Draft<'_> {
-    pub(super) fn mark_batch(&mut self, now: Timestamp) {
-        let now = now.max(self.spec.created);
-        if let Some(rollout) = self.plan.rollout.as_mut().filter(|rollout| rollout.state == RolloutState::Running) {
-            rollout.last_batch = now;
-        }
-    }
-
-    /// Returns the time until which a running upgrade waits for capacity.
-    fn capacity_deadline(&self) -> Option<Timestamp> {
-        let rollout = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running)?;
-        let rules = &self.spec.update;
-        Some(rollout.last_batch.after(rules.interval).after(rules.min_ready).after(self.spec.template.healthy_deadline))
     }
 }
 

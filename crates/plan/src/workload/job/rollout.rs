@@ -123,10 +123,41 @@ impl Draft<'_> {
             wake = Some(wake.map_or(due, |at| at.min(due)));
         }
         match (failure, wake) {
-            (Some(message), _) => self.fail_rollout(message),
+            (Some(message), _) if self.spec.update.no_rollback => self.report_failure(message),
+            (Some(message), _) => self.fail_rollout(view, message),
             (None, Some(due)) => self.wake_at(due),
             (None, None) => self.monitor_rollout(view.now, youngest),
         }
+    }
+
+    pub(super) fn mark_batch(&mut self, now: Timestamp) {
+        let now = now.max(self.spec.created);
+        if let Some(rollout) = self.plan.rollout.as_mut().filter(|rollout| rollout.state == RolloutState::Running) {
+            rollout.last_batch = now;
+        }
+    }
+
+    /// Returns the time until which a running upgrade waits for capacity.
+    pub(super) fn capacity_deadline(&self) -> Option<Timestamp> {
+        let rollout = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running)?;
+        let rules = &self.spec.update;
+        Some(rollout.last_batch.after(rules.interval).after(rules.min_ready).after(self.spec.template.healthy_deadline))
+    }
+
+    /// Records that the upgrade has started another instance, which ends any failure that it has reported.
+    pub(super) fn mark_progress(&mut self, now: Timestamp) {
+        self.mark_batch(now);
+        let running = self.plan.rollout.iter_mut().filter(|rollout| rollout.state == RolloutState::Running);
+        running.for_each(|rollout| rollout.message = None);
+    }
+
+    /// Records the failure of an upgrade that continues. It stays recorded until the upgrade starts another instance or ends.
+    pub(super) fn report_failure(&mut self, message: String) {
+        let Some(rollout) = self.plan.rollout.as_mut().filter(|rollout| rollout.message.is_none()) else { return };
+        let sentence = message.lines().next().unwrap_or_default();
+        let note = format!("upgrade to revision {} has failed so far, and is not rolled back: {sentence}", rollout.to);
+        self.notes.push((EventReason::RolloutFailed, note));
+        rollout.message = Some(message);
     }
 
     /// Tracks how long all new instances have been healthy. Once that reaches the job's monitor time, sets the rollout's `proven`
@@ -204,8 +235,12 @@ impl Draft<'_> {
     }
 
     /// Marks the upgrade as failed and starts the rollback to the previous revision.
-    pub(super) fn fail_rollout(&mut self, message: String) {
+    pub(super) fn fail_rollout(&mut self, view: &ClusterView<'_>, mut message: String) {
         let Some(rollout) = &mut self.plan.rollout else { return };
+        let has_started = self.plan.placements.iter().any(|placement| placement.revision == rollout.to);
+        if has_started && crate::storage::locality::has_volumes(view.state, &self.spec.template) {
+            message.insert_str(message.find('\n').unwrap_or(message.len()), "; the data is not rolled back");
+        }
         let sentence = message.lines().next().unwrap_or_default();
         let note = match template_of(self.spec, rollout.from) {
             Some(_) => format!("upgrade to revision {} failed, going back to {}: {sentence}", rollout.to, rollout.from),
@@ -283,6 +318,7 @@ impl Draft<'_> {
             RolloutState::Done | RolloutState::RolledBack => return,
         };
         rollout.state = state;
+        rollout.message.take_if(|_| state == RolloutState::Done);
         let reason = if state == RolloutState::Done { EventReason::RolloutFinished } else { EventReason::RolledBack };
         self.notes.push((reason, note));
     }

@@ -180,3 +180,19 @@ fn a_rollback_does_not_replace_a_deleted_external_volume_with_an_empty_one() {
         assert_eq!(ok(lab, "volume list -q").text(), "");
     });
 }
+
+#[test]
+fn going_back_says_that_the_data_stays() {
+    with_tiny(1, |lab| {
+        for version in 1..=2 {
+            let settings = format!("environment: [V={version}]");
+            project(lab, &[("db", &format!("volumes: ['rows:/rows'], {settings}")), ("web", &settings)], "volumes: {rows: }");
+            compose(lab, "up -d", 0);
+        }
+        let undone = lab.command(&["stack", "undo", "shop"]).start().wait(CHANGE).assert_code(0);
+        let warned: Vec<_> = undone.stderr.lines().filter(|line| line.contains("is not rolled back")).collect();
+        assert!(matches!(warned[..], [line] if line.contains("shop-db")), "{undone}");
+        let back = lab.command(&["job", "rollback", "shop-db"]).start().wait(CHANGE).assert_code(0);
+        assert!(back.stderr.contains("the data of shop-db is not rolled back"), "{back}");
+    });
+}

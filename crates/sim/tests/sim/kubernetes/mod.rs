@@ -3,4 +3,5 @@
 mod access;
 mod quotas;
 mod rest;
+mod rollouts;
 mod stacks;
