@@ -59,14 +59,18 @@ fn assert_first_requests_succeed(lab: &Lab) {
     });
 }
 
-/// Sends requests one after the other until the job has two instances.
+/// Sends requests one after the other until the job has two instances. It sends at least ten, because earlier requests may
+/// already have scaled the job.
 fn assert_requests_scale_the_job(lab: &Lab) {
     let to = SocketAddr::from((lab.address("s1"), 80));
-    let asking = Requests::start_with(&lab.netns(OUTSIDE), move |_| {
+    let (report, finished) = std::sync::mpsc::channel();
+    let asking = Requests::start_with(&lab.netns(OUTSIDE), move |earlier| {
+        report.send(earlier).map_err(|error| error.to_string())?;
         thread::sleep(Duration::from_millis(10));
         Client::get_with_host(to, HOST).map(Some).map_err(|error| error.to_string())
     });
     eventually(TIMEOUT, "the job grows", || lab.job("web").healthy == 2);
+    eventually(TIMEOUT, "ten requests have finished", || finished.try_iter().any(|count| count >= 10));
     asking.stop().assert_none_lost(10);
 }
 
