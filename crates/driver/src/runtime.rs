@@ -5,7 +5,7 @@ use model::{
     InstanceId, Name,
     primitives::quantity::{Bytes, Span, Timestamp},
     report::InstanceStats,
-    spec::{ContainerKind, HostNamespaces, Limits, Logging, Privileges, StartDependency, Tuning, system::SystemRules},
+    spec::{ContainerKind, HostNamespaces, Limits, Logging, Privileges, Restart, StartDependency, Tuning, system::SystemRules},
     stream::ExecRequest,
 };
 use serde::{Deserialize, Serialize};
@@ -48,12 +48,17 @@ pub struct PodRun {
 impl PodRun {
     /// Whether the pod runs until all its containers but sidecars have exited.
     pub fn waits_for_all(&self) -> bool {
-        self.containers.iter().any(|container| container.lifecycle.wait_for_all)
+        self.containers.iter().any(|container| container.lifecycle.wait_for_all) || self.has_independent_containers()
+    }
+
+    /// Whether each container exits and restarts by itself.
+    pub fn has_independent_containers(&self) -> bool {
+        self.containers.iter().any(|container| container.lifecycle.restart.is_some())
     }
 }
 
 /// The rules for a container's start, exit and removal.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Lifecycle {
     /// Whether the container starts in order with the init containers, and is stopped last.
@@ -68,6 +73,13 @@ pub struct Lifecycle {
     pub temporary_root: bool,
     /// The grace period for a stop that the runtime begins by itself, because the machine is shutting down.
     pub stop_grace: Option<Span>,
+    /// The container's own restart policy. With one, its exit does not stop the others, and the pod waits for
+    /// [`Adjust::restart_container`] if the policy asks for a restart.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restart: Option<Restart>,
+    /// The path in the container of a file whose text is reported with the exit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub termination_log: Option<String>,
 }
 
 /// One container of a pod.
@@ -197,6 +209,12 @@ impl PodStatus {
         matches!(self.turns.get(container), Some(StartState::Ended { .. }))
     }
 
+    /// Returns whether a container has exited, and the running pod waits for its restart.
+    pub fn awaits_restart(&self, container: &Name) -> bool {
+        self.state != PodState::Stopped
+            && matches!(self.turns.get(container), Some(StartState::Ended { awaits_restart: true, .. }))
+    }
+
     /// Returns whether all containers of the pod have started.
     pub fn all_started(&self) -> bool {
         self.turns.values().all(StartState::has_started)
@@ -214,7 +232,19 @@ pub enum StartState {
     /// The container started at this time.
     Begun(Timestamp),
     /// The container has exited. Shims never send this state, because older agents cannot read it.
-    Ended { started: Timestamp, at: Option<Timestamp>, exit_code: i32 },
+    Ended {
+        started: Timestamp,
+        at: Option<Timestamp>,
+        exit_code: i32,
+        #[serde(default, skip_serializing_if = "is_default")]
+        oom_killed: bool,
+        /// Whether the container's own restart policy asks for a restart.
+        #[serde(default, skip_serializing_if = "is_default")]
+        awaits_restart: bool,
+        /// The text of the container's termination log.
+        #[serde(skip)]
+        message: Option<String>,
+    },
 }
 
 impl StartState {
@@ -314,7 +344,7 @@ pub trait Runtime: Adjust + Send + Sync {
     fn exec(&self, id: InstanceId, request: &ExecRequest) -> Result<ExecHandle>;
 }
 
-/// The part of [`Runtime`] that creates or changes a pod without starting or restarting it.
+/// The part of [`Runtime`] that creates or changes a pod without starting or stopping it as a whole.
 pub trait Adjust {
     /// Creates the files of a pod that has never run, so that they can be read and changed. The pod then appears stopped, without
     /// an exit code. An existing pod is left alone.
@@ -333,7 +363,21 @@ pub trait Adjust {
 
     /// Reports that a container of a running pod is healthy, so that the containers waiting for it can start.
     fn mark_healthy(&self, id: InstanceId, healthy: &Name) -> Result<PodStatus>;
+
+    /// Starts a container again, with the variables and the command that it has in `pod`. It does nothing unless the container
+    /// [awaits its restart](PodStatus::awaits_restart).
+    fn restart_container(&self, _pod: &PodRun, _container: &Name) -> Result<PodStatus> {
+        Err(DriverError::fatal(ONLY_WHOLE_PODS))
+    }
+
+    /// Asks one independent container to stop, and returns at once. The container is killed after `grace`, and its exit counts as
+    /// a failure for its restart policy.
+    fn stop_container(&self, _id: InstanceId, _container: &Name, _grace: Span) -> Result<PodStatus> {
+        Err(DriverError::fatal(ONLY_WHOLE_PODS))
+    }
 }
+
+const ONLY_WHOLE_PODS: &str = "this runtime starts and stops only whole pods";
 
 /// A connection to a container's main process. It closes when the process exits or the value is dropped. Disconnecting does not
 /// affect the process.

@@ -21,6 +21,7 @@ mod rootfs;
 mod security;
 pub mod shim;
 mod sys;
+mod termination_log;
 
 pub use cgroup::reserve::{leave_reserve, remove_reserve, reserve_for_daemon};
 pub use engine::inspect::Inspector;

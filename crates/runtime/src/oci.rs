@@ -84,6 +84,14 @@ impl Adjust for Oci {
     fn mark_healthy(&self, id: InstanceId, healthy: &Name) -> driver::Result<PodStatus> {
         Ok(self.engine.mark_healthy(id, healthy)?)
     }
+
+    fn restart_container(&self, pod: &PodRun, container: &Name) -> driver::Result<PodStatus> {
+        Ok(self.engine.restart_container(pod, container)?)
+    }
+
+    fn stop_container(&self, id: InstanceId, container: &Name, grace: Span) -> driver::Result<PodStatus> {
+        Ok(self.engine.stop_container(id, container, grace)?)
+    }
 }
 
 /// Returns the reason why this server cannot run application containers, or `None` if it can.

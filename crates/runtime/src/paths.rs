@@ -73,6 +73,11 @@ impl PodPaths {
         self.log.join(format!("{container}.log"))
     }
 
+    /// Returns the file that is mounted as a container's termination log.
+    pub fn termination_log(&self, container: &Name) -> PathBuf {
+        self.log.join(format!("{container}.log.end"))
+    }
+
     /// Returns the paths of one container of the pod.
     pub fn container(&self, name: &Name) -> ContainerPaths {
         ContainerPaths { run: self.run.join("c").join(name.as_str()), state: self.state.join("c").join(name.as_str()) }
@@ -92,6 +97,11 @@ pub struct ContainerPaths {
 }
 
 impl ContainerPaths {
+    /// Returns the directory of everything that each start creates anew.
+    pub fn run(&self) -> &Path {
+        &self.run
+    }
+
     /// Returns the directory in which volume subpaths are mounted before they are bound into the container.
     pub fn subpaths(&self) -> PathBuf {
         self.run.join("subpaths")

@@ -52,13 +52,22 @@ pub struct RunningContainer {
     /// When the container exited. Older shims do not report it.
     #[serde(default)]
     pub ended: Option<Timestamp>,
+    /// Whether the container was killed for lack of memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub oom_killed: bool,
+    /// Whether the container has exited, and the shim waits for the request to start it again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_restart: bool,
 }
 
 impl Running {
     /// Returns the progress of each container.
     pub fn turns(&self) -> BTreeMap<Name, StartState> {
         let turn = |one: &RunningContainer| match (one.turn.clone()?, one.exit_code) {
-            (StartState::Begun(started), Some(exit_code)) => Some(StartState::Ended { started, at: one.ended, exit_code }),
+            (StartState::Begun(started), Some(exit_code)) => {
+                let RunningContainer { ended: at, oom_killed, awaits_restart, .. } = *one;
+                Some(StartState::Ended { started, at, exit_code, oom_killed, awaits_restart, message: None })
+            }
             (turn, _) => Some(turn),
         };
         self.containers.iter().filter_map(|one| Some((one.name.clone(), turn(one)?))).collect_map()

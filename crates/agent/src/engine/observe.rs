@@ -3,7 +3,7 @@
 use crate::{
     engine::{context::AgentContext, ledger::PodRecord, runtime_events::ChangedReceiver, section::Section, state::State},
     health::{self, probe},
-    pod::{Pod, desired::Desired},
+    pod::{Pod, containers::down_container, desired::Desired},
 };
 use base::{backoff::Backoff, supervise::Scope};
 use driver::runtime::{PodState, PodStatus};
@@ -90,17 +90,21 @@ pub async fn run(ctx: Arc<AgentContext>, changed: ChangedReceiver) -> Result<(),
     }
 }
 
-/// Records the last log lines of pods that have just exited with an error, before the exit is reported.
+/// Records the last log lines of pods and containers that have just exited with an error, before the exit is reported.
 async fn capture_exit_logs(ctx: &Arc<AgentContext>, observed: &Observed) {
     let ended: Vec<(InstanceId, Name, bool)> = {
         let state = ctx.lock();
         let is_news = |id: &InstanceId, status: &PodStatus| {
             let differs = |pod: &Pod| !pod.record.interrupted && pod.status.as_ref() != Some(status);
-            status.state == PodState::Stopped && state.pods.get(id).is_some_and(differs)
+            (status.state == PodState::Stopped || down_container(status).is_some()) && state.pods.get(id).is_some_and(differs)
         };
         let news = observed.iter().filter(|(id, (_, status))| is_news(id, status));
         let first = |id: InstanceId| Some(state.desired(id)?.template.containers.first()?.name.clone());
-        news.filter_map(|(id, (_, status))| Some((*id, first(*id)?, status.exit_code.is_some_and(|code| code != 0)))).collect()
+        let exit = |id: InstanceId, status: &PodStatus| match down_container(status) {
+            Some((container, code)) => Some((id, container.clone(), code != 0)),
+            None => Some((id, first(id)?, status.exit_code.is_some_and(|code| code != 0))),
+        };
+        news.filter_map(|(id, (_, status))| exit(*id, status)).collect()
     };
     if ended.is_empty() {
         return;
@@ -144,6 +148,7 @@ fn apply(ctx: &Arc<AgentContext>, mut observed: Observed, epochs: Option<&BTreeM
     drop(state);
     for (id, (run, checks)) in touched {
         probe::start(ctx, id, run, checks);
+        probe::start_renewed(ctx, id);
         ctx.dirty.wake();
         if epochs.is_some() {
             ctx.wake_worker(id);

@@ -6,7 +6,7 @@ use crate::{
     health::Tracker,
     logs::excerpt::excerpt,
     pod::{
-        Pod,
+        Pod, containers,
         steps::{self, Step},
     },
 };
@@ -14,6 +14,7 @@ use model::{
     collections::CollectMap as _,
     primitives::name::{InstanceId, Name},
     report::{Health, InstanceReport, Phase, Report, SHUTDOWN_SECTION, SectionReport},
+    spec::PodTemplate,
 };
 use tokio::time::Instant;
 
@@ -68,6 +69,12 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
     let stray = || state.blocking_stray(id).filter(|_| phase == Phase::Pending);
     let had = state.desired(id).zip(pod.record.given.as_ref());
     let rolling_restart = || state.desired(id).filter(|told| told.pod.keeps_files).map(|_| AWAITS_ROLLING_RESTART.to_owned());
+    let own_restarts = pod.record.containers.keys().map(|name| containers::own_restarts(&pod.record, status, name));
+    let lists_containers = |template: &PodTemplate| {
+        template.containers.len() > 1
+            || !pod.record.containers.is_empty()
+                && (template.independent_containers || template.containers.iter().any(|one| one.termination_log.is_some()))
+    };
     InstanceReport {
         phase,
         health: pod.health(),
@@ -83,7 +90,7 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
         pid: status.and_then(|status| status.pid),
         started: status.and_then(|status| status.started),
         exit_code: failure.and_then(|failure| failure.exit_code).or_else(|| status.and_then(|status| status.exit_code)),
-        restarts: pod.record.starts.saturating_sub(1),
+        restarts: own_restarts.fold(pod.record.starts.saturating_sub(1), u32::saturating_add),
         asked: pod.record.asked,
         starved: if pod.is_up() { pod.oom_kills } else { u64::from(status.is_some_and(|status| status.oom_killed)) },
         limits: pod.record.limits.clone().filter(|_| pod.is_up()).unwrap_or_default(),
@@ -94,8 +101,8 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
         last_crash: pod.record.last_crash.clone(),
         previous_start: pod.record.previous_start,
         containers: status
-            .filter(|_| state.desired(id).is_some_and(|told| told.template.containers.len() > 1))
-            .map(|status| crate::health::container_reports(&pod.checks, status))
+            .filter(|_| state.desired(id).is_some_and(|told| lists_containers(told.template)))
+            .map(|status| containers::reports(&pod.record, &pod.checks, status))
             .unwrap_or_default(),
     }
 }
@@ -113,7 +120,8 @@ fn message(pod: &Pod) -> Option<String> {
     let waiting = || pod.waiting_containers().map(|(name, after)| after.reason(&format!("container {name}"))).next();
     let check = || pod.checks.iter().find(|c| c.state != Health::Healthy && c.error.is_some()).and_then(Tracker::failure_message);
     let end = || pod.status.as_ref().and_then(|status| status.message.clone());
-    pod.message.clone().or_else(|| if pod.is_up() { join(waiting(), check()) } else { end() })
+    let down = || pod.restarts.problem(pod.status.as_ref()?);
+    pod.message.clone().or_else(|| if pod.is_up() { join(waiting(), down().or_else(check)) } else { end() })
 }
 
 fn join(first: Option<String>, then: Option<String>) -> Option<String> {
@@ -125,7 +133,7 @@ fn join(first: Option<String>, then: Option<String>) -> Option<String> {
 
 /// Returns the last lines of output of a container that exited with an error or whose checks are failing.
 fn last_lines(pod: &Pod) -> Vec<String> {
-    if !pod.is_up() {
+    if !pod.is_up() || pod.status.as_ref().and_then(containers::down_container).is_some() {
         return pod.exit_lines.clone();
     }
     let failing = pod.checks.iter().find(|check| check.state != Health::Healthy);

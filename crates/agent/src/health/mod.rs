@@ -5,14 +5,13 @@ pub mod probe;
 pub mod service_probe;
 pub mod service_status;
 
-use driver::runtime::{PodState, PodStatus, StartState};
+use driver::runtime::{PodStatus, StartState};
 use model::{
-    collections::CollectMap as _,
-    primitives::name::Name,
-    report::{ContainerReport, Health},
+    primitives::{name::Name, quantity::Timestamp},
+    report::Health,
     spec::{ContainerHook, ContainerTemplate, HealthCheck, PodTemplate},
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 /// The purpose of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +22,7 @@ pub enum Role {
     Startup,
     /// A readiness probe, which decides whether DNS names and published ports route to the instance.
     Readiness,
-    /// A liveness probe, whose failure restarts the pod.
+    /// A liveness probe, whose failure restarts the container or its pod.
     Liveness,
     /// A post-start hook. It is like a startup probe that runs before all other checks, and only once.
     PostStart,
@@ -49,6 +48,10 @@ pub struct Tracker {
     pub error: Option<String>,
     /// The container's last lines of output, recorded while the check is failing.
     pub lines: Vec<String>,
+    /// How often the container has been restarted by itself in this run of the pod. Each restart gets a new task for the check.
+    pub generation: u32,
+    /// When the run of the container began to which the results belong.
+    container_start: Option<Timestamp>,
     failures: u32,
     ever_passed: bool,
     /// The time from the start of the pod until this check became active.
@@ -75,6 +78,8 @@ impl Tracker {
             state,
             error: None,
             lines: Vec::new(),
+            generation: 0,
+            container_start: None,
             failures: 0,
             ever_passed: healthy,
             start_offset: Duration::ZERO,
@@ -160,6 +165,7 @@ impl Tracker {
 
 /// Creates a tracker for each check of a pod, skipping containers that are expected to exit while the pod keeps running.
 pub fn trackers(template: &PodTemplate, healthy: bool) -> Vec<Tracker> {
+    let may_complete = template.wait_for_all || template.independent_containers;
     let of = |container: &ContainerTemplate| {
         let probes = &container.probes;
         let hook = container.hooks.post_start.as_ref().map(ContainerHook::to_check);
@@ -172,9 +178,7 @@ pub fn trackers(template: &PodTemplate, healthy: bool) -> Vec<Tracker> {
         ];
         let checks = all.into_iter().filter_map(|(role, check)| Some((role, check?.clone())));
         let trackers = checks.map(|(role, check)| Tracker::new(container.name.clone(), role, check, healthy));
-        trackers
-            .map(|tracker| Tracker { is_sidecar: container.sidecar, may_complete: template.wait_for_all, ..tracker })
-            .collect::<Vec<_>>()
+        trackers.map(|tracker| Tracker { is_sidecar: container.sidecar, may_complete, ..tracker }).collect::<Vec<_>>()
     };
     template.containers.iter().filter(|container| !template.ends_early(container)).flat_map(of).collect()
 }
@@ -200,21 +204,6 @@ pub fn allows_dependants(trackers: &[Tracker], container: &Name) -> bool {
     is_healthy(trackers, container) || own.all(|one| one.is_sidecar && (!one.role.is_start() || one.is_finished()))
 }
 
-/// Returns the state of each container that has started.
-pub fn container_reports(trackers: &[Tracker], status: &PodStatus) -> BTreeMap<Name, ContainerReport> {
-    let report = |name: &Name, turn: &StartState| match *turn {
-        StartState::Begun(started) => {
-            let ready = status.state != PodState::Stopped && is_healthy(trackers, name);
-            Some(ContainerReport { started, ended: None, exit_code: status.exit_code, ready })
-        }
-        StartState::Ended { started, at, exit_code } => {
-            Some(ContainerReport { started, ended: at, exit_code: Some(exit_code), ready: false })
-        }
-        StartState::After(_) | StartState::Next => None,
-    };
-    status.turns.iter().filter_map(|(name, turn)| Some((name.clone(), report(name, turn)?))).collect_map()
-}
-
 /// Returns whether one container is healthy. Liveness probes are ignored.
 pub fn is_healthy(trackers: &[Tracker], container: &Name) -> bool {
     let mut own = trackers.iter().filter(|tracker| tracker.container == *container && tracker.role != Role::Liveness);
@@ -226,10 +215,33 @@ pub fn all_passing(trackers: &[Tracker]) -> bool {
     !trackers.is_empty() && trackers.iter().all(|tracker| tracker.state == Health::Healthy)
 }
 
-/// Returns the error of a failed startup or liveness probe, which requires the pod to be restarted.
-pub fn restart_reason(trackers: &[Tracker]) -> Option<String> {
+/// Returns the failed checks that require a restart: post-start hooks, and startup and liveness probes.
+pub fn fatal_failures(trackers: &[Tracker]) -> impl Iterator<Item = &Tracker> {
     let causes_restart = |tracker: &&Tracker| matches!(tracker.role, Role::PostStart | Role::Startup | Role::Liveness);
-    trackers.iter().filter(causes_restart).find(|tracker| tracker.state == Health::Unhealthy).and_then(Tracker::failure_message)
+    trackers.iter().filter(causes_restart).filter(|tracker| tracker.state == Health::Unhealthy)
+}
+
+/// Returns the error of the first of the [`fatal_failures`].
+pub fn restart_reason(trackers: &[Tracker]) -> Option<String> {
+    fatal_failures(trackers).next().and_then(Tracker::failure_message)
+}
+
+/// Discards the results of the checks whose container has been restarted, and returns their indices.
+pub fn renew_restarted(trackers: &mut [Tracker], status: &PodStatus) -> Vec<usize> {
+    let mut renewed = Vec::new();
+    for (index, old) in trackers.iter_mut().enumerate() {
+        let Some(&(StartState::Begun(started) | StartState::Ended { started, .. })) = status.turns.get(&old.container) else {
+            continue;
+        };
+        if old.container_start.is_some_and(|before| before != started) {
+            let new = Tracker::new(old.container.clone(), old.role, old.check.clone(), false);
+            let generation = old.generation.wrapping_add(1);
+            *old = Tracker { generation, is_sidecar: old.is_sidecar, may_complete: old.may_complete, ..new };
+            renewed.push(index);
+        }
+        old.container_start = Some(started);
+    }
+    renewed
 }
 
 /// Returns whether a check must wait because its container's post-start hook or startup probe has not passed yet.
@@ -268,6 +280,7 @@ pub fn update_start_offsets(trackers: &mut [Tracker], status: &PodStatus) {
 mod tests {
     use super::*;
     use crate::testing;
+    use driver::runtime::PodState;
     use model::{
         primitives::quantity::{Span, Timestamp},
         spec::Probe,

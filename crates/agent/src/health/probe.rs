@@ -1,11 +1,11 @@
-//! Runs health checks. Each check has its own task, which lasts for one run of the pod.
+//! Runs health checks. Each check has its own task, which lasts for one run of its container.
 
 use crate::{
     engine::context::AgentContext,
     health::{self, Role, Tracker, check_output},
     logs::excerpt::excerpt,
     network::dns_config,
-    pod::exec,
+    pod::{Pod, exec},
 };
 use base::supervise::Scope;
 use driver::runtime::PodState;
@@ -29,12 +29,13 @@ const MAX_BODY_BYTES: usize = 64 * 1024;
 /// containers fail their first check attempts.
 const LOG_CAPTURE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Identifies one health check during one run of a pod (from a start until the next exit).
+/// Identifies one health check during one run of its container (from a start until the next exit).
 #[derive(Clone, Copy)]
 struct Check {
     id: InstanceId,
     run: u64,
     index: usize,
+    generation: u32,
 }
 
 /// The target of a health check's next attempt, and the delay after that attempt.
@@ -58,11 +59,23 @@ pub struct Target {
 /// Starts the health checks of a pod that has just started, or that a previous agent left running.
 pub fn start(ctx: &Arc<AgentContext>, id: InstanceId, run: u64, count: usize) {
     for index in 0..count {
-        ctx.scope.critical_job("check", run_check(Arc::clone(ctx), Check { id, run, index }));
+        ctx.scope.critical_job("check", run_check(Arc::clone(ctx), Check { id, run, index, generation: 0 }));
     }
 }
 
-/// Runs one check repeatedly until the pod's run ends.
+/// Starts the health checks of a pod's containers that have been restarted by themselves.
+pub fn start_renewed(ctx: &Arc<AgentContext>, id: InstanceId) {
+    let mut state = ctx.lock();
+    let Some(pod) = state.pods.get_mut(&id) else { return };
+    let check = |index: usize| Some(Check { id, run: pod.run, index, generation: pod.checks.get(index)?.generation });
+    let checks: Vec<Check> = std::mem::take(&mut pod.renewed_checks).into_iter().filter_map(check).collect();
+    drop(state);
+    for check in checks {
+        ctx.scope.critical_job("check", run_check(Arc::clone(ctx), check));
+    }
+}
+
+/// Runs one check repeatedly until its container's run ends.
 async fn run_check(ctx: Arc<AgentContext>, check: Check) {
     let mut failing = None;
     while let Some(round) = check.next_attempt(&ctx) {
@@ -103,10 +116,17 @@ async fn last_lines(ctx: &Arc<AgentContext>, id: InstanceId, container: Name) ->
 }
 
 impl Check {
-    /// Returns the next attempt's target and delay, or `None` once the pod's run has ended or the check is finished.
+    /// Whether the container's run to which this check belongs has not ended.
+    fn is_current(self, pod: &Pod) -> bool {
+        let runs = |tracker: &Tracker| pod.status.as_ref().is_some_and(|status| !status.has_ended(&tracker.container));
+        let tracker = pod.checks.get(self.index).filter(|tracker| tracker.generation == self.generation);
+        pod.run == self.run && pod.is_up() && tracker.is_some_and(runs)
+    }
+
+    /// Returns the next attempt's target and delay, or `None` once the container's run has ended or the check is finished.
     fn next_attempt(self, ctx: &AgentContext) -> Option<NextAttempt> {
         let state = ctx.lock();
-        let pod = state.pods.get(&self.id).filter(|pod| pod.run == self.run && pod.is_up())?;
+        let pod = state.pods.get(&self.id).filter(|pod| self.is_current(pod))?;
         let tracker = pod.checks.get(self.index)?;
         if tracker.is_finished() {
             return None;
@@ -128,7 +148,7 @@ impl Check {
     fn record_result(self, ctx: &Arc<AgentContext>, result: Result<(), String>, lines: Option<Vec<String>>) {
         let now = base::env::timer();
         let mut state = ctx.lock();
-        let Some(pod) = state.pods.get_mut(&self.id).filter(|pod| pod.run == self.run && pod.is_up()) else { return };
+        let Some(pod) = state.pods.get_mut(&self.id).filter(|pod| self.is_current(pod)) else { return };
         let age = pod.age(now);
         let Some(tracker) = pod.checks.get_mut(self.index).filter(|tracker| !tracker.is_finished()) else { return };
         let erred = tracker.error.is_some();

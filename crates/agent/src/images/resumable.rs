@@ -7,8 +7,10 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 
 /// How long a task, or its result, is kept without a manager. A takeover or a restart takes much less.
 const RETENTION: Duration = Duration::from_secs(300);
-/// The number of lines buffered for a manager, and of managers that may be waiting to attach.
-const QUEUE_LEN: usize = 16;
+/// The number of progress lines that are buffered for a manager.
+const LINES_MAX: usize = 16;
+/// The number of managers that may be waiting to attach to one task.
+const LISTENERS_MAX: usize = 16;
 
 type Listener = Sender<ImageProgress>;
 
@@ -22,7 +24,7 @@ impl ResumableTasks {
         let mut all = self.0.lock().ignore_poison();
         all.retain(|_, task| !task.is_closed());
         all.entry(id.to_owned()).or_insert_with(|| {
-            let (task, listeners) = mpsc::channel(QUEUE_LEN);
+            let (task, listeners) = mpsc::channel(LISTENERS_MAX);
             scope.job(relay(start(), listeners));
             task
         });
@@ -30,7 +32,7 @@ impl ResumableTasks {
 
     /// Returns the further lines of a task, which end with its result. Any earlier listener gets no more lines.
     pub fn attach(&self, id: &str) -> Option<Receiver<ImageProgress>> {
-        let (listener, lines) = mpsc::channel(QUEUE_LEN);
+        let (listener, lines) = mpsc::channel(LINES_MAX);
         self.0.lock().ignore_poison().get(id)?.try_send(listener).ok().map(|()| lines)
     }
 

@@ -16,7 +16,7 @@ use crate::{
     network::dataplane,
     pod::{
         Pod,
-        desired::is_job,
+        desired::{Desired, is_job},
         run_spec::{self, PodContext},
         steps::Step,
     },
@@ -52,6 +52,8 @@ pub enum Action {
     Interrupt(Arc<dyn Runtime>, Span, PodRecord),
     Freeze(Arc<dyn Runtime>, bool),
     MarkHealthy(Arc<dyn Runtime>, model::Name),
+    StopContainer(Arc<dyn Runtime>, model::Name, Span),
+    RestartContainer(Arc<dyn Runtime>, model::Name, Box<PodRun>),
     Limit(Arc<dyn Runtime>, Vec<(model::Name, Limits)>),
     Deliver(Delivery),
     SaveRecord,
@@ -101,6 +103,8 @@ impl Action {
             }
             Step::Freeze(frozen) => Self::Freeze(runtime(pod.record.kind)?, *frozen),
             Step::MarkHealthy(healthy) => Self::MarkHealthy(runtime(pod.record.kind)?, healthy.clone()),
+            Step::StopContainer(name) => Self::StopContainer(runtime(pod.record.kind)?, name.clone(), pod.record.grace),
+            Step::RestartContainer(name) => Self::for_container(ctx, state, id, name)?,
             Step::SetLimits => {
                 let containers = assignment()?.0.template.containers.iter();
                 Self::Limit(runtime(pod.record.kind)?, containers.map(|c| (c.name.clone(), c.limits.clone())).collect())
@@ -125,14 +129,21 @@ impl Action {
         })
     }
 
+    /// Resolves only the container that restarts, so that it does not wait for a secret which another one needed.
+    fn for_container(ctx: &AgentContext, state: &State, id: InstanceId, name: &model::Name) -> Result<Self, DriverError> {
+        let (told, pod) = state.desired(id).zip(state.pods.get(&id)).ok_or_else(not_assigned)?;
+        let (mut run, runtime) = pod_run(ctx, state, id, pod.netns.clone().ok_or_else(not_assigned)?)?;
+        let mut template = told.template.clone();
+        template.containers.retain(|container| container.name == *name);
+        run.containers.retain(|container| container.name == *name);
+        resolve_variables(ctx, state, Desired { template: &template, ..told }, &mut run)?;
+        Ok(Self::RestartContainer(runtime, name.clone(), Box::new(run)))
+    }
+
     fn for_start(ctx: &AgentContext, state: &State, id: InstanceId, pod: &Pod) -> Result<Self, DriverError> {
-        let netns = pod.netns.clone().ok_or_else(not_assigned)?;
-        let told = state.desired(id).ok_or_else(not_assigned)?;
-        let (mut run, runtime) = pod_run(ctx, state, id, netns)?;
-        crate::files::secret_env::add(&mut run, told, &ctx.secrets)?;
-        let pod_dir = ctx.projected_dir.join(id.to_string());
-        let bundles = PodBundles::new(id, told, state.assignment.as_ref().ok_or_else(not_assigned)?, &pod_dir);
-        bundles.prepare_start(&mut run, told.template, &ctx.secrets)?;
+        let (mut run, runtime) = pod_run(ctx, state, id, pod.netns.clone().ok_or_else(not_assigned)?)?;
+        let (told, pod_dir) = (state.desired(id).ok_or_else(not_assigned)?, ctx.projected_dir.join(id.to_string()));
+        let bundles = resolve_variables(ctx, state, told, &mut run)?;
         let leases = state.leases(id);
         run.leases = leases.iter().map(|lease| volumes::leases::directory(ctx).join(lease)).collect();
         let asked = pod.record.halted || pod.record.asked.is_none_or(|asked| told.pod.restarts > asked);
@@ -158,6 +169,8 @@ impl Action {
             pre_stop: super::lifecycle::pre_stop_hooks(told.template),
             previous_start: pod.status.as_ref().and_then(|status| status.started).or(pod.record.previous_start),
             last_crash: pod.record.last_crash.clone().filter(|_| !asked),
+            independent_containers: told.template.independent_containers,
+            containers: pod.record.containers.clone(),
         };
         // The projected files and the pod's record come from the same assignment, so the record names the file versions that are
         // written.
@@ -168,14 +181,18 @@ impl Action {
     pub async fn perform(self, ctx: &Arc<AgentContext>, id: InstanceId) -> Result<ActionResult, DriverError> {
         let action = match self {
             Self::Deliver(delivery) => return projected_writer::deliver(ctx, id, delivery).await.map(ActionResult::Delivered),
-            Self::Stop(runtime, grace) => Self::Stop(runtime, super::lifecycle::before_stop(ctx, id, grace).await),
+            Self::Stop(runtime, grace) => Self::Stop(runtime, super::lifecycle::before_stop(ctx, id, None, grace).await),
             Self::StopForRestart(runtime, grace, record) => {
-                Self::StopForRestart(runtime, super::lifecycle::before_stop(ctx, id, grace).await, record)
+                Self::StopForRestart(runtime, super::lifecycle::before_stop(ctx, id, None, grace).await, record)
             }
             Self::Interrupt(runtime, grace, record) => {
                 // The record comes first, because a hook may end the program.
                 flush_interruption(ctx, id, record).await;
-                Self::Stop(runtime, super::lifecycle::before_stop(ctx, id, grace).await)
+                Self::Stop(runtime, super::lifecycle::before_stop(ctx, id, None, grace).await)
+            }
+            Self::StopContainer(runtime, name, grace) => {
+                let left = super::lifecycle::before_stop(ctx, id, Some(&name), grace).await;
+                Self::StopContainer(runtime, name, left)
             }
             other => other,
         };
@@ -217,6 +234,8 @@ impl Action {
             }
             Self::Freeze(runtime, frozen) => runtime.freeze(id, frozen).map(|()| ActionResult::Frozen(frozen))?,
             Self::MarkHealthy(runtime, healthy) => ActionResult::Status(runtime.mark_healthy(id, &healthy)?),
+            Self::StopContainer(runtime, name, grace) => ActionResult::Status(runtime.stop_container(id, &name, grace)?),
+            Self::RestartContainer(runtime, name, run) => ActionResult::Status(runtime.restart_container(&run, &name)?),
             Self::Limit(runtime, limits) => {
                 runtime.set_limits(id, &limits)?;
                 ActionResult::Limited(limits.into_iter().map(|(_, limits)| limits).collect())
@@ -242,6 +261,15 @@ impl Action {
             Self::Unlink => network.remove_pod(id).map(|()| ActionResult::Unlinked)?,
         })
     }
+}
+
+/// Gives the containers in `run`, which are those of `told`, the values that their variables have now. Returns their bundles.
+fn resolve_variables(ctx: &AgentContext, state: &State, told: Desired<'_>, run: &mut PodRun) -> Result<PodBundles, DriverError> {
+    crate::files::secret_env::add(run, told, &ctx.secrets)?;
+    let pod_dir = ctx.projected_dir.join(run.id.to_string());
+    let bundles = PodBundles::new(run.id, told, state.assignment.as_ref().ok_or_else(not_assigned)?, &pod_dir);
+    bundles.prepare_start(run, told.template, &ctx.secrets)?;
+    Ok(bundles)
 }
 
 /// Keeps the logs of a job's instance that is about to be removed. A failure loses the logs, and must not prevent the removal.

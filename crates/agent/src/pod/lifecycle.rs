@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use model::{
     InstanceId, Name, Span,
     collections::CollectMap as _,
-    spec::{ContainerHook, PodTemplate},
+    spec::{ContainerHook, ContainerTemplate, PodTemplate, Restart},
 };
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
@@ -35,6 +35,8 @@ pub fn configure(run: &mut PodRun, told: Desired<'_>) -> Result<(), DriverError>
             temporary_volumes: template.temporary_volumes,
             temporary_root: template.temporary_root,
             stop_grace: Some(told.grace()),
+            restart: told.template.independent_containers.then(|| own_policy(told, template)),
+            termination_log: template.termination_log.clone(),
         };
         if let Some(group) = template.group {
             container.user = format!("{}:{group}", container.user.split(':').next().unwrap_or_default());
@@ -44,14 +46,25 @@ pub fn configure(run: &mut PodRun, told: Desired<'_>) -> Result<(), DriverError>
     Ok(())
 }
 
+/// Returns the restart policy of an independent container. The planner retries a task, and does so with a new instance.
+fn own_policy(told: Desired<'_>, container: &ContainerTemplate) -> Restart {
+    match told.restart() {
+        _ if container.sidecar => Restart::Always,
+        _ if told.pod.once => Restart::No,
+        Restart::Always if told.template.ends_early(container) => Restart::OnFailure,
+        policy => policy,
+    }
+}
+
 /// Returns a template's pre-stop hooks, by container.
 pub fn pre_stop_hooks(template: &PodTemplate) -> BTreeMap<Name, ContainerHook> {
     template.containers.iter().filter_map(|one| Some((one.name.clone(), one.hooks.pre_stop.clone()?))).collect_map()
 }
 
-/// Runs the pre-stop hooks of a pod's running containers in parallel, and returns what is left of the grace period.
-pub async fn before_stop(ctx: &Arc<AgentContext>, id: InstanceId, grace: Span) -> Span {
-    let Some(hooks) = due_hooks(ctx, id).filter(|hooks| !hooks.is_empty() && grace.0 > 0) else { return grace };
+/// Runs the pre-stop hooks of a pod's running containers in parallel, or that of `only` one. Returns what is left of the grace
+/// period.
+pub async fn before_stop(ctx: &Arc<AgentContext>, id: InstanceId, only: Option<&Name>, grace: Span) -> Span {
+    let Some(hooks) = due_hooks(ctx, id, only).filter(|hooks| !hooks.is_empty() && grace.0 > 0) else { return grace };
     let began = base::env::timer();
     let Some(address) = address(ctx, id).await else { return grace };
     let mut runs = Vec::new();
@@ -72,11 +85,11 @@ async fn run_hook(ctx: &Arc<AgentContext>, id: InstanceId, target: Target) {
     }
 }
 
-fn due_hooks(ctx: &AgentContext, id: InstanceId) -> Option<BTreeMap<Name, ContainerHook>> {
+fn due_hooks(ctx: &AgentContext, id: InstanceId, only: Option<&Name>) -> Option<BTreeMap<Name, ContainerHook>> {
     let state = ctx.lock();
     let pod = state.pods.get(&id)?;
     let (status, mut hooks) = (pod.status.as_ref()?, pod.record.pre_stop.clone());
-    hooks.retain(|name, _| status.has_started(name) && !status.has_ended(name));
+    hooks.retain(|name, _| only.is_none_or(|only| only == name) && status.has_started(name) && !status.has_ended(name));
     Some(hooks)
 }
 

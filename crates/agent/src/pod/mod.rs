@@ -3,10 +3,12 @@
 
 pub mod action;
 pub mod boot_order;
+pub mod containers;
 pub mod desired;
 pub mod exec;
 pub mod hold;
 pub mod lifecycle;
+mod readiness;
 pub mod run_spec;
 pub mod shutdown;
 pub mod steps;
@@ -19,13 +21,8 @@ use crate::{
     pod::steps::{DrainProgress, LinkState, Step},
 };
 use base::backoff::Backoff;
-use driver::runtime::{PodState, PodStatus, StartState};
-use model::{
-    network::dataplane::ExtraLink,
-    primitives::{name::Name, quantity::Timestamp},
-    report::{Crash, Health},
-    spec::{Condition, StartDependency},
-};
+use driver::runtime::{PodState, PodStatus};
+use model::{network::dataplane::ExtraLink, primitives::quantity::Timestamp, report::Crash};
 use std::{
     mem::{Discriminant, discriminant},
     path::PathBuf,
@@ -60,6 +57,10 @@ pub struct Pod {
     pub further: Vec<ExtraLink>,
     /// The health checks of the current run.
     pub checks: Vec<Tracker>,
+    /// The indices of the checks that need a new task, because their container has been restarted.
+    pub renewed_checks: Vec<usize>,
+    /// The back-off of the containers that restart by themselves.
+    pub restarts: containers::Restarts,
     /// Why the last step failed.
     pub message: Option<String>,
     /// The last lines of output, if the program exited with an error.
@@ -138,6 +139,8 @@ impl Pod {
             address: None,
             further: Vec::new(),
             checks: Vec::new(),
+            renewed_checks: Vec::new(),
+            restarts: containers::Restarts::default(),
             message: None,
             exit_lines: Vec::new(),
             has_worker: false,
@@ -255,46 +258,6 @@ impl Pod {
         self.status.as_ref().is_some_and(|status| status.state != PodState::Stopped)
     }
 
-    /// Returns the pod's health. While some containers wait for others, the pod counts as starting unless it is already
-    /// unhealthy.
-    pub fn health(&self) -> Health {
-        let complete = self.status.as_ref().is_some_and(PodStatus::all_started);
-        match health::pod_health(&self.checks) {
-            _ if !self.is_up() => Health::Starting,
-            Health::Healthy | Health::Unready if !complete => Health::Starting,
-            verdict => verdict,
-        }
-    }
-
-    /// Returns each container that has not started yet, with the condition that it waits for.
-    pub fn waiting_containers(&self) -> impl Iterator<Item = (&Name, &StartDependency)> {
-        let turns = self.status.iter().flat_map(|status| &status.turns);
-        turns.filter_map(|(name, turn)| if let StartState::After(after) = turn { Some((name, after)) } else { None })
-    }
-
-    /// Returns a container that is healthy and that others are still waiting for. A container without checks is healthy as soon
-    /// as it has started.
-    pub fn healthy_dependency(&self) -> Option<Name> {
-        let status = self.status.as_ref()?;
-        let awaited = self.waiting_containers().map(|(_, after)| after).filter(|after| after.is == Condition::Healthy);
-        let mut begun = awaited.map(|after| &after.name).filter(|name| status.has_started(name));
-        begun.find(|name| health::allows_dependants(&self.checks, name)).cloned()
-    }
-
-    /// Makes each container's health checks measure time from that container's own start, and updates the health in the pod's
-    /// record.
-    fn refresh_health(&mut self) {
-        if let Some(status) = &self.status {
-            health::update_start_offsets(&mut self.checks, status);
-        }
-        self.record_health();
-    }
-
-    fn record_health(&mut self) {
-        self.record.healthy = self.health() == Health::Healthy;
-        self.ready_since = self.record.healthy.then(|| self.ready_since.unwrap_or_else(base::env::timer));
-    }
-
     /// Returns the time since the current run started.
     pub fn age(&self, now: Instant) -> Duration {
         self.began.map_or(Duration::ZERO, |began| now.saturating_duration_since(began))
@@ -306,7 +269,7 @@ impl Pod {
         self.exit.send_replace(None);
         self.began = Some(now.checked_sub(age).unwrap_or(now));
         self.passed = health::all_passing(&checks);
-        self.checks = checks;
+        (self.checks, self.renewed_checks, self.restarts) = (checks, Vec::new(), containers::Restarts::default());
         self.refresh_health();
         self.message = None;
         self.drain = None;
@@ -320,6 +283,9 @@ impl Pod {
     /// Applies a status from the runtime. If the program exited by itself, this also schedules the restart backoff.
     pub fn update_status(&mut self, status: Option<PodStatus>, now: Instant) {
         self.status = self.record.mask_exit(status);
+        if let Some(status) = &self.status {
+            self.restarts.observe(status, &mut self.record, now);
+        }
         if self.is_up() {
             self.refresh_health();
             return;

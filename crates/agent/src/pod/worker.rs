@@ -98,7 +98,7 @@ impl AgentContext {
 const fn pool_of(step: &Step) -> Option<Pool> {
     match step {
         Step::Pull(_) => Some(Pool::Pulls),
-        Step::Link | Step::Run | Step::Remove | Step::Unlink => Some(Pool::PodWork),
+        Step::Link | Step::Run | Step::RestartContainer(_) | Step::Remove | Step::Unlink => Some(Pool::PodWork),
         step if step.is_stop() => Some(Pool::Stops),
         _ => None,
     }
@@ -145,7 +145,9 @@ fn prepare(ctx: &Arc<AgentContext>, state: &mut State, id: InstanceId, step: Ste
     let Some(pod) = state.pods.get_mut(&id) else { return Next::End };
     pod.start_attempt(asked);
     pod.work_started |= matches!(step, Step::Pull(_) | Step::Link | Step::Run);
-    pod.acting = step.is_stop() || matches!(step, Step::Run | Step::Freeze(_) | Step::MarkHealthy(_) | Step::Remove);
+    pod.acting = step.is_stop()
+        || step.is_for_one_container()
+        || matches!(step, Step::Run | Step::Freeze(_) | Step::MarkHealthy(_) | Step::Remove);
     match action {
         Ok(Action::Run(run, runtime, record, files)) => {
             pod.on_starting(&record);
@@ -227,6 +229,7 @@ fn finish_step(ctx: &Arc<AgentContext>, id: InstanceId, step: &Step, result: Res
     if let Some((run, checks)) = begun {
         probe::start(ctx, id, run, checks);
     }
+    probe::start_renewed(ctx, id);
 }
 
 /// The state changes that a worker makes before and after a step.
@@ -267,6 +270,9 @@ impl State {
         let pauses = drain.is_some_and(|(told, drain)| is_withdrawal_late(told, drain.elapsed));
         let pod = self.pods.get_mut(&id)?;
         pod.on_step_succeeded(step);
+        if let Step::StopContainer(name) = step {
+            pod.restarts.on_stop_requested(name, &pod.checks);
+        }
         match done {
             ActionResult::Pulled(_) => {}
             ActionResult::Linked(netns, address, further) => {
@@ -299,7 +305,9 @@ impl State {
         tracing::warn!(%id, ?step, %error, "step failed");
         let Some(pod) = self.pods.get_mut(&id) else { return };
         let start = matches!(step, Step::Pull(_) | Step::Link | Step::Run) && !pod.is_up();
-        if start && !error.retryable {
+        if let Step::RestartContainer(name) = step {
+            pod.restarts.on_start_failed(name, error.message, now);
+        } else if start && !error.retryable {
             pod.fail_permanently(Failure { message: error.message, last_lines: Vec::new(), exit_code: error.exit_code });
         } else {
             pod.on_step_failed(step, error, now);

@@ -177,7 +177,9 @@ fn mounted_names<'a>(volumes: &Path, run: &'a PodRun) -> BTreeSet<&'a str> {
 
 /// Creates a pod's scratch directories, and gives its volume group access to them and to its writable volumes.
 fn prepare_scratch_and_group(ctx: &AgentContext, run: &PodRun) -> Result<(), DriverError> {
-    let applies = |template: &&PodTemplate| !template.scratch.is_empty() || template.volume_group.is_some();
+    let applies = |template: &&PodTemplate| {
+        !template.scratch.is_empty() || template.independent_containers || template.volume_group.is_some()
+    };
     let template = ctx.lock().desired(run.id).map(|told| told.template).filter(applies).cloned();
     let Some(template) = template else { return Ok(()) };
     let created = Scratch::of(ctx, run.id).create(&template);

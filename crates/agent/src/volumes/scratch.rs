@@ -3,8 +3,9 @@
 use crate::{engine::context::AgentContext, pod::run_spec::mount_run};
 use driver::runtime::MountRun;
 use model::{
-    InstanceId,
-    spec::{ContainerTemplate, PodTemplate},
+    Bytes, InstanceId,
+    spec::{ContainerTemplate, PodTemplate, ScratchDirectory},
+    volume::anonymous::is_covered,
 };
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::{
@@ -13,6 +14,18 @@ use std::{
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
+
+/// The name of the directory that independent containers share as [`SHM_PATH`]. Users' directories cannot have this name.
+const SHM: &str = "+shm";
+const SHM_PATH: &str = "/dev/shm";
+/// The size of that directory if no container asks for another. It is the default of Docker and Kubernetes.
+const SHM_SIZE: Bytes = Bytes(64 << 20);
+
+/// Returns the directory that the containers share as [`SHM_PATH`], if they do.
+fn shared_memory(template: &PodTemplate) -> Option<ScratchDirectory> {
+    let size = template.containers.iter().filter_map(|one| one.tuning.shm).max().or(Some(SHM_SIZE));
+    (template.independent_containers && !template.shared.ipc).then_some(ScratchDirectory { memory: true, size })
+}
 
 /// The directories that hold one instance's scratch directories.
 pub struct Scratch {
@@ -27,12 +40,16 @@ impl Scratch {
     }
 
     fn parent(&self, template: &PodTemplate, name: &str) -> &Path {
-        if template.scratch.get(name).is_some_and(|directory| directory.memory) { &self.memory } else { &self.disk }
+        let is_in_memory = name == SHM || template.scratch.get(name).is_some_and(|directory| directory.memory);
+        if is_in_memory { &self.memory } else { &self.disk }
     }
 
     /// Returns a container's mounts of scratch directories.
     pub fn mounts(&self, template: &PodTemplate, container: &ContainerTemplate) -> Vec<MountRun> {
-        container.scratch_mounts.iter().map(|one| mount_run(one, self.parent(template, &one.source))).collect()
+        let shm = shared_memory(template).filter(|_| !is_covered(container, SHM_PATH));
+        let shm =
+            shm.map(|_| MountRun { source: self.memory.join(SHM), subpath: None, target: SHM_PATH.to_owned(), read_only: false });
+        container.scratch_mounts.iter().map(|one| mount_run(one, self.parent(template, &one.source))).chain(shm).collect()
     }
 
     /// Creates the missing directories, and returns the paths of all.
@@ -40,7 +57,9 @@ impl Scratch {
         let mut lasting = template.containers.iter().filter(|one| !one.init_container);
         let limit = lasting.try_fold(0, |sum: u64, one| Some(sum.saturating_add(one.limits.memory?.0)));
         let mut paths = Vec::new();
-        for (name, directory) in &template.scratch {
+        let shm = shared_memory(template);
+        let own = template.scratch.iter().map(|(name, directory)| (name.as_str(), directory));
+        for (name, directory) in own.chain(shm.iter().map(|directory| (SHM, directory))) {
             let parent = self.parent(template, name);
             let path = parent.join(name);
             if !path.exists() {

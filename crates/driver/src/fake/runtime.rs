@@ -11,7 +11,7 @@ use model::{
     Bytes, Cpu, InstanceId, Name,
     primitives::quantity::{Span, Timestamp},
     report::InstanceStats,
-    spec::{Condition, ContainerKind, Limits, StartDependency},
+    spec::{Condition, ContainerKind, Limits, Restart, StartDependency},
     stream::ExecRequest,
 };
 use std::{
@@ -278,6 +278,30 @@ impl Adjust for FakeRuntime {
             waiting.for_each(|turn| *turn = now.clone());
             status.clone()
         })
+    }
+
+    fn restart_container(&self, pod: &PodRun, container: &Name) -> Result<PodStatus> {
+        self.faults.enter("restart_container", format!("{} {container}", pod.id))?;
+        self.update_status(pod.id, |status| {
+            if let Some(&StartState::Ended { started, awaits_restart: true, .. }) = status.turns.get(container) {
+                let now = Timestamp(base::env::now_millis().max(started.0 + 1));
+                status.turns.insert(container.clone(), StartState::Begun(now));
+            }
+            status.clone()
+        })
+    }
+
+    fn stop_container(&self, id: InstanceId, container: &Name, grace: Span) -> Result<PodStatus> {
+        self.faults.enter("stop_container", format!("{id} {container} {grace}"))?;
+        if let Some((pod, status)) = lock(&self.state).pods.get_mut(&id)
+            && let Some(&StartState::Begun(started)) = status.turns.get(container)
+        {
+            let awaits_restart =
+                pod.containers.iter().any(|one| one.name == *container && one.lifecycle.restart != Some(Restart::No));
+            let ended = StartState::Ended { started, at: None, exit_code: 143, oom_killed: false, awaits_restart, message: None };
+            status.turns.insert(container.clone(), ended);
+        }
+        self.update_status(id, |status| status.clone())
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use api::cluster::server::Liveness;
 use api::plan::WaitReasons;
-use api::report::{ContainerReport, Phase};
+use api::report::{ContainerExit, ContainerReport, Phase};
 use api::resource::manifest::ManifestWaitCause;
 use api::spec::NetworkMode;
 use api::{InstanceId, Name, Timestamp};
@@ -89,6 +89,16 @@ impl<'a> Observed<'a> {
         seen
     }
 
+    /// Whether each container restarts by itself.
+    fn is_independent(&self) -> bool {
+        self.containers.is_some_and(|all| all.values().any(|one| one.restarts.is_some()))
+    }
+
+    /// Returns the number of restarts to show for a container that is not in the report.
+    fn pod_restarts(&self) -> u32 {
+        if self.is_independent() { 0 } else { self.restarts }
+    }
+
     pub fn status(&self, pod: &Pod<'_>, spec: &Value) -> Value {
         let is_restarted = spec["restartPolicy"] == "Always" && pod.workload.job.is_some_and(|job| !job.is_task());
         let has_ended = matches!(self.phase, Some(Phase::Exited | Phase::Failed)) && !is_restarted;
@@ -141,8 +151,8 @@ struct Containers<'v, 'a> {
 }
 
 impl Containers<'_, '_> {
-    fn report(&self, container: &Value) -> Option<ContainerReport> {
-        self.seen.containers?.get(text(&container["name"])).copied()
+    fn report(&self, container: &Value) -> Option<&ContainerReport> {
+        self.seen.containers?.get(text(&container["name"]))
     }
 
     fn is_initialised(&self) -> bool {
@@ -161,26 +171,37 @@ impl Containers<'_, '_> {
             true => state["terminated"]["exitCode"] == 0,
             false => is_running && !seen.is_lost && own.map_or(seen.is_ready, |own| own.ready),
         };
-        let last = seen.crash.filter(|_| state.get("terminated").is_none()).map(|(at, code)| {
-            let started = seen.started.filter(|started| *started <= at).or(seen.previous_start);
-            self.terminated(code, started, Some(at))
-        });
+        let last = self.last_state(own).filter(|_| state.get("terminated").is_none());
         let template = self.pod.template().filter(|_| seen.started.is_some());
         let digest =
             template.and_then(|all| all.containers.iter().find(|one| one.name.as_str() == name)?.image.digest.as_deref());
         json!({
             "name": name, "image": text(&container["image"]), "imageID": digest.unwrap_or_default(),
             "containerID": seen.started.and(seen.instance).map(|id| format!("roost://{id}-{name}")),
-            "ready": is_ready, "started": is_running, "restartCount": seen.restarts,
+            "ready": is_ready, "started": is_running,
+            "restartCount": own.map_or(seen.pod_restarts(), |own| own.restarts.unwrap_or(seen.restarts)),
             "state": state, "lastState": last.unwrap_or_else(|| json!({})),
         })
     }
 
-    fn state(&self, own: Option<ContainerReport>, runs_once: bool) -> Value {
+    /// Returns the container's last exit. The pod's last crash stands for it only if the pod restarts as a whole.
+    fn last_state(&self, own: Option<&ContainerReport>) -> Option<Value> {
+        let seen = self.seen;
+        if let Some(exit) = own.and_then(|own| own.last_exit.as_ref()) {
+            return Some(self.described(exit));
+        }
+        let (at, code) = seen.crash.filter(|_| !seen.is_independent())?;
+        Some(self.terminated(code, seen.started.filter(|started| *started <= at).or(seen.previous_start), Some(at)))
+    }
+
+    fn state(&self, own: Option<&ContainerReport>, runs_once: bool) -> Value {
         let seen = self.seen;
         let waiting = |reason: &str| json!({"waiting": {"reason": reason, "message": self.message}});
         let (started, exit_code) = (own.map(|own| own.started).or(seen.started), own.and_then(|own| own.exit_code));
-        let exited = |code: i32| self.terminated(code, started, own.and_then(|own| own.ended).or(seen.ended).max(started));
+        let exited = |code: i32| match own.and_then(|own| own.last_exit.as_ref().filter(|exit| exit.started == own.started)) {
+            Some(exit) => self.described(exit),
+            None => self.terminated(code, started, own.and_then(|own| own.ended).or(seen.ended).max(started)),
+        };
         let running = || json!({"running": {"startedAt": time(started.unwrap_or(seen.since))}});
         if let Some(reason) = seen.blocked {
             return waiting(reason);
@@ -188,6 +209,7 @@ impl Containers<'_, '_> {
         let is_up = matches!(seen.phase, Some(Phase::Running | Phase::Frozen | Phase::Stopping));
         match (seen.phase, exit_code) {
             _ if seen.awaits_bundle => waiting("CreateContainerConfigError"),
+            _ if own.is_some_and(|own| own.restarting) => waiting("CrashLoopBackOff"),
             _ if runs_once && (exit_code == Some(0) || self.is_initialised()) => exited(0),
             _ if own.is_none() && seen.containers.is_some() => waiting("PodInitializing"),
             _ if self.has_ended => exited(exit_code.or(seen.exit_code).unwrap_or(START_ERROR)),
@@ -203,10 +225,22 @@ impl Containers<'_, '_> {
         }
     }
 
+    /// Returns the state for an exit whose cause and message the agent has reported.
+    fn described(&self, exit: &ContainerExit) -> Value {
+        let mut state = self.terminated(exit.exit_code, Some(exit.started), Some(exit.ended));
+        if exit.exit_code != 0 {
+            state["terminated"]["reason"] = json!(if exit.oom_killed { "OOMKilled" } else { "Error" });
+        }
+        if let Some(message) = &exit.message {
+            state["terminated"]["message"] = json!(message);
+        }
+        state
+    }
+
     fn terminated(&self, code: i32, started: Option<Timestamp>, ended: Option<Timestamp>) -> Value {
         let reason = match code {
             0 => "Completed",
-            KILLED if self.seen.was_starved => "OOMKilled",
+            KILLED if self.seen.was_starved && !self.seen.is_independent() => "OOMKilled",
             START_ERROR if self.seen.exit_code.is_none() => "StartError",
             _ => "Error",
         };

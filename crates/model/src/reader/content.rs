@@ -58,6 +58,11 @@ pub fn log_lines<S: Serializer>(lines: &[String], out: S) -> Result<S::Ok, S::Er
     user_text(&if CURRENT.get().logs { lines } else { &[] }, out)
 }
 
+/// Declares one text that a container has written. It is null for a reader without the right to logs.
+pub fn log_text<S: Serializer>(text: &Option<String>, out: S) -> Result<S::Ok, S::Error> {
+    user_text(&text.as_ref().filter(|_| CURRENT.get().logs), out)
+}
+
 /// Roost's own messages, in which every line after the first quotes a container's output.
 pub fn message_with_logs<T: Serialize, S: Serializer>(field: &T, out: S) -> Result<S::Ok, S::Error> {
     if CURRENT.get().logs { field.serialize(out) } else { edited(Reader::TRUSTED.to_value(field), keep_first_line, out) }

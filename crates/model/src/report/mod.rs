@@ -130,7 +130,7 @@ pub struct InstanceReport {
     /// Exit code of the last run that ended; 128 + signal number when killed by one.
     #[serde(default)]
     pub exit_code: Option<i32>,
-    /// The number of starts after the first.
+    /// The number of starts after the first, including those of independent containers.
     #[serde(default)]
     pub restarts: u32,
     /// The value that the spec's restart counter had when the instance last started. While that counter is higher, a restart is
@@ -162,13 +162,13 @@ pub struct InstanceReport {
     /// When the run before the one of `started` began. Its log lines are those between the two times.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_start: Option<Timestamp>,
-    /// The containers that have started in the current or last run. It is empty for a pod of one container.
+    /// The containers that have started in the current or last run. A pod of one container lists it only with a `last_exit`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub containers: BTreeMap<Name, ContainerReport>,
 }
 
 /// The state of one started container of a pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct ContainerReport {
     /// When the container started.
     pub started: Timestamp,
@@ -180,6 +180,33 @@ pub struct ContainerReport {
     pub exit_code: Option<i32>,
     /// Whether the container runs and its own checks pass.
     pub ready: bool,
+    /// The number of the container's starts after its first. It is absent if the pod restarts only as a whole.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restarts: Option<u32>,
+    /// Whether the container has exited, and will be started again while the rest of the pod keeps running.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restarting: bool,
+    /// The container's latest exit. It is absent until an exit has a message, is caused by a lack of memory, or restarts only this
+    /// container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_exit: Option<ContainerExit>,
+}
+
+/// A run of one container that has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+pub struct ContainerExit {
+    /// When the run began.
+    pub started: Timestamp,
+    /// When the run ended.
+    pub ended: Timestamp,
+    /// The exit code; 128 + signal number when killed by one.
+    pub exit_code: i32,
+    /// Whether the program was killed for lack of memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub oom_killed: bool,
+    /// What the program wrote to its termination log.
+    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "content::log_text")]
+    pub message: Option<String>,
 }
 
 /// A run of an instance that ended by itself with an exit code other than 0.

@@ -87,6 +87,9 @@ pub struct PodTemplate {
     /// Keeps the pod running until all containers but sidecars have exited with 0, or any has failed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub wait_for_all: bool,
+    /// Applies the restart policy to each container by itself, so that the others keep running. The containers share `/dev/shm`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub independent_containers: bool,
 }
 
 /// Returns the default stop grace period. It is ten seconds, as in Docker.
@@ -128,6 +131,7 @@ impl PodTemplate {
             scratch: BTreeMap::new(),
             volume_group: None,
             wait_for_all: false,
+            independent_containers: false,
         }
     }
     /// Returns the pod's memory reservation: the sum over its regular containers, or the largest of any init container if that is
@@ -318,6 +322,9 @@ pub struct ContainerTemplate {
     /// Starts the container in order with the init containers, and stops it after the other containers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sidecar: bool,
+    /// The path of a file in which the program can say why it exits. Its text is reported with the exit code.
+    #[serde(default, skip_serializing_if = "is_default", serialize_with = "content::user_text")]
+    pub termination_log: Option<String>,
 }
 
 impl ContainerTemplate {
@@ -371,6 +378,7 @@ impl ContainerTemplate {
             group: None,
             non_root: false,
             sidecar: false,
+            termination_log: None,
         }
     }
     /// Returns the effective health check and all probes.

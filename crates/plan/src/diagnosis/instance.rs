@@ -6,7 +6,7 @@ use api::{
     ClusterState, Span, Timestamp,
     cluster::server::Liveness,
     plan::{JobPlan, Placement, RolloutState, Wanted},
-    report::{InstanceReport, Phase},
+    report::{ContainerReport, InstanceReport, Phase},
     spec::{ContainerSpec, JobSpec, Power},
     view::{InstanceDiagnosis, InstanceState as State, Problem},
 };
@@ -138,7 +138,10 @@ fn diagnose(Observed { placement, liveness, report }: Observed<'_>, expectation:
     let ready = report.filter(|report| report.is_ready());
     let recovery = report.and_then(recovery_after_crash).or((expectation == Expectation::Recover).then_some(RECOVERY));
     let has_run_for = |time: Span| ready.is_some_and(|report| report.started.is_none_or(|at| now.since(at) >= time));
-    let is_recovering = is_expected && reported != State::Unknown && recovery.is_some_and(|time| !has_run_for(time));
+    let has_crashing_container = || report.is_some_and(|report| report.containers.values().any(|one| is_crashing(one, now)));
+    let is_recovering = is_expected
+        && reported != State::Unknown
+        && (recovery.is_some_and(|time| !has_run_for(time)) || has_crashing_container());
     let is_held = || report.is_some_and(|report| report.message.is_some()) && now.since(placement.placed) >= PENDING_GRACE;
     let (state, problem) = match reported {
         State::Running if !is_expected => (State::Stopping, None),
@@ -159,14 +162,27 @@ fn diagnose(Observed { placement, liveness, report }: Observed<'_>, expectation:
     Finding { diagnosis: InstanceDiagnosis { state, problem }, reported, report, is_expected, is_recovering }
 }
 
-/// Returns how long an instance must run to have recovered, if its latest run or the one before it crashed early. After repeated
-/// restarts, it must run for twice as long as the run that crashed, so that a slow crash loop never looks healthy.
+/// Whether an independent container is down after a crash, or has not run for long enough since.
+fn is_crashing(container: &ContainerReport, now: Timestamp) -> bool {
+    let crash = container.last_exit.as_ref().filter(|exit| exit.exit_code != 0);
+    let Some((restarts, crash)) = container.restarts.zip(crash) else { return false };
+    let time = recovery_time(crash.ended.since(crash.started), restarts);
+    container.restarting || time.is_some_and(|time| now.since(container.started) < time)
+}
+
+/// Returns how long an instance must run to have recovered, if its latest run or the one before it crashed early. The crashes of
+/// independent containers do not end the instance's run.
 fn recovery_after_crash(report: &InstanceReport) -> Option<Span> {
-    let crashed = report.last_crash.as_ref()?.at;
+    let crashed = report.last_crash.as_ref().filter(|_| report.containers.values().all(|one| one.restarts.is_none()))?.at;
     // A run that started at the time of the crash is the restart.
     let started = report.started.filter(|at| *at < crashed).or(report.previous_start).or(report.started);
-    let lasted = crashed.since(started.filter(|at| *at <= crashed)?);
-    if report.restarts > 1 && lasted < STABLE_RUN {
+    recovery_time(crashed.since(started.filter(|at| *at <= crashed)?), report.restarts)
+}
+
+/// Returns how long the run after a crash must last, if the crash came early. After repeated restarts, that is twice as long as
+/// the run that crashed, so that a slow crash loop never looks healthy.
+fn recovery_time(lasted: Span, restarts: u32) -> Option<Span> {
+    if restarts > 1 && lasted < STABLE_RUN {
         Some(RECOVERY.max(Span(lasted.0 * 2)))
     } else {
         (lasted < RECOVERY).then_some(RECOVERY)

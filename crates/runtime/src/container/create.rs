@@ -28,7 +28,7 @@ use crate::{
         idmap,
         user::{self, User},
     },
-    sys,
+    sys, termination_log,
 };
 use driver::runtime::{ContainerRun, MountRun, PodRun};
 use libcontainer::{
@@ -160,6 +160,7 @@ impl ContainerSetup<'_> {
         let etc = write_etc(&paths, &self.task.pod, owner)?;
         let mut mounts = mount_points::create_data_dirs(directory.as_fd(), container, owner, &user)?;
         mounts.extend(bind_mounts(container)?);
+        mounts.extend(termination_log::prepare(&self.task.paths, container)?);
         subpath::pin(&mut mounts, &paths.subpaths())?;
         mount_points::resolve_dangling_targets(directory.as_fd(), &mut mounts)?;
         mount_points::check_mount_types(directory.as_fd(), &mounts)?;

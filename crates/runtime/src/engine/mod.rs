@@ -4,6 +4,7 @@
 pub mod exit_watcher;
 pub mod inspect;
 mod live_limits;
+mod restarts;
 pub mod shim_client;
 
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
     rootfs,
     security::protected_binary::ShimProgram,
     shim::control::{Request, Response},
-    sys,
+    sys, termination_log,
 };
 use base::sync::IgnorePoison as _;
 use driver::runtime::{PodChanged, PodRun, PodState, PodStatus};
@@ -293,7 +294,7 @@ impl EngineState {
         PodStatus {
             id,
             state: if frozen { PodState::Frozen } else { PodState::Running },
-            turns: running.turns(),
+            turns: termination_log::add_messages(&self.paths(id), running.turns()),
             pid: running.containers.first().and_then(|c| c.pid).and_then(|pid| u32::try_from(pid).ok()),
             started: Some(running.started),
             exit_code: None,
@@ -333,7 +334,7 @@ impl EngineState {
         PodStatus {
             id,
             state: PodState::Stopped,
-            turns: record.turns,
+            turns: termination_log::add_messages(&self.paths(id), record.turns),
             pid: None,
             started: record.started,
             exit_code: Some(record.exit_code),
@@ -414,12 +415,16 @@ impl EngineState {
     /// run directory.
     fn clean(&self, id: InstanceId) -> Result<()> {
         self.layout.clear(&self.cgroup(id))?;
-        let run = self.paths(id).run;
-        rootfs::unmount_below(&run)?;
-        match fs::remove_dir_all(&run) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Error::io("remove", &run, error)),
-            _ => Ok(()),
-        }
+        remove_run_directory(&self.paths(id).run)
+    }
+}
+
+/// Removes the run directory of a pod or container with its mounts. The caller holds [`PodPaths::lock_mounts`].
+fn remove_run_directory(run: &Path) -> Result<()> {
+    rootfs::unmount_below(run)?;
+    match fs::remove_dir_all(run) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Error::io("remove", run, error)),
+        _ => Ok(()),
     }
 }
 

@@ -5,8 +5,8 @@ use driver::runtime::LogPosition;
 use model::Name;
 use serde::{Deserialize, Serialize};
 
-/// Maximum length of a request or response line.
-pub const LINE_MAX: usize = 4096;
+/// Maximum length of a request or response line. The status of 16 containers with long names must fit.
+pub const LINE_MAX: usize = 8192;
 
 /// A request to a shim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +22,10 @@ pub enum Request {
     Healthy(Name),
     /// Ask all containers to stop, and kill those that remain after this many milliseconds.
     Stop(u64),
+    /// Ask one container to stop, and kill it after this many milliseconds.
+    StopOne(Name, u64),
+    /// Start a container that awaits its restart, as the pod's saved configuration now describes it.
+    Restart(Name),
     /// Attach to a container's program. After the response, the connection carries the frames of [`model::stream`] in both
     /// directions.
     Console {

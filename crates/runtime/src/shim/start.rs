@@ -14,7 +14,7 @@ use crate::{
 use driver::runtime::{ContainerRun, StartState, is_init};
 use model::{
     Name, Timestamp,
-    spec::{Condition, ContainerKind, StartDependency},
+    spec::{Condition, ContainerKind, Restart, StartDependency},
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -57,6 +57,16 @@ pub struct Container {
     pub ended: Option<Timestamp>,
     /// Whether the container is stopped only after the others have exited.
     pub sidecar: bool,
+    /// The container's own restart policy, in a pod of independent containers.
+    pub restart: Option<Restart>,
+    /// Whether the container has exited, and the pod waits for the request to start it again.
+    pub awaits_restart: bool,
+    /// Whether only this container was asked to stop.
+    pub was_stopped: bool,
+    /// When this container is killed, if it has not followed that request.
+    pub kill_at: Option<Instant>,
+    /// Whether the container was killed for lack of memory.
+    pub oom_killed: bool,
     /// The requested signal, if the shim killed the container because of it. It is either SIGKILL, or a fatal signal that the
     /// kernel would not deliver to pid 1 and that the shim replaced with SIGKILL.
     pub fatal_signal: Option<i32>,
@@ -115,7 +125,10 @@ impl Container {
             (code, _) => code,
         };
         self.exit_code = Some(code);
-        self.ended = Some(now());
+        (self.ended, self.kill_at) = (Some(now()), None);
+        // A shell also exits with this code if the kernel kills its child.
+        let was_killed = code == KILLED && self.fatal_signal.is_none();
+        self.oom_killed = was_killed && CgroupLayout::cached().is_ok_and(|layout| layout.oom_kills(&self.cgroup) > 0);
         code
     }
 }
@@ -133,6 +146,8 @@ impl Pod {
                 pid: begun.filter(|c| c.exit_code.is_none()).and_then(Container::main),
                 exit_code: begun.and_then(|c| c.exit_code),
                 ended: begun.and_then(|c| c.ended),
+                oom_killed: begun.is_some_and(|c| c.oom_killed),
+                awaits_restart: begun.is_some_and(|c| c.awaits_restart),
                 turn: Some(begun.map_or_else(|| self.start_state(task, one), |c| StartState::Begun(c.started))),
             }
         };
@@ -168,6 +183,14 @@ impl Pod {
     /// Starts all containers whose dependencies are met.
     pub fn start_pending(&mut self, task: &ShimTask, listener: BorrowedFd<'_>) -> Result<(), StartFailure> {
         while let Some(index) = self.next_to_start(task) {
+            self.containers.push(self.start_one(task, index, listener)?);
+        }
+        Ok(())
+    }
+
+    /// Starts the container at this index of the pod's spec.
+    pub fn start_one(&self, task: &ShimTask, index: usize, listener: BorrowedFd<'_>) -> Result<Container, StartFailure> {
+        loop {
             // Join the namespaces of a running container, because they cannot be reached through one that has exited.
             let running = self.containers.iter().filter(|container| container.exit_code.is_none());
             let leader = running.map(|container| container.main).find(|pid| !has_left_namespaces(*pid));
@@ -177,13 +200,11 @@ impl Pod {
                 // That container exited during the start, so the next attempt chooses another one or none.
                 continue;
             }
-            let container = started.map_err(|refusal| {
+            return started.map_err(|refusal| {
                 let name = &task.pod.containers[index].name;
                 StartFailure { message: format!("container {name} could not be started: {}", refusal.message), ..refusal }
-            })?;
-            self.containers.push(container);
+            });
         }
-        Ok(())
     }
 
     /// Returns the index of the first container that has not started and whose dependencies are met.
@@ -256,6 +277,11 @@ fn start_container(setup: &ContainerSetup<'_>, listener: BorrowedFd<'_>) -> Resu
         exit_code: None,
         ended: None,
         sidecar: container.lifecycle.sidecar,
+        restart: container.lifecycle.restart,
+        awaits_restart: false,
+        was_stopped: false,
+        kill_at: None,
+        oom_killed: false,
         fatal_signal: None,
         killed_externally: false,
         stop_signal: container.stop_signal,

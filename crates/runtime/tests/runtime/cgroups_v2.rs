@@ -9,7 +9,7 @@ const ON_EXT4: &str = "for module in fuse loop crc32c_generic ext4; do /run/modp
 fn limits_and_commands_work_on_cgroups_v2_as_well() {
     let own = std::env::current_exe().unwrap();
     let command = ["sh", "-c", ON_EXT4, own.to_str().unwrap(), "--test-threads=2", "--color=never", "--skip=cgroups_v2::"];
-    let filters = ["limit", "weights", "command", "device", "frozen", "removing"];
+    let filters = ["limit", "weights", "command", "device", "frozen", "removing", "restarts_one"];
     let out = lab::Vm::new().run(&[&command[..], &filters[..]].concat());
     println!("{}", out.stdout);
     assert!(out.code == 0 && out.stdout.contains("system::weights_count_between_pods"), "{}", out.stderr);

@@ -43,6 +43,28 @@ impl Instances {
     }
 }
 
+/// When the last two runs of a container began.
+#[derive(Clone, Copy)]
+struct Runs {
+    latest: Option<api::Timestamp>,
+    previous: Option<api::Timestamp>,
+    /// Whether the latest run has ended, and the next one has not begun.
+    is_down: bool,
+}
+
+impl Runs {
+    /// Returns `None` if the container has not been restarted, and is not about to be.
+    fn after_restart(report: &api::report::InstanceReport, container: Option<&api::Name>) -> Option<Self> {
+        let whole = Self { latest: report.started, previous: report.previous_start, is_down: report.phase == Phase::BackOff };
+        let Some(own) = container.and_then(|name| report.containers.get(name)).filter(|own| own.restarts.is_some()) else {
+            return (report.restarts > 0 || whole.is_down).then_some(whole);
+        };
+        let previous = own.last_exit.as_ref().map(|exit| exit.started).filter(|at| *at < own.started).max(whole.previous);
+        let runs = Self { latest: Some(own.started), previous, is_down: own.restarting || whole.is_down };
+        (own.restarts > Some(0) || runs.is_down).then_some(runs)
+    }
+}
+
 impl Instance {
     /// Returns the template that the instance runs, if it is known.
     pub fn template(&self) -> Option<&PodTemplate> {
@@ -64,15 +86,15 @@ impl Instance {
         let own = Destination::new(&self.placement.server, self.placement.id, "logs");
         let state = self.instances.cluster.state();
         let report = state.report_of(&self.placement);
-        let restarted = report.filter(|report| report.restarts > 0 || report.phase == Phase::BackOff);
+        let restarted = report.and_then(|report| Runs::after_restart(report, query.container.as_ref()));
         if !query.previous {
-            let since = query.since.max(restarted.and_then(|report| report.started));
+            let since = query.since.max(restarted.and_then(|runs| runs.latest));
             return self.open_log(&own, &LogQuery { since, ..query }).await;
         }
         let query = LogQuery { follow: false, ..query };
         let (start, until) = match restarted {
-            Some(report) if report.phase == Phase::BackOff => (report.started, None),
-            Some(report) => (report.previous_start, report.started),
+            Some(runs) if runs.is_down => (runs.latest, None),
+            Some(runs) => (runs.previous, runs.latest),
             None if self.target.slot.is_none() => return Err(Error::not_found(format!("{} has not restarted", self.target))),
             None => return self.open_log(&self.instances.locate_logs(&self.target, &query).await?, &query).await,
         };

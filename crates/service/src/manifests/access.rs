@@ -44,7 +44,8 @@ pub fn needs_redaction(actor: &Actor) -> bool {
     actor.may(Verb::Secrets).is_err()
 }
 
-/// Hides what is sensitive in a job too: the values of variables, commands, and the requests of probes and hooks.
+/// Hides what is sensitive in a job too: the values of variables, commands, and the requests of probes and hooks. Termination
+/// messages are hidden as well, because programs write them.
 pub fn redact(kind: Kind, object: &mut Value) {
     let revision = (kind == Kind::ControllerRevision).then_some("/data/spec/template");
     let Some(template) = kind.pod_template().or(revision) else { return };
@@ -56,6 +57,13 @@ pub fn redact(kind: Kind, object: &mut Value) {
     for list in ["containers", "initContainers", "ephemeralContainers"] {
         if let Some(containers) = object.pointer_mut(&format!("{template}/spec/{list}")) {
             hide(containers, false);
+        }
+    }
+    for list in ["/status/containerStatuses", "/status/initContainerStatuses"] {
+        for container in object.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+            for state in ["/state/terminated/message", "/lastState/terminated/message"] {
+                container.pointer_mut(state).into_iter().for_each(|message| hide(message, true));
+            }
         }
     }
 }

@@ -155,6 +155,11 @@ fn keep_instances(state: &ClusterState, kind: Kind, job: &mut CompiledJob) -> Op
         template.clone_from(running);
         return is_relabelled.then(|| "Services and policies select this pod by the labels that it started with".to_owned());
     }
+    // An earlier release compiled the same pod template without these two settings.
+    template.independent_containers = running.independent_containers;
+    for (container, known) in template.containers.iter_mut().zip(&running.containers) {
+        container.termination_log.clone_from(&known.termination_log);
+    }
     for container in &mut template.containers {
         let known = running.containers.iter().find(|known| known.image.name == container.image.name);
         container.image.digest = known.and_then(|known| known.image.digest.clone());

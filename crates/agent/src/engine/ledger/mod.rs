@@ -127,6 +127,20 @@ pub struct PodRecord {
     /// When the run before the latest one started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_start: Option<model::Timestamp>,
+    /// Whether the containers of the latest run restart by themselves. An older agent starts no pod in that way.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub independent_containers: bool,
+    /// The exits of single containers.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub containers: BTreeMap<Name, ContainerHistory>,
+}
+
+/// What a pod's record keeps about one container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContainerHistory {
+    /// The number of exits after which only this container was to be started again.
+    pub exits: u32,
+    pub last_exit: model::report::ContainerExit,
 }
 
 impl PodRecord {
@@ -170,6 +184,8 @@ impl PodRecord {
             last_crash: None,
             pre_stop: BTreeMap::new(),
             previous_start: None,
+            independent_containers: false,
+            containers: BTreeMap::new(),
         }
     }
 }

@@ -60,6 +60,8 @@ pub struct Observed<'a> {
     pub failures: u32,
     /// Whether a failed probe requires the pod to be restarted.
     pub needs_restart: bool,
+    /// What one of the pod's independent containers needs: a stop, a restart, or the wait for a restart.
+    pub container_step: Option<Step>,
     /// A container that has become healthy and that other containers of the pod are still waiting for.
     pub healthy_dependency: Option<Name>,
     /// The progress of the pod's drain, once it has started.
@@ -117,6 +119,10 @@ pub enum Step {
     Freeze(bool),
     /// Mark this container as healthy, which starts the pod's containers that depend on it.
     MarkHealthy(Name),
+    /// Stop this container because of a failed probe, while the others keep running.
+    StopContainer(Name),
+    /// Start this container again, while the others keep running.
+    RestartContainer(Name),
     /// Apply changed resource limits to the running pod.
     SetLimits,
     /// Update the projected files of the running pod.
@@ -137,6 +143,11 @@ impl Step {
     /// Whether the step stops the pod.
     pub const fn is_stop(&self) -> bool {
         matches!(self, Self::Stop(_) | Self::StopForRestart(_) | Self::Interrupt(_))
+    }
+
+    /// Whether the step stops or starts one container.
+    pub const fn is_for_one_container(&self) -> bool {
+        matches!(self, Self::StopContainer(_) | Self::RestartContainer(_))
     }
 }
 
@@ -217,6 +228,7 @@ fn power_off_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
 
 fn power_on_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
     let restart = observed.record.asked.is_some_and(|asked| told.pod.restarts > asked);
+    let container_step = || observed.container_step.clone().unwrap_or(Step::Idle);
     match (observed.run, told.pod.power) {
         (Some(PodState::Running | PodState::Frozen), _) if restart || observed.record.interrupted => {
             stop_step(observed, told.grace())
@@ -235,10 +247,14 @@ fn power_on_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
         (Some(PodState::Running), Power::On) if observed.healthy_dependency.is_some() => {
             observed.healthy_dependency.clone().map_or(Step::Idle, Step::MarkHealthy)
         }
+        (Some(PodState::Running), Power::On) if !matches!(observed.container_step, None | Some(Step::Wait(_))) => {
+            container_step()
+        }
         (Some(PodState::Running | PodState::Frozen), _) if has_stale_limits(told.template, observed.record) => Step::SetLimits,
         (Some(PodState::Running), Power::Frozen) => Step::Freeze(true),
         (Some(PodState::Running), Power::On) if has_stale_files(told, observed.record) && !told.pod.keeps_files => Step::Deliver,
         (Some(PodState::Frozen), Power::On) => Step::Freeze(false),
+        (Some(PodState::Running), Power::On) => container_step(),
         (Some(PodState::Running | PodState::Frozen), _) => Step::Idle,
         // The planner decides whether a task is tried again, and does so with a new instance.
         (Some(PodState::Stopped) | None, _) if told.pod.once && (observed.record.starts > 0 || observed.exit_code.is_some()) => {

@@ -61,6 +61,7 @@ fn case(change: impl FnOnce(&mut Case)) -> (Step, Phase) {
         restart_delay: case.pause,
         failures: case.failures,
         needs_restart: case.ailing,
+        container_step: None,
         healthy_dependency: case.awaited,
         drain: case.drain,
         replaced: false,
@@ -401,6 +402,7 @@ fn removal_reverses_the_start_and_uses_the_recorded_grace_period() {
             restart_delay: None,
             failures: 0,
             needs_restart: false,
+            container_step: None,
             healthy_dependency: None,
             drain: None,
             replaced: false,
@@ -434,6 +436,7 @@ fn what_was_replaced_while_its_server_was_lost_is_ended_sooner() {
             restart_delay: None,
             failures: 0,
             needs_restart: false,
+            container_step: None,
             healthy_dependency: None,
             drain: None,
             replaced,
@@ -477,6 +480,7 @@ impl Model {
             restart_delay: None,
             failures: 0,
             needs_restart: self.ailing,
+            container_step: None,
             healthy_dependency: self.awaited.clone(),
             drain: self.drain,
             replaced: false,
@@ -514,6 +518,7 @@ impl Model {
             Step::SetLimits => self.record.limits = Some(self.template.containers.iter().map(|c| c.limits.clone()).collect()),
             Step::Remove => (self.run, self.record.asked) = (None, None),
             Step::Unlink => self.link = LinkState::Absent,
+            Step::StopContainer(_) | Step::RestartContainer(_) => panic!("the pod has no independent containers"),
             Step::Idle | Step::Forget | Step::Wait(_) | Step::Fail(_) => {}
         }
     }

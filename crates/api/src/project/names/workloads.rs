@@ -43,7 +43,7 @@ macro_rules! names {
 names! {
     PodTemplate {
         containers, after, attachments, naming, stack;
-        instance_name, publish, publish_locally, scratch, volume_group, wait_for_all,
+        instance_name, publish, publish_locally, scratch, volume_group, wait_for_all, independent_containers,
         ports, stop_grace, drain_timeout, healthy_deadline, restart_in_place, persistent, labels, network, allow, shared,
         isolation
     }
@@ -54,7 +54,7 @@ names! {
         expand_command, name, kind, user, workdir, volumes, folders, limits, image_health,
         scratch_mounts, slot_mounts, volume_sizes, temporary_volumes, temporary_root, group, non_root, sidecar,
         image_pace, init_container, after, restart, restarts_max, user_namespace, read_only, terminal, stdin,
-        foreground, identity, rights, tuning, logging, system
+        foreground, identity, rights, tuning, logging, system, termination_log
     }
     Mount { source by visit_volume; target, read_only, create, subpath, no_copy }
     ImageMount { image; target }

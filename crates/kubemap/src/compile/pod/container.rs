@@ -39,6 +39,7 @@ pub(super) fn compile(pod: &mut Pod<'_>, source: &Value, at: &str) -> Result<Con
         stdin: flag(&source["stdin"]),
         temporary_volumes: true,
         temporary_root: true,
+        termination_log: given(&source["terminationMessagePath"]).map(|path| absolute(&path)).filter(|path| path != "/"),
         ..ContainerTemplate::new(name, image)
     };
     container.tuning.stop_signal = given(&source["lifecycle"]["stopSignal"]);

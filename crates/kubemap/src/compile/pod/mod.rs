@@ -42,7 +42,10 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<JobD
     }
     let first = containers.first().cloned().ok_or_else(|| pod.refuse("containers", "a pod needs a container"))?;
     let is_host = flag(&spec["hostNetwork"]);
+    // A pod of one container restarts as a whole. So does that of a Job with OnFailure, whose failures count against a limit.
+    let is_retried = pod.restart() == Restart::No && spec["restartPolicy"] == "OnFailure";
     let mut template = PodTemplate {
+        independent_containers: containers.len() > 1 && !is_retried,
         containers,
         labels: pod.labels.clone(),
         stop_grace: stop_grace(spec),

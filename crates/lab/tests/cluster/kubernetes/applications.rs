@@ -10,6 +10,11 @@ fn a_stateful_set_keeps_its_names_and_data_when_its_pods_are_deleted() {
 }
 
 #[test]
+fn the_containers_of_a_pod_end_and_restart_one_at_a_time() {
+    check(&Cluster::up(1, debian_tools()), "applications/sidecars.txt");
+}
+
+#[test]
 #[ignore = "long: three servers, and kubectl from conda-forge"]
 fn a_guestbook_reads_from_a_replica_and_follows_its_config_map() {
     check(&Cluster::up(3, conda_tools()), "applications/guestbook.txt");

@@ -10,6 +10,7 @@ impl PodTemplate {
     pub fn is_extended(&self) -> bool {
         self.restart_in_place
             || self.wait_for_all
+            || self.independent_containers
             || self.instance_name.is_some()
             || self.volume_group.is_some()
             || !self.scratch.is_empty()
@@ -23,6 +24,7 @@ fn is_extended(container: &ContainerTemplate) -> bool {
         || container.temporary_root
         || container.non_root
         || container.sidecar
+        || container.termination_log.is_some()
         || container.group.is_some()
         || container.hooks.all().next().is_some()
         || !container.variables.is_empty()

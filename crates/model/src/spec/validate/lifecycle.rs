@@ -1,7 +1,7 @@
 //! Validates hooks, sidecars, scratch directories, volumes of slots and groups.
 
 use super::{is_volume_name, validate_check};
-use crate::spec::{ContainerHook, ContainerTemplate, NetworkMode, PodTemplate};
+use crate::spec::{ContainerHook, ContainerKind, ContainerTemplate, NetworkMode, PodTemplate};
 
 /// The maximum number of scratch directories in a pod. Each may be a mount on the server.
 const SCRATCH_MAX: usize = 64;
@@ -49,8 +49,24 @@ fn conflict(template: &PodTemplate, container: &ContainerTemplate) -> Option<&'s
         (ends && container.hooks.all().next().is_some(), "runs to its end before others start: leave out its hooks"),
         (has_request && template.network == NetworkMode::None, "has no network for an HTTP hook: use a command"),
         (container.slot_mounts.iter().any(|mount| mount.source.starts_with('/')), "has a path as a slot's volume: use a name"),
+        (
+            container.kind == ContainerKind::System && (template.independent_containers || container.termination_log.is_some()),
+            "is a system container: leave out independent_containers and termination_log",
+        ),
+        (
+            template.independent_containers && container.restarts_max.is_some(),
+            "has a limit on restarts, which applies only to whole pods: leave out the limit or independent_containers",
+        ),
+        (
+            container.termination_log.as_ref().is_some_and(|path| !is_file_path(path)),
+            "needs the absolute path of a file as its termination_log",
+        ),
     ];
     all.into_iter().find(|(wrong, _)| *wrong).map(|(_, why)| why)
+}
+
+fn is_file_path(path: &str) -> bool {
+    path.starts_with('/') && !path.ends_with('/') && !path.contains('\0') && path.split('/').all(|part| part != "..")
 }
 
 #[cfg(test)]
@@ -72,6 +88,7 @@ mod tests {
             (json!({"slot_mounts": [{"source": "/etc", "target": "/a"}]}), "use a name"),
             (json!({"slot_mounts": [{"source": "a", "target": "/a", "subpath": ".."}]}), "must be a relative path"),
             (json!({"scratch_mounts": work, "slot_mounts": work}), "mounted twice"),
+            (json!({"termination_log": "../log"}), "absolute path of a file"),
             (json!({"sidecar": true, "init_container": true}), "is a sidecar"),
             (json!({"hooks": {"post_start": {"command": []}}}), "the command is empty"),
         ] {

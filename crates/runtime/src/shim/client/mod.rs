@@ -225,6 +225,11 @@ impl Client {
         self.flush(now)
     }
 
+    /// Ends the connection, so that the next read of either side finds its end.
+    pub fn hang_up(&self) {
+        let _ = self.stream.shutdown(std::net::Shutdown::Both);
+    }
+
     /// Writes as much pending output as the socket accepts, followed by the count of missed bytes. Returns false if the client
     /// has disconnected.
     pub fn flush(&mut self, now: Instant) -> bool {

@@ -26,7 +26,8 @@ impl EventLoop<'_> {
     /// Reads the pending signals. An init system sends SIGTERM to all remaining processes when the machine shuts down.
     pub(super) fn read_signals(&mut self) {
         while let Ok(Some(signal)) = self.signals.read_signal() {
-            if signal.ssi_signo == libc::SIGTERM as u32 && self.pod.containers.iter().any(|one| one.exit_code.is_none()) {
+            let is_unfinished = |one: &Container| one.exit_code.is_none() || one.awaits_restart;
+            if signal.ssi_signo == libc::SIGTERM as u32 && self.pod.containers.iter().any(is_unfinished) {
                 self.interrupt();
             }
         }
@@ -55,7 +56,9 @@ impl EventLoop<'_> {
             }
             // The process may have exited because of the same shutdown that has signalled the shim.
             self.read_signals();
-            let Some(container) = self.pod.containers.iter_mut().find(|c| c.child == pid) else { continue };
+            let Some(container) = self.pod.containers.iter_mut().find(|c| c.child == pid && c.exit_code.is_none()) else {
+                continue;
+            };
             let code = container.record_exit(status);
             container.console = None;
             let (name, is_sidecar) = (container.name.clone(), container.sidecar);
@@ -73,6 +76,9 @@ impl EventLoop<'_> {
     /// Handles a container that exited without being asked to. The pod continues if the exit code is 0 and other containers wait
     /// for this one to complete. Any other exit stops the remaining containers.
     fn handle_exit(&mut self, name: Name, code: i32) {
+        if self.task.pod.has_independent_containers() {
+            return self.handle_independent_exit(name, code);
+        }
         if code == 0 && self.task.pod.waits_for_all() {
             return self.handle_completion();
         }
@@ -81,15 +87,22 @@ impl EventLoop<'_> {
         let lone = all.iter().filter(|container| !early(&container.name)).count() == 1;
         let last = if early(&name) { code != 0 } else { !lone };
         if last {
-            self.first_exit = Some((name, code));
-            self.stop(OTHERS_GRACE);
+            self.stop_because_of(name, code);
         }
     }
 
-    /// Handles an exit with 0 in a pod that waits for all its containers. After the last one, it stops the sidecars.
-    fn handle_completion(&mut self) {
-        if self.pod.containers.len() == self.task.pod.containers.len() && self.pod.has_only_sidecars_left() {
-            self.stop(OTHERS_GRACE);
+    /// Stops the pod because of one container's exit.
+    pub(super) fn stop_because_of(&mut self, name: Name, code: i32) {
+        self.first_exit = Some((name, code));
+        self.stop(OTHERS_GRACE);
+    }
+
+    /// Handles a container's final exit in a pod that waits for all its containers. After the last one, it stops the sidecars.
+    pub(super) fn handle_completion(&mut self) {
+        let is_done = |one: &Container| one.sidecar || one.exit_code.is_some() && !one.awaits_restart;
+        if self.pod.containers.len() == self.task.pod.containers.len() && self.pod.containers.iter().all(is_done) {
+            let grace = self.task.pod.containers.first().and_then(|first| first.lifecycle.stop_grace);
+            self.stop(grace.map_or(OTHERS_GRACE, |grace| grace.duration()));
         } else {
             self.notify_watchers();
         }
@@ -109,7 +122,7 @@ impl EventLoop<'_> {
     }
 
     /// Disconnects the clients that watch the pod, which prompts them to request the status again.
-    fn notify_watchers(&mut self) {
+    pub(super) fn notify_watchers(&mut self) {
         self.clients.retain(|client| client.console.is_some() || !client.answered);
     }
 

@@ -1,8 +1,9 @@
 //! The shim's event loop. It copies container output to logs and consoles, and stops containers on request. [`requests`] handles
-//! client requests, and [`exits`] handles container exits.
+//! client requests, [`exits`] container exits, and [`restarts`] the containers that restart by themselves.
 
 mod exits;
 mod requests;
+mod restarts;
 
 use super::{
     client::Client,
@@ -169,9 +170,9 @@ impl<'a> EventLoop<'a> {
     }
 
     fn is_over(&mut self) -> bool {
-        // Containers that wait for dependencies may still start.
+        // Containers that wait for dependencies or for their restart may still start.
         let waiting = !self.stopping && self.pod.containers.len() < self.task.pod.containers.len();
-        if waiting || self.pod.containers.iter().any(|c| c.exit_code.is_none()) {
+        if waiting || self.pod.containers.iter().any(|c| c.exit_code.is_none() || c.awaits_restart) {
             return false;
         }
         let now = base::env::instant();
@@ -215,8 +216,8 @@ impl<'a> EventLoop<'a> {
         let unfinished =
             unfinished.map(|due| now + Duration::from_millis(due.0.saturating_sub(super::now().0).min(MAX_FLUSH_DELAY_MS)));
         let lease = self.fence.as_ref().map(|_| now + fencing::POLL_INTERVAL);
-        let mut next =
-            [self.stop_retry_at, lease, self.kill_at, self.drain_until, self.booting, unfinished].into_iter().flatten().min();
+        let timers = [self.stop_retry_at, lease, self.kill_at, self.drain_until, self.booting, unfinished];
+        let mut next = timers.into_iter().chain(self.pod.containers.iter().map(|c| c.kill_at)).flatten().min();
         let booting = self.pod.containers.iter().enumerate().filter_map(|(index, c)| Some((index, c.ready.as_ref()?)));
         all.extend(booting.map(|(index, fd)| (Source::Ready(index), fd.as_fd(), reads)));
         for (index, output) in self.outputs.iter().enumerate() {
@@ -340,7 +341,7 @@ impl<'a> EventLoop<'a> {
     /// Asks all containers to stop and sets the kill deadline. If there is already a deadline, the earlier one applies. The shim
     /// no longer waits for foreground clients to attach.
     fn stop(&mut self, grace: Duration) {
-        self.pod.containers.iter_mut().for_each(|container| container.attach_deadline = None);
+        self.pod.containers.iter_mut().for_each(|one| (one.attach_deadline, one.awaits_restart) = (None, false));
         let at = base::env::instant() + grace;
         self.kill_at = Some(self.kill_at.map_or(at, |before| before.min(at)));
         self.stopping = true;
@@ -369,6 +370,7 @@ impl<'a> EventLoop<'a> {
         if let Some(fence) = &mut self.fence {
             fence.refresh(self.task);
         }
+        self.kill_overdue();
         if self.stop_retry_at.is_some_and(|at| base::env::instant() >= at) {
             self.request_stop(true);
         }

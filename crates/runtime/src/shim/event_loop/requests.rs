@@ -96,6 +96,8 @@ impl EventLoop<'_> {
                 return Ok(Response::Running(self.pod.running(self.task)));
             }
             Request::Stop(millis) => self.stop(Duration::from_millis(*millis)),
+            Request::StopOne(container, millis) => self.stop_one(self.find(Some(container))?, Duration::from_millis(*millis)),
+            Request::Restart(container) => self.restart(self.find(Some(container))?)?,
             Request::Console { container, whole } => {
                 let container = self.find(container.as_ref())?;
                 return self.open_console(client, container, *whole).map(Response::Opened);

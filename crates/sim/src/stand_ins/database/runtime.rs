@@ -112,6 +112,14 @@ impl Adjust for DatabaseRuntime {
     fn mark_healthy(&self, id: InstanceId, healthy: &Name) -> Result<PodStatus> {
         self.0.mark_healthy(id, healthy)
     }
+
+    fn restart_container(&self, pod: &PodRun, container: &Name) -> Result<PodStatus> {
+        self.0.restart_container(pod, container)
+    }
+
+    fn stop_container(&self, id: InstanceId, container: &Name, grace: Span) -> Result<PodStatus> {
+        self.0.stop_container(id, container, grace)
+    }
 }
 
 /// Returns the agent's and the command's end of a stream.
