@@ -126,6 +126,7 @@ struct Deleter<'a> {
     call: &'a Call,
     options: Value,
     dry_run: bool,
+    is_eviction: bool,
 }
 
 impl<'a> Deleter<'a> {
@@ -143,7 +144,7 @@ impl<'a> Deleter<'a> {
             _ => return Err(Failure::new(Reason::Invalid, "dryRun must be a list that contains only All")),
         };
         cluster::audit::mark_dry_run(in_body);
-        Ok(Self { call, options, dry_run: is_dry_run(call)? || in_body })
+        Ok(Self { call, options, dry_run: is_dry_run(call)? || in_body, is_eviction: false })
     }
 
     /// Refreshes the cached pods before a workload is deleted, so that they stay visible until they have stopped.
@@ -157,7 +158,8 @@ impl<'a> Deleter<'a> {
     }
 
     async fn delete(&self, name: &str) -> Result<()> {
-        let deletion = Deletion { kind: self.call.target.resource.kind, name: name.to_owned(), options: self.options.clone() };
+        let (kind, options) = (self.call.target.resource.kind, self.options.clone());
+        let deletion = Deletion { kind, name: name.to_owned(), options, is_eviction: self.is_eviction };
         self.call.services.manifests.delete(&self.call.actor, deletion, self.dry_run).await
     }
 }
@@ -220,7 +222,7 @@ pub async fn evict(call: &Call, name: &str, eviction: Value) -> Result<Response>
     if eviction["metadata"]["name"] != name {
         return Err(Failure::bad_request("the name of the Eviction does not match the name on the URL"));
     }
-    Deleter::new(call, eviction["deleteOptions"].clone())?.delete(name).await?;
+    Deleter { is_eviction: true, ..Deleter::new(call, eviction["deleteOptions"].clone())? }.delete(name).await?;
     Ok(reply::json(StatusCode::CREATED, &success("code", json!(201))))
 }
 

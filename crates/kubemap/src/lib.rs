@@ -4,4 +4,5 @@
 pub mod compile;
 pub mod fields;
 pub mod names;
+pub mod pod_security;
 pub mod status;

@@ -20,6 +20,8 @@ use crate::names;
 
 const NGINX: &str = "nginx.ingress.kubernetes.io/";
 const HONOURED: [&str; 5] = ["rewrite-target", "ssl-redirect", "proxy-body-size", "backend-protocol", "use-regex"];
+/// The Service that gets the requests of an Ingress with a restriction that Roost does not apply. It does not exist, so they fail.
+const CLOSED: &str = "restriction-not-applied";
 /// The endings with which a pattern means a prefix, each with the group that captures the rest of the path.
 const ENDINGS: [(&str, Option<&str>); 7] = [
     ("(/|$)(.*)", Some("$2")),
@@ -206,7 +208,14 @@ fn merge(state: &ClusterState, project: ProjectId, manifests: &[&Manifest]) -> S
     let mut sites = Sites::default();
     for (manifest, route) in all {
         let document: &Value = &manifest.document;
-        let Ok(backend) = route.checked(document, project) else { continue };
+        let Ok(mut backend) = route.checked(document, project) else { continue };
+        // An earlier release stored such Ingresses. Their paths stay, so that no shorter path of another Ingress serves them.
+        let input = Input { kind: kubeobject::Kind::Ingress, name: manifest.name(), namespace: "", document };
+        let refusal = super::restrictions::check(&input).err();
+        if refusal.is_some() {
+            let Ok(closed) = names::object(CLOSED).and_then(|name| project.qualify_name(&name)) else { continue };
+            backend.place = BackendTarget::Vservice(closed, "80".to_owned());
+        }
         let wanted = sites.by_host.entry(route.host.to_owned()).or_default();
         wanted.is_approved |= manifest.by_administrator;
         wanted.site.max_body = wanted.site.max_body.or_else(|| body_size(annotation(document, "proxy-body-size")?));
@@ -217,7 +226,8 @@ fn merge(state: &ClusterState, project: ProjectId, manifests: &[&Manifest]) -> S
         let place = destination(&mut wanted.site, route.path().0);
         let warning = if place.is_empty() {
             *place = backend.to_string();
-            unusable(state, &backend.place).map(|why| format!("{why}, so its requests get status 503"))
+            let refusal = refusal.and_then(|refusal| Some(format!("Roost does not apply {}", refusal.causes.first()?.field)));
+            refusal.or_else(|| unusable(state, &backend.place)).map(|why| format!("{why}, so its requests get status 503"))
         } else {
             (!route.entry.is_null()).then(|| format!("an earlier rule has {}{}", route.host, text(&route.entry["path"])))
         };
@@ -288,6 +298,18 @@ mod tests {
         assert_eq!((own.secret.as_deref(), own.is_approved), (Some("key"), false));
         assert_eq!(sites.by_host["*"].site.backend, "vservice::rest:80");
         assert!(sites.warnings.concat().contains("an earlier rule has a.example.org/api/"));
+    }
+
+    #[test]
+    fn a_stored_ingress_with_a_restriction_is_closed_and_hides_its_path() {
+        let mut private = ingress("Prefix", "/admin", "");
+        private["metadata"]["annotations"]["nginx.ingress.kubernetes.io/auth-type"] = json!("basic");
+        let manifests =
+            [ingress("Prefix", "/", ""), private].map(|one| api::json::from_value::<Manifest>(json!({"document": one})).unwrap());
+        let sites = merge(&ClusterState::default(), ProjectId::DEFAULT, &manifests.each_ref());
+        let expected = [("", "vservice::web:http"), ("/admin", "vservice::restriction-not-applied:80")];
+        assert_eq!(sites.by_host["a.example.org"].site.routes().collect::<Vec<_>>(), expected);
+        assert!(sites.warnings.concat().contains("auth-type], so its requests get status 503"));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! controllers would create for them.
 
 mod batch;
+mod budgets;
 mod cluster;
 mod controllers;
 mod document;
@@ -26,6 +27,7 @@ use api::collections::Order as _;
 use kubeobject::Kind;
 use serde_json::{Value, json};
 
+pub use budgets::eviction_obstacle;
 pub use document::{Item, time};
 pub use load::with_load;
 pub use marks::{RetainedClaim, count_pod_deletion};
@@ -76,11 +78,7 @@ fn status(snapshot: Snapshot<'_>, stored: Stored<'_>) -> Value {
         Kind::PersistentVolumeClaim if stored.manifest.waiting.is_some() => json!({"phase": "Pending"}),
         Kind::PersistentVolumeClaim => storage::bound(stored.spec()),
         Kind::PersistentVolume => json!({"phase": "Available"}),
-        // Budgets are not enforced, so they count no pods.
-        Kind::PodDisruptionBudget => json!({
-            "observedGeneration": stored.generation(),
-            "currentHealthy": 0, "desiredHealthy": 0, "disruptionsAllowed": 0, "expectedPods": 0,
-        }),
+        Kind::PodDisruptionBudget => budgets::status(snapshot, stored),
         _ => Value::Null,
     }
 }

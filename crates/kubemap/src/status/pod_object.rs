@@ -1,7 +1,9 @@
 //! Renders a pod with the metadata that its controller would give it.
 
+use std::collections::BTreeMap;
+
 use api::Timestamp;
-use api::resource::vservice::INSTANCE_LABEL;
+use api::resource::vservice::{INSTANCE_LABEL, JOB_LABEL};
 use kubeobject::Kind;
 use serde_json::Value;
 
@@ -23,6 +25,19 @@ pub(super) fn item(pod: Pod<'_>) -> Item<'_> {
     let server = pod.placement.map(|placement| &placement.server);
     let fingerprint = fingerprint(&(pod.uid(), &workload.identity, &pod.hash, version, server, deletion(&pod), &observed));
     Item { name: pod.name.clone(), fingerprint, render: Box::new(move || render(&pod, &observed)) }
+}
+
+/// Returns the labels by which selectors find a pod, without rendering it.
+pub(super) fn labels(pod: &Pod<'_>) -> BTreeMap<String, String> {
+    let mut labels = pod.template().map(|template| template.labels.clone()).unwrap_or_default();
+    labels.extend(pod.workload.job.map(|job| (JOB_LABEL.to_owned(), job.name.local().to_owned())));
+    labels.extend((pod.workload.kind == Kind::StatefulSet).then(|| (INSTANCE_LABEL.to_owned(), pod.name.clone())));
+    labels
+}
+
+/// Whether a pod has the phase `Running`, or had it before its server was lost.
+pub(super) fn is_running(pod: &Pod<'_>) -> bool {
+    matches!(text(&render(pod, &Observed::of(pod))["status"]["phase"]), "Running" | "Unknown")
 }
 
 /// Returns the `deletionTimestamp`. The plan does not record when a stop began, so this is the workload's latest change. A bare

@@ -5,6 +5,7 @@ use super::{
     errors::{derived, failure},
     objects::stage_pruning,
     obstacle::Obstacle,
+    safeguards,
     stored::ManifestId,
     write::authorise,
 };
@@ -55,16 +56,23 @@ impl Manifests {
                 }
             }
         }
-        self.transact(actor, dry_run, |txn| self.stage_deletion(txn, &id, &deletion.options)).await.map(drop)
+        let deleted = self.transact(actor, dry_run, |txn| {
+            let before = txn.state();
+            self.stage_deletion(txn, &id, &deletion.options)?;
+            if deletion.is_eviction { safeguards::check_budgets(&before, &id) } else { Ok(()) }
+        });
+        deleted.await.map(drop)
     }
 
     fn stage_deletion(&self, txn: &mut Transaction, id: &ManifestId, options: &Value) -> Result<(), Failure> {
         let state = txn.state();
         check_uid(&state, id, options)?;
         id.check_version(txn, options["preconditions"]["resourceVersion"].as_str())?;
-        if id.stored(&state).is_none() {
+        let Some(manifest) = id.manifest(&state) else {
             return if id.kind == Kind::Pod { stage_pod(txn, id) } else { stage_run(txn, id) };
-        }
+        };
+        authorise(txn.actor(), id.kind).map_err(failure)?;
+        safeguards::check_finalizers(id, &manifest.document)?;
         let orphans = options["propagationPolicy"] == "Orphan" || options["orphanDependents"] == true;
         if let Some(job) = own_job(&state, id).filter(|_| orphans && id.kind != Kind::Pod) {
             stage_orphan(txn, &job).map_err(failure)?;

@@ -16,6 +16,7 @@ mod objects;
 mod obstacle;
 mod pull;
 mod revisions;
+mod safeguards;
 mod scale;
 mod staging;
 mod stored;
@@ -62,6 +63,8 @@ pub struct Deletion {
     pub name: String,
     /// The `DeleteOptions`, or null.
     pub options: Value,
+    /// Whether PodDisruptionBudgets must allow the deletion.
+    pub is_eviction: bool,
 }
 
 /// A request to set a workload's number of pods.

@@ -4,18 +4,17 @@ use super::{
     Deletion, Manifests, Outcome,
     access::LAST_APPLIED,
     cluster_objects::{check_version, metadata_changes, reference, requested, shown},
-    failure,
+    failure, safeguards,
 };
 use crate::{objects::edit::stage_patch, projects};
 use admit::{Actor, Verb};
 use api::{Name, object::MetadataPatch, project};
 use cluster::Transaction;
+use kubemap::pod_security::{ENFORCE_LABEL, Level};
 use kubeobject::{
     Failure, Kind, Reason, Result,
     write::{Change, Write, Written},
 };
-
-const POD_SECURITY: &str = "pod-security.kubernetes.io/enforce";
 
 impl Manifests {
     pub(super) async fn write_namespace(&self, actor: &Actor, write: Write, dry_run: bool) -> Result<Outcome> {
@@ -43,11 +42,14 @@ fn stage_namespace(txn: &mut Transaction, write: &Write) -> Result<Outcome> {
     }
     let current = shown(txn, Kind::Namespace, name).ok();
     let created = current.is_none();
-    let Written { document, mut warnings } = requested(txn, write, name, current)?;
+    let Written { document, warnings } = requested(txn, write, name, current)?;
     projects::stage_record(txn, &Name::parse("project", name).map_err(failure)?).map_err(failure)?;
     let changes = metadata_changes(&shown(txn, Kind::Namespace, name)?, &document);
-    if changes.labels.get(POD_SECURITY).is_some_and(Option::is_some) {
-        warnings.push(format!("the label {POD_SECURITY} has no effect: Roost does not enforce the Pod Security Standards"));
+    if changes.labels.get(ENFORCE_LABEL).and_then(Option::as_deref).is_some_and(|level| Level::parse(level).is_none()) {
+        return Err(forbidden(name, &format!("the label {ENFORCE_LABEL} must be privileged, baseline or restricted")));
+    }
+    if !document["metadata"]["finalizers"][0].is_null() {
+        return Err(forbidden(name, "a namespace cannot keep finalizers; put one on an object in it"));
     }
     stage_patch(txn, &reference(Kind::Namespace, name), &changes).map_err(failure)?;
     Ok(Outcome { document: shown(txn, Kind::Namespace, name)?, warnings, created })
@@ -80,5 +82,7 @@ fn stage_deletion(txn: &mut Transaction, deletion: &Deletion) -> Result<()> {
         return Err(Failure::about(Reason::Conflict, Kind::Namespace, name, "has another UID than the precondition"));
     }
     check_version(txn, Kind::Namespace, name, &conditions["resourceVersion"])?;
+    let state = txn.state();
+    state.projects.id_of(name).map_or(Ok(()), |project| safeguards::check_all_finalizers(&state, project))?;
     projects::stage_forced_deletion(txn, &Name::parse("project", name).map_err(failure)?).map_err(failure)
 }

@@ -5,7 +5,7 @@ use super::{
     errors::failure,
     objects::{Objects, stage_pruning},
     obstacle::Obstacle,
-    revisions,
+    revisions, safeguards,
     stored::ManifestId,
 };
 use crate::jobs::{self, DefineMode};
@@ -35,6 +35,7 @@ pub(super) struct Admitted<'a> {
 
 impl<'a> Admitted<'a> {
     pub fn new(state: &ClusterState, id: &ManifestId, mut document: Value, current: Option<&'a Value>) -> Result<Self, Failure> {
+        safeguards::check_write(state, id, &document, current)?;
         let mut objects = Objects::compile(state, id, &document)?;
         objects.check_owners(state).and_then(|()| objects.allocate(state, &mut document)).map_err(failure)?;
         Ok(Self { document, objects, current })

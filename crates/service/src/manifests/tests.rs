@@ -32,7 +32,7 @@ async fn apply(all: &Services, kind: Kind, body: Value) -> Result<Outcome, Failu
 }
 
 async fn delete(all: &Services, kind: Kind, options: Value) -> Result<(), Failure> {
-    all.manifests.delete(&ROOT, Deletion { kind, name: "shop".to_owned(), options }, false).await
+    all.manifests.delete(&ROOT, Deletion { kind, name: "shop".to_owned(), options, is_eviction: false }, false).await
 }
 
 fn stored(all: &Services, kind: Kind) -> Manifest {
@@ -250,8 +250,31 @@ async fn deleting_an_unplaced_pod_changes_only_its_uid() {
     let uids = || pods.each_ref().map(|pod| pod.rendered(&all.cluster.state()).unwrap()["metadata"]["uid"].clone());
     for _ in 0..2 {
         let before = uids();
-        all.manifests.delete(&ROOT, Deletion { kind, name: "shop-0".to_owned(), options: Value::Null }, false).await.unwrap();
+        all.manifests
+            .delete(&ROOT, Deletion { kind, name: "shop-0".to_owned(), options: Value::Null, is_eviction: false }, false)
+            .await
+            .unwrap();
         assert_ne!(uids()[0], before[0]);
         assert_eq!(uids()[1], before[1]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_keeps_the_pod_template_keeps_the_pods_of_an_earlier_release() {
+    let (all, kind) = (Services::sample().await, Kind::Deployment);
+    let mut body = deployment("web", "a");
+    body["spec"]["template"]["spec"]["initContainers"] = json!([{"name": "first", "image": "web"}]);
+    apply(&all, kind, body).await.unwrap();
+    let (mut state, mut document) = (all.cluster.state(), Value::clone(&stored(&all, kind).document));
+    let earlier = std::sync::Arc::make_mut(&mut std::sync::Arc::make_mut(state.jobs.get_mut("shop").unwrap()).template);
+    earlier.independent_containers = false;
+    earlier.containers.iter_mut().for_each(|container| container.termination_log = None);
+    let new_settings = |document: &Value| {
+        let template =
+            super::objects::Objects::compile(&state, &id(kind), document).unwrap().compiled.job.unwrap().definition.template;
+        (template.independent_containers, template.containers[0].termination_log.is_some())
+    };
+    assert_eq!(new_settings(&document), (false, false));
+    document["spec"]["template"]["spec"]["containers"][0]["args"] = json!(["b"]);
+    assert_eq!(new_settings(&document), (true, true));
 }

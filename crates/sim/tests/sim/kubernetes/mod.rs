@@ -4,4 +4,5 @@ mod access;
 mod quotas;
 mod rest;
 mod rollouts;
+mod safeguards;
 mod stacks;

@@ -1,0 +1,115 @@
+//! Tests disruption budgets, finalizers, Pod Security levels, and the refusal of claims that would start empty.
+
+use crate::commands::harness::{Lab, advance, block_on, with_tiny};
+use http::Method;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const CORE: &str = "/api/v1/namespaces/default";
+const APPS: &str = "/apis/apps/v1/namespaces/default";
+
+/// Sends a request, asserts its status, and returns the message of a refusal.
+#[track_caller]
+fn expect(lab: &Lab, status: u16, (method, path): (Method, &str), body: &Value) -> String {
+    let (given, answer) = block_on(lab.cluster.root.relay(method, path, body.to_string().into())).unwrap();
+    let answer = String::from_utf8_lossy(&answer).into_owned();
+    assert_eq!(given.as_u16(), status, "{path}: {answer}");
+    answer
+}
+
+fn stateful_set(replicas: u32) -> Value {
+    let main = json!({"name": "main", "image": "tiny", "imagePullPolicy": "Never", "command": ["sleep", "1"]});
+    let template = json!({"metadata": {"labels": {"app": "db"}}, "spec": {"containers": [main]}});
+    let spec = json!({"replicas": replicas, "selector": {"matchLabels": {"app": "db"}}, "template": template});
+    json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": spec})
+}
+
+fn claim(name: &str) -> Value {
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec})
+}
+
+#[test]
+fn evictions_wait_for_their_budget_and_deletions_do_not() {
+    with_tiny(1, |lab| {
+        let budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
+        let spec = json!({"maxUnavailable": "30%", "selector": {"matchLabels": {"app": "db"}}});
+        let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "db"}, "spec": spec});
+        expect(lab, 201, (Method::POST, budgets), &budget);
+        expect(lab, 201, (Method::POST, &format!("{APPS}/statefulsets")), &stateful_set(3));
+        advance(Duration::from_secs(30));
+        let shown: Value = block_on(lab.cluster.get(&format!("{budgets}/db"))).unwrap();
+        let counts =
+            ["expectedPods", "currentHealthy", "desiredHealthy", "disruptionsAllowed"].map(|key| shown["status"][key].clone());
+        assert_eq!(counts, [3, 3, 2, 1].map(Value::from));
+        let evict = |pod: &str, status: u16| {
+            let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
+            expect(lab, status, (Method::POST, &format!("{CORE}/pods/{pod}/eviction")), &eviction)
+        };
+        evict("db-0", 201);
+        assert!(evict("db-1", 429).contains("needs 2 healthy pods, and has 2"));
+        advance(Duration::from_secs(30));
+        evict("db-1", 201);
+        evict("db-2", 429);
+        expect(lab, 200, (Method::DELETE, &format!("{CORE}/pods/db-2")), &json!({}));
+    });
+}
+
+#[test]
+fn a_finalizer_keeps_an_object_and_its_namespace() {
+    with_tiny(1, |lab| {
+        let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
+        expect(lab, 201, (Method::POST, "/api/v1/namespaces"), &namespace);
+        let (claims, mut kept) = ("/api/v1/namespaces/shop/persistentvolumeclaims", claim("data"));
+        let own = format!("{claims}/data");
+        kept["metadata"]["finalizers"] = json!(["kubernetes.io/pvc-protection", "example.org/keep"]);
+        expect(lab, 201, (Method::POST, claims), &kept);
+        for path in [own.as_str(), "/api/v1/namespaces/shop"] {
+            assert!(expect(lab, 403, (Method::DELETE, path), &json!({})).contains("finalizer example.org/keep"));
+        }
+        kept["metadata"]["finalizers"] = json!(["kubernetes.io/pvc-protection"]);
+        expect(lab, 200, (Method::PUT, &own), &kept);
+        expect(lab, 200, (Method::DELETE, &own), &json!({}));
+    });
+}
+
+#[test]
+fn a_namespace_enforces_its_level_for_new_pod_templates() {
+    with_tiny(1, |lab| {
+        let (sets, mut set) = (format!("{APPS}/statefulsets"), stateful_set(1));
+        let own = format!("{sets}/db");
+        expect(lab, 201, (Method::POST, &sets), &set);
+        let enforce = |level: &str, status: u16| {
+            let metadata = json!({"name": "default", "labels": {"pod-security.kubernetes.io/enforce": level}});
+            let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
+            expect(lab, status, (Method::PUT, "/api/v1/namespaces/default"), &namespace);
+        };
+        enforce("strict", 403);
+        enforce("restricted", 200);
+        expect(lab, 200, (Method::PUT, &own), &stateful_set(2));
+        set["spec"]["template"]["spec"]["containers"][0]["command"] = json!(["sleep", "2"]);
+        assert!(expect(lab, 403, (Method::PUT, &own), &set).contains("must have runAsNonRoot: true"));
+        enforce("baseline", 200);
+        expect(lab, 200, (Method::PUT, &own), &set);
+        set["spec"]["template"]["spec"]["hostPID"] = json!(true);
+        expect(lab, 403, (Method::PUT, &own), &set);
+    });
+}
+
+#[test]
+fn no_pod_starts_empty_in_place_of_a_prepared_claim_or_volume() {
+    with_tiny(1, |lab| {
+        let (claims, sets) = (format!("{CORE}/persistentvolumeclaims"), format!("{APPS}/statefulsets"));
+        let mut set = stateful_set(1);
+        set["spec"]["volumeClaimTemplates"] = json!([claim("data")]);
+        expect(lab, 201, (Method::POST, &claims), &claim("data-db-2"));
+        assert!(expect(lab, 403, (Method::POST, &sets), &set).contains("claim data-db-2 that was created separately"));
+        expect(lab, 200, (Method::DELETE, &format!("{claims}/data-db-2")), &json!({}));
+        expect(lab, 201, (Method::POST, &sets), &set);
+        expect(lab, 403, (Method::POST, &claims), &claim("data-db-1"));
+        expect(lab, 201, (Method::POST, &claims), &claim("data-db-old"));
+        let mut bound = claim("archive");
+        bound["spec"]["volumeName"] = json!("disk");
+        assert!(expect(lab, 403, (Method::POST, &claims), &bound).contains("cannot be bound"));
+    });
+}
