@@ -15,7 +15,7 @@ fn write(lab: &Lab, method: http::Method, path: &str, body: &Value) {
 fn workload(kind: &str, version: u32, annotations: &Value) -> Value {
     let mounts = [json!({"name": "data", "mountPath": "/data"})];
     let main = json!({"name": "main", "image": "tiny", "imagePullPolicy": "Never", "command": ["sleep", version.to_string()], "volumeMounts": mounts});
-    let pod = json!({"containers": [main], "volumes": [{"name": "data", "hostPath": {"path": "/srv/data"}}]});
+    let pod = json!({"containers": [main], "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]});
     let mut spec =
         json!({"selector": {"matchLabels": {"app": "db"}}, "template": {"metadata": {"labels": {"app": "db"}}, "spec": pod}});
     if kind == "Deployment" {
@@ -27,6 +27,9 @@ fn workload(kind: &str, version: u32, annotations: &Value) -> Value {
 /// Starts the first version, and then one that crashes until `seconds` have passed.
 fn upgrade_and_crash(lab: &Lab, kind: &str, annotations: &Value, seconds: u32) {
     let list = format!("{APPS}/{}s", kind.to_lowercase());
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": spec});
+    write(lab, http::Method::POST, "/api/v1/namespaces/default/persistentvolumeclaims", &claim);
     write(lab, http::Method::POST, &list, &workload(kind, 1, annotations));
     advance(Duration::from_secs(10));
     write(lab, http::Method::PUT, &format!("{list}/db"), &workload(kind, 2, annotations));
