@@ -50,7 +50,10 @@ fn wait_for_pages(lab: &Lab, pages: &[(&str, &str)]) {
 fn create_cluster(lab: &Lab) {
     let files = lab.files().display();
     lab.import_app_image("nginx");
-    ok(lab, &format!("image export {} {files}/nginx.tar", ok(lab, "image list -q").text()));
+    // The list also has the base system if the image has just been built.
+    let images = ok(lab, "image list -q").stdout;
+    let nginx = images.lines().find(|name| name.starts_with("app/nginx:")).unwrap();
+    ok(lab, &format!("image export {nginx} {files}/nginx.tar"));
     RootFs::tiny().write(&lab.files().join("tiny.tar"));
     fs::write(lab.files().join("blog.yaml"), STACK).unwrap();
     lab.command_on("s1", &["down", "-y"]).run().assert_code(0);
