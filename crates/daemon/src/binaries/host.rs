@@ -9,7 +9,6 @@ use api::{
 };
 use base::sync::IgnorePoison as _;
 use driver::BinaryHost;
-use sha2::{Digest as _, Sha256};
 use std::{
     fs::{self, File},
     io::{self, Read, Write},
@@ -19,6 +18,7 @@ use std::{
     sync::Mutex,
     time::{Duration, Instant},
 };
+use wire::digest::Sha256;
 
 /// The file beside each binary that describes it.
 const DESCRIPTION: &str = "binary.json";
@@ -169,7 +169,7 @@ impl BinaryHost for Binaries {
 
 /// Copies a binary unless it is too large, and returns its digest.
 pub fn copy(from: &mut dyn Read, to: &mut dyn Write) -> Result<String> {
-    let (mut hash, mut buffer, mut size) = (Sha256::new(), vec![0; 256 * 1024], 0);
+    let (mut hash, mut buffer, mut size) = (Sha256::default(), vec![0; 256 * 1024], 0);
     let interrupted = |error: io::Error| Error::unreachable(format!("cannot read the binary: {error}"));
     while let count @ 1.. = from.read(&mut buffer).map_err(interrupted)? {
         size += count as u64;
@@ -177,7 +177,7 @@ pub fn copy(from: &mut dyn Read, to: &mut dyn Write) -> Result<String> {
         hash.update(&buffer[..count]);
         to.write_all(&buffer[..count]).map_err(|error| Error::failed(format!("cannot write the binary: {error}")))?;
     }
-    Ok(hex::encode(hash.finalize()))
+    Ok(hash.finish())
 }
 
 /// Runs a binary, and returns what it says about itself. The size of the pipe limits its output.

@@ -6,14 +6,14 @@ use api::cluster::{
     upgrade::{BinaryFacts, ClusterUpgrade, ClusterUpgradeStatus, DESCRIBE, PATH, ServerProgress},
 };
 use lab::{eventually, eventually_some};
-use std::{fs, io::Write as _};
+use std::{fs, io::Write as _, process::Command};
 
 fn is_upgraded(cluster: &Cluster, server: &str, process: &str) -> bool {
     cluster.lab.roost_process(server, process).is_some_and(|found| found.argv[0].contains("/binaries/"))
 }
 
 fn wait_for(cluster: &Cluster, done: usize) -> ClusterUpgrade {
-    eventually_some(TIMEOUT, &format!("{done} servers are done"), || {
+    eventually_some(TIMEOUT * 3, &format!("{done} servers are done"), || {
         let upgrade = cluster.try_get::<ClusterUpgradeStatus>("s1", PATH)?.upgrade?;
         assert_eq!(upgrade.failure(), None);
         (upgrade.servers.values().filter(|progress| **progress == ServerProgress::Done).count() >= done).then_some(upgrade)
@@ -29,7 +29,8 @@ fn an_upgrade_survives_a_broken_binary_goes_back_halfway_and_lasts_over_a_reboot
     let [broken, new] = ["broken", "new"].map(|name| cluster.lab.files().join(name).display().to_string());
     let facts = serde_json::to_string(&BinaryFacts::own()).unwrap();
     fs::write(&broken, format!("#!/bin/sh\n[ \"$1\" = {DESCRIBE} ] && echo '{facts}'\n")).unwrap();
-    fs::copy(lab::binary(), &new).unwrap();
+    // A release has no symbols either. They are most of a debug build, which the servers would copy and hash several times.
+    assert!(Command::new("strip").args(["-o", &new]).arg(lab::binary()).status().unwrap().success());
     fs::File::options().append(true).open(&new).unwrap().write_all(b"new").unwrap();
 
     cluster.run("s1", &format!("cluster upgrade {broken} --dry-run")).assert_code(2);
