@@ -35,6 +35,7 @@ fn cluster() -> ClusterState {
         network: Default::default(),
         created: NOW,
         key_age: None,
+        open_projects: false,
         rebalancing: Default::default(),
         bgp: None,
     }));
@@ -48,6 +49,7 @@ fn cluster() -> ClusterState {
             draining: false,
             cordoned: false,
             labels: Default::default(),
+            taints: Vec::new(),
             key_fingerprint: String::new(),
             worker: false,
             facts: ServerFacts {

@@ -37,10 +37,13 @@ pub struct Reading {
     pub written: u64,
 }
 
-/// Reads a container's cgroup statistics.
+/// Reads the cgroup statistics of containers and pods.
 pub trait Meter {
     /// Returns the current statistics. Fails if the container is not running.
     fn reading(&self, id: InstanceId, container: &Name) -> Result<Reading>;
+
+    /// Returns how many of the pod's processes were OOM-killed. This is polled constantly, so it must be cheap.
+    fn oom_kills(&self, id: InstanceId) -> Result<u64>;
 
     /// Lists the container's processes, ordered by their ids. A container that is not running has none.
     fn processes(&self, id: InstanceId, container: &Name) -> Vec<ContainerProcess>;

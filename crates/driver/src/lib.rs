@@ -13,6 +13,7 @@ pub mod content;
 pub mod counters;
 pub mod fake;
 pub mod image;
+mod inspect;
 pub mod member_host;
 pub mod name_demand;
 pub mod network;

@@ -55,6 +55,7 @@ fn initial_specs(first: &Server, identity: &Identity) -> Result<(ClusterSpec, Se
         network: Default::default(),
         created: now,
         key_age: None,
+        open_projects: false,
         rebalancing: Default::default(),
         bgp: None,
     };
@@ -67,6 +68,7 @@ fn initial_specs(first: &Server, identity: &Identity) -> Result<(ClusterSpec, Se
         draining: false,
         cordoned: false,
         labels: first.labels(),
+        taints: Vec::new(),
         key_fingerprint: identity.fingerprint()?,
         worker: false,
         facts: server::facts(),

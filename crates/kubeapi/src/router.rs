@@ -45,7 +45,9 @@ async fn dispatch(Api { services, cache }: Api, request: Request) -> Result<Resp
         (Some(subresource), _) if !has_subresource(kind, subresource) => {
             Err(Failure::new(Reason::NotFound, format!("Roost does not serve this subresource of {}", target.resource.plural)))
         }
-        (None, _) | (Some("status"), "get") if discovery::verbs(target.resource).contains(&verb) => {
+        (None, _) | (Some("status"), "get") | (Some("ephemeralcontainers"), "get" | "update" | "patch")
+            if discovery::verbs(target.resource).contains(&verb) =>
+        {
             serve_resource(&cache, Presenter::new(call, &accept)?, verb, request).await
         }
         (Some("log"), "get") | (Some("exec" | "attach" | "portforward"), "get" | "create") => streams::serve(call, request).await,
@@ -103,7 +105,7 @@ fn verb(call: &Call, method: &Method) -> Option<&'static str> {
 
 fn has_subresource(kind: Kind, subresource: &str) -> bool {
     match subresource {
-        "log" | "exec" | "attach" | "portforward" | "eviction" => kind == Kind::Pod,
+        "log" | "exec" | "attach" | "portforward" | "eviction" | "ephemeralcontainers" => kind == Kind::Pod,
         "scale" => kind.is_scalable(),
         "status" => schema::of(kind.preferred()).is_some_and(|node| node.field("status").is_some()),
         _ => false,

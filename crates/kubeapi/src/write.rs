@@ -76,11 +76,14 @@ async fn read_write(call: &Call, request: Request) -> Result<Write> {
     Ok(Write { resource: target.resource, namespace: target.namespace, name: target.name, change, manager, force, validation })
 }
 
-/// Creates, replaces or patches an object.
+/// Creates, replaces or patches an object, or adds ephemeral containers to a pod.
 pub async fn store(cache: &Cache, presenter: &Presenter, request: Request) -> Result<Response> {
     let call = &presenter.call;
     let (dry_run, write) = (is_dry_run(call)?, read_write(call, request).await?);
-    let outcome = call.services.manifests.write(&call.actor, write, dry_run).await?;
+    let outcome = match call.target.subresource {
+        Some(_) => Box::pin(call.services.manifests.add_ephemeral(&call.actor, write, dry_run)).await?,
+        None => call.services.manifests.write(&call.actor, write, dry_run).await?,
+    };
     let mut object = outcome.document;
     let Lookup { found, version } = look_up(cache, call, object["metadata"]["name"].as_str().unwrap_or_default()).await?;
     match found {

@@ -1,7 +1,9 @@
 //! The pure mapping between Kubernetes and Roost. [`compile`] turns a manifest into Roost's objects, and [`status`] derives what
-//! Kubernetes clients see from the cluster state.
+//! Kubernetes clients see from the cluster state. [`claims`] decides which volume each claim has.
 
+pub mod claims;
 pub mod compile;
+pub mod ephemeral;
 pub mod fields;
 pub mod names;
 pub mod pod_security;

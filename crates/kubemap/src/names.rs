@@ -1,9 +1,9 @@
 //! The local names of the objects that Roost runs for a manifest. Stored objects have these names, so they must not change.
 
-use api::project::PREFIX_LEN;
+use api::Result;
+use api::project::{LocalName, PREFIX_LEN};
 use api::resource::manifest::{PROJECT_NAME_MAX, fitting_name};
 use api::spec::{JobSpec, Schedule};
-use api::{Name, Result};
 use kubeobject::Kind;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -15,7 +15,7 @@ pub const HASH_LABEL: &str = "pod-template-hash";
 pub const VERSION_SHIFT: u32 = 22;
 
 /// Returns the name of a workload's job. Workloads of different kinds can have the same name, so all but Deployments get a suffix.
-pub fn job(kind: Kind, name: &str) -> Result<Name> {
+pub fn job(kind: Kind, name: &str) -> Result<LocalName> {
     let suffix = match kind {
         Kind::Pod => "--pod",
         Kind::ReplicationController => "--rc",
@@ -33,7 +33,7 @@ pub fn job(kind: Kind, name: &str) -> Result<Name> {
 }
 
 /// Returns the name of the config, secret, volume, virtual service or policy for a Kubernetes object.
-pub fn object(name: &str) -> Result<Name> {
+pub fn object(name: &str) -> Result<LocalName> {
     fitting_name(name, PROJECT_NAME_MAX)
 }
 

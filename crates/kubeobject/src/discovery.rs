@@ -111,6 +111,7 @@ fn subresources(resource: &Resource) -> Vec<Value> {
     if resource.kind == Kind::Pod {
         entries.extend([
             entry("attach", "PodAttachOptions", &["create", "get"]),
+            entry("ephemeralcontainers", "Pod", &["get", "patch", "update"]),
             in_group("policy", entry("eviction", "Eviction", &["create"])),
             entry("exec", "PodExecOptions", &["create", "get"]),
             entry("log", "Pod", &["get"]),

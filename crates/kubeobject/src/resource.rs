@@ -60,7 +60,7 @@ kinds! {
     Pod "v1" "pods" true Stored ["po"];
     ReplicationController "v1" "replicationcontrollers" true Stored ["rc"];
     Service "v1" "services" true Stored ["svc"];
-    Endpoints "v1" "endpoints" true Derived ["ep"];
+    Endpoints "v1" "endpoints" true Stored ["ep"];
     ConfigMap "v1" "configmaps" true Stored ["cm"];
     Secret "v1" "secrets" true Stored [];
     PersistentVolumeClaim "v1" "persistentvolumeclaims" true Stored ["pvc"];
@@ -80,7 +80,7 @@ kinds! {
     Ingress "networking.k8s.io/v1" "ingresses" true Stored ["ing"];
     IngressClass "networking.k8s.io/v1" "ingressclasses" false Stored [];
     NetworkPolicy "networking.k8s.io/v1" "networkpolicies" true Stored ["netpol"];
-    EndpointSlice "discovery.k8s.io/v1" "endpointslices" true Derived [];
+    EndpointSlice "discovery.k8s.io/v1" "endpointslices" true Stored [];
     PodDisruptionBudget "policy/v1" "poddisruptionbudgets" true Stored ["pdb"];
     Role "rbac.authorization.k8s.io/v1" "roles" true Stored [];
     RoleBinding "rbac.authorization.k8s.io/v1" "rolebindings" true Stored [];

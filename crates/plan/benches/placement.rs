@@ -91,6 +91,7 @@ fn server(index: usize) -> ServerSpec {
         draining: index % 97 == 96,
         cordoned: false,
         labels,
+        taints: Vec::new(),
         key_fingerprint: String::new(),
         worker: false,
         facts: ServerFacts {
@@ -154,6 +155,7 @@ fn cluster(servers: usize) -> ClusterState {
         network: Default::default(),
         created: NOW,
         key_age: None,
+        open_projects: false,
         rebalancing: Default::default(),
         bgp: None,
     }));

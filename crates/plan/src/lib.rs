@@ -35,6 +35,7 @@ pub use explain::job_kinds::why;
 pub use explain::path_check::{PathCheck, path_checks};
 pub use explain::service_chain::{ChainBuilder, ProbeResults};
 pub use explain::why::remedy;
+pub use network::address::may_be_of_others;
 pub use network::dns_names::{address, name_table};
 pub use network::ipv6::ipv6_addresses;
 pub use network::job_vip::{virtual_address, virtual_addresses};
@@ -64,7 +65,7 @@ pub use resource::{
         instances::{renames, with_renames},
     },
 };
-pub use schedule::labels::server_labels;
+pub use schedule::labels::{is_allowed as allows_server, server_labels};
 pub use schedule::platform::{check_platform, runs_image};
 pub use storage::image_copies::{IMAGE_COPIES, ImageCopy, holders_for, is_replicated, next_copy};
 pub use workload::PortScope;

@@ -29,10 +29,11 @@ pub fn verb(method: &str, target: Option<&Target>) -> Verb {
     let Some(target) = target else { return if method == "GET" { Verb::Identify } else { Verb::Administer } };
     match (method, target.resource.kind, target.subresource.as_deref()) {
         ("POST", _, None) if target.resource.origin == Origin::Review => Verb::Identify,
-        ("GET", kind, None | Some("status" | "scale")) => read_verb(kind),
+        ("GET", kind, None | Some("status" | "scale" | "ephemeralcontainers")) => read_verb(kind),
         _ if target.namespace.is_none() => Verb::Administer,
         ("GET", Kind::Pod, Some("log")) => Verb::Logs,
         ("GET" | "POST", Kind::Pod, Some("exec" | "attach" | "portforward")) => Verb::Exec,
+        ("PUT" | "PATCH", Kind::Pod, Some("ephemeralcontainers")) => Verb::Deploy,
         ("POST", Kind::Pod, Some("eviction")) => Verb::Operate,
         ("DELETE", Kind::Pod, None) if target.name.is_some() => Verb::Operate,
         ("PUT" | "PATCH", kind, Some("scale")) if kind.is_scalable() => Verb::Operate,
@@ -104,7 +105,7 @@ impl Request<'_> {
 
 fn is_stored_pod(state: &ClusterState, project: ProjectId, target: &Target) -> bool {
     let name = Manifest::record_name(Kind::Pod.as_str(), target.name.as_deref().unwrap_or_default());
-    let name = name.and_then(|name| project.qualify_name(&name));
+    let name = name.and_then(|name| name.stored(project));
     target.resource.kind == Kind::Pod && name.is_ok_and(|name| state.records.get(api::resource::Kind::Manifest, &name).is_some())
 }
 

@@ -64,11 +64,16 @@ impl Protected {
         loop {
             let count = open.len();
             open.retain(|&(name, template)| {
-                let Err(error) = found.check_workload(name).and_then(|()| found.check_mounts(template)) else { return true };
+                let claimed = || state.jobs.get(name).into_iter().flat_map(|job| job.claimed.volumes());
+                let own = found.check_workload(name).and_then(|()| found.check_mounts(template));
+                let Err(error) = own.and_then(|()| claimed().try_for_each(|volume| found.check_volume(volume))) else {
+                    return true;
+                };
                 found.images.extend(template.images().map(|used| (used.name.clone(), error.clone())));
                 // A job's token without a user cannot choose its volumes and files.
                 if actor.chooses_settings() {
                     found.add_inputs(name, template, &error);
+                    found.volumes.extend(claimed().map(|volume| (volume.to_owned(), error.clone())));
                     // An upgrade commits a job's base container again.
                     if let Some(base) = committed_image::base_of(state, template).filter(|_| state.jobs.contains_key(name)) {
                         let refusal = error.clone().detail(format!("{name} is made of {base}"));
@@ -116,6 +121,7 @@ impl Protected {
     pub fn check_mounts(&self, template: &PodTemplate) -> Result<()> {
         let copies = template.containers.iter().flat_map(|container| &container.copied_volumes);
         copies.filter_map(|copy| copy.from.split('/').next()).try_for_each(|source| refuse(self.workloads.get(source)))?;
+        template.runs_beside.iter().try_for_each(|host| self.check_workload(&host.workload))?;
         let mounts = template.containers.iter().flat_map(|container| &container.mounts);
         mounts.filter(|mount| !mount.read_only).try_for_each(|mount| self.check_volume(&mount.source))
     }

@@ -130,6 +130,8 @@ const CLUSTER_ROUTES: &[Row] = &[
     ("GET|POST", "/v1/join/binary|renew", Verb::Administer),
     ("POST", "/v1/keyring/rotate|passphrase|recover", Verb::Administer),
     ("PUT", "/v1/rebalance/settings", Verb::Administer),
+    ("GET", "/v1/cluster/isolation", Verb::Inspect),
+    ("PUT", "/v1/cluster/isolation", Verb::Administer),
     ("PATCH", "/v1/registry", Verb::Administer),
     ("GET|PUT|DELETE", "/v1/sso", Verb::Administer),
     ("PATCH", "/v1/console", Verb::Administer),

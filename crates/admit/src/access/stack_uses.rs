@@ -59,7 +59,15 @@ fn image(image: &ImageRef) -> Vec<Use> {
 pub(super) fn of(state: &ClusterState, subject: &ObjectRef) -> Vec<Use> {
     let name = subject.name.as_str();
     let found = match subject.kind {
-        ObjectKind::Job => state.jobs.get(name).map(|job| of_pod(state, name, &job.template, &job.offers)),
+        ObjectKind::Job => state.jobs.get(name).map(|job| {
+            let labels = job
+                .relabelled
+                .iter()
+                .flat_map(|one| &one.labels)
+                .filter_map(|(key, value)| Some(Use::Label(key.clone(), value.clone()?)));
+            let claimed = job.claimed.volumes().map(|name| volume(state, name));
+            of_pod(state, name, &job.template, &job.offers).into_iter().chain(claimed).chain(labels).collect()
+        }),
         ObjectKind::Container => state.containers.get(name).map(|spec| of_pod(state, name, &spec.template, &spec.offers)),
         ObjectKind::Volume => state.volumes.get(name).map(|own| {
             let source = own.storage.source.iter().map(|source| Use::Other(format!("share or pool {source}")));
@@ -92,6 +100,7 @@ fn of_pod(state: &ClusterState, name: &str, pod: &PodTemplate, offers: &Offers) 
     all.extend(networks.map(|name| object(Kind::Network, name)));
     let aliases = pod.attachments.iter().flat_map(|one| &one.aliases).chain(&pod.naming.aliases).chain(offers.services.keys());
     all.extend(aliases.map(Name::as_str).chain([name]).map(|name| Use::Name(name.to_owned())));
+    all.extend(pod.runs_beside.iter().map(|host| workload(state, host.workload.as_str())));
     all.extend(pod.labels.iter().map(|(key, value)| Use::Label(key.clone(), value.clone())));
     all.extend(pod.stack.iter().map(|scope| object(ObjectKind::Stack, scope.name.as_str())));
     all.extend(pod.instance_name.iter().map(|rule| Use::Other(format!("instance names {}", serde_json::json!(rule)))));

@@ -117,7 +117,11 @@ impl<'a> Unplaced<'a> {
 /// Returns the web servers that a request can mean: the one that it names, or else all that the project sees.
 fn meant<'a>(state: &'a ClusterState, project: ProjectId, named: Option<&Name>) -> Result<Vec<(&'a Name, &'a Webserver)>> {
     let Some(named) = named else { return Ok(webservers(state, project).collect()) };
-    let stored = resolve(state, ProjectScope::One(project), project.qualify_name(named)?);
+    let stored = resolve(
+        state,
+        ProjectScope::One(project),
+        api::project::LocalName::parse("web server", named.as_str())?.stored(project)?,
+    );
     let found = webservers(state, project).find(|(name, _)| **name == stored);
     Ok(vec![found.ok_or_else(|| no_resource(state, Kind::Webserver, &stored))?])
 }

@@ -3,12 +3,13 @@
 use api::{
     ClusterState, Error, Name, Result,
     object::{ObjectKind, ObjectRef},
-    plan::{Owner, Wanted},
+    plan::Placement,
     project::ProjectId,
     resource::Kind,
+    spec::JobSpec,
     volume::anonymous::Slot,
 };
-use plan::storage::volume::mounting;
+use plan::storage::volume::{mounting, slots};
 
 /// Returns the manifest that an object names as its owner, and whether that still exists.
 fn recorded_owner<'a>(state: &'a ClusterState, object: &ObjectRef) -> Option<(&'a ObjectRef, bool)> {
@@ -34,32 +35,35 @@ pub fn is_released(state: &ClusterState, volume: &str) -> bool {
     recorded_owner(state, &ObjectRef::new(ObjectKind::Volume, volume)).is_some_and(|(_, exists)| !exists)
 }
 
-/// Whether `user` is a job of a manifest that names a volume, but has ended or has been scaled below the instances that mount it.
+/// Whether `user` is a job of a manifest that names a volume, but starts no instance with it: it has ended, has been scaled below
+/// the slot that mounts it, or has lost its claim.
 pub fn is_idle_user(state: &ClusterState, user: &Name, volume: &str) -> bool {
     let Some(job) = state.jobs.get(user) else { return false };
-    let first_slot = Slot::from_volume_name(volume).map_or(1, |slot| slot.number);
-    owner_of(state, &ObjectRef::new(ObjectKind::Job, user)).is_some()
-        && ((!job.placement.global && job.count < first_slot)
-            || plan::task_status(state, job).is_some_and(|status| status.ended.is_some()))
+    let first_slot = slots::slot_of(job, &job.template, volume).unwrap_or(1);
+    job.claimed.unavailable.contains(volume)
+        || owner_of(state, &ObjectRef::new(ObjectKind::Job, user)).is_some()
+            && ((!job.placement.global && job.count < first_slot) || has_ended(state, job))
 }
 
-/// Whether a workload has or wants an instance that mounts a volume.
+fn has_ended(state: &ClusterState, job: &JobSpec) -> bool {
+    plan::task_status(state, job).is_some_and(|status| status.ended.is_some())
+}
+
+/// Whether a workload wants an instance that mounts a volume.
 pub fn is_needed(state: &ClusterState, volume: &str) -> bool {
     mounting(state, volume).any(|(user, _)| !is_idle_user(state, user.name(), volume))
 }
 
-/// Whether an instance that is no longer wanted may still have a volume mounted.
-pub fn is_unmounting(state: &ClusterState, volume: &str) -> bool {
-    if let Some(slot) = Slot::from_volume_name(volume) {
-        return state.job_plans.get(slot.job).is_some_and(|plan| plan.placements.iter().any(|one| one.slot == slot.number));
-    }
-    let is_scaled_away = |user: Owner<'_>| {
-        let is_empty = state.jobs.get(user.name()).is_some_and(|job| job.count == 0);
-        state.placements_of(user).iter().any(|one| is_empty || one.wanted != Wanted::Run)
+/// Whether an instance may have a volume mounted. That includes one that is stopping or has ended, for which its agent keeps the
+/// volume.
+pub fn is_mounted(state: &ClusterState, volume: &str) -> bool {
+    // The template of a deleted job is unknown, so each of its instances on a server with the volume counts.
+    let (servers, slot) = (plan::storage::locality::holders(state, volume), Slot::from_volume_name(volume));
+    let may_mount = |job: &Name, one: &Placement| match slot.filter(|slot| slot.job == job.as_str()) {
+        Some(slot) => slot.number == one.slot,
+        None => servers.contains(&one.server) || (servers.is_empty() && slot.is_none()),
     };
-    // The template of a deleted job is unknown, so each of its instances on the volume's server counts.
-    let holder = state.volumes.get(volume).and_then(|record| record.holder.as_ref());
     let mut deleted = ProjectId::of(volume).entries(&state.job_plans).filter(|(name, _)| !state.jobs.contains_key(*name));
-    deleted.any(|(_, plan)| plan.placements.iter().any(|one| holder.is_none_or(|holder| *holder == one.server)))
-        || mounting(state, volume).any(|(user, _)| is_scaled_away(user))
+    deleted.any(|(job, plan)| plan.placements.iter().any(|one| may_mount(job, one)))
+        || slots::instances(state, volume).next().is_some()
 }

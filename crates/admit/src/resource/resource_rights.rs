@@ -41,6 +41,13 @@ pub fn check(state: &ClusterState, actor: &Actor, name: &Name, spec: &Spec) -> R
         (Spec::Endpoint(_), _) if name.project().is_default() => {
             require(actor, Verb::Root, "an endpoint mounts a socket of its server")
         }
+        (Spec::Vservice(own), _) => {
+            let known = if let Some(Spec::Vservice(before)) = before { before.endpoints.as_slice() } else { &[] };
+            let mut new = own.endpoints.iter().filter(|one| !known.contains(one)).map(|one| one.address);
+            new.find(|address| plan::may_be_of_others(state, name.project(), *address)).map_or(Ok(()), |address| {
+                require(actor, Verb::Root, &format!("{address} is an address of a server, or one that any project can get"))
+            })
+        }
         (Spec::Lb(lb), _) if lb.engine == Engine::L4 => require(actor, Verb::Root, "l4 forwards in the kernel of the servers"),
         (Spec::Network(network), Some(Spec::Network(before))) => check_subnets(actor, network, before),
         (Spec::Network(network), _) => check_subnets(actor, network, &Network::default()),

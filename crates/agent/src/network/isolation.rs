@@ -65,6 +65,11 @@ pub fn filter(assignment: &Assignment, pods: LocalPods) -> Option<Arc<ProjectFil
         for rule in own.inbound.iter().filter(|rule| known.contains(&rule.from)) {
             grants.insert(Grant { from: Grantee::Project(rule.from), to, port: rule.port.map(|port| (rule.protocol, port)) });
         }
+        grants.extend(own.inbound.contains(&model::project::InboundRule::ANY).then_some(Grant {
+            from: Grantee::Any,
+            to,
+            port: None,
+        }));
         grants.extend(own.proxies.iter().map(|proxy| Grant { from: Grantee::Proxy(*proxy), to, port: None }));
     }
     Some(Arc::new(ProjectFilter { members, pods, grants }))

@@ -170,6 +170,7 @@ impl Action {
             previous_start: pod.status.as_ref().and_then(|status| status.started).or(pod.record.previous_start),
             last_crash: pod.record.last_crash.clone().filter(|_| !asked),
             independent_containers: told.template.independent_containers,
+            restart_pause: told.template.restart_pause,
             containers: pod.record.containers.clone(),
         };
         // The projected files and the pod's record come from the same assignment, so the record names the file versions that are
@@ -213,7 +214,8 @@ impl Action {
         Ok(match self {
             Self::Pull(digests, source) => ActionResult::Pulled(pull(ctx, &digests, source.as_ref())?),
             Self::Link(link) => ActionResult::Linked(network.ensure_pod(&link)?, link.address, link.further),
-            Self::Run(run, runtime, record, delivery) => {
+            Self::Run(mut run, runtime, record, delivery) => {
+                super::beside::share_processes(ctx, &mut run)?;
                 ctx.ledger.write_record(id, &record).map_err(|error| DriverError::retryable(error.to_string()))?;
                 let asked = volumes::creatable_bind_mounts(ctx.lock().desired(id).ok_or_else(not_assigned)?.template);
                 delivery.write(&ctx.secrets)?;
@@ -331,6 +333,7 @@ pub fn pod_run(
     let is_first_run = state.pods.get(&id).is_none_or(|pod| pod.record.starts == 0);
     let machine = nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned();
     let given = ctx.projected_dir.join(id.to_string());
+    let netns = told.template.runs_beside.as_ref().map_or(Ok(netns), |host| super::beside::network(state, host))?;
     let place = PodContext {
         id,
         pod: told.pod,

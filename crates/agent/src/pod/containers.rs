@@ -13,8 +13,15 @@ use model::{
     collections::CollectMap as _,
     report::{ContainerExit, ContainerReport, Crash, describe_exit_code},
 };
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
+
+const OWN_PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// Returns the pause before a restart that follows so many earlier ones, if the pod's template sets it.
+pub fn own_pause(record: &PodRecord, earlier: u32) -> Option<Duration> {
+    Some(record.restart_pause?.duration().saturating_mul(2u32.saturating_pow(earlier)).min(OWN_PAUSE_MAX))
+}
 
 /// The back-off of each independent container in the current run of a pod.
 #[derive(Default)]
@@ -47,7 +54,7 @@ impl Restarts {
             }
             let exits = known.map_or(0, |known| known.exits).saturating_add(restarts.into());
             if restarts {
-                let message = self.schedule(name, &exit, now);
+                let message = self.schedule(name, &exit, own_pause(record, exits - 1), now);
                 if exit.exit_code != 0 {
                     record.last_crash = Some(Crash { at: exit.ended, exit_code: exit.exit_code, message: Some(message) });
                 }
@@ -57,13 +64,13 @@ impl Restarts {
     }
 
     /// Sets the time of a container's restart, and returns the description of its exit.
-    fn schedule(&mut self, name: &Name, exit: &ContainerExit, now: Instant) -> String {
+    fn schedule(&mut self, name: &Name, exit: &ContainerExit, pause: Option<Duration>, now: Instant) -> String {
         let own = self.of(name);
         let probe = own.stopped_for.take();
         if probe.is_none() && exit.ended.since(exit.started).duration() >= STABLE_RUN_TIME {
             own.backoff.reset();
         }
-        own.at = Some(now + own.backoff.next_delay());
+        own.at = Some(now + pause.unwrap_or_else(|| own.backoff.next_delay()));
         let cause = probe.or_else(|| exit.oom_killed.then(|| "it was killed for lack of memory".to_owned()));
         let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
         own.problem.insert(format!("container {name} ended with {}{cause}", describe_exit_code(exit.exit_code))).clone()

@@ -37,6 +37,7 @@ pub fn configure(run: &mut PodRun, told: Desired<'_>) -> Result<(), DriverError>
             stop_grace: Some(told.grace()),
             restart: told.template.independent_containers.then(|| own_policy(told, template)),
             termination_log: template.termination_log.clone(),
+            pid_namespace: None,
         };
         if let Some(group) = template.group {
             container.user = format!("{}:{group}", container.user.split(':').next().unwrap_or_default());

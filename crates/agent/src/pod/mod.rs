@@ -2,6 +2,7 @@
 //! transitions and queries, no side effects.
 
 pub mod action;
+mod beside;
 pub mod boot_order;
 pub mod containers;
 pub mod desired;
@@ -306,7 +307,8 @@ impl Pod {
             self.restart.reset();
         }
         self.failures = if steady || self.passed { 0 } else { self.failures.saturating_add(1) };
-        self.restart_at = Some(now + self.restart.next_delay());
+        let pause = containers::own_pause(&self.record, self.record.restarts());
+        self.restart_at = Some(now + pause.unwrap_or_else(|| self.restart.next_delay()));
         self.message = self.restart_reason.take();
         if let Some(status) = self.status.as_ref().filter(|_| !self.record.revived)
             && let Some(exit_code) = status.exit_code.filter(|code| *code != 0)

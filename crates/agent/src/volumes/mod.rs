@@ -36,7 +36,7 @@ use model::{
         quantity::Timestamp,
     },
     spec::{ContainerTemplate, Mount, PodTemplate},
-    volume::{Role, anonymous::Slot},
+    volume::{Role, anonymous::Slot, shared_storage::Source},
 };
 use nix::{
     errno::Errno,
@@ -187,6 +187,7 @@ fn prepare_scratch_and_group(ctx: &AgentContext, run: &PodRun) -> Result<(), Dri
     let Some(gid) = template.volume_group else { return Ok(()) };
     let writable = run.containers.iter().flat_map(|container| &container.mounts).filter(|mount| !mount.read_only);
     let volumes = writable.map(|mount| &mount.source).filter(|source| source.parent() == Some(ctx.volumes.as_path()));
+    let volumes = volumes.filter(|source| !keeps_its_group(ctx, source));
     for path in volumes.chain(&scratch) {
         // A share may forbid the change and still be writable.
         if let Err(error) = group::grant(path, gid) {
@@ -194,6 +195,13 @@ fn prepare_scratch_and_group(ctx: &AgentContext, run: &PodRun) -> Result<(), Dri
         }
     }
     Ok(())
+}
+
+/// Whether a volume is an external directory whose owners must stay as they are.
+fn keeps_its_group(ctx: &AgentContext, path: &Path) -> bool {
+    let (state, name) = (ctx.lock(), path.file_name().unwrap_or_default().to_string_lossy());
+    let mut sources = state.assignment.iter().flat_map(|assignment| assignment.shared.values());
+    sources.any(|one| one.volumes.contains(&*name) && matches!(&one.source, Source::External(own) if !own.grants_group))
 }
 
 /// Returns the mounts that a container has in addition to its template's `mounts`: the volumes of its slot, copies of other

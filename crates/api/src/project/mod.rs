@@ -5,7 +5,7 @@ mod view;
 
 pub use model::project::*;
 pub use names::{NameAction, ObjectNames, visit_keys};
-pub use view::{AllowedProject, ProjectRequest, ProjectUsage, ProjectView};
+pub use view::{AllowedProject, Isolation, ProjectRequest, ProjectUsage, ProjectView};
 
 use crate::{Bytes, Cpu, Name, OrdMap, Timestamp};
 use schemars::JsonSchema;
@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// The path of the list of projects.
 pub const PATH: &str = "/v1/projects";
+/// The route of the cluster's [`Isolation`].
+pub const ISOLATION_PATH: &str = "/v1/cluster/isolation";
 
 /// What a build or the growth of a volume holds of its project's quota until it ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -77,3 +77,22 @@ pub struct ProjectRequest {
     /// Refuse the request unless the project's metadata has this generation. A project without metadata has 0.
     pub generation: Option<u64>,
 }
+
+/// The cluster's setting for the network between projects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "ProjectIsolation")]
+pub struct Isolation {
+    /// Whether a project's containers can connect only to the projects that admit them.
+    pub enabled: bool,
+}
+
+impl fmt::Display for Isolation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.enabled {
+            "isolation is on: containers reach only the projects that admit theirs"
+        } else {
+            "isolation is off: containers reach all projects"
+        })
+    }
+}

@@ -65,6 +65,28 @@ pub struct Autoscaler {
     /// If set, `cpu` and `memory` are percentages of these amounts instead of the instance's limits, and may exceed 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub basis: Option<LoadBasis>,
+    /// If set, limits how fast instances are removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub down_pace: Option<DownPace>,
+}
+
+/// The most instances that are removed in one period: the larger of a number and a share.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct DownPace {
+    /// The number.
+    pub instances: u32,
+    /// The share of the job's instances in percent, which is rounded up.
+    pub percent: u32,
+    /// The length of the period.
+    pub period: Span,
+}
+
+impl DownPace {
+    /// Returns the lowest count that one step may lead to.
+    pub fn floor(self, count: u32) -> u32 {
+        count.saturating_sub(self.instances.max(count.saturating_mul(self.percent.min(100)).div_ceil(100)))
+    }
 }
 
 /// The use of one instance that counts as 100%.
@@ -105,6 +127,7 @@ impl Autoscaler {
             down_after: DEFAULT_DOWN_AFTER,
             zero_after: None,
             basis: None,
+            down_pace: None,
         }
     }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Record, Resource, Secret, Spec};
-use crate::{Name, Result, Timestamp, reader::content, spec::PodTemplate};
+use crate::{Name, Result, Timestamp, project::LocalName, reader::content, spec::PodTemplate};
 
 /// A Kubernetes object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -90,7 +90,7 @@ impl Manifest {
 
     /// Returns the local name of the record for a Kubernetes object, such as `deployment-web`. It always starts with the kind in
     /// lower case and a hyphen.
-    pub fn record_name(kind: &str, name: &str) -> Result<Name> {
+    pub fn record_name(kind: &str, name: &str) -> Result<LocalName> {
         fitting_name(&format!("{}-{name}", kind.to_ascii_lowercase()), PROJECT_NAME_MAX)
     }
 

@@ -21,12 +21,13 @@ pub const JOB_LABEL: &str = "roost/job";
 pub const NODE_PORTS: RangeInclusive<u16> = 30_000..=32_767;
 /// The maximum number of ports of one service, each of which is a firewall chain on every server.
 const MAX_PORTS: usize = 256;
+const MAX_ENDPOINTS: usize = 1000;
 
 /// A virtual service: a DNS name and a virtual address for the instances of any jobs and containers of its project.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Vservice {
-    /// Selects instances by the labels of their template. A service without a selector has no instances.
+    /// Selects instances by the labels of their template. A service without a selector has only its `endpoints`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<LabelSelector>,
     /// The virtual address. If a request omits it, the service keeps its address or gets the next free one.
@@ -50,6 +51,45 @@ pub struct Vservice {
     /// Whether instances that are not ready get connections and DNS records too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unready: bool,
+    /// The backends of a service without a selector.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<ListedEndpoint>,
+    /// Whether the virtual address leads only to the instances on the client's server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local_in_cluster: bool,
+    /// Whether a server's ports lead only to its own instances, which then see the client's address.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local_on_servers: bool,
+}
+
+/// A backend of a virtual service that is given by its address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListedEndpoint {
+    /// The address.
+    pub address: Ipv4Addr,
+    /// The backend's name below that of a headless service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hostname: Option<String>,
+    /// The backend's ports. Each belongs to the port of the service with the same name.
+    #[serde(default)]
+    pub ports: Vec<NamedPort>,
+}
+
+impl ListedEndpoint {
+    /// Returns the number to which a port of the service leads.
+    pub fn target(&self, port: &VservicePort) -> Option<u16> {
+        NamedPort::find(&self.ports, &port.name, port.protocol)
+    }
+
+    /// Whether the address is one of a single other machine.
+    pub const fn is_routable(address: Ipv4Addr) -> bool {
+        !(address.is_loopback()
+            || address.is_link_local()
+            || address.is_multicast()
+            || address.is_broadcast()
+            || address.octets()[0] == 0)
+    }
 }
 
 /// Where a virtual service can be reached. Each value includes those before it.
@@ -188,6 +228,16 @@ impl Resource for Vservice {
             (repeats(ports.map(|one| &one.name).filter(|name| !name.is_empty())), "two ports have the same name"),
             (!is_exposed && node_ports.clone().next().is_some(), "only an exposed vservice has node ports"),
             (node_ports.clone().any(|(port, _)| !NODE_PORTS.contains(&port)), "node ports are numbers from 30000 to 32767"),
+            (!self.endpoints.is_empty() && self.selector.is_some(), "a vservice has either a selector or endpoints"),
+            (self.endpoints.len() > MAX_ENDPOINTS, "a vservice has at most 1000 endpoints"),
+            (
+                !self.endpoints.iter().all(|one| ListedEndpoint::is_routable(one.address)),
+                "an endpoint cannot have a loopback, link-local or multicast address",
+            ),
+            (
+                self.endpoints.iter().flat_map(|one| &one.ports).any(|one| one.port == 0),
+                "an endpoint's ports are numbers from 1 to 65535",
+            ),
             (repeats(node_ports), "a node port is listed twice"),
         ];
         rules.into_iter().filter(|(is_broken, _)| *is_broken).map(|(_, message)| message.to_owned()).collect()

@@ -139,6 +139,7 @@ impl Settings {
             down_after: self.down_after.unwrap_or(rule.down_after),
             zero_after: self.zero_after.map_or(rule.zero_after, |flag| flag.0),
             basis: rule.basis,
+            down_pace: rule.down_pace,
         }
     }
 

@@ -60,7 +60,7 @@ fn layout(view: &RecordView) -> String {
             format!("{}, {} replicas on {} parts", pool.kind.driver().as_str(), pool.replicas, pool.parts.len())
         }
         Some(Source::Share(share)) => format!("nfs, {}:{}", share.server, share.path),
-        None => String::new(),
+        Some(Source::External(_)) | None => String::new(),
     }
 }
 

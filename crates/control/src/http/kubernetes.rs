@@ -22,7 +22,7 @@ use kubeobject::{
     path::{Target, is_kubernetes},
 };
 use tower::ServiceExt as _;
-use wire::server::{ApiError, Json};
+use wire::server::{ApiError, Json, Opaque};
 
 /// The maximum number of bytes read from the body of a refusal.
 const REFUSAL_MAX_BYTES: usize = 64 << 10;
@@ -78,7 +78,8 @@ pub async fn serve(State(adapter): State<Adapter>, mut request: Request, next: N
             return ApiError(error).into_response();
         }
     }
-    let mut response = adapter.router.oneshot(request).await.into_response();
+    // The documents of that API are rendered with local names.
+    let mut response = Opaque(adapter.router.oneshot(request).await).into_response();
     response.extensions_mut().insert(FromAdapter);
     response
 }

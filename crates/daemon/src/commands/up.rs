@@ -156,6 +156,7 @@ fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterS
         network: request.network,
         created: now,
         key_age: None,
+        open_projects: false,
         rebalancing: Default::default(),
         bgp: None,
     };
@@ -168,6 +169,7 @@ fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterS
         draining: false,
         cordoned: false,
         labels: Default::default(),
+        taints: Vec::new(),
         key_fingerprint: String::new(),
         worker: false,
         facts: machine::facts(),

@@ -83,6 +83,7 @@ impl Server {
             draining: false,
             cordoned: false,
             labels: Default::default(),
+            taints: Vec::new(),
             key_fingerprint: String::new(),
             worker: false,
             facts: crate::machine::facts(),

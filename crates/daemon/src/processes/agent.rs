@@ -149,7 +149,7 @@ fn facts(network: &net::KernelNetwork) -> ServerFacts {
     let key = network.keys().public(WIREGUARD_INTERFACE);
     let wireguard = key.inspect_err(|error| tracing::warn!(%error, "this server cannot provide encrypted networks")).ok();
     let mut facts = ServerFacts { wireguard, ..machine::facts() };
-    facts.features.push(api::spec::EXTENDED_PODS.to_owned());
+    facts.features.extend([api::spec::EXTENDED_PODS, api::volume::external::EXTERNAL_VOLUMES].map(str::to_owned));
     facts.features.push(api::spec::ImageMount::FEATURE.to_owned());
     if network.can_isolate_projects() {
         facts.features.extend([api::network::isolation::FEATURE, api::network::policies::FEATURE].map(str::to_owned));

@@ -391,6 +391,10 @@ impl FakeInspect {
 }
 
 impl Meter for FakeInspect {
+    fn oom_kills(&self, id: InstanceId) -> Result<u64> {
+        self.faults.enter("starved", id).map(|()| 0)
+    }
+
     fn reading(&self, id: InstanceId, _: &Name) -> Result<Reading> {
         self.faults.enter("reading", id)?;
         Ok(Reading { working_set: 4096, threads: 1, ..Reading::default() })
@@ -410,10 +414,6 @@ impl Inspect for FakeInspect {
     fn usage(&self, id: InstanceId) -> Result<PodUsage> {
         self.faults.enter("used", id)?;
         Ok(lock(&self.loads).get(&id).map_or(IDLE, |load| load.usage_at(base::env::timer().into_std())))
-    }
-
-    fn oom_kills(&self, id: InstanceId) -> Result<u64> {
-        self.faults.enter("starved", id).map(|()| 0)
     }
 
     fn log_directory(&self, id: InstanceId) -> PathBuf {

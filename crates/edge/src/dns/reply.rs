@@ -17,6 +17,8 @@ pub mod kind {
     pub const SOA: u16 = 6;
     /// The record type for the name of an address, used in reverse lookups.
     pub const PTR: u16 = 12;
+    /// Text.
+    pub const TXT: u16 = 16;
     /// The record type for an IPv6 address.
     pub const AAAA: u16 = 28;
     /// The record type for the host and port of a service.

@@ -36,7 +36,12 @@ pub async fn serve(call: Call, request: Request) -> Result<Response> {
 
 fn find_instance(call: &Call, caller: &Principal) -> Result<Instance> {
     let name = call.target.name.as_deref().unwrap_or_default();
-    let pod = call.namespaces().view(&call.actor, Kind::Pod).find_pod(name).ok_or_else(|| Failure::not_found(Kind::Pod, name))?;
+    let find = |name: &str| call.namespaces().view(&call.actor, Kind::Pod).find_pod(name);
+    let pod = find(name).ok_or_else(|| Failure::not_found(Kind::Pod, name))?;
+    let other = call.parameter("container").filter(|wanted| pod.containers.iter().all(|own| own.as_str() != *wanted));
+    let ephemeral =
+        other.zip(pod.placement.as_ref()).and_then(|(container, at)| find(&kubemap::ephemeral::pod_name(at.id, container)));
+    let pod = ephemeral.unwrap_or(pod);
     let placement = pod.placement.ok_or_else(|| Failure::bad_request(format!("pod {name} does not have a host assigned")))?;
     call.services.instances().instance(&pod.workload, placement.id, caller.to_string()).map_err(failure)
 }

@@ -1,7 +1,7 @@
 //! Compiles a HorizontalPodAutoscaler to the autoscaling rule of its target's job.
 
 use api::resource::Autoscaler;
-use api::resource::autoscaler::LoadBasis;
+use api::resource::autoscaler::{DownPace, LoadBasis};
 use api::{Bytes, Cpu, Span};
 use kubeobject::{Failure, Kind, quantity};
 use serde_json::{Value, json};
@@ -19,7 +19,8 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
         input.refuse("spec.scaleTargetRef.kind", "use Deployment, StatefulSet, ReplicaSet or ReplicationController")
     })?;
     let target = spec["scaleTargetRef"]["name"].as_str().unwrap_or_default();
-    let job = names::job(kind, target).map_err(|error| input.refuse("spec.scaleTargetRef.name", error.message))?;
+    let job =
+        names::job(kind, target).map_err(|error| input.refuse("spec.scaleTargetRef.name", error.message))?.into_unqualified();
     let mut rule = Autoscaler::new(number(&spec["minReplicas"]).unwrap_or(1), number(&spec["maxReplicas"]).unwrap_or(1));
     let mut basis = LoadBasis::default();
     let metrics = spec["metrics"].as_array().map(Vec::as_slice).unwrap_or_default();
@@ -45,22 +46,36 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
     if let Some(seconds) = number(&spec["behavior"]["scaleDown"]["stabilizationWindowSeconds"]) {
         rule.down_after = Span::seconds(seconds.max(1).into());
     }
+    rule.down_pace = down_pace(&spec["behavior"]["scaleDown"]);
     compiled.warnings.extend(ignored_behaviour(&spec["behavior"]));
     compiled.needs.push((kind, target.to_owned()));
     compiled.resources.push((job, rule.into()));
     Ok(())
 }
 
+/// Returns a pace that removes pods no faster than the rules of `scaleDown`.
+fn down_pace(rules: &Value) -> Option<DownPace> {
+    let policies = rules["policies"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let values =
+        |unit: &'static str| policies.iter().filter(move |one| one["type"] == unit).filter_map(|one| number(&one["value"]));
+    let period = Span::seconds(policies.iter().filter_map(|one| one["periodSeconds"].as_u64()).max().unwrap_or(0));
+    let (instances, percent) = match (rules["selectPolicy"].as_str(), values("Pods").min(), values("Percent").min()) {
+        (Some("Disabled"), ..) => (0, 0),
+        (_, None, None) => return None,
+        (Some("Min"), Some(_), Some(_)) => (1, 0),
+        (Some("Min"), instances, percent) => (instances.unwrap_or(0), percent.unwrap_or(0)),
+        _ => (values("Pods").max().unwrap_or(0), values("Percent").max().unwrap_or(0)),
+    };
+    (percent < 100).then_some(DownPace { instances, percent, period })
+}
+
 /// Returns warnings for the parts of `behavior` that have no effect and differ from Kubernetes' defaults.
 fn ignored_behaviour(behaviour: &Value) -> Vec<String> {
     let step = |unit: &str, value: u32| json!({"type": unit, "value": value, "periodSeconds": 15});
-    let mut warnings = Vec::new();
-    for (direction, usual) in
-        [("scaleUp", vec![step("Pods", 4), step("Percent", 100)]), ("scaleDown", vec![step("Percent", 100)])]
-    {
-        if behaviour[direction]["policies"].as_array().is_some_and(|given| *given != usual) {
-            warnings.push(format!("spec.behavior.{direction}.policies: has no effect. Roost's own steps apply."));
-        }
+    let (mut warnings, up) = (Vec::new(), &behaviour["scaleUp"]);
+    let is_usual = up["policies"].as_array().is_none_or(|given| *given == [step("Pods", 4), step("Percent", 100)]);
+    if !is_usual || up["selectPolicy"].as_str().is_some_and(|policy| policy != "Max") {
+        warnings.push("spec.behavior.scaleUp.policies: has no effect. Roost's own steps apply.".to_owned());
     }
     if number(&behaviour["scaleUp"]["stabilizationWindowSeconds"]) > Some(0) {
         warnings.push("spec.behavior.scaleUp.stabilizationWindowSeconds: has no effect.".to_owned());

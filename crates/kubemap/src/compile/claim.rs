@@ -17,3 +17,27 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
     compiled.volume = Some(NewVolume { name: name.to_string(), storage, ..NewVolume::default() });
     Ok(())
 }
+
+/// Warns of a PersistentVolume that no claim can be bound to.
+pub(super) fn check_volume(input: &Input<'_>, compiled: &mut Compiled) {
+    let spec = &input.document["spec"];
+    if ["hostPath", "local", "nfs"].iter().all(|source| spec[source].is_null()) && spec["csi"]["driver"] != "roost" {
+        compiled
+            .warnings
+            .push("spec: Roost mounts only hostPath, local and nfs, so a claim for this volume stays pending.".to_owned());
+    }
+}
+
+/// Refuses a StorageClass that asks for encrypted volumes, as those of several drivers can.
+pub(super) fn check_class(input: &Input<'_>) -> Result<(), Failure> {
+    let parameters = super::read::text_map(&input.document["parameters"]);
+    let asks = |key: &str, value: &str| {
+        let key = key.to_ascii_lowercase();
+        (key.contains("encrypt") || key.contains("kms")) && !matches!(value, "" | "false")
+    };
+    match parameters.iter().find(|(key, value)| asks(key, value)) {
+        Some((key, _)) => Err(input
+            .refuse(format!("parameters.{key}"), "Roost does not encrypt volumes: encrypt the servers' disks, and remove this")),
+        None => Ok(()),
+    }
+}

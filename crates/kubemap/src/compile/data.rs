@@ -22,7 +22,7 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), 
         entries.extend(text_map(&input.document["data"]).into_iter().map(|(key, value)| (key, value.into_bytes())));
         Spec::Config(Config { text: bundle::encode(&entries).into() })
     };
-    let name = names::object(input.name).map_err(|error| input.refuse("metadata.name", error.to_string()))?;
+    let name = names::object(input.name).map_err(|error| input.refuse("metadata.name", error.to_string()))?.into_unqualified();
     compiled.resources.push((name, spec));
     Ok(())
 }

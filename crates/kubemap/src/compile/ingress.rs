@@ -109,7 +109,7 @@ impl Route<'_> {
     /// Returns the backend if a web server accepts the route. Its checks allow no character that is special to Nginx.
     fn checked(&self, document: &Value, project: ProjectId) -> Result<Backend, String> {
         let service = self.backend.get("service").ok_or("only a Service can be a backend")?;
-        let name = names::object(text(&service["name"])).and_then(|name| project.qualify_name(&name));
+        let name = names::object(text(&service["name"])).and_then(|name| name.stored(project));
         let port = service["port"]["name"].as_str().map_or_else(|| service["port"]["number"].to_string(), str::to_owned);
         let scheme = annotation(document, "backend-protocol").unwrap_or("http").parse::<Scheme>();
         let backend = Backend {
@@ -213,7 +213,7 @@ fn merge(state: &ClusterState, project: ProjectId, manifests: &[&Manifest]) -> S
         let input = Input { kind: kubeobject::Kind::Ingress, name: manifest.name(), namespace: "", document };
         let refusal = super::restrictions::check(&input).err();
         if refusal.is_some() {
-            let Ok(closed) = names::object(CLOSED).and_then(|name| project.qualify_name(&name)) else { continue };
+            let Ok(closed) = names::object(CLOSED).and_then(|name| name.stored(project)) else { continue };
             backend.place = BackendTarget::Vservice(closed, "80".to_owned());
         }
         let wanted = sites.by_host.entry(route.host.to_owned()).or_default();

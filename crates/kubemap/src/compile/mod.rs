@@ -4,11 +4,12 @@ mod autoscaler;
 mod claim;
 mod cron;
 mod data;
+pub mod endpoints;
 pub mod ingress;
 pub mod output;
-mod pod;
+pub(crate) mod pod;
 mod policy;
-mod read;
+pub(crate) mod read;
 mod restrictions;
 mod service;
 #[cfg(test)]
@@ -18,6 +19,7 @@ mod workload;
 use kubeobject::{Failure, Kind};
 
 pub use self::output::{Compiled, CompiledJob, Input};
+pub use self::pod::placement::tolerations;
 pub use self::read::selector;
 
 /// The number of warnings for one object. Each becomes a header of the response.
@@ -32,6 +34,9 @@ pub fn compile(input: &Input<'_>) -> Result<Compiled, Failure> {
     match input.kind {
         Kind::ConfigMap | Kind::Secret => data::compile(input, &mut compiled)?,
         Kind::Service => service::compile(input, &mut compiled)?,
+        Kind::Endpoints | Kind::EndpointSlice => drop(endpoints::read(input)?),
+        Kind::StorageClass => claim::check_class(input)?,
+        Kind::PersistentVolume => claim::check_volume(input, &mut compiled),
         Kind::Ingress => ingress::compile(input, &mut compiled)?,
         Kind::NetworkPolicy => policy::compile(input, &mut compiled)?,
         Kind::HorizontalPodAutoscaler => autoscaler::compile(input, &mut compiled)?,

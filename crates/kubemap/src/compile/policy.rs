@@ -29,7 +29,7 @@ pub(super) fn compile(input: &Input, out: &mut Compiled) -> Result<(), Failure> 
         out.warnings
             .push("namespaceSelector does not lift the isolation of projects, which must also allow the connections".to_owned());
     }
-    let name = names::object(input.name).map_err(|error| input.refuse("metadata.name", error.to_string()))?;
+    let name = names::object(input.name).map_err(|error| input.refuse("metadata.name", error.to_string()))?.into_unqualified();
     out.resources.push((name, policy.into()));
     Ok(())
 }

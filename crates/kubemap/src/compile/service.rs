@@ -14,17 +14,14 @@ use crate::names;
 pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), Failure> {
     let spec = &input.document["spec"];
     // A shortened name would not be the one that clients resolve.
-    let name = names::object(input.name).ok().filter(|name| name.as_str() == input.name);
+    let name =
+        names::object(input.name).ok().filter(|name| name.as_str() == input.name).map(api::project::LocalName::into_unqualified);
     let limit = api::resource::manifest::PROJECT_NAME_MAX;
     let name = name.ok_or_else(|| input.refuse("metadata.name", format!("a Service's name has at most {limit} characters")))?;
     let vservice = match spec["externalName"].as_str().filter(|_| spec["type"] == "ExternalName") {
         Some(host) => Vservice { alias: Some(host.to_owned()), ..Vservice::default() },
         None => with_instances(input, spec)?,
     };
-    if vservice.alias.is_none() && vservice.selector.is_none() {
-        let why = "the Service has no backends, because Endpoints cannot be written. For another host, use the type ExternalName";
-        compiled.warnings.push(format!("spec.selector: is empty, so {why}."));
-    }
     if vservice.expose == Exposure::Servers {
         warn_about_load_balancer(input, compiled);
     }
@@ -65,6 +62,9 @@ fn with_instances(input: &Input<'_>, spec: &Value) -> Result<Vservice, Failure> 
         },
         spread: if spec["sessionAffinity"] == "ClientIP" { Spread::Source } else { Spread::Turns },
         unready: spec["publishNotReadyAddresses"] == true,
+        endpoints: Vec::new(),
+        local_in_cluster: spec["internalTrafficPolicy"] == "Local",
+        local_on_servers: spec["externalTrafficPolicy"] == "Local",
     })
 }
 
@@ -99,7 +99,7 @@ mod tests {
             let input = Input { kind: kubeobject::Kind::Service, name: "web", namespace: "default", document: &document };
             crate::compile::compile(&input).ok().map(|compiled| compiled.warnings.len())
         };
-        assert_eq!(warnings(json!({"networking.gke.io/load-balancer-type": "External"})), Some(3));
+        assert_eq!(warnings(json!({"networking.gke.io/load-balancer-type": "External"})), Some(2));
         assert_eq!(warnings(json!({"networking.gke.io/load-balancer-type": "Internal"})), None);
         assert_eq!(warnings(json!({"service.beta.kubernetes.io/load-balancer-source-ranges": "10.0.0.0/8"})), None);
     }

@@ -83,7 +83,7 @@ fn each_kind_gets_its_rules() {
     let cron = |schedule: &str| job(Kind::CronJob, json!({"schedule": schedule, "jobTemplate": {"spec": spec}}));
     assert!(cron("0 0 31 2 *").stopped);
     for one in [cron("0 3 ? * *"), job(Kind::Job, spec.clone())] {
-        assert_eq!((one.count, one.stopped, one.template.containers[0].restart), (Some(2), false, Restart::No));
+        assert_eq!((one.count, one.stopped, one.template.containers[0].restart), (Some(2), false, Restart::OnFailure));
         assert_eq!(one.task.unwrap().total_retries, Some(6));
     }
 }

@@ -22,12 +22,15 @@ const BACKOFF_LIMIT: u32 = 6;
 /// How long a pod without a readiness probe must run before it is available, so that a crash at its start completes no rollout.
 const STABLE_TIME: Span = Span::seconds(2);
 
+/// The pause before a Job's first retry, in a new pod or in place.
+const RETRY_PAUSE: Span = Span::seconds(10);
 /// The annotation with which a workload asks for a failed rollout to be rolled back.
 const AUTO_ROLLBACK: &str = "roost/auto-rollback";
 
 pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<(), Failure> {
     let spec = &input.document["spec"];
-    let name = names::job(input.kind, input.name).map_err(|error| input.refuse("metadata.name", error.to_string()))?;
+    let name =
+        names::job(input.kind, input.name).map_err(|error| input.refuse("metadata.name", error.to_string()))?.into_unqualified();
     let mut definition = pod::compile(input, compiled)?;
     definition.template.healthy_deadline = seconds(&spec["progressDeadlineSeconds"]).unwrap_or(PROGRESS_DEADLINE);
     definition.update = update_rules(input.kind, spec);
@@ -113,8 +116,9 @@ fn set_task(spec: &Value, definition: &mut JobDefinition) {
         deadline: seconds(&spec["activeDeadlineSeconds"]).map(|deadline| deadline.max(Span(1))),
         parallelism: Some(parallelism.max(1)),
         keep_instances: true,
-        retry_pause: Some(Span::seconds(10)),
+        retry_pause: Some(RETRY_PAUSE),
     });
+    definition.template.restart_pause = definition.template.restart_in_place.then_some(RETRY_PAUSE);
     if spec["completionMode"] == "Indexed" {
         let index = Variable::Fact { name: "JOB_COMPLETION_INDEX".to_owned(), fact: InstanceFact::Ordinal };
         for container in &mut definition.template.containers {

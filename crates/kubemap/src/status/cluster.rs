@@ -36,6 +36,7 @@ pub(super) fn nodes<'a>(snapshot: Snapshot<'a>) -> Vec<Item<'a>> {
         let fingerprint = fingerprint(&(
             metadata.map(|own| (own.uid, &own.annotations)),
             (liveness, server.joined, server.is_schedulable(), server.address, server.subnet, server.manager, &server.labels),
+            &server.taints,
             (facts.cpu, facts.memory, &facts.arch, &facts.kernel, &facts.os, &facts.version),
         ));
         Item { name: server.name.to_string(), fingerprint, render: Box::new(move || node(snapshot, server)) }
@@ -67,7 +68,8 @@ fn node(snapshot: Snapshot<'_>, server: &ServerSpec) -> Value {
         "addresses": [{"type": "InternalIP", "address": server.address}, {"type": "Hostname", "address": server.name}],
     });
     let annotations = snapshot.metadata(&object).map(|own| &own.annotations).filter(|all| !all.is_empty());
-    let spec = json!({"podCIDR": server.subnet, "podCIDRs": [server.subnet], "unschedulable": (!server.is_schedulable()).then_some(true)});
+    let taints = Some(&server.taints).filter(|all| !all.is_empty());
+    let spec = json!({"podCIDR": server.subnet, "podCIDRs": [server.subnet], "unschedulable": (!server.is_schedulable()).then_some(true), "taints": taints});
     let document = json!({"metadata": {"labels": labels, "annotations": annotations}, "spec": spec, "status": status});
     without_nulls(identity.object("", document))
 }

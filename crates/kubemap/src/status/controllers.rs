@@ -104,6 +104,16 @@ fn is_overdue(workload: &Workload<'_>, pods: &[Pod<'_>]) -> bool {
     is_running && (has_failed || updated.peek().is_some() && updated.all(is_late))
 }
 
+/// Whether the rollout of the current template has been complete. Kubernetes keeps that verdict when pods fail or are added later.
+fn was_complete(workload: &Workload<'_>) -> bool {
+    let Some((job, plan)) = workload.job.zip(workload.plan()) else { return false };
+    let is_done = match plan.rollout.as_ref().filter(|rollout| rollout.started >= job.created) {
+        Some(rollout) => rollout.state == RolloutState::Done && rollout.to == job.revision,
+        None => job.revision == 1 && plan.first_available.is_some_and(|at| at >= job.created),
+    };
+    is_done && workload.hash_at(job.revision) == workload.hash
+}
+
 fn deployment(workload: &Workload<'_>, pods: &[Pod<'_>]) -> Value {
     let (counts, desired, since) = (Counts::of(pods), workload.desired(), workload.changed());
     let entry = |name: &str, holds: Option<bool>, reason: &str, message: &str| {
@@ -118,7 +128,7 @@ fn deployment(workload: &Workload<'_>, pods: &[Pod<'_>]) -> Value {
         false => entry("Available", Some(false), "MinimumReplicasUnavailable", "Deployment does not have minimum availability."),
     };
     let about = |predicate: &str| format!("ReplicaSet {:?} {predicate}.", workload.revision(&workload.hash).name);
-    let is_complete = [counts.all, counts.updated, counts.available] == [desired; 3];
+    let is_complete = counts.all == counts.updated && ([counts.all, counts.available] == [desired; 2] || was_complete(workload));
     let (holds, reason, message) = match failure(workload) {
         _ if workload.spec()["paused"] == true => (None, "DeploymentPaused", "Deployment is paused".to_owned()),
         Some(message) => (Some(false), DEADLINE_EXCEEDED, message),

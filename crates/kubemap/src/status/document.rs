@@ -8,7 +8,7 @@ use kubeobject::Kind;
 use serde_json::{Value, json};
 
 /// The name of the built-in StorageClass and IngressClass.
-pub(super) const CLASS: &str = "roost";
+pub(crate) const CLASS: &str = "roost";
 
 /// An object that is rendered on demand.
 pub struct Item<'a> {
@@ -20,7 +20,7 @@ pub struct Item<'a> {
 }
 
 impl Item<'_> {
-    pub(super) fn of(document: Value) -> Self {
+    pub(crate) fn of(document: Value) -> Self {
         let name = text(&document["metadata"]["name"]).to_owned();
         Self { name, fingerprint: fingerprint(&document), render: Box::new(move || without_nulls(document.clone())) }
     }
@@ -28,7 +28,7 @@ impl Item<'_> {
 
 /// What identifies an object within its namespace.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Identity {
+pub(crate) struct Identity {
     pub kind: Kind,
     pub name: String,
     pub uid: Uid,
@@ -63,14 +63,14 @@ impl Identity {
     }
 }
 
-pub(super) fn fingerprint(value: &impl Hash) -> u64 {
+pub(crate) fn fingerprint(value: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
 }
 
 /// Sets a field, and creates the objects that lead to it.
-pub(super) fn set(document: &mut Value, path: &[&str], value: impl Into<Value>) {
+pub(crate) fn set(document: &mut Value, path: &[&str], value: impl Into<Value>) {
     let mut place = document;
     for key in path {
         if !place.is_object() {
@@ -82,7 +82,7 @@ pub(super) fn set(document: &mut Value, path: &[&str], value: impl Into<Value>) 
 }
 
 /// Removes the fields that are null, at every depth.
-pub(super) fn without_nulls(value: Value) -> Value {
+pub(crate) fn without_nulls(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
             fields.into_iter().filter(|(_, field)| !field.is_null()).map(|(key, field)| (key, without_nulls(field))).collect()
@@ -92,16 +92,16 @@ pub(super) fn without_nulls(value: Value) -> Value {
     }
 }
 
-pub(super) fn text(value: &Value) -> &str {
+pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-pub(super) fn entries(value: &Value) -> &[Value] {
+pub(crate) fn entries(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 /// Returns a count unless it is 0, which Kubernetes omits in optional fields.
-pub(super) fn positive(count: usize) -> Option<usize> {
+pub(crate) fn positive(count: usize) -> Option<usize> {
     (count > 0).then_some(count)
 }
 
@@ -111,13 +111,13 @@ pub fn time(at: Timestamp) -> String {
 }
 
 /// Returns a condition, whose status is `Unknown` for `None`.
-pub(super) fn condition(name: &str, holds: Option<bool>, since: Timestamp) -> Value {
+pub(crate) fn condition(name: &str, holds: Option<bool>, since: Timestamp) -> Value {
     let status = holds.map_or("Unknown", |holds| if holds { "True" } else { "False" });
     json!({"type": name, "status": status, "lastTransitionTime": time(since)})
 }
 
 /// Adds a reason and a message to a condition.
-pub(super) fn explained(mut condition: Value, reason: &str, message: &str) -> Value {
+pub(crate) fn explained(mut condition: Value, reason: &str, message: &str) -> Value {
     set(&mut condition, &["reason"], reason);
     set(&mut condition, &["message"], message);
     condition

@@ -13,7 +13,7 @@ use crate::names;
 pub fn with_load(snapshot: Snapshot<'_>, mut document: Value, measure: impl Fn(&Name) -> Option<AutoscalerStatus>) -> Value {
     let target = &document["spec"]["scaleTargetRef"];
     let local = Kind::of(target).and_then(|kind| names::job(kind, text(&target["name"])).ok());
-    let Some(name) = local.and_then(|name| snapshot.project.qualify_name(&name).ok()) else { return document };
+    let Some(name) = local.and_then(|name| name.stored(snapshot.project).ok()) else { return document };
     let Some((job, status)) = snapshot.state.jobs.get(&name).zip(measure(&name)) else { return document };
     // Clients match these entries with those of the spec by position, so a metric without a value gets an empty one.
     let mut load = status.load;

@@ -8,7 +8,7 @@ use serde_json::json;
 
 /// On a workload: how often each slot's pod was deleted before it had a server.
 const POD_DELETIONS: &str = "roost/pod-deletions";
-/// On the manifest of a claim: a [`RetainedClaim`].
+/// On the manifest of a claim or a PersistentVolume: a [`FormerIdentity`].
 const RETAINED_CLAIM: &str = "roost/retained-claim";
 
 pub(super) fn pod_deletions(metadata: &ObjectMeta) -> BTreeMap<u32, u64> {
@@ -23,14 +23,14 @@ pub fn count_pod_deletion(metadata: &mut ObjectMeta, slot: u32) {
     metadata.annotations.insert(POD_DELETIONS.to_owned(), json!(counts).to_string());
 }
 
-/// The identity of a claim that was stored when its StatefulSet was deleted. Its data stays in the volume of the slot.
+/// The identity of a claim or a PersistentVolume that was derived before it was stored.
 #[derive(Clone, Copy, Debug)]
-pub struct RetainedClaim {
-    pub(super) uid: Uid,
-    pub(super) created: Timestamp,
+pub struct FormerIdentity {
+    pub uid: Uid,
+    pub created: Timestamp,
 }
 
-impl RetainedClaim {
+impl FormerIdentity {
     /// Returns `None` for any other manifest.
     pub fn of(state: &ClusterState, manifest: &ObjectRef) -> Option<Self> {
         let text = state.metadata.get(&manifest.path())?.annotations.get(RETAINED_CLAIM)?;
@@ -38,7 +38,7 @@ impl RetainedClaim {
         Some(Self { uid, created })
     }
 
-    /// Records this in the metadata of the claim's manifest.
+    /// Records this in the metadata of the manifest.
     pub fn mark(self, metadata: &mut ObjectMeta) {
         metadata.annotations.insert(RETAINED_CLAIM.to_owned(), json!([self.uid, self.created]).to_string());
     }

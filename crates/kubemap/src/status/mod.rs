@@ -5,7 +5,7 @@ mod batch;
 mod budgets;
 mod cluster;
 mod controllers;
-mod document;
+pub(crate) mod document;
 mod load;
 mod marks;
 mod native;
@@ -15,7 +15,7 @@ mod pod_status;
 mod pods;
 mod quota;
 mod revisions;
-mod snapshot;
+pub(crate) mod snapshot;
 mod storage;
 mod stored;
 mod terminating;
@@ -25,15 +25,15 @@ mod workload;
 
 use api::collections::Order as _;
 use kubeobject::Kind;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 pub use budgets::eviction_obstacle;
 pub use document::{Item, time};
 pub use load::with_load;
-pub use marks::{RetainedClaim, count_pod_deletion};
+pub use marks::{FormerIdentity, count_pod_deletion};
 pub use pods::{PodRef, find_pod, pod_name};
 pub use snapshot::Snapshot;
-pub use storage::claims_to_retain;
+pub use storage::{claim_to_store, volume_to_store};
 pub use stored::current;
 pub use terminating::Terminating;
 
@@ -44,17 +44,23 @@ use workload::Workload;
 /// hides a derived one with the same name.
 pub fn list(snapshot: Snapshot<'_>, kind: Kind) -> Vec<Item<'_>> {
     let mut items: Vec<_> = match kind {
-        Kind::Pod => pods::all(snapshot).into_iter().map(pod_object::item).collect(),
+        Kind::Pod => pod_object::items(pods::all(snapshot)),
         Kind::Namespace => cluster::namespaces(snapshot),
+        // The Endpoints of a Service with a selector are derived, even if others were stored before it had one.
+        Kind::Endpoints => network::endpoints(snapshot, kind).into_iter().chain(stored_items(snapshot, kind)).collect(),
         _ if kind.pod_template().is_some() => {
             Workload::all(snapshot).into_iter().filter(|workload| workload.kind == kind).map(workload_item).collect()
         }
-        _ => snapshot.manifests(kind).map(|one| stored::item(snapshot, one, status(snapshot, one))).collect(),
+        _ => stored_items(snapshot, kind).collect(),
     };
     items.extend(derived(snapshot, kind));
     items.order_by(|a, b| a.name.cmp(&b.name));
     items.dedup_by(|a, b| a.name == b.name);
     items
+}
+
+fn stored_items(snapshot: Snapshot<'_>, kind: Kind) -> impl Iterator<Item = Item<'_>> {
+    snapshot.manifests(kind).map(move |one| stored::item(snapshot, one, status(snapshot, one)))
 }
 
 fn workload_item(workload: Workload<'_>) -> Item<'_> {
@@ -75,9 +81,8 @@ fn status(snapshot: Snapshot<'_>, stored: Stored<'_>) -> Value {
         Kind::Service => network::service(snapshot, stored),
         Kind::Ingress => network::ingress(snapshot, stored),
         Kind::HorizontalPodAutoscaler => controllers::autoscaler(snapshot, stored),
-        Kind::PersistentVolumeClaim if stored.manifest.waiting.is_some() => json!({"phase": "Pending"}),
-        Kind::PersistentVolumeClaim => storage::bound(stored.spec()),
-        Kind::PersistentVolume => json!({"phase": "Available"}),
+        Kind::PersistentVolumeClaim => storage::claim_status(snapshot, stored),
+        Kind::PersistentVolume => storage::volume_status(snapshot, stored),
         Kind::PodDisruptionBudget => budgets::status(snapshot, stored),
         _ => Value::Null,
     }
@@ -90,7 +95,7 @@ fn derived(snapshot: Snapshot<'_>, kind: Kind) -> Vec<Item<'_>> {
         Kind::ResourceQuota | Kind::LimitRange => quota::item(snapshot, kind).into_iter().collect(),
         Kind::ServiceAccount => vec![cluster::default_account(snapshot)],
         Kind::StorageClass | Kind::IngressClass => vec![cluster::default_class(snapshot, kind)],
-        Kind::Endpoints | Kind::EndpointSlice => network::endpoints(snapshot, kind),
+        Kind::EndpointSlice => network::endpoints(snapshot, kind),
         Kind::PersistentVolumeClaim => storage::template_claims(snapshot).into_iter().map(Item::of).collect(),
         Kind::PersistentVolume => storage::volumes(snapshot),
         _ => Vec::new(),

@@ -34,16 +34,23 @@ struct Member<'a> {
 type Subsets<'a> = BTreeMap<Vec<Option<u16>>, Vec<Member<'a>>>;
 
 pub(super) fn service(snapshot: Snapshot<'_>, stored: Stored<'_>) -> Value {
-    let Some((_, vservice)) = snapshot.vservice(stored).filter(|(_, own)| own.expose == Exposure::Servers) else {
+    let Some((name, vservice)) = snapshot.vservice(stored).filter(|(_, own)| own.expose == Exposure::Servers) else {
         return json!({"loadBalancer": {}});
     };
     if let Some(port) = vservice.ports.iter().find(|port| !port.published) {
-        let message = format!("port {} is not available on the servers: use its node port", port.port);
+        let message =
+            format!("port {} is {}: use its node port", port.port, vservices::port_obstacle(snapshot.state, name, port));
+        let message = snapshot.message(&message);
         let error = condition("LoadBalancerPortsError", Some(true), stored.record.changed);
         return json!({"loadBalancer": {}, "conditions": [explained(error, "PortUnavailable", &message)]});
     }
     let state = snapshot.state;
     let servers = state.servers.values().filter(|one| one.accepts_inbound() && state.liveness(&one.name) != Liveness::Lost);
+    let is_local = vservice.local_on_servers && vservice.selector.is_some();
+    let own = if is_local { vservices::endpoints(state, name, vservice) } else { Vec::new() };
+    // Without a ready pod the list stays complete, because clients wait for an address.
+    let serving = Vec::from_iter(own.iter().filter(|one| one.ready).map(|one| &one.placement.server));
+    let servers = servers.filter(|server| serving.is_empty() || serving.contains(&&server.name));
     load_balancer(servers.map(|server| server.address))
 }
 

@@ -2,18 +2,53 @@
 
 use std::collections::BTreeMap;
 
-use api::Timestamp;
 use api::resource::vservice::{INSTANCE_LABEL, JOB_LABEL};
+use api::spec::InstanceLabels;
+use api::{InstanceId, Timestamp, collections::Order as _};
 use kubeobject::Kind;
 use serde_json::Value;
 
-use super::document::{Identity, Item, entries, fingerprint, set, text, time};
+use super::document::{Identity, Item, entries, fingerprint, set, text, time, without_nulls};
 use super::native::{self, JOB_NAME_LABEL};
 use super::pod_status::Observed;
 use super::pods::Pod;
 use super::revisions::REVISION_LABEL;
 use super::storage;
-use crate::names::HASH_LABEL;
+use crate::{ephemeral, names::HASH_LABEL};
+
+/// Returns the pods that clients see. One that runs beside another appears as an ephemeral container of that one.
+pub(super) fn items(pods: Vec<Pod<'_>>) -> Vec<Item<'_>> {
+    let (mut guests, mut visible) = (BTreeMap::<InstanceId, Vec<Item<'_>>>::new(), Vec::new());
+    for pod in pods {
+        match pod.workload.stored.filter(|one| one.kind == Kind::Pod).and_then(|one| ephemeral::host(&one.manifest.document)) {
+            Some(host) => guests.entry(host.instance).or_default().push(item(pod)),
+            None => visible.push(pod),
+        }
+    }
+    let mut own_guests = |pod: &Pod<'_>| guests.remove(&pod.placement?.id);
+    let all = visible.into_iter().map(|pod| match own_guests(&pod) {
+        Some(guests) => with_guests(item(pod), guests),
+        None => item(pod),
+    });
+    all.collect()
+}
+
+fn with_guests<'a>(host: Item<'a>, guests: Vec<Item<'a>>) -> Item<'a> {
+    let fingerprint = fingerprint(&(host.fingerprint, Vec::from_iter(guests.iter().map(|guest| guest.fingerprint))));
+    let render = move || {
+        let (mut document, mut guests) = ((host.render)(), Vec::from_iter(guests.iter().map(|guest| (guest.render)())));
+        guests.order_by_key(|guest| text(&guest["metadata"]["creationTimestamp"]).to_owned());
+        set(&mut document, &["spec", "ephemeralContainers"], Vec::from_iter(guests.iter().map(ephemeral::container)));
+        let statuses = guests.iter().flat_map(|guest| entries(&guest["status"]["containerStatuses"])).cloned();
+        set(&mut document, &["status", "ephemeralContainerStatuses"], Vec::from_iter(statuses));
+        document
+    };
+    Item { name: host.name, fingerprint, render: Box::new(render) }
+}
+
+fn changes<'a>(pod: &Pod<'a>) -> Option<&'a InstanceLabels> {
+    pod.workload.job?.labels_of(pod.placement?.id)
+}
 
 pub(super) fn item(pod: Pod<'_>) -> Item<'_> {
     let (workload, observed) = (&pod.workload, Observed::of(&pod));
@@ -22,8 +57,10 @@ pub(super) fn item(pod: Pod<'_>) -> Item<'_> {
         Some(_) => u64::from(workload.declared_template(&pod.hash).is_some()),
         None => workload.generation(),
     };
+    let changed = changes(&pod).map(|own| (&own.labels, &own.annotations));
     let server = pod.placement.map(|placement| &placement.server);
-    let fingerprint = fingerprint(&(pod.uid(), &workload.identity, &pod.hash, version, server, deletion(&pod), &observed));
+    let fingerprint =
+        fingerprint(&(pod.uid(), &workload.identity, &pod.hash, version, server, deletion(&pod), &observed, changed));
     Item { name: pod.name.clone(), fingerprint, render: Box::new(move || render(&pod, &observed)) }
 }
 
@@ -32,6 +69,12 @@ pub(super) fn labels(pod: &Pod<'_>) -> BTreeMap<String, String> {
     let mut labels = pod.template().map(|template| template.labels.clone()).unwrap_or_default();
     labels.extend(pod.workload.job.map(|job| (JOB_LABEL.to_owned(), job.name.local().to_owned())));
     labels.extend((pod.workload.kind == Kind::StatefulSet).then(|| (INSTANCE_LABEL.to_owned(), pod.name.clone())));
+    for (key, value) in changes(pod).into_iter().flat_map(|own| &own.labels) {
+        match value {
+            Some(value) => labels.insert(key.clone(), value.clone()),
+            None => labels.remove(key),
+        };
+    }
     labels
 }
 
@@ -57,6 +100,12 @@ fn render(pod: &Pod<'_>, observed: &Observed<'_>) -> Value {
     if workload.kind != Kind::Pod {
         identity = Identity { kind: Kind::Pod, name: pod.name.clone(), uid: pod.uid(), created: observed.since };
         add_controller(pod, &mut document);
+        for (field, changed) in
+            changes(pod).into_iter().flat_map(|own| [("labels", &own.labels), ("annotations", &own.annotations)])
+        {
+            changed.iter().for_each(|(key, value)| set(&mut document, &["metadata", field, key], value.clone()));
+            document["metadata"] = without_nulls(document["metadata"].take());
+        }
     }
     if let Some(placement) = pod.placement {
         set(&mut document, &["spec", "nodeName"], placement.server.as_str());

@@ -8,7 +8,7 @@ use kubeobject::Kind;
 use serde_json::Value;
 
 use super::document::{Identity, fingerprint};
-use super::marks::RetainedClaim;
+use super::marks::FormerIdentity;
 use crate::names;
 
 /// The cluster state as one namespace sees it at one time.
@@ -22,7 +22,7 @@ pub struct Snapshot<'a> {
 
 /// A stored manifest.
 #[derive(Clone, Copy)]
-pub(super) struct Stored<'a> {
+pub(crate) struct Stored<'a> {
     pub kind: Kind,
     pub record: &'a Record,
     pub manifest: &'a Manifest,
@@ -32,6 +32,10 @@ impl<'a> Stored<'a> {
     pub fn of(record: &'a Record) -> Option<Self> {
         let Spec::Manifest(manifest) = &record.spec else { return None };
         Some(Self { kind: Kind::parse(manifest.kind())?, record, manifest })
+    }
+
+    pub fn object(self) -> ObjectRef {
+        ObjectRef::new(resource::Kind::Manifest, &self.record.name)
     }
 
     pub fn spec(self) -> &'a Value {
@@ -56,47 +60,61 @@ impl<'a> Stored<'a> {
         if self.kind == Kind::Namespace {
             return snapshot.namespace_identity(self.manifest.name());
         }
-        let (object, created) = (ObjectRef::new(resource::Kind::Manifest, &self.record.name), self.record.created);
-        let retained = if self.kind == Kind::PersistentVolumeClaim { RetainedClaim::of(snapshot.state, &object) } else { None };
-        let (uid, created) = retained.map_or_else(|| (snapshot.uid(&object, created), created), |one| (one.uid, one.created));
+        let (object, created) = (self.object(), self.record.created);
+        let may_be_derived = matches!(self.kind, Kind::PersistentVolumeClaim | Kind::PersistentVolume);
+        let former = may_be_derived.then(|| FormerIdentity::of(snapshot.state, &object)).flatten();
+        let (uid, created) = former.map_or_else(|| (snapshot.uid(&object, created), created), |one| (one.uid, one.created));
         Identity { kind: self.kind, name: self.manifest.name().to_owned(), uid, created }
     }
 }
 
 impl<'a> Snapshot<'a> {
+    /// Returns the view of another namespace, if that exists.
+    pub(crate) fn in_namespace(self, name: &str) -> Option<Self> {
+        let project = self.state.projects.id_of(name)?;
+        Some(Self { project, namespace: self.state.projects.name_of(project)?, ..self })
+    }
+
     fn project_of(self, kind: Kind) -> ProjectId {
         if kind.preferred().is_namespaced { self.project } else { ProjectId::DEFAULT }
     }
 
-    pub(super) fn manifests(self, kind: Kind) -> impl Iterator<Item = Stored<'a>> {
+    pub(crate) fn manifests(self, kind: Kind) -> impl Iterator<Item = Stored<'a>> {
         let prefix = format!("{}-", kind.as_str().to_ascii_lowercase());
         let records = self.state.records.in_scope(resource::Kind::Manifest, ProjectScope::One(self.project_of(kind)));
         records.filter(move |record| record.name.local().starts_with(&prefix)).filter_map(|record| Stored::of(record))
     }
 
-    pub(super) fn manifest(self, kind: Kind, name: &str) -> Option<Stored<'a>> {
-        let name = self.project_of(kind).qualify_name(&Manifest::record_name(kind.as_str(), name).ok()?).ok()?;
+    pub(crate) fn all_manifests(self) -> impl Iterator<Item = Stored<'a>> {
+        self.state
+            .records
+            .in_scope(resource::Kind::Manifest, ProjectScope::One(self.project))
+            .filter_map(|record| Stored::of(record))
+    }
+
+    pub(crate) fn manifest(self, kind: Kind, name: &str) -> Option<Stored<'a>> {
+        let name = Manifest::record_name(kind.as_str(), name).ok()?.stored(self.project_of(kind)).ok()?;
         Stored::of(self.state.records.get(resource::Kind::Manifest, &name)?)
     }
 
     /// Returns the virtual service of a Service, with its stored name.
-    pub(super) fn vservice(self, service: Stored<'_>) -> Option<(&'a Name, &'a Vservice)> {
-        let name = self.project.qualify_name(&names::object(service.manifest.name()).ok()?).ok()?;
+    pub(crate) fn vservice(self, service: Stored<'_>) -> Option<(&'a Name, &'a Vservice)> {
+        let name = names::object(service.manifest.name()).ok()?.stored(self.project).ok()?;
         let record = self.state.records.get(resource::Kind::Vservice, &name)?;
         Some((&record.name, Vservice::of(record)?))
     }
 
-    pub(super) fn metadata(self, object: &ObjectRef) -> Option<&'a ObjectMeta> {
+    pub(crate) fn metadata(self, object: &ObjectRef) -> Option<&'a ObjectMeta> {
         self.state.metadata.get(&object.path()).map(AsRef::as_ref)
     }
 
     /// Returns an object's UID, which is derived if it has no stored metadata.
-    pub(super) fn uid(self, object: &ObjectRef, created: Timestamp) -> Uid {
+    pub(crate) fn uid(self, object: &ObjectRef, created: Timestamp) -> Uid {
         self.metadata(object).map_or_else(|| Uid::random([0; 16]).derive(&object.path(), created.0), |metadata| metadata.uid)
     }
 
     /// Returns a namespace's identity, which stays the same when its manifest or the default project is stored later.
-    pub(super) fn namespace_identity(self, name: &str) -> Identity {
+    pub(crate) fn namespace_identity(self, name: &str) -> Identity {
         let projects = &self.state.projects;
         let project = projects.id_of(name).filter(|id| !id.is_default()).and_then(|id| projects.get(id));
         let founded = self.state.cluster.as_ref().map(|cluster| cluster.created).unwrap_or_default();

@@ -1,7 +1,6 @@
 //! The documents of stored manifests, with the values that the cluster has assigned.
 
 use api::resource::Record;
-use kubeobject::Kind;
 use serde_json::Value;
 
 use super::document::{Item, fingerprint, set, without_nulls};
@@ -22,12 +21,11 @@ pub fn current(snapshot: Snapshot<'_>, record: &Record) -> Value {
 
 pub(super) fn item<'a>(snapshot: Snapshot<'a>, stored: Stored<'a>, status: Value) -> Item<'a> {
     let identity = stored.identity(snapshot);
-    let fingerprint = fingerprint(&(&identity, stored.version(), replicas(snapshot, stored), &status));
+    let overlay = storage::Overlay::of(snapshot, stored);
+    let fingerprint = fingerprint(&(&identity, stored.version(), replicas(snapshot, stored), &status, &overlay));
     let render = move || {
         let mut document = current(snapshot, stored.record);
-        if stored.kind == Kind::PersistentVolumeClaim && stored.manifest.waiting.is_none() {
-            storage::bind(&mut document);
-        }
+        overlay.apply(&mut document);
         if !status.is_null() {
             set(&mut document, &["status"], without_nulls(status.clone()));
         }

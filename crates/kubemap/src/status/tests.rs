@@ -58,7 +58,7 @@ impl Fixture {
         let document = Arc::new(json!({"kind": kind.as_str(), "metadata": metadata, "spec": {}}));
         let mut fixture = Self {
             manifest: Manifest { document, confidential: None, revisions: Vec::new(), waiting: None, by_administrator: false },
-            job: JobSpec::new(names::job(kind, "web").unwrap(), template("old"), START),
+            job: JobSpec::new(names::job(kind, "web").unwrap().into_unqualified(), template("old"), START),
             plan: JobPlan { placements: vec![placement(1, 1)], ..JobPlan::default() },
             report: json!({"phase": "running", "health": "healthy"}),
             now: START,
@@ -80,7 +80,8 @@ impl Fixture {
 
     fn read<T>(&self, kind: Kind, part: fn(&Item<'_>) -> T) -> Vec<T> {
         let mut state = ClusterState::default();
-        let (name, spec) = (Manifest::record_name(self.manifest.kind(), "web").unwrap(), self.manifest.clone().into());
+        let (name, spec) =
+            (Manifest::record_name(self.manifest.kind(), "web").unwrap().into_unqualified(), self.manifest.clone().into());
         state.records.insert(Arc::new(Record { name, generation: 1, created: START, changed: START, spec, history: vec![] }));
         state.jobs.insert(self.job.name.clone(), Arc::new(self.job.clone()));
         state.job_plans.insert(self.job.name.clone(), Arc::new(self.plan.clone()));

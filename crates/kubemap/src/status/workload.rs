@@ -55,7 +55,7 @@ impl<'a> Workload<'a> {
     pub fn of_manifest(snapshot: Snapshot<'a>, stored: Stored<'a>) -> Option<Self> {
         let Stored { kind, manifest, .. } = stored;
         let pointer = kind.pod_template()?;
-        let name = snapshot.project.qualify_name(&names::job(kind, manifest.name()).ok()?).ok()?;
+        let name = names::job(kind, manifest.name()).ok()?.stored(snapshot.project).ok()?;
         // While a manifest waits, one of Roost's own jobs can have the name.
         let job = snapshot.state.jobs.get(&name).filter(|job| job.template.labels.contains_key(names::HASH_LABEL));
         // A paused Deployment has no revision for a new template yet.

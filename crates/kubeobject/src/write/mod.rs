@@ -119,7 +119,7 @@ impl Write {
     }
 
     /// Returns the object that the client sent or that its patch produces, in the preferred version.
-    fn requested(&self, current: Option<&Value>) -> Result<Value> {
+    pub fn requested(&self, current: Option<&Value>) -> Result<Value> {
         let kind = self.resource.kind;
         let mut document = match (&self.change, current) {
             (Change::Create(_), Some(current)) => {

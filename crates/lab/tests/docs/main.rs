@@ -97,6 +97,7 @@ const PROSE: &[&str] = &[
     "docs/top.md",
     "docs/install.md",
     "docs/kubernetes-ingress.md",
+    "docs/kubernetes-storage.md",
     "docs/performance.md",
     "docs/pods.md",
     "docs/reference/commands.md",

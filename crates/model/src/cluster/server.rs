@@ -45,6 +45,9 @@ pub struct ServerSpec {
     /// Labels for placement constraints.
     #[serde(default, serialize_with = "content::user_text")]
     pub labels: BTreeMap<String, String>,
+    /// The taints, which apply to the pods of Kubernetes manifests.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub taints: Vec<crate::spec::Taint>,
     /// The SHA-256 of the public key in the server's certificate, in hex. Only this key authenticates as the server.
     pub key_fingerprint: String,
     /// The server's hardware and software, as its agent last reported them.

@@ -15,6 +15,10 @@ use std::{
 /// The entry in `ServerFacts::features` of a server that can run the pods of any project.
 pub const FEATURE: &str = "projects";
 
+/// What to do about a connection or a lookup that the isolation of projects blocks.
+pub const REMEDY: &str =
+    "admit this namespace with `roost project set <other> --allow-from <this>`, or all with `roost project isolation off`";
+
 /// The projects that a server knows. It is empty in a cluster without projects, and otherwise includes the default project.
 pub type ProjectNetworks = OrdMap<ProjectId, ProjectNetwork>;
 
@@ -66,6 +70,8 @@ pub enum Grantee {
     Project(ProjectId),
     /// A shared web server.
     Proxy(Ipv4Addr),
+    /// The pods of all projects.
+    Any,
 }
 
 /// Tells a server's DNS server which project a client is in, and whose names it may resolve.
@@ -86,8 +92,9 @@ impl DnsClients {
     /// Whether a client may resolve the names of a project.
     pub fn may_resolve(&self, client: Ipv4Addr, project: ProjectId) -> bool {
         let own = self.project_of(client);
-        let admits =
-            |other: &ProjectNetwork| other.proxies.contains(&client) || other.inbound.iter().any(|rule| rule.from == own);
+        let admits = |other: &ProjectNetwork| {
+            other.proxies.contains(&client) || other.inbound.iter().any(|rule| rule.from == own || *rule == InboundRule::ANY)
+        };
         own == project || self.server.contains(&client) || self.projects.get(&project).is_some_and(admits)
     }
 }

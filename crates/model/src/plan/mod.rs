@@ -220,6 +220,9 @@ pub struct JobPlan {
     /// The earlier revision at which instances start in the job's partition, or while its upgrade is paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_revision: Option<u32>,
+    /// For a job that restarts in place: when all instances of its first revision were first available. No rollout records that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_available: Option<Timestamp>,
     /// For a service of a stack: the addresses that its instances have or had, each with its slot.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub addresses: BTreeMap<Ipv4Addr, u32>,

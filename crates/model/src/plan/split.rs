@@ -53,6 +53,7 @@ macro_rules! lists {
                     task: self.task.clone(),
                     hold: self.hold.clone(),
                     kept_revision: self.kept_revision,
+                    first_available: self.first_available,
                     addresses: self.addresses.clone(),
                 }
             }

@@ -1,6 +1,6 @@
 //! The id of a project, and the stored names that contain it.
 
-use crate::{Error, Name, OrdMap, Result, primitives::name::NAME_MAX};
+use crate::{Error, Name, OrdMap, Result};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{borrow::Borrow, fmt, ops::Bound};
@@ -70,13 +70,6 @@ impl ProjectId {
             }
             _ => Err(Error::usage("names that start with 0p, six hex digits and -- are reserved for projects")),
         }
-    }
-
-    /// Like [`Self::qualify`], for a [`Name`].
-    pub fn qualify_name(self, name: &Name) -> Result<Name> {
-        self.qualify(name.as_str())?.parse().map_err(|_: Error| {
-            Error::usage(format!("{name} is too long: a name in a project has at most {} characters", NAME_MAX - PREFIX_LEN))
-        })
     }
 
     /// Returns this project's entries of a map by stored name, in order. It does not visit those of other projects.
@@ -178,8 +171,6 @@ mod tests {
         assert_eq!(ProjectId::DEFAULT.qualify("a--b").unwrap(), "a--b");
         assert!(ProjectId::DEFAULT.qualify("0p3fa91c--web").is_err());
         assert!(SHOP.qualify("0p000001--web").is_err() && SHOP.qualify("0p3fa91c--0p000001--web").is_err());
-        assert!(SHOP.qualify_name(&"a".repeat(53).parse().unwrap()).is_ok());
-        assert!(SHOP.qualify_name(&"a".repeat(54).parse().unwrap()).unwrap_err().message.contains("at most 53"));
     }
 
     #[test]

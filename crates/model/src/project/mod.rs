@@ -2,10 +2,12 @@
 
 mod fitting;
 mod id;
+mod local_name;
 mod settings;
 
 pub use fitting::{PROJECT_NAME_MAX, fitting_name};
 pub use id::{PREFIX_LEN, ProjectId, ProjectScope, local_name};
+pub use local_name::LocalName;
 pub use settings::{Allowance, InboundRule, ProjectSettings, Quota};
 
 /// The name of the project that a request without one is about.

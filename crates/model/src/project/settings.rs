@@ -78,3 +78,8 @@ pub struct InboundRule {
     #[serde(default)]
     pub protocol: Protocol,
 }
+
+impl InboundRule {
+    /// The rule that servers get for every project while isolation is off. It is never stored.
+    pub const ANY: Self = Self { from: ProjectId::NONE, port: None, protocol: Protocol::Tcp };
+}

@@ -1,10 +1,12 @@
 //! Specs: the state that users requested. Only the API writes them.
 
 mod affinity;
+mod claimed;
 mod container;
 mod definition;
 mod follow;
 mod health_check;
+mod instance_labels;
 mod instance_name;
 mod named_port;
 mod namespaces;
@@ -18,6 +20,7 @@ mod service_tags;
 mod stack_scope;
 mod start_order;
 pub mod system;
+mod taint;
 mod task;
 mod template;
 mod update;
@@ -25,6 +28,7 @@ pub mod validate;
 mod vip;
 
 pub use affinity::{InstanceAffinity, ServerPreference, TopologySpread};
+pub use claimed::{ClaimedVolumes, SubstituteVolume};
 pub use container::bundles::{BundleItem, BundleMount, BundleRef, BundleSource, Variable};
 pub use container::disk_io::{DeviceIoLimits, DiskIoLimits};
 pub use container::extended::EXTENDED_PODS;
@@ -40,9 +44,10 @@ pub use container::tuning::{HostSharing, Tuning, ULIMITS, Ulimit, UlimitArg};
 pub use definition::{ContainerDefinition, JobDefinition};
 pub use follow::Follow;
 pub use health_check::{CheckTiming, HealthCheck, HttpOptions, Probe, Probes};
+pub use instance_labels::{InstanceLabels, LabelChanges};
 pub use instance_name::{InstanceFact, InstanceName, NameSuffix, instance_uid};
 pub use named_port::NamedPort;
-pub use namespaces::{Attachment, DnsOptions, HostEntry, HostNamespaces, NetworkMode};
+pub use namespaces::{Attachment, DnsOptions, HostEntry, HostInstance, HostNamespaces, NetworkMode};
 pub use offers::{Offer, OfferChange, Offers};
 pub use persistence::InstanceRequest;
 pub use ports::{FIRST_EPHEMERAL_PORT, PortRange, normalize_ports, validate_ports};
@@ -52,6 +57,7 @@ pub use revisions::JobSettings;
 pub use service_tags::{invalid_tags, oversized_tags};
 pub use stack_scope::{Isolation, StackScope};
 pub use start_order::{Condition, StartDependency};
+pub use taint::{Taint, TaintEffect, Toleration};
 pub use task::{CatchUp, Overlap, Run, Schedule, SkippedRun, TaskRules, Timetable};
 pub use template::{ContainerTemplate, CopiedVolume, Mount, PodTemplate, default_drain, default_grace, default_healthy};
 pub use update::{Portion, UpdateLimits, UpdateRules};
@@ -214,6 +220,12 @@ pub struct JobSpec {
     /// The slots (replica numbers) whose earlier volumes were abandoned. They may start with empty volumes on another server.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub emptied: Vec<EmptiedSlot>,
+    /// What Kubernetes claims change about the volumes of the slots.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub claimed: ClaimedVolumes,
+    /// The labels and annotations in which single instances differ from their template.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub relabelled: Vec<InstanceLabels>,
     /// The instances that a user has asked to replace.
     #[serde(default, skip_serializing_if = "is_default")]
     pub replaced: Vec<crate::InstanceId>,
@@ -267,6 +279,8 @@ impl JobSpec {
             update: UpdateRules::default(),
             follow: None,
             emptied: Vec::new(),
+            claimed: ClaimedVolumes::default(),
+            relabelled: Vec::new(),
             replaced: Vec::new(),
             requests: Vec::new(),
             vip: None,
@@ -360,6 +374,9 @@ pub struct PlacementRules {
     /// The server labels over whose values the instances are spread.
     #[serde(default, skip_serializing_if = "is_default")]
     pub spread: Vec<TopologySpread>,
+    /// If set, the taints of servers apply to the job, except those that are listed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tolerations: Option<Vec<Toleration>>,
 }
 
 impl PlacementRules {
@@ -411,6 +428,9 @@ pub struct ClusterSpec {
     /// The setting for rebalancing, and its moves in progress.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rebalancing: Rebalancing,
+    /// Whether the containers of all projects can connect to each other, as pods can in Kubernetes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub open_projects: bool,
     /// The creation time.
     pub created: Timestamp,
 }

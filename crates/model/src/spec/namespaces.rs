@@ -44,6 +44,19 @@ impl Attachment {
     pub const MAX_PER_POD: usize = 7;
 }
 
+/// A running instance in whose network namespace a pod runs, for debugging.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct HostInstance {
+    /// The instance's job or container.
+    pub workload: Name,
+    /// The instance, which must be on the same server.
+    pub instance: crate::InstanceId,
+    /// The container whose processes the pod sees.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub processes_of: Option<Name>,
+}
+
 /// A pod's host name, aliases and DNS resolver settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]

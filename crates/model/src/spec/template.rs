@@ -30,6 +30,9 @@ pub struct PodTemplate {
     /// Forwards a job's published ports only to the instances on the server that gets the connection.
     #[serde(default, skip_serializing_if = "is_default")]
     pub publish_locally: bool,
+    /// The instance whose network the pod uses instead of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runs_beside: Option<super::HostInstance>,
     /// The grace period between the stop signal and the kill.
     #[serde(default = "default_grace")]
     pub stop_grace: Span,
@@ -90,6 +93,10 @@ pub struct PodTemplate {
     /// Applies the restart policy to each container by itself, so that the others keep running. The containers share `/dev/shm`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub independent_containers: bool,
+    /// The pause before the first restart in place. It doubles with each further one, up to five minutes. In a task, these restarts
+    /// then count against `total_retries`. Default: from 0.1 up to 30 seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restart_pause: Option<Span>,
 }
 
 /// Returns the default stop grace period. It is ten seconds, as in Docker.
@@ -112,6 +119,7 @@ impl PodTemplate {
             containers: vec![container],
             publish: Vec::new(),
             publish_locally: false,
+            runs_beside: None,
             stop_grace: default_grace(),
             drain_timeout: default_drain(),
             healthy_deadline: default_healthy(),
@@ -132,6 +140,7 @@ impl PodTemplate {
             volume_group: None,
             wait_for_all: false,
             independent_containers: false,
+            restart_pause: None,
         }
     }
     /// Returns the pod's memory reservation: the sum over its regular containers, or the largest of any init container if that is

@@ -6,7 +6,7 @@
 use crate::{
     Bytes,
     collections::CollectMap as _,
-    spec::{ContainerTemplate, Mount},
+    spec::{ContainerTemplate, JobSpec, Mount, PodTemplate},
 };
 use std::collections::BTreeMap;
 
@@ -133,6 +133,18 @@ impl<'a> Slot<'a> {
 /// Computes the 64-bit FNV-1a hash. It keeps volume names distinct when different paths give the same readable part of the name.
 fn fnv1a(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+}
+
+impl JobSpec {
+    /// Returns the volume that a slot mounts for each source in a template's `slot_mounts`.
+    pub fn slot_volumes<'t>(&self, template: &'t PodTemplate, number: u32) -> BTreeMap<&'t str, String> {
+        let mut volumes = BTreeMap::new();
+        for source in template.containers.iter().flat_map(|container| &container.slot_mounts).map(|mount| mount.source.as_str()) {
+            let own = || Slot { job: self.name.as_str(), number }.volume(source);
+            volumes.insert(source, self.claimed.substitute(number, source).map_or_else(own, str::to_owned));
+        }
+        volumes
+    }
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 pub mod agent_request;
 pub mod anonymous;
+pub mod external;
 pub mod lease;
 pub mod request;
 pub mod shared_health;
@@ -31,9 +32,12 @@ pub enum Driver {
     Gluster,
     /// A MooseFS pool.
     Moosefs,
+    /// A directory that a Kubernetes PersistentVolume names.
+    External,
 }
 
 impl Driver {
+    /// The drivers with which users can create a volume.
     pub const ALL: [Self; 5] = [Self::Dir, Self::Btrfs, Self::Nfs, Self::Gluster, Self::Moosefs];
 
     /// Returns the driver's name, as users type it.
@@ -44,6 +48,7 @@ impl Driver {
             Self::Nfs => "nfs",
             Self::Gluster => "gluster",
             Self::Moosefs => "moosefs",
+            Self::External => "external",
         }
     }
 
@@ -52,7 +57,7 @@ impl Driver {
         match self {
             Self::Dir => Capabilities { shared: false, snapshots: SnapshotCost::Copy, quota: false, idmap: true },
             Self::Btrfs => Capabilities { shared: false, snapshots: SnapshotCost::Instant, quota: true, idmap: true },
-            Self::Nfs | Self::Gluster | Self::Moosefs => Capabilities {
+            Self::Nfs | Self::Gluster | Self::Moosefs | Self::External => Capabilities {
                 shared: true,
                 snapshots: SnapshotCost::Unsupported,
                 quota: matches!(self, Self::Moosefs),
@@ -161,6 +166,9 @@ pub struct Volume {
     pub move_error: Option<Error>,
     /// Whether the volume is being deleted.
     pub deleting: bool,
+    /// Where the data is, if the driver is `external`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub external: Option<Box<external::ExternalDirectory>>,
 }
 
 impl Volume {

@@ -115,6 +115,9 @@ pub struct VolumeDetails {
     pub progress: Option<TransferProgress>,
     /// One message for each problem with the volume.
     pub problems: Vec<String>,
+    /// The instances that mount a volume of this name. A manager of an earlier version omits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instances: Option<Vec<crate::InstanceId>>,
 }
 
 /// A volume snapshot and the server that stores it.

@@ -3,7 +3,7 @@
 use crate::{
     Name, Timestamp,
     resource::{Pool, Share},
-    volume::{Driver, shared_health::Space},
+    volume::{Driver, external::ExternalDirectory, shared_health::Space},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,8 @@ pub enum Source {
     Share(Share),
     /// A GlusterFS or MooseFS pool.
     Pool(Pool),
+    /// The directory of one external volume. Only the servers that mount it receive it.
+    External(ExternalDirectory),
 }
 
 /// A directory on one server that stores data of a share or pool.
@@ -42,6 +44,7 @@ impl Source {
         match self {
             Self::Share(_) => Driver::Nfs,
             Self::Pool(pool) => pool.kind.driver(),
+            Self::External(_) => Driver::External,
         }
     }
 
@@ -54,6 +57,7 @@ impl Source {
                 .iter()
                 .map(|part| SourceDirectory { server: &part.server, path: &part.path, port: part.port })
                 .collect(),
+            Self::External(_) => Vec::new(),
         }
     }
 
@@ -62,6 +66,7 @@ impl Source {
         match self {
             Self::Share(share) => vec![share.port()],
             Self::Pool(pool) => pool.ports().collect(),
+            Self::External(_) => Vec::new(),
         }
     }
 }

@@ -144,7 +144,13 @@ impl Inputs<'_> {
         self.time_until_fall().filter(|left| left.0 == 0 && self.latest.gap.is_none() && self.history.count == self.job.count)?;
         let needed = instances(self.history.peak(delay, self.latest.at)?);
         let count = needed.max(self.rule.awake_min());
-        let limit = if count > needed { format!(", but the minimum is {count}") } else { String::new() };
+        let floor = self.rule.down_pace.map_or(0, |pace| pace.floor(self.job.count));
+        let limit = match count {
+            _ if floor > count => format!(", but one step leaves at least {floor}"),
+            _ if count > needed => format!(", but the minimum is {count}"),
+            _ => String::new(),
+        };
+        let count = count.max(floor);
         let message = format!("the highest load of the last {} needed {}{limit}", exact(delay), format_instances(needed));
         (count < self.job.count).then(|| Decision::new(count, ScalingState::ScalingDown, message).based_on(self.history.median()))
     }
@@ -157,7 +163,10 @@ impl Inputs<'_> {
         let enough = share(count, 100 - TOLERANCE).min(fewer + slack(fewer) + 1);
         self.history.median().filter(|median| median.need < enough && count > self.rule.awake_min())?;
         let low_since = self.history.last_reached(enough).unwrap_or_default().max(self.history.known_since);
-        Some(low_since.after(self.rule.down_after).after(DROP_MARGIN).since(self.latest.at))
+        let pace = self.rule.down_pace;
+        pace.is_none_or(|pace| pace.floor(count) < count).then_some(())?;
+        let next_step = pace.zip(self.history.lowered).map(|(pace, at)| at.after(pace.period)).unwrap_or_default();
+        Some(low_since.after(self.rule.down_after).after(DROP_MARGIN).max(next_step).since(self.latest.at))
     }
 
     /// Explains why the count stays as it is.

@@ -31,6 +31,8 @@ pub struct History {
     pub(super) count: u32,
     /// When the count last rose.
     pub(super) raised: Option<Timestamp>,
+    /// When the count last fell.
+    pub(super) lowered: Option<Timestamp>,
     /// The time since which the demand has been known throughout, and the count has not risen.
     pub(super) known_since: Timestamp,
     /// When the job last had a request or a connection.
@@ -41,7 +43,7 @@ impl History {
     /// Creates an empty history for a job with `count` instances.
     pub fn new(count: u32, now: Timestamp) -> Self {
         let (meter, samples, peaks) = Default::default();
-        Self { meter, samples, peaks, began: now, count, raised: None, known_since: now, active: now }
+        Self { meter, samples, peaks, began: now, count, raised: None, lowered: None, known_since: now, active: now }
     }
 
     /// Adds the sample that these readings give.
@@ -51,6 +53,7 @@ impl History {
         if job.count > self.count {
             (self.raised, self.known_since) = (Some(now), now);
         }
+        self.lowered = (job.count < self.count).then_some(now).or(self.lowered);
         self.count = job.count;
         match self.median().map(|sample| sample.need) {
             Some(median) => {

@@ -121,6 +121,10 @@ fn volumes(state: &ClusterState, server: &Name) -> BTreeSet<String> {
 /// Returns the server that saves a volume which is registered in the cluster state. For a shared volume, a server that runs a
 /// container using the volume is preferred, because the container can be frozen there.
 fn saving_server(state: &ClusterState, volume: &Volume) -> Option<Name> {
+    // Like a bind mount, an external directory is not saved.
+    if volume.external.is_some() {
+        return None;
+    }
     let (servers, user) = (accessible_from(state, volume)?, first_server(state, &volume.name));
     let best = servers.iter().min_by_key(|server| (state.liveness(server) != Liveness::Alive, Some(*server) != user));
     // If no server can access the volume, pick any. The run must fail rather than silently omit the volume.
@@ -206,7 +210,9 @@ impl Survey<'_> {
     /// Returns the template with the anonymous volumes of a job's instance added as mounts, so that they are frozen and checked
     /// like named volumes.
     fn with_anonymous_volumes(&self, template: &PodTemplate, instance: &str, server: &Name) -> Arc<PodTemplate> {
-        let mut template = template.clone();
+        let slot = api::volume::anonymous::Slot::from_instance_name(instance);
+        let of_slot = slot.and_then(|slot| self.state.jobs.get(slot.job)?.claimed.apply(template, slot.number));
+        let mut template = of_slot.unwrap_or_else(|| template.clone());
         for member in &mut template.containers {
             let anonymous = crate::storage::locality::instance_volumes(self.state, instance, server, member);
             member.mounts.extend(anonymous);

@@ -23,11 +23,17 @@ pub fn template<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Arc<PodT
     template_of(spec, effective_revision(spec, state.job_plans.get(name).map(AsRef::as_ref)))
 }
 
+/// Returns the volumes that the job mounts by name, which include the substitutes of its slots.
+pub fn named_volumes<'a>(state: &'a ClusterState, name: &Name) -> impl Iterator<Item = &'a str> + use<'a> {
+    let claimed = state.jobs.get(name).into_iter().flat_map(|spec| spec.claimed.volumes());
+    template(state, name).into_iter().flat_map(|template| template.volumes()).chain(claimed)
+}
+
 /// Returns the volumes in `present` that belong to the job on this server, including its replicas' anonymous volumes. If the job
 /// does not use the server, a volume that is not registered in the cluster state is skipped, because it merely has the same name.
 pub fn volumes(state: &ClusterState, name: &Name, server: &Name, present: &BTreeSet<String>) -> BTreeSet<String> {
     let is_used = servers_of(state, Owner::Job(name)).contains(server);
-    let mounted: BTreeSet<_> = template(state, name).into_iter().flat_map(|template| template.volumes()).collect();
+    let mounted: BTreeSet<_> = named_volumes(state, name).collect();
     let is_own =
         |volume: &str| mounted.contains(volume) || Slot::from_volume_name(volume).is_some_and(|slot| slot.job == name.as_str());
     present.iter().filter(|volume| is_own(volume) && (is_used || state.volumes.contains_key(*volume))).cloned().collect()
@@ -119,6 +125,9 @@ impl Request<'_> {
         // The schedule begins anew, so that it does not make up for the time since the backup.
         (restored.timetable, restored.failed_settings, restored.paused) = (None, None, false);
         restored.replaced.clear();
+        restored.relabelled.retain(|one| one.instance.is_none());
+        restored.claimed.unavailable.clear();
+        restored.claimed.substitutes.iter_mut().for_each(|one| one.volume = self.restored_name(&one.volume));
         if task_status(saved, spec).is_some_and(|status| status.failure.is_some()) {
             warnings.push(format!("task {name} had failed, so it is restored stopped"));
             restored.stopped = true;

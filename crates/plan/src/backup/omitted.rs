@@ -86,7 +86,17 @@ fn anonymous_volumes(state: &ClusterState, owner: Owner<'_>, member: &ContainerT
     let Owner::Job(name) = owner else { return Vec::new() };
     let image = state.images.values().find(|image| member.image.digest.as_ref() == Some(&image.digest));
     let declared = image.map(|image| image.config.volumes.as_slice()).unwrap_or_default();
-    job::homes(state, name).into_keys().flat_map(|number| Slot { job: name.as_str(), number }.mounts(member, declared)).collect()
+    let mounts = |number: u32| {
+        let slot = Slot { job: name.as_str(), number };
+        let substitutes = state.jobs.get(name).into_iter().flat_map(move |spec| spec.claimed.in_slot(number));
+        let mut mounts = slot.mounts(member, declared);
+        for substitute in substitutes {
+            let replaced = mounts.iter_mut().filter(|mount| mount.source == slot.volume(&substitute.source));
+            replaced.for_each(|mount| mount.source.clone_from(&substitute.volume));
+        }
+        mounts
+    };
+    job::homes(state, name).into_keys().flat_map(mounts).collect()
 }
 
 /// Returns a warning for each network, container or job that must exist before this container or job can be restored.

@@ -186,7 +186,7 @@ impl<'a> Rehearsal<'a> {
         let before = self.before;
         for workload in workloads(before) {
             for one in workload.placements().iter().filter(|one| one.server != *self.server) {
-                let names = workload.template_of(one).into_iter().flat_map(|template| template.volumes());
+                let names = workload.volumes_of(one);
                 let Some(volume) = names.filter_map(|name| before.volumes.get(name)).find(|volume| self.loses_lease(volume))
                 else {
                     continue;

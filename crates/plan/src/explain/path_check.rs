@@ -101,7 +101,11 @@ impl<'a> PathEnd<'a> {
         let (Some(from), Some(to)) = (self.owner.zip(self.container), to.owner.zip(to.container)) else { return check };
         let mut is_dropped = false;
         for step in check.steps.iter_mut().filter(|step| step.hop == Hop::Container) {
-            if let Some(message) = policies::explain::separation(state, from, to) {
+            if !crate::network::isolation::admits(state, from.0.name().project(), to.0.name().project()) {
+                step.message = format!("the projects of {} and {} are isolated from each other", from.0.name(), to.0.name());
+                step.hint = api::network::isolation::REMEDY.to_owned();
+                is_dropped = true;
+            } else if let Some(message) = policies::explain::separation(state, from, to) {
                 step.message = message;
                 step.hint = "put both into one external network, or use a published port".to_owned();
                 is_dropped = true;

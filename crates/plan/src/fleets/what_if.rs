@@ -120,6 +120,7 @@ pub(super) fn add_server(state: &mut ClusterState, owner: &Name, kind: &str) -> 
         draining: false,
         cordoned: false,
         labels,
+        taints: Vec::new(),
         key_fingerprint: String::new(),
         worker: fleet.spec.worker,
         facts: ServerFacts {

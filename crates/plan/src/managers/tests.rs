@@ -30,6 +30,7 @@ impl Model {
                 draining: false,
                 cordoned: false,
                 labels: Default::default(),
+                taints: Vec::new(),
                 key_fingerprint: String::new(),
                 worker: false,
                 facts: Default::default(),

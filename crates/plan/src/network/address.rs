@@ -118,3 +118,12 @@ impl AddressPool {
         all.filter(|address| !self.is_taken(*address)).take(self.free as usize)
     }
 }
+
+/// Whether an address is that of a server, or one that a container of another project can get.
+pub fn may_be_of_others(state: &api::ClusterState, project: api::project::ProjectId, address: Ipv4Addr) -> bool {
+    use api::resource::{Kind, Spec};
+    let mut others = state.records.of_kind(Kind::Network).filter(|record| record.name.project() != project);
+    state.cluster.as_ref().is_some_and(|cluster| cluster.range.contains(&address))
+        || state.servers.values().any(|server| server.address == address)
+        || others.any(|record| matches!(&record.spec, Spec::Network(own) if own.subnet.is_some_and(|net| net.contains(&address))))
+}

@@ -6,7 +6,7 @@ use api::{
     assignment::Route,
     network::isolation::{ProjectNetwork, ProjectNetworks},
     plan::WorkloadId,
-    project::{DEFAULT, ProjectId},
+    project::{DEFAULT, InboundRule, ProjectId},
     resource::{Kind, Spec},
 };
 use std::{
@@ -67,7 +67,9 @@ impl ProjectIndex {
         }
         let rules = rules(state);
         let is_common = |id: ProjectId, own: &ProjectNetwork| {
-            id.is_default() || !own.proxies.is_empty() || own.inbound.iter().any(|rule| rule.from.is_default())
+            id.is_default()
+                || !own.proxies.is_empty()
+                || own.inbound.iter().any(|rule| rule.from.is_default() || *rule == InboundRule::ANY)
         };
         let mut common: ProjectNetworks =
             rules.iter().filter(|(id, own)| is_common(**id, own)).map(|(id, own)| (*id, own.clone())).collect();
@@ -83,7 +85,7 @@ impl ProjectIndex {
         }
         self.partners.clear();
         for (to, own) in &rules {
-            for rule in &own.inbound {
+            for rule in own.inbound.iter().filter(|rule| **rule != InboundRule::ANY) {
                 self.partners.entry(*to).or_default().insert(rule.from);
                 self.partners.entry(rule.from).or_default().insert(*to);
             }
@@ -123,6 +125,18 @@ impl ProjectIndex {
     }
 }
 
+/// Whether the cluster lets all projects connect to each other.
+pub fn is_off(state: &ClusterState) -> bool {
+    state.cluster.as_ref().is_some_and(|cluster| cluster.open_projects)
+}
+
+/// Whether the isolation of projects allows any connection from one to the other.
+pub fn admits(state: &ClusterState, from: ProjectId, to: ProjectId) -> bool {
+    from == to
+        || is_off(state)
+        || state.projects.get(to).is_some_and(|to| to.settings.inbound.iter().any(|rule| rule.from == from))
+}
+
 /// Returns the addresses of all instances of a workload, including those that are starting or stopping.
 fn addresses(state: &ClusterState, workload: &WorkloadId) -> BTreeSet<Ipv4Addr> {
     let placements = state.placements_of(workload.owner()).iter();
@@ -134,6 +148,9 @@ fn rules(state: &ClusterState) -> BTreeMap<ProjectId, ProjectNetwork> {
     for project in state.projects.all() {
         let (name, inbound) = (project.name.to_string(), project.settings.inbound.clone());
         all.insert(project.id, ProjectNetwork { name, inbound, ..Default::default() });
+    }
+    if is_off(state) {
+        all.values_mut().for_each(|own| own.inbound = vec![InboundRule::ANY]);
     }
     for record in state.records.of_kind(Kind::Webserver).filter(|record| record.name.project().is_default()) {
         let Spec::Webserver(webserver) = &record.spec else { continue };

@@ -5,7 +5,7 @@ pub(crate) mod address_change;
 pub(crate) mod compose;
 pub(crate) mod dns_names;
 pub(crate) mod ipv6;
-pub(crate) mod isolation;
+pub mod isolation;
 pub(crate) mod job_vip;
 pub(crate) mod kept_addresses;
 pub mod key_rotation;

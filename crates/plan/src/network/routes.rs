@@ -194,10 +194,21 @@ fn vservice_routes(owner: &Name, Resolved { spec, endpoints }: &Resolved<'_>) ->
     for (index, port) in spec.ports.iter().enumerate() {
         // Through an instance in the host's network, a service could lead to any port of a server.
         let routed = endpoints.iter().filter(|one| one.template.network != NetworkMode::Host);
-        let targets = routed.filter_map(|one| Some(Backend::from(SocketAddrV4::new(one.address, one.ports[index]?)))).collect();
-        let claim = Claim { owner: owner.clone(), address: None, spread: spec.spread, targets, local: None };
-        table.extend(port.host_ports().map(|ports| ((None, ports), claim.clone())));
-        table.insert((Some(address), PortRange::new(port.port, 1, port.protocol)), claim);
+        let placed = routed
+            .filter_map(|one| Some((&one.placement.server, Backend::from(SocketAddrV4::new(one.address, one.ports[index]?)))));
+        let listed =
+            spec.endpoints.iter().filter_map(|one| Some(Backend::from(SocketAddrV4::new(one.address, one.target(port)?))));
+        let claim = |is_local: bool| {
+            let local = (is_local && spec.endpoints.is_empty()).then(|| {
+                let mut by_server = BTreeMap::<Name, Vec<Backend>>::new();
+                placed.clone().for_each(|(server, target)| by_server.entry(server.clone()).or_default().push(target));
+                Arc::new(by_server)
+            });
+            let targets = placed.clone().map(|(_, target)| target).chain(listed.clone()).collect();
+            Claim { owner: owner.clone(), address: None, spread: spec.spread, targets, local }
+        };
+        table.extend(port.host_ports().map(|ports| ((None, ports), claim(spec.local_on_servers))));
+        table.insert((Some(address), PortRange::new(port.port, 1, port.protocol)), claim(spec.local_in_cluster));
     }
     Some(table)
 }

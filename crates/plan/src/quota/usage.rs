@@ -90,7 +90,7 @@ impl Tally {
             let copies = u64::from(volume.replication.map_or(1, |replication| replication.copies));
             let bytes = volume.storage.size.unwrap_or_default().0.saturating_mul(copies);
             tally.usage.storage.0 = tally.usage.storage.0.saturating_add(bytes);
-            tally.without_size.extend(volume.storage.size.is_none().then(|| name.clone()));
+            tally.without_size.extend((volume.storage.size.is_none() && volume.external.is_none()).then(|| name.clone()));
         }
         tally.ports.extend(project.entries(&state.forwards).map(|(_, forward)| forward.route.ports()));
         let vservices = api::resource::Vservice::in_scope(&state.records, api::project::ProjectScope::One(project));
@@ -114,16 +114,22 @@ impl Tally {
         self.add_template(state, &spec.name, template, count);
         // A run keeps its anonymous volumes in its writable layer.
         if spec.run.is_none() && spec.schedule.is_none() {
-            self.add_slot_volumes(spec.name.as_str(), template, &slots);
+            self.add_slot_volumes(spec, template, &slots);
         }
     }
 
-    fn add_slot_volumes(&mut self, job: &str, template: &PodTemplate, slots: &[u32]) {
+    fn add_slot_volumes(&mut self, spec: &JobSpec, template: &PodTemplate, slots: &[u32]) {
+        let job = spec.name.as_str();
+        let is_claimed = |number: u32| spec.claimed.first_unclaimed.is_none_or(|first| number < first);
         for container in &template.containers {
             let unlimited = anonymous::size_keys(container).filter(|key| !container.volume_sizes.contains_key(*key));
             self.without_size.extend(unlimited.map(|key| format!("{key} of job {job}")));
             if !container.volume_sizes.is_empty() {
-                let sizes = slots.iter().flat_map(|&number| Slot { job, number }.sizes(container));
+                let sizes = slots.iter().filter(|number| is_claimed(**number)).flat_map(|&number| {
+                    let replaced =
+                        Vec::from_iter(spec.claimed.in_slot(number).map(|one| Slot { job, number }.volume(&one.source)));
+                    Slot { job, number }.sizes(container).into_iter().filter(move |(name, _)| !replaced.contains(name))
+                });
                 sizes.for_each(|(name, size)| self.add_slot_volume(name, size));
             }
         }
@@ -152,9 +158,10 @@ impl Tally {
         if state.owners.get(name).is_some_and(|(kind, _)| *kind != Kind::Db) {
             return;
         }
+        let is_unlimited = |name: &&str| !state.volumes.contains_key(*name) && slot_volume_size(state, name).is_none();
         self.without_cpu += count * u64::from(template.containers.iter().any(|one| one.limits.cpu.is_none()));
         self.without_memory += count * u64::from(template.containers.iter().any(|one| one.limits.memory.is_none()));
-        self.without_size.extend(template.volumes().filter(|name| !state.volumes.contains_key(*name)).map(str::to_owned));
+        self.without_size.extend(template.volumes().filter(is_unlimited).map(str::to_owned));
     }
 }
 

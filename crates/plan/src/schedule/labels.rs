@@ -34,7 +34,7 @@ pub(super) fn label<'s>(server: &'s ServerSpec, key: &str) -> Option<Cow<'s, str
     }
 }
 
-pub(super) fn matches(selector: &LabelSelector, server: &ServerSpec) -> bool {
+pub(crate) fn matches(selector: &LabelSelector, server: &ServerSpec) -> bool {
     selector.0.iter().all(|requirement| requirement.accepts(label(server, &requirement.key).as_deref()))
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn is_selected(rules: &PlacementRules, server: &ServerSpec) -> bool {
 }
 
 /// Whether a job's list of servers, its required labels and its selectors all allow this server.
-pub(crate) fn is_allowed(rules: &PlacementRules, server: &ServerSpec) -> bool {
+pub fn is_allowed(rules: &PlacementRules, server: &ServerSpec) -> bool {
     (rules.servers.is_empty() || rules.servers.contains(&server.name))
         && rules.require.iter().all(|(key, value)| server.labels.get(key) == Some(value))
         && is_selected(rules, server)

@@ -7,7 +7,7 @@ use super::{fleet::Fleet, labels};
 use api::{
     object::LabelSelector,
     plan::Exclusion,
-    spec::{JobSpec, PodTemplate},
+    spec::{JobSpec, PodTemplate, TaintEffect},
 };
 use std::collections::{BTreeMap, HashMap};
 
@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, HashMap};
 const SPREAD_PENALTY: i64 = 100;
 /// The penalty for a server without the label of such a spread. It exceeds that of any domain.
 const UNLABELLED_PENALTY: i64 = 1 << 40;
+/// The penalty for a taint that only discourages. It exceeds the weights of ordinary preferences.
+const TAINT_PENALTY: i64 = 1 << 20;
 
 /// What a rule does with the number of selected instances in a server's domain.
 #[derive(Clone, Copy)]
@@ -42,11 +44,14 @@ struct Rule {
 }
 
 impl Rule {
-    /// Creates a rule that has counted nothing. A spread ignores the servers that are lost, draining or not allowed for the job.
+    /// Creates a rule that has counted nothing. A spread ignores the servers that are lost, draining, tainted or not allowed for the job.
     fn new(fleet: &Fleet<'_>, spec: &JobSpec, key: &str, effect: Effect) -> Self {
         let (mut numbers, mut domains) = (HashMap::new(), Vec::new());
         for host in &fleet.hosts {
-            let is_open = || host.unschedulable.is_none() && labels::is_allowed(&spec.placement, host.spec);
+            let is_open = || {
+                let taint = spec.placement.worst_taint(&host.spec.taints).filter(|taint| taint.effect >= TaintEffect::NoSchedule);
+                host.unschedulable.is_none() && taint.is_none() && labels::is_allowed(&spec.placement, host.spec)
+            };
             let value = labels::label(host.spec, key).filter(|_| !matches!(effect, Effect::Spread(_)) || is_open());
             let next = numbers.len();
             domains.push(value.map(|value| *numbers.entry(value).or_insert(next)));
@@ -105,6 +110,8 @@ pub(crate) struct Topology {
     rules: Vec<Rule>,
     /// The sum of the weights of the preferences that each server meets.
     weights: Vec<i64>,
+    /// The servers that a taint excludes.
+    tainted: HashMap<usize, Exclusion>,
     /// The slot that is being placed, or 0.
     slot: u32,
 }
@@ -132,13 +139,22 @@ impl Topology {
             let met = own.prefer.iter().filter(|rule| labels::matches(&rule.selector, host.spec));
             *sum = met.map(|rule| i64::from(rule.weight)).sum::<i64>();
         }
-        let mut topology = Self { rules, weights, slot: 0 };
+        let (hosts, mut tainted) = (fleet.hosts.iter().take_while(|_| own.tolerations.is_some()), HashMap::new());
+        for (server, taint) in hosts.enumerate().filter_map(|(at, host)| Some((at, own.worst_taint(&host.spec.taints)?))) {
+            if taint.effect == TaintEffect::PreferNoSchedule {
+                weights.resize(fleet.hosts.len(), 0);
+                weights[server] -= TAINT_PENALTY;
+            } else {
+                tainted.insert(server, Exclusion::Taint(taint.clone()));
+            }
+        }
+        let mut topology = Self { rules, weights, tainted, slot: 0 };
         topology.select_slot(0);
         topology
     }
 
     pub fn is_empty(&self) -> bool {
-        self.rules.is_empty() && self.weights.is_empty()
+        self.rules.is_empty() && self.weights.is_empty() && self.tainted.is_empty()
     }
 
     /// Counts the instances of the slot that was selected before, and stops counting those of `slot`.
@@ -160,7 +176,7 @@ impl Topology {
 
     /// Returns why a required rule excludes this server.
     pub fn exclusion(&self, server: usize) -> Option<&Exclusion> {
-        self.rules.iter().find(|rule| !rule.allows(server)).map(|rule| &rule.exclusion)
+        self.tainted.get(&server).or_else(|| self.rules.iter().find(|rule| !rule.allows(server)).map(|rule| &rule.exclusion))
     }
 
     /// Returns how much the preferences count against this server. Smaller is better.

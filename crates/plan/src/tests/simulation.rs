@@ -73,6 +73,7 @@ pub fn world(commands: &str) -> World {
         network: Default::default(),
         created: world.now,
         key_age: None,
+        open_projects: false,
         rebalancing: Default::default(),
         bgp: None,
     }));
@@ -238,6 +239,7 @@ impl World {
                 .map(|word| word.split_once('=').unwrap())
                 .map(|(k, v)| (k.to_owned(), v.to_owned()))
                 .collect(),
+            taints: Vec::new(),
             key_fingerprint: String::new(),
             worker: false,
             facts: ServerFacts {
@@ -519,6 +521,7 @@ impl World {
             hold: None,
             ready: Vec::new(),
             kept_revision: None,
+            first_available: None,
             addresses: std::collections::BTreeMap::new(),
         };
         self.state.job_plans.get(job).map_or(&NONE, AsRef::as_ref)

@@ -101,6 +101,18 @@ impl<'a> Workload<'a> {
         }
     }
 
+    /// Returns the spec, if the workload is a job.
+    pub fn job(self) -> Option<&'a JobSpec> {
+        if let WorkloadKind::Job(spec, _) = self.kind { Some(spec) } else { None }
+    }
+
+    /// Returns the volumes that an instance mounts by name, which include the substitutes of its slot.
+    pub fn volumes_of(self, placement: &Placement) -> impl Iterator<Item = &'a str> + use<'a> {
+        let slot = placement.slot;
+        let claimed = self.job().into_iter().flat_map(move |job| job.claimed.in_slot(slot)).map(|one| one.volume.as_str());
+        self.template_of(placement).into_iter().flat_map(|template| template.volumes()).chain(claimed)
+    }
+
     /// Returns the placements of all the workload's instances, including those that are draining or stopping.
     pub fn placements(self) -> &'a [Placement] {
         let own: &[Placement] = match self.kind {

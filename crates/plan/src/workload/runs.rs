@@ -6,7 +6,7 @@ use crate::workload::template::{effective_definition, effective_revision, task_s
 use api::{
     ClusterState, Name, Result, Timestamp,
     plan::Wanted,
-    spec::{JobSpec, Run},
+    spec::{ClaimedVolumes, JobSpec, Run},
     view::{RunState, RunView},
 };
 use std::{cmp::Reverse, collections::BTreeSet, ops::Bound};
@@ -93,6 +93,7 @@ pub fn build(state: &ClusterState, job: &JobSpec, trigger: Trigger, now: Timesta
     Ok(JobSpec {
         count: job.count,
         placement,
+        claimed: ClaimedVolumes { unavailable: job.claimed.unavailable.clone(), ..ClaimedVolumes::default() },
         task: Some(definition.task.unwrap_or_default()),
         run: Some(Run { job: job.name.clone(), revision, at, scheduled }),
         ..JobSpec::new(name_of(&job.name, at, scheduled)?, template, now)

@@ -8,7 +8,8 @@ use api::{
     ClusterState,
     cluster::server::{Liveness, ServerSpec},
     image::Platform,
-    spec::JobSpec,
+    plan::Wanted,
+    spec::{JobSpec, TaintEffect},
 };
 use std::collections::BTreeSet;
 
@@ -65,7 +66,17 @@ pub fn eligible_servers(state: &ClusterState, spec: &JobSpec) -> BTreeSet<u32> {
     let is_eligible = |server: &ServerSpec| {
         let platform = Platform::from_server(&server.facts);
         let has_network = |name| network::by_name(state, name).is_some_and(|network| network.is_on(&server.name));
+        let is_there = || {
+            let mut placements = state.job_plans.get(&spec.name).into_iter().flat_map(|plan| &plan.placements);
+            placements.any(|one| one.server == server.name && one.revision == spec.revision && one.wanted == Wanted::Run)
+        };
+        let is_tolerated = match rules.worst_taint(&server.taints).map(|taint| taint.effect) {
+            None | Some(TaintEffect::PreferNoSchedule) => true,
+            Some(TaintEffect::NoSchedule) => is_there(),
+            Some(TaintEffect::NoExecute) => false,
+        };
         !server.draining
+            && is_tolerated
             && state.liveness(&server.name) != Liveness::Lost
             && labels::is_allowed(rules, server)
             && platforms.iter().all(|needed| needed.is_met_by(platform.as_ref()))

@@ -49,7 +49,8 @@ struct Key {
 }
 
 fn needed_tasks(state: &ClusterState, volume: &Volume) -> Vec<TaskKind> {
-    if volume.deleting || volume.capabilities().shared {
+    let needs_server = volume.holder.is_none() && volume.external.as_ref().is_some_and(|directory| directory.is_pinned);
+    if volume.deleting || (volume.capabilities().shared && !needs_server) {
         return Vec::new();
     }
     if volume.holder.is_none() {

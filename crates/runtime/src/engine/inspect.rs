@@ -106,6 +106,10 @@ fn mount_stopped_root(container: &ContainerRun, paths: &PodPaths) -> Result<()> 
 }
 
 impl Meter for Inspector {
+    fn oom_kills(&self, id: InstanceId) -> driver::Result<u64> {
+        Ok(self.layout.pod_oom_kills(&format!("{}/{id}", self.options.cgroup_parent)))
+    }
+
     fn reading(&self, id: InstanceId, container: &Name) -> driver::Result<Reading> {
         self.layout.metrics(&format!("{}/{id}/{container}", self.options.cgroup_parent)).ok_or_else(|| not_running(id))
     }
@@ -132,12 +136,18 @@ impl Inspect for Inspector {
         if used == PodUsage::default() { Err(not_running(id)) } else { Ok(used) }
     }
 
-    fn oom_kills(&self, id: InstanceId) -> driver::Result<u64> {
-        Ok(self.layout.pod_oom_kills(&format!("{}/{id}", self.options.cgroup_parent)))
-    }
-
     fn log_directory(&self, id: InstanceId) -> PathBuf {
         PodPaths::new(&self.options, id).log
+    }
+
+    fn pid_namespace(&self, id: InstanceId, container: &Name) -> driver::Result<PathBuf> {
+        let shim = shim_client::connect(&PodPaths::new(&self.options, id).run)?;
+        let pid = match shim_client::send_request(shim, &Request::Status)? {
+            (_, Response::Running(running)) => running.containers.iter().find(|c| c.name == *container).and_then(|c| c.pid),
+            _ => None,
+        };
+        let pid = pid.ok_or_else(|| Error::Retryable(format!("container {container} does not run")))?;
+        Ok(PathBuf::from(format!("/proc/{pid}/ns/pid")))
     }
 
     fn root_directory(&self, id: InstanceId, container: Option<&Name>) -> driver::Result<PathBuf> {

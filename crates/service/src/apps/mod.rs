@@ -128,7 +128,13 @@ impl Apps {
         }
         let logins = request.login.into_iter().map(|login| (app.image.clone(), login)).collect_map();
         let source = |is_packaged| if is_packaged { Origin::Packages } else { Origin::Image };
-        let (state, job) = (self.cluster.state(), request.job.map(|job| actor.scope.project().qualify_name(&job)).transpose()?);
+        let (state, job) = (
+            self.cluster.state(),
+            request
+                .job
+                .map(|job| api::project::LocalName::parse("job", job.as_str())?.stored(actor.scope.project()))
+                .transpose()?,
+        );
         let running = job.as_ref().and_then(|job| state.jobs.get(job)?.template.containers.first());
         let before = running.map(|container| source(local_name(&container.image.name).starts_with("app/")));
         let from = catalogue::choose_origin(&app, request.dependency, request.from, job.as_ref().zip(before))?;

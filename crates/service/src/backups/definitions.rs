@@ -45,7 +45,8 @@ impl Store {
         self.put(store_key::for_name(store_key::JOB_PLANS, name), state.job_plans.get(name))?;
         // A job may share its name with the container that it was created from.
         self.put(store_key::for_name(store_key::CONTAINERS, name), state.containers.get(name))?;
-        template.volumes().try_for_each(|volume| self.put(format!("{}{volume}", store_key::VOLUMES), state.volumes.get(volume)))
+        let mut volumes = template.volumes().chain(state.jobs.get(name).into_iter().flat_map(|spec| spec.claimed.volumes()));
+        volumes.try_for_each(|volume| self.put(format!("{}{volume}", store_key::VOLUMES), state.volumes.get(volume)))
     }
 }
 

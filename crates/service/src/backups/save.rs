@@ -73,7 +73,7 @@ fn state_unless_moving(job: &BackupContext) -> Result<ClusterState> {
 }
 
 fn is_moving(state: &ClusterState, job: &Name) -> bool {
-    let mut volumes = plan::backup::job::template(state, job).into_iter().flat_map(|template| template.volumes());
+    let mut volumes = plan::backup::job::named_volumes(state, job);
     volumes.any(|name| state.volumes.get(name).is_some_and(|volume| volume.moving.is_some()))
 }
 

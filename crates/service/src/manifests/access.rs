@@ -59,7 +59,7 @@ pub fn redact(kind: Kind, object: &mut Value) {
             hide(containers, false);
         }
     }
-    for list in ["/status/containerStatuses", "/status/initContainerStatuses"] {
+    for list in ["/status/containerStatuses", "/status/initContainerStatuses", "/status/ephemeralContainerStatuses"] {
         for container in object.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
             for state in ["/state/terminated/message", "/lastState/terminated/message"] {
                 container.pointer_mut(state).into_iter().for_each(|message| hide(message, true));

@@ -170,7 +170,7 @@ impl Update<'_> {
     }
 
     fn read_secret(&self, secret: &str) -> Result<Tls> {
-        let name = self.project.qualify_name(&kubemap::names::object(secret)?)?;
+        let name = kubemap::names::object(secret)?.stored(self.project)?;
         let Some(Spec::Secret(stored)) = self.state.records.get(Kind::Secret, &name).map(|record| &record.spec) else {
             return Err(Error::not_found(format!("create it with kubectl create secret tls {secret} --cert FILE --key FILE")));
         };

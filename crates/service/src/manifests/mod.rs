@@ -4,16 +4,21 @@
 //! the caller that wrote it.
 
 mod access;
-mod claim_growth;
+mod claims;
 mod cluster_objects;
 pub(crate) mod declared;
 mod delete;
+mod endpoints;
+mod ephemeral;
 mod errors;
 mod ingress;
+mod isolation;
 mod namespaces;
 mod nodes;
 mod objects;
 mod obstacle;
+mod own;
+mod pod_labels;
 mod pull;
 mod revisions;
 mod safeguards;

@@ -83,6 +83,9 @@ fn stage_deletion(txn: &mut Transaction, deletion: &Deletion) -> Result<()> {
     }
     check_version(txn, Kind::Namespace, name, &conditions["resourceVersion"])?;
     let state = txn.state();
-    state.projects.id_of(name).map_or(Ok(()), |project| safeguards::check_all_finalizers(&state, project))?;
+    if let Some(project) = state.projects.id_of(name) {
+        safeguards::check_all_finalizers(&state, project)?;
+        super::claims::check_nothing_retained(&state, project).map_err(|error| forbidden(name, &error.message))?;
+    }
     projects::stage_forced_deletion(txn, &Name::parse("project", name).map_err(failure)?).map_err(failure)
 }

@@ -1,7 +1,10 @@
 //! Compiles a manifest, and stages the objects that it owns through Roost's own admission.
 
 use super::{
+    claims::{Unbound, prepare_claim, stage_condemned, stage_job, stage_jobs, substitute_volumes},
+    endpoints,
     errors::failure,
+    isolation, pod_labels,
     stored::{ManifestId, set},
 };
 use crate::{
@@ -14,13 +17,14 @@ use admit::manifests::owner_of;
 use api::{
     ClusterState, Error, Name, Result,
     object::{ObjectKind, ObjectRef},
-    project::{NameAction, ObjectNames as _},
+    project::{NameAction, ObjectNames as _, local_name},
     resource::{self, Secret, Spec, Vservice},
     spec::{PodTemplate, Protocol},
     volume::Volume,
 };
 use cluster::{Cluster, Transaction};
 use kubemap::{
+    claims::Binding,
     compile::{self, Compiled, CompiledJob, Input},
     names::HASH_LABEL,
 };
@@ -34,6 +38,8 @@ pub(super) struct Objects {
     pub compiled: Compiled,
     /// The spec of a workload's pods, or null.
     pub pod: Value,
+    /// Set for a claim that has no volume yet.
+    pub unbound: Option<Unbound>,
 }
 
 impl Objects {
@@ -41,20 +47,20 @@ impl Objects {
         let namespace = document["metadata"]["namespace"].as_str().unwrap_or_default();
         let mut compiled = compile::compile(&Input { kind: id.kind, name: &id.name, namespace, document })?;
         qualify(&mut compiled, NameAction::Qualify(id.project())).map_err(failure)?;
+        substitute_volumes(id.snapshot(state), &mut compiled);
         if let Some(job) = &mut compiled.job {
             compiled.warnings.extend(omit_forbidden_ports(state, job));
-            compiled.warnings.extend(keep_instances(state, id.kind, job));
+            keep_instances(state, id.kind, job);
         }
-        if id.is_retained(state) {
-            compiled.volume = None;
-        }
-        if let Some(volume) = &mut compiled.volume {
-            volume.storage = admit::volume::storage_for(state, &volume.name, volume.storage.size.unwrap_or_default());
-        }
-        for (name, spec) in &compiled.resources {
+        let unbound = prepare_claim(state, id, document, &mut compiled);
+        compiled.warnings.extend(isolation::warning(state, id, document));
+        for (name, spec) in &mut compiled.resources {
+            if let Spec::Vservice(service) = spec {
+                service.endpoints = endpoints::listed(state, name, service);
+            }
             compiled.warnings.extend(plan::network::policies::warnings(state, name, spec));
         }
-        Ok(Self { id: id.clone(), compiled, pod: id.pod(document).clone() })
+        Ok(Self { id: id.clone(), compiled, pod: id.pod(document).clone(), unbound })
     }
 
     /// Allocates a Service's address and node ports, and writes them into its document.
@@ -98,7 +104,23 @@ impl Objects {
         self.stage_volume(txn, prepared)?;
         self.compiled.resources.iter().try_for_each(|(name, spec)| stage_resource(txn, cluster, name, spec))?;
         self.stage_job(txn)?;
-        self.references().iter().try_for_each(|object| txn.set_owner(object, &self.id.object()))
+        self.references().iter().try_for_each(|object| txn.set_owner(object, &self.id.object()))?;
+        match self.id.kind {
+            Kind::PersistentVolumeClaim => self.stage_binding(txn).and_then(|()| stage_jobs(txn, self.id.project())),
+            Kind::Service => endpoints::stage_pending(txn, &self.id),
+            Kind::Endpoints | Kind::EndpointSlice => endpoints::stage_services(txn, self.id.project()),
+            Kind::Pod => pod_labels::stage_declared(txn, &self.id).and_then(|()| stage_job(txn, &self.id)),
+            _ => stage_condemned(txn, &self.id).and_then(|()| stage_job(txn, &self.id)),
+        }
+    }
+
+    /// Records the name of a claim's new volume, if that is not the claim's own.
+    fn stage_binding(&self, txn: &mut Transaction) -> Result<()> {
+        let own = kubemap::claims::own_volume(self.id.snapshot(&txn.state()), &self.id.name);
+        let new = self.compiled.volume.as_ref().filter(|volume| self.unbound.is_some() && Some(&volume.name) != own.as_ref());
+        let Some(volume) = new else { return Ok(()) };
+        let binding = Binding { volume: local_name(&volume.name).to_owned(), persistent_volume: None };
+        txn.edit_metadata(&self.id.object(), |metadata| binding.mark(metadata))
     }
 
     pub fn stage_job(&self, txn: &mut Transaction) -> Result<()> {
@@ -110,7 +132,7 @@ impl Objects {
         let Some(asked) = &self.compiled.volume else { return Ok(()) };
         let state = txn.state();
         let is_new = prepared.is_none() && !state.volumes.contains_key(&asked.name);
-        let first = is_new.then(|| admit::volume::new_declared(&state, asked, txn.now())).transpose()?;
+        let first = is_new.then(|| admit::volume::new_claimed(&state, asked, txn.now())).transpose()?;
         stage_declared(txn, asked, prepared.or(first.as_ref())).map(drop)
     }
 }
@@ -143,28 +165,27 @@ pub(super) fn has_same_source(one: &PodTemplate, other: &PodTemplate) -> bool {
     one.labels.get(HASH_LABEL) == other.labels.get(HASH_LABEL)
 }
 
-/// Keeps a write that leaves the pod template as it is from replacing instances, even if a tag has moved. Returns a warning if
-/// that leaves a change without effect.
-fn keep_instances(state: &ClusterState, kind: Kind, job: &mut CompiledJob) -> Option<String> {
-    let (running, template) = (effective_template(state, state.jobs.get(&job.name)?), &mut job.definition.template);
-    if !has_same_source(running, template) {
-        return None;
-    }
+/// Keeps a write that leaves the pod template as it is from replacing instances, even if a tag has moved.
+fn keep_instances(state: &ClusterState, kind: Kind, job: &mut CompiledJob) {
+    let template = &mut job.definition.template;
+    let running = state.jobs.get(&job.name).map(|spec| effective_template(state, spec));
+    let Some(running) = running.filter(|running| has_same_source(running, template)) else { return };
     if kind == Kind::Pod {
-        let is_relabelled = template.labels != running.labels;
-        template.clone_from(running);
-        return is_relabelled.then(|| "Services and policies select this pod by the labels that it started with".to_owned());
+        return template.clone_from(running);
     }
-    // An earlier release compiled the same pod template without these two settings.
+    template.healthy_deadline = running.healthy_deadline;
+    // An earlier release compiled the same pod template without these settings.
+    template.publish_locally = running.publish_locally;
     template.independent_containers = running.independent_containers;
+    (template.restart_in_place, template.restart_pause) = (running.restart_in_place, running.restart_pause);
     for (container, known) in template.containers.iter_mut().zip(&running.containers) {
+        container.restart = known.restart;
         container.termination_log.clone_from(&known.termination_log);
     }
     for container in &mut template.containers {
         let known = running.containers.iter().find(|known| known.image.name == container.image.name);
         container.image.digest = known.and_then(|known| known.image.digest.clone());
     }
-    None
 }
 
 fn write_allocation(service: &Vservice, document: &mut Value) {

@@ -1,11 +1,12 @@
 //! Decides whether the objects of a manifest must wait, and checks them as far as possible if they must.
 
 use super::{
+    claims::pool_storage,
     objects::{Objects, has_same_source},
     stored::{ManifestId, containers},
 };
 use crate::objects::members::{assumed_image, is_stopping, lacks_image};
-use admit::manifests::{is_released, owner_of};
+use admit::manifests::{is_mounted, is_released, owner_of};
 use api::{
     ClusterState, Result,
     image::normalise,
@@ -19,6 +20,9 @@ use api::{
     volume::Volume,
 };
 use cluster::{CachedState, Transaction};
+use kubemap::claims::{Claim, Supply, supply};
+use kubeobject::Kind;
+use plan::storage::locality::holders;
 use serde_json::json;
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -31,8 +35,10 @@ pub(super) enum Obstacle {
     MissingImage(String),
     /// These images must be pulled.
     Pull(BTreeSet<String>),
-    /// A server must enlarge the volume.
+    /// A server must enlarge the volume, or create it in a share or pool.
     Volume,
+    /// The StorageClass or the PersistentVolume of a claim may still follow.
+    UnknownClass,
 }
 
 impl Obstacle {
@@ -42,13 +48,14 @@ impl Obstacle {
             Self::MissingImage(image) => format!("image {} is not present, and its pull policy is Never", local_name(image)),
             Self::Pull(images) => format!("pulling {}", Vec::from_iter(images.iter().map(|image| local_name(image))).join(", ")),
             Self::Volume => "a server is preparing the volume".to_owned(),
+            Self::UnknownClass => "its StorageClass is unknown, so it gets a volume on a server shortly".to_owned(),
         }
     }
 
     /// Returns a wait that begins with this transaction.
     pub fn wait(&self, txn: &Transaction) -> ManifestWait {
         let cause = match self {
-            Self::Dependency(_) | Self::Volume => ManifestWaitCause::Dependency,
+            Self::Dependency(_) | Self::Volume | Self::UnknownClass => ManifestWaitCause::Dependency,
             Self::MissingImage(_) => ManifestWaitCause::PullFailed,
             Self::Pull(_) => ManifestWaitCause::Pulling,
         };
@@ -63,6 +70,15 @@ fn is_missing(state: &ClusterState, image: &ImageRef) -> bool {
 /// Whether a server has a volume without a record. A claim that took it over would delete data that is not its own.
 fn is_unrecorded(state: &ClusterState, volume: &str) -> bool {
     !state.volumes.contains_key(volume) && !admit::volume::views_named(state, volume).is_empty()
+}
+
+/// Returns why a workload cannot mount the claim with this name.
+fn claim_problem(state: &ClusterState, workload: &ManifestId, name: &str) -> Option<&'static str> {
+    let Some(claim) = Claim::find(workload.snapshot(state), name) else { return Some("not found") };
+    // A second server would create another volume of that name.
+    let is_being_created =
+        claim.has_slot_volume() && holders(state, &claim.volume).is_empty() && is_mounted(state, &claim.volume);
+    if claim.is_terminating { Some("is being deleted") } else { (!claim.is_bound || is_being_created).then_some("is not ready") }
 }
 
 /// Whether a wait was begun with an API token that no longer exists.
@@ -86,7 +102,8 @@ impl Objects {
     /// Returns the first obstacle. `is_prepared` says that tags have just been pulled again, and that the volume's data exists.
     pub fn obstacle(&self, state: &ClusterState, is_prepared: bool) -> Option<Obstacle> {
         let dependency = self.dependency(state).map(Obstacle::Dependency);
-        dependency.or_else(|| self.images(state, is_prepared)).or_else(|| {
+        let unbound = || self.supply_obstacle(state, is_prepared);
+        dependency.or_else(unbound).or_else(|| self.images(state, is_prepared)).or_else(|| {
             let asked = self.compiled.volume.as_ref().filter(|_| !is_prepared)?;
             let volume = state.volumes.get(&asked.name).filter(|volume| volume.holder.is_some())?;
             (volume.storage.size != asked.storage.size).then_some(Obstacle::Volume)
@@ -96,14 +113,13 @@ impl Objects {
     fn dependency(&self, state: &ClusterState) -> Option<String> {
         let compiled = &self.compiled;
         for (kind, name) in &compiled.needs {
-            let id = ManifestId::new(self.id.project(), *kind, name).ok();
-            if id.as_ref().is_some_and(|id| id.is_retained(state)) {
-                return Some(format!(
-                    "{} {name:?} can be mounted only through the claim template of its StatefulSet",
-                    kind.as_str()
-                ));
+            if *kind == Kind::PersistentVolumeClaim {
+                match claim_problem(state, &self.id, name) {
+                    Some(problem) => return Some(format!("{} {name:?} {problem}", kind.as_str())),
+                    None => continue,
+                }
             }
-            match id.and_then(|id| id.manifest(state)) {
+            match ManifestId::new(self.id.project(), *kind, name).ok().and_then(|id| id.manifest(state)) {
                 None => return Some(format!("{} {name:?} not found", kind.as_str())),
                 Some(needed) if needed.waiting.is_some() => return Some(format!("{} {name:?} is not ready", kind.as_str())),
                 Some(_) => {}
@@ -151,11 +167,35 @@ impl Objects {
         names.any(|name| normalise(name.trim()).is_ok_and(|name| name == local_name(image)))
     }
 
+    /// Returns what keeps Roost from creating a claim's volume now.
+    fn supply_obstacle(&self, state: &ClusterState, is_prepared: bool) -> Option<Obstacle> {
+        let (id, claim) = (&self.id, self.unbound.as_ref()?);
+        let snapshot = id.snapshot(state);
+        match supply(snapshot, &id.name, &claim.spec) {
+            Supply::Existing => {
+                Some(Obstacle::Dependency(match claim.spec["volumeName"].as_str().filter(|name| !name.is_empty()) {
+                    Some(name) => {
+                        format!("the PersistentVolume {name} is missing or taken, or does not suit the claim or its namespace")
+                    }
+                    None => "no free PersistentVolume suits the claim, or the claim waits for its first pod".to_owned(),
+                }))
+            }
+            Supply::UnknownClass if !is_prepared && snapshot.now < claim.grace_end => Some(Obstacle::UnknownClass),
+            Supply::Pool(name) if pool_storage(state, &name).is_none() => {
+                Some(Obstacle::Dependency(format!("its StorageClass names {name}, which is no share or pool")))
+            }
+            Supply::Pool(_) => Some(Obstacle::Volume),
+            // The claim is compiled again.
+            _ if matches!(claim.supply, Supply::Pool(_)) => Some(Obstacle::Volume),
+            _ => None,
+        }
+    }
+
     /// Checks the objects, the caller's rights and the quotas as if the obstacle were gone. Stages nothing.
     pub fn rehearse(&self, txn: &Transaction, obstacle: &Obstacle) -> Result<()> {
         let mut state = txn.state();
         self.compiled.resources.iter().try_for_each(|(_, spec)| api::spec::validate::check(spec.validate()))?;
-        if *obstacle == Obstacle::Volume {
+        if matches!(obstacle, Obstacle::Volume | Obstacle::UnknownClass) {
             return txn.rehearse(state, |trial| self.stage_volume(trial, None));
         }
         let Some(job) = &self.compiled.job else { return Ok(()) };

@@ -1,12 +1,14 @@
 //! The checks of a write or a deletion that protect pods and data, and that depend on other objects.
 
 use super::{cluster_objects::reference, stored::ManifestId};
+use admit::{Actor, access::Protected};
 use api::{
     ClusterState,
     project::{ProjectId, ProjectScope},
     resource::{self, Manifest},
 };
 use kubemap::{
+    claims::TemplateSlot,
     pod_security::{ENFORCE_LABEL, Level},
     status,
 };
@@ -37,7 +39,7 @@ pub(super) fn check_write(state: &ClusterState, id: &ManifestId, document: &Valu
         check_pod_security(state, id, pod)?;
     }
     if current.is_none() && matches!(id.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim) {
-        check_claims(state, id, document)?;
+        check_access_modes(id, document)?;
     }
     Ok(())
 }
@@ -54,40 +56,25 @@ fn check_pod_security(state: &ClusterState, id: &ManifestId, pod: &Value) -> Res
     }
 }
 
-/// Refuses a new claim or StatefulSet whose pods would start with an empty volume instead of the data that was meant.
-fn check_claims(state: &ClusterState, id: &ManifestId, document: &Value) -> Result<()> {
-    let is_set = id.kind == Kind::StatefulSet;
-    let mut claims = if is_set { templates(document).collect() } else { vec![document] }.into_iter();
-    if claims.any(|claim| {
-        claim["spec"]["volumeName"].as_str().is_some_and(|name| !name.is_empty()) || !claim["spec"]["selector"].is_null()
-    }) {
-        return Err(refuse(
-            id,
-            "a claim cannot be bound to a PersistentVolume; remove volumeName and selector to get an empty volume",
-        ));
+/// Refuses a new claim or template for a single pod, because Roost would let a second pod on the same server mount it.
+fn check_access_modes(id: &ManifestId, document: &Value) -> Result<()> {
+    let mut claims = document["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten().chain([document]);
+    if claims.any(|claim| claim["spec"]["accessModes"].as_array().is_some_and(|modes| modes.contains(&"ReadWriteOncePod".into())))
+    {
+        return Err(refuse(id, "Roost does not enforce the access mode ReadWriteOncePod; use ReadWriteOnce"));
     }
-    let clash = manifests(state, id.project()).find_map(|(other, stored)| match other.kind {
-        Kind::PersistentVolumeClaim if is_set && !other.is_retained(state) && names_claim(document, &other.name) => {
-            Some((id.name.clone(), other.name))
-        }
-        Kind::StatefulSet if !is_set && names_claim(stored, &id.name) => Some((other.name, id.name.clone())),
-        _ => None,
-    });
-    let Some((set, claim)) = clash else { return Ok(()) };
-    let why = format!("the claim templates of StatefulSet {set} cannot use a claim {claim} that was created separately");
-    Err(refuse(id, &format!("{why}; name that claim in the pod's volumes instead of using a template")))
+    Ok(())
 }
 
-fn templates(set: &Value) -> impl Iterator<Item = &Value> {
-    set["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten()
+/// Checks that the caller may supply the data of the StatefulSet's pod that would mount a new claim.
+pub(super) fn check_slot(state: &ClusterState, actor: &Actor, claim: &ManifestId) -> api::Result<()> {
+    TemplateSlot::of_claim(claim.snapshot(state), &claim.name)
+        .map_or(Ok(()), |slot| check_volume(state, actor, &slot.own_volume()))
 }
 
-/// Whether a claim has the name `<template>-<StatefulSet>-<ordinal>`.
-fn names_claim(set: &Value, claim: &str) -> bool {
-    let name = |object: &Value| object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-    let stem =
-        claim.rsplit_once('-').filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok_and(|number| number.to_string() == *ordinal));
-    stem.is_some_and(|(stem, _)| templates(set).any(|template| format!("{}-{}", name(template), name(set)) == stem))
+/// Checks that the caller may change the data of a volume.
+pub(super) fn check_volume(state: &ClusterState, actor: &Actor, name: &str) -> api::Result<()> {
+    if actor.is_admin() { Ok(()) } else { Protected::from_actor(state, actor, ProjectId::of(name)).check_volume(name) }
 }
 
 /// Refuses to delete an object while it has a finalizer. No controller would remove that, so the deletion cannot wait for it.
@@ -95,6 +82,15 @@ pub(super) fn check_finalizers(id: &ManifestId, document: &Value) -> Result<()> 
     let all = document["metadata"]["finalizers"].as_array().into_iter().flatten().filter_map(Value::as_str);
     match all.into_iter().find(|name| !BUILT_IN_FINALIZERS.contains(name)) {
         Some(name) => Err(refuse(id, &format!("it has the finalizer {name}; remove that first"))),
+        None => Ok(()),
+    }
+}
+
+/// Refuses to delete a pod with a longer grace period than its own, after which its agent would kill it.
+pub(super) fn check_grace(state: &ClusterState, id: &ManifestId, options: &Value) -> Result<()> {
+    let Some(asked) = options["gracePeriodSeconds"].as_u64().filter(|_| id.kind == Kind::Pod) else { return Ok(()) };
+    match id.rendered(state).and_then(|pod| pod["spec"]["terminationGracePeriodSeconds"].as_u64()).filter(|own| asked > *own) {
+        Some(own) => Err(refuse(id, &format!("the grace period cannot exceed the pod's own of {own} seconds; leave it out"))),
         None => Ok(()),
     }
 }

@@ -5,8 +5,9 @@ use super::{
     errors::{derived, failure},
     objects::Objects,
     obstacle::Obstacle,
+    own::own_write,
     stored::ManifestId,
-    write::{own_write, rfc3339},
+    write::rfc3339,
 };
 use admit::{Actor, Verb};
 use api::{Name, Result, resource::Manifest, view::ScaleRequest};
@@ -33,7 +34,7 @@ impl Manifests {
             if id.kind != Kind::Deployment {
                 return Err(derived(id.kind, &id.name));
             }
-            let job = Name::parse("job", &id.name).and_then(|name| id.project().qualify_name(&name));
+            let job = api::project::LocalName::parse("job", &id.name).and_then(|name| name.stored(id.project()));
             return job.and_then(|job| stage_count(txn, &job, scaling.replicas)).map_err(failure);
         };
         id.check_version(txn, scaling.version.as_deref())?;
@@ -57,7 +58,8 @@ fn stage_scaled(txn: &mut Transaction, mut manifest: Manifest, objects: &Objects
     } else {
         stage_count(txn, &objects.id.job()?, count)?;
     }
-    objects.id.stage(txn, manifest).map(drop)
+    objects.id.stage(txn, manifest)?;
+    super::claims::stage_condemned(txn, &objects.id)
 }
 
 fn stage_count(txn: &mut Transaction, job: &Name, count: u32) -> Result<()> {

@@ -1,17 +1,18 @@
 //! Stages a valid document with its objects, for a client's write or for a stack.
 
 use super::{
-    Manifests, affects_ingresses,
+    Manifests, affects_ingresses, claims,
     errors::failure,
     objects::{Objects, stage_pruning},
     obstacle::Obstacle,
     revisions, safeguards,
-    stored::ManifestId,
+    stored::{ManifestId, set},
 };
 use crate::jobs::{self, DefineMode};
 use admit::Actor;
 use api::{ClusterState, Error, Result, cluster::event::EventReason, resource::Manifest, volume::Volume};
 use cluster::Transaction;
+use kubemap::claims::default_class;
 use kubeobject::{Failure, Kind};
 use serde_json::Value;
 use tokio::sync::MutexGuard;
@@ -36,6 +37,12 @@ pub(super) struct Admitted<'a> {
 impl<'a> Admitted<'a> {
     pub fn new(state: &ClusterState, id: &ManifestId, mut document: Value, current: Option<&'a Value>) -> Result<Self, Failure> {
         safeguards::check_write(state, id, &document, current)?;
+        if id.kind == Kind::PersistentVolumeClaim && current.is_none() && document["spec"]["volumeName"].is_null() {
+            let annotated = document["metadata"]["annotations"]["volume.beta.kubernetes.io/storage-class"].as_str();
+            let class = document["spec"]["storageClassName"].as_str().or(annotated).or_else(|| default_class(id.snapshot(state)));
+            let class = class.map_or(Value::Null, Value::from);
+            set(&mut document, &["spec", "storageClassName"], class);
+        }
         let mut objects = Objects::compile(state, id, &document)?;
         objects.check_owners(state).and_then(|()| objects.allocate(state, &mut document)).map_err(failure)?;
         Ok(Self { document, objects, current })
@@ -57,6 +64,9 @@ impl Manifests {
             job.definition.update.no_rollback = false;
         }
         let (state, id) = (txn.state(), &objects.id);
+        if id.kind == Kind::PersistentVolumeClaim && current.is_none() {
+            safeguards::check_slot(&state, txn.actor(), id)?;
+        }
         let (before, revisions) = (id.manifest(&state), revisions::advance(&state, id, &mut document, txn.now()));
         let mut manifest = match before.filter(|_| current == Some(&document)) {
             Some(unchanged) => unchanged.clone(),
@@ -128,7 +138,8 @@ fn stage_waiting(txn: &mut Transaction, objects: &Objects, obstacle: &Obstacle, 
         (Some(_), Obstacle::MissingImage(_)) => return Err(Error::not_found(obstacle.message())),
         _ => objects.rehearse(txn, obstacle)?,
     }
-    objects.stage_count(txn)
+    objects.stage_count(txn)?;
+    if objects.unbound.is_some() { claims::stage_jobs(txn, objects.id.project()) } else { Ok(()) }
 }
 
 #[cfg(test)]

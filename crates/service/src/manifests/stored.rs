@@ -35,7 +35,7 @@ pub(super) struct ManifestId {
 
 impl ManifestId {
     pub fn new(project: ProjectId, kind: Kind, name: &str) -> Result<Self> {
-        Ok(Self { kind, name: name.to_owned(), record: project.qualify_name(&Manifest::record_name(kind.as_str(), name)?)? })
+        Ok(Self { kind, name: name.to_owned(), record: Manifest::record_name(kind.as_str(), name)?.stored(project)? })
     }
 
     /// Identifies the object in the record with this stored name.
@@ -80,7 +80,7 @@ impl ManifestId {
 
     /// Returns the stored name of a workload's job.
     pub fn job(&self) -> Result<Name> {
-        self.project().qualify_name(&names::job(self.kind, &self.name)?)
+        names::job(self.kind, &self.name)?.stored(self.project())
     }
 
     pub fn stored<'a>(&self, state: &'a ClusterState) -> Option<&'a Record> {
@@ -89,11 +89,6 @@ impl ManifestId {
 
     pub fn manifest<'a>(&self, state: &'a ClusterState) -> Option<&'a Manifest> {
         Manifest::of(self.stored(state)?)
-    }
-
-    /// Whether this is a claim that a deleted StatefulSet has left. It has the volume of a slot instead of its own.
-    pub fn is_retained(&self, state: &ClusterState) -> bool {
-        self.kind == Kind::PersistentVolumeClaim && status::RetainedClaim::of(state, &self.object()).is_some()
     }
 
     pub fn snapshot<'a>(&self, state: &'a ClusterState) -> Snapshot<'a> {

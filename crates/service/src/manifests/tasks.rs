@@ -2,16 +2,17 @@
 
 use super::{
     Manifests,
-    delete::own_job,
+    claims::Progress,
     errors::{api_error, failure},
     objects::Objects,
     obstacle::{Obstacle, is_revoked},
+    own::own_job,
     stored::ManifestId,
 };
 use crate::volumes::Selector;
 use admit::{
     Actor, Verb,
-    manifests::{is_needed, is_released, is_unmounting},
+    manifests::{is_mounted, is_needed, is_released},
 };
 use api::{
     ClusterState, Error, Name, Result, Span, Timestamp,
@@ -40,10 +41,12 @@ pub enum Task {
     Pull(Name, Timestamp),
     /// Stores the objects of a manifest, or what they wait for now.
     Resume(Name, Timestamp),
-    /// Deletes a Job whose `ttlSecondsAfterFinished` has passed.
+    /// Deletes a Job whose `ttlSecondsAfterFinished` has passed, or an ephemeral container whose pod is gone.
     Expire(Name),
     /// Deletes the volume of a deleted claim.
     DeleteVolume(String),
+    /// Binds, creates and removes the claims of a project, and updates the jobs that mount them.
+    Claims(ProjectId),
 }
 
 /// The manifests and volumes that may need a task. They are collected again only when a resource has changed.
@@ -54,15 +57,19 @@ pub struct Agenda {
     waiting: BTreeMap<Name, (Arc<Record>, Option<Objects>)>,
     expiring: Vec<Name>,
     released: Vec<String>,
+    /// The state in which the claims of all projects were last examined.
+    examined: Option<ClusterState>,
+    /// The projects whose claims are not settled.
+    unsettled: BTreeSet<ProjectId>,
 }
 
 impl Agenda {
-    /// Returns the tasks that can run now, and the time at which the next Job expires.
+    /// Returns the tasks that can run now, and the time at which the next Job expires or the next claim stops waiting for its class.
     pub fn due(&mut self, state: &ClusterState, now: Timestamp) -> (BTreeSet<Task>, Option<Timestamp>) {
         if self.seen.as_ref().is_none_or(|seen| !seen.is_same(&state.records)) {
             self.refresh(state);
         }
-        let mut tasks = BTreeSet::new();
+        let mut tasks: BTreeSet<_> = self.due_claims(state).into_iter().map(Task::Claims).collect();
         for (name, (record, objects)) in &self.waiting {
             let Some(wait) = Manifest::of(record).and_then(|manifest| manifest.waiting.as_ref()) else { continue };
             tasks.extend(match objects.as_ref().and_then(|objects| objects.obstacle(state, false)) {
@@ -74,7 +81,20 @@ impl Agenda {
         let times: Vec<_> = self.expiring.iter().filter_map(|name| Some((name, expiry(state, name)?))).collect();
         tasks.extend(times.iter().filter(|(_, at)| *at <= now).map(|(name, _)| Task::Expire(Name::clone(name))));
         tasks.extend(self.released.iter().filter(|name| is_deletable(state, name)).cloned().map(Task::DeleteVolume));
-        (tasks, times.iter().map(|(_, at)| *at).filter(|at| *at > now).min())
+        let claims = self.waiting.values().filter_map(|(_, objects)| Some(objects.as_ref()?.unbound.as_ref()?.grace_end));
+        (tasks, times.iter().map(|(_, at)| *at).chain(claims).filter(|at| *at > now).min())
+    }
+
+    fn due_claims(&mut self, state: &ClusterState) -> Vec<ProjectId> {
+        let is_same = |seen: &ClusterState| seen.records.is_same(&state.records) && seen.metadata.ptr_eq(&state.metadata);
+        if !self.examined.as_ref().is_some_and(is_same) {
+            let manifests = state.records.of_kind(resource::Kind::Manifest);
+            self.unsettled = manifests.filter(|record| may_have_claims(record)).map(|record| record.name.project()).collect();
+            self.examined = Some(state.clone());
+        }
+        let progress = Vec::from_iter(self.unsettled.iter().map(|project| (*project, Progress::of(state, *project))));
+        self.unsettled = progress.iter().filter(|(_, own)| *own != Progress::Settled).map(|(project, _)| *project).collect();
+        progress.into_iter().filter(|(_, own)| *own == Progress::Due).map(|(project, _)| project).collect()
     }
 
     fn refresh(&mut self, state: &ClusterState) {
@@ -87,20 +107,28 @@ impl Agenda {
                 let compile = || Objects::compile(state, &ManifestId::of_record(state, &record.name)?, &manifest.document).ok();
                 self.waiting.insert(record.name.clone(), same.unwrap_or_else(|| (Arc::clone(record), compile())));
             }
-            self.expiring.extend(ttl(manifest).map(|_| record.name.clone()));
+            let expires = ttl(manifest).is_some() || kubemap::ephemeral::host(&manifest.document).is_some();
+            self.expiring.extend(expires.then(|| record.name.clone()));
         }
         self.released = state.volumes.keys().filter(|name| is_released(state, name)).cloned().collect();
         self.seen = Some(state.records.clone());
     }
 }
 
+fn may_have_claims(record: &Record) -> bool {
+    ["persistentvolume", "statefulset-"].iter().any(|kind| record.name.local().starts_with(kind))
+}
+
 fn ttl(manifest: &Manifest) -> Option<Span> {
     manifest.document["spec"]["ttlSecondsAfterFinished"].as_u64().map(|seconds| Span(seconds.max(TTL_MIN).saturating_mul(1000)))
 }
 
-/// Returns when the manifest of a finished Job is to be deleted.
+/// Returns when the manifest of a finished Job or of an ephemeral container is to be deleted.
 fn expiry(state: &ClusterState, name: &Name) -> Option<Timestamp> {
     let id = ManifestId::of_record(state, name)?;
+    if super::ephemeral::has_lost_pod(state, &id, id.manifest(state)?) {
+        return Some(Timestamp(0));
+    }
     let ended = plan::task_status(state, state.jobs.get(&own_job(state, &id)?)?)?.ended?;
     Some(ended.after(ttl(id.manifest(state)?)?))
 }
@@ -110,7 +138,7 @@ fn is_deletable(state: &ClusterState, name: &str) -> bool {
     is_released(state, name)
         && state.projects.get(ProjectId::of(name)).is_none_or(|project| !project.deleting)
         && !is_needed(state, name)
-        && !is_unmounting(state, name)
+        && !is_mounted(state, name)
 }
 
 /// One wait of a manifest.
@@ -166,6 +194,7 @@ impl Manifests {
                 });
                 deleted.await.map(drop)
             }
+            Task::Claims(project) => Box::pin(self.settle_claims(*project)).await,
             Task::DeleteVolume(name) => {
                 let volume = Selector { name: name.clone(), server: None };
                 let check = |state: &ClusterState| match is_deletable(state, name) {
@@ -206,7 +235,7 @@ impl Manifests {
                     self.pull(&actor, &objects, &image).await.map_err(|error| error.with_reason(api::Reason::NoImage))?;
                 }
             }
-            (Some(Obstacle::Volume), Some(asked)) => volume = self.volumes.prepare_declared(asked, false).await?,
+            (Some(Obstacle::Volume), Some(asked)) => volume = self.volumes.prepare_claimed(asked).await?,
             (Some(other), _) => {
                 let stage = |txn: &mut Transaction| stage_obstacle(txn, pending, &other);
                 return self.cluster.transact(&SYSTEM, false, stage).await.map(drop);
@@ -224,7 +253,9 @@ impl Manifests {
         let Some(manifest) = pending.manifest(&state) else { return Ok(()) };
         let objects = Objects::compile(&state, &pending.id, &manifest.document).map_err(api_error)?;
         objects.check_owners(&state)?;
-        if let Some(obstacle) = objects.obstacle(&state, true) {
+        if let Some(obstacle) =
+            objects.obstacle(&state, true).filter(|obstacle| *obstacle != Obstacle::Volume || volume.is_none())
+        {
             return stage_obstacle(txn, pending, &obstacle);
         }
         pending.id.stage(txn, Manifest { waiting: None, ..manifest.clone() })?;

@@ -1,6 +1,6 @@
 //! Tests of storing manifests, on the sample cluster.
 
-use super::{Agenda, Deletion, Outcome, Scaling, Task, failure, stored::ManifestId, write::own_write};
+use super::{Agenda, Deletion, Outcome, Scaling, Task, failure, own::own_write, stored::ManifestId};
 use crate::{
     Services,
     resources::{PutOptions, PutRequest, ResourceId},

@@ -1,9 +1,10 @@
 //! Creates and changes manifests, for the Kubernetes API and for Roost's routes of resources.
 
 use super::{
-    Manifests, Outcome,
+    Manifests, Outcome, claims,
     errors::{api_error, derived, failure},
     objects::is_orphan,
+    own::own_write,
     staging::Admitted,
     stored::{ManifestId, set, take},
 };
@@ -12,10 +13,10 @@ use api::{ClusterState, Error, Name, Result, Timestamp, project::ProjectId, reso
 use cluster::{Transaction, clock};
 use kubemap::names::VERSION_SHIFT;
 use kubeobject::{
-    Failure, Kind, Reason, Resource,
+    Failure, Kind, Reason,
     patch::PatchType,
     resource::Origin,
-    write::{Change, Validation, Write, Written},
+    write::{Change, Write, Written},
 };
 use serde_json::Value;
 
@@ -54,7 +55,7 @@ fn built_in(state: &ClusterState, id: &ManifestId, change: &Change) -> Result<Op
     }
     let may_be_derived = match id.kind.pod_template() {
         Some(_) => !id.job().is_ok_and(|job| is_orphan(state, job.as_str())),
-        None => matches!(id.kind, Kind::PersistentVolumeClaim | Kind::PersistentVolume),
+        None => matches!(id.kind, Kind::PersistentVolumeClaim | Kind::PersistentVolume | Kind::Endpoints | Kind::EndpointSlice),
     };
     match may_be_derived && id.rendered(state).is_some() {
         true if is_creation => Err(Failure::about(Reason::AlreadyExists, id.kind, &id.name, "already exists")),
@@ -88,10 +89,14 @@ impl Manifests {
             _ => {}
         }
         authorise(actor, kind).map_err(failure)?;
-        if kind == Kind::PersistentVolumeClaim
-            && let Some(grown) = Box::pin(self.grow_template_claim(actor, &write, dry_run)).await?
-        {
-            return Ok(grown);
+        if kind == Kind::PersistentVolumeClaim {
+            Box::pin(self.grow_slot_claim(actor, &write, dry_run)).await?;
+        }
+        if let Some(name) = write.name.as_deref().filter(|_| kind == Kind::Pod && !matches!(write.change, Change::Create(_))) {
+            let (state, id) = (self.cluster.state(), ManifestId::new(actor.scope.project(), kind, name).map_err(failure)?);
+            if id.stored(&state).is_none() && kubemap::status::find_pod(id.snapshot(&state), name).is_some() {
+                return Box::pin(self.write_derived_pod(actor, &id, &write, dry_run)).await;
+            }
         }
         let _blocker = if kind.pod_template().is_some() { Some(self.images.block_pruning().await) } else { None };
         let written = self.transact(actor, dry_run, |txn| self.stage_write(txn, actor.scope.project(), &write));
@@ -102,7 +107,11 @@ impl Manifests {
 
     /// Stages a write that the caller has been authorised for.
     pub(super) fn stage_write(&self, txn: &mut Transaction, project: ProjectId, write: &Write) -> Result<Outcome, Failure> {
-        let (state, id) = (txn.state(), ManifestId::new(project, write.resource.kind, &name_of(write)).map_err(failure)?);
+        let id = ManifestId::new(project, write.resource.kind, &name_of(write)).map_err(failure)?;
+        if !matches!(write.change, Change::Create(_)) {
+            claims::stage_stored(txn, &id).map_err(failure)?;
+        }
+        let state = txn.state();
         if write.resource.origin != Origin::Stored {
             return Err(derived(id.kind, &id.name));
         }
@@ -139,12 +148,6 @@ impl Manifests {
         outcome.warnings.iter().for_each(|warning| txn.warn(warning));
         Ok(outcome)
     }
-}
-
-/// Returns a write whose field manager is Roost.
-pub(super) fn own_write(resource: &'static Resource, id: &ManifestId, change: Change) -> Write {
-    let (name, manager) = (Some(id.name.clone()), "roost".to_owned());
-    Write { resource, namespace: None, name, change, manager, force: true, validation: Validation::Strict }
 }
 
 /// Sets the `resourceVersion` for a revision of the store, unless that is 0.

@@ -1,6 +1,6 @@
 //! Roost's events as Events of the objects that clients see, and warnings for what waits at present.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use api::{
     cluster::event::{Event, EventReason},
@@ -144,7 +144,7 @@ fn of_workloads(snapshot: Snapshot<'_>, log: &[Event]) -> Vec<Value> {
 
 fn of_pods(snapshot: Snapshot<'_>, log: &[Event]) -> Vec<Value> {
     let (Snapshot { state, project, .. }, by_slot) = (snapshot, by_name(log, ObjectKind::Container));
-    let (mut events, mut placed) = (BTreeMap::<String, Vec<&Event>>::new(), BTreeSet::new());
+    let (mut events, mut is_ready) = (BTreeMap::<String, Vec<&Event>>::new(), BTreeMap::new());
     let jobs = project.entries(&state.jobs).map(|(name, _)| Owner::Job(name));
     for owner in jobs.chain(project.entries(&state.containers).map(|(name, _)| Owner::Container(name))) {
         for placement in state.placements_of(owner) {
@@ -153,15 +153,18 @@ fn of_pods(snapshot: Snapshot<'_>, log: &[Event]) -> Vec<Value> {
                 let uid = state.instance_metadata(owner, placement).map(|metadata| metadata.uid);
                 events.entry(pod.clone()).or_default().extend(of_slot.iter().copied().filter(|event| uid_of(event) == uid));
             }
-            placed.insert(pod);
+            is_ready.insert(pod, state.is_ready(placement));
         }
     }
     let mut all = Vec::new();
     for item in status::list(snapshot, Kind::Pod) {
         if let Some(own) = events.get(&item.name) {
             all.extend(converted(snapshot, &(item.render)(), own));
-        } else if !placed.contains(&item.name) {
-            all.extend(unplaced(snapshot, &(item.render)()));
+        }
+        match is_ready.get(&item.name) {
+            Some(true) => {}
+            Some(false) => all.extend(not_started(snapshot, &(item.render)())),
+            None => all.extend(unplaced(snapshot, &(item.render)())),
         }
     }
     all
@@ -169,6 +172,14 @@ fn of_pods(snapshot: Snapshot<'_>, log: &[Event]) -> Vec<Value> {
 
 fn uid_of(event: &Event) -> Option<Uid> {
     event.object.as_ref()?.uid
+}
+
+/// Returns why a pod with a node is still being created. `kubectl describe` omits that message from the states of containers.
+fn not_started(snapshot: Snapshot<'_>, pod: &Value) -> Option<Value> {
+    let mut states = pod["status"]["containerStatuses"].as_array()?.iter().map(|one| &one["state"]["waiting"]);
+    let is_creating = |state: &&Value| matches!(text(&state["reason"]), "ContainerCreating" | "PodInitializing");
+    let message = states.find(is_creating).filter(|_| pod["status"]["phase"] == "Pending")?["message"].as_str()?;
+    Some(Note::waiting("NotStarted", message, text(&pod["metadata"]["creationTimestamp"]).to_owned()).about(snapshot, pod))
 }
 
 fn unplaced(snapshot: Snapshot<'_>, pod: &Value) -> Option<Value> {

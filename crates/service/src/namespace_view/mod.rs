@@ -124,6 +124,6 @@ impl<'a> NamespaceView<'a> {
     }
 
     fn record_name(self, name: &str) -> Option<Name> {
-        self.project().qualify_name(&Manifest::record_name(self.kind.as_str(), name).ok()?).ok()
+        Manifest::record_name(self.kind.as_str(), name).ok()?.stored(self.project()).ok()
     }
 }

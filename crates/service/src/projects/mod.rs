@@ -8,7 +8,7 @@ use api::{
     ClusterState, Error, Name, Result, Timestamp,
     cluster::event::EventReason,
     object::{ObjectKind, ObjectRef},
-    project::{self, AllowedProject, InboundRule, Project, ProjectId, ProjectRequest, ProjectSettings, ProjectView},
+    project::{self, AllowedProject, InboundRule, Isolation, Project, ProjectId, ProjectRequest, ProjectSettings, ProjectView},
     view::ChangeSummary,
 };
 use cluster::{Cluster, Transaction, clock};
@@ -35,6 +35,20 @@ impl Projects {
     pub fn show(&self, actor: &Actor, name: &Name) -> Result<ProjectView> {
         let state = self.cluster.state();
         Ok(view(&state, find(&state, actor, name)?))
+    }
+
+    pub fn isolation(&self) -> Isolation {
+        Isolation { enabled: !plan::network::isolation::is_off(&self.cluster.state()) }
+    }
+
+    pub async fn set_isolation(&self, actor: &Actor, wanted: Isolation, dry_run: bool) -> Result<ChangeSummary> {
+        let changed = self.cluster.transact(actor, dry_run, |txn| {
+            txn.note(wanted.to_string());
+            let Some(before) = txn.state().cluster.filter(|own| own.open_projects == wanted.enabled) else { return Ok(()) };
+            txn.event(ObjectRef::cluster(), EventReason::Changed, wanted.to_string());
+            txn.put(&api::spec::ClusterSpec { open_projects: !wanted.enabled, ..before.as_ref().clone() })
+        });
+        changed.await
     }
 
     /// Creates a project, or replaces its settings.

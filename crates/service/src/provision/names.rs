@@ -30,7 +30,9 @@ pub(super) fn choose(cached: &CachedState, project: ProjectId, spec: &Spec) -> R
             || [name.to_string(), database_volume(name)].iter().any(|one| !admit::volume::views_named(state, one).is_empty())
             || operation::in_progress(cached, OperationKind::Provision).any(|one| one.view.target.name == name.as_str())
     };
-    let mut names = (1..=NUMBER_MAX).filter_map(|number| format!("{stem}{number}").parse().ok());
-    let free = names.find(|name| project.qualify_name(name).is_ok_and(|stored| !is_taken(&stored)));
+    let mut names = (1..=NUMBER_MAX).filter_map(|number| format!("{stem}{number}").parse::<api::project::LocalName>().ok());
+    let free = names
+        .find(|name| name.stored(project).is_ok_and(|stored| !is_taken(&stored)))
+        .map(api::project::LocalName::into_unqualified);
     free.ok_or_else(|| Error::conflict(format!("all names up to {stem}{NUMBER_MAX} are in use")).hint("choose a name"))
 }

@@ -109,7 +109,13 @@ fn qualify_webserver(spec: &mut Spec, project: ProjectId, tenant: ProjectId) -> 
 
 /// Returns the web servers that are shared with a project, except those whose name one of its own services has.
 fn shared_webservers(state: &ClusterState, project: ProjectId) -> Vec<Arc<Record>> {
-    let is_hidden = |record: &Record| project.qualify_name(&record.name).is_ok_and(|own| state.records.managed(&own).is_some());
+    let is_hidden = |record: &Record| {
+        record
+            .name
+            .clone()
+            .qualified(api::project::ProjectScope::One(project))
+            .is_ok_and(|own| state.records.managed(&own).is_some())
+    };
     admit::sites::shared_with(state, project).filter(|record| !is_hidden(record)).cloned().collect()
 }
 

@@ -53,6 +53,7 @@ impl Servers {
                 draining: false,
                 cordoned: false,
                 labels: request.labels.clone(),
+                taints: Vec::new(),
                 key_fingerprint: key_fingerprint.clone(),
                 facts: request.facts.clone(),
                 joined: Timestamp(base::env::now_millis()),

@@ -109,7 +109,7 @@ impl Item {
     fn parse_spec(requested: &StackObject) -> Result<ItemSpec> {
         let (kind, spec) = (requested.kind, requested.spec.clone());
         let (project, local) = ProjectId::split(&requested.name);
-        let name = || project.qualify_name(&Name::parse(kind.as_str(), local)?);
+        let name = || api::project::LocalName::parse(kind.as_str(), local)?.stored(project);
         Ok(match kind {
             ObjectKind::Job => ItemSpec::Job(name()?, parse_strictly(project, &spec)?),
             ObjectKind::Container => ItemSpec::Container(name()?, parse_strictly(project, &spec)?),

@@ -24,7 +24,7 @@ pub(super) fn stage(txn: &mut Transaction, cluster: &Cluster, stack: &Name, requ
     check_volumes(&txn.state(), request)?;
     let mut warnings = Vec::new();
     for external in request.external.iter().filter(|external| external.kind == ExternalKind::Network) {
-        let name = stack.project().qualify_name(&Name::parse("network", local_name(&external.name))?)?;
+        let name = api::project::LocalName::parse("network", local_name(&external.name))?.stored(stack.project())?;
         if name.local() == network::DEFAULT || txn.state().records.get(Kind::Network, &name).is_some() {
             continue;
         }

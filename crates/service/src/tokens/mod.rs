@@ -127,7 +127,7 @@ impl Tokens {
         if let Some(ApiGrant { role: Role::Deploy(target), .. }) = &mut grant.api {
             let there = actor.select(&self.cluster.state(), selected, Timestamp(base::env::now_millis()))?;
             there.may(Verb::Deploy)?;
-            *target = there.scope.project().qualify_name(target)?;
+            *target = api::project::LocalName::parse("job", target.as_str())?.stored(there.scope.project())?;
             return Ok(());
         }
         if grant.stack {

@@ -230,8 +230,7 @@ fn find_deletable(state: &ClusterState, name: &str, server: Option<&Name>) -> Re
             .hint(format!("to stop sharing it: roost share delete {name}")));
     }
     admit::manifests::check_not_owned(state, &volume_ref(name))?;
-    let is_done =
-        |user: &Name| admit::manifests::is_idle_user(state, user, name) && !admit::manifests::is_unmounting(state, name);
+    let is_done = |user: &Name| admit::manifests::is_idle_user(state, user, name) && !admit::manifests::is_mounted(state, name);
     if let Some(user) = view.used_by.iter().find(|user| !is_done(user)) {
         return Err(Error::conflict(format!("volume {name} is used by {user}")).hint(format!("see: roost show {user}")));
     }

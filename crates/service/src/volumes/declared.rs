@@ -102,6 +102,16 @@ impl Volumes {
         Ok(Some(found))
     }
 
+    /// Like [`Self::prepare_declared`], for the volume of a Kubernetes claim.
+    pub async fn prepare_claimed(&self, asked: &NewVolume) -> Result<Option<Volume>> {
+        let state = self.cluster.state();
+        if asked.storage.source.is_none() || state.volumes.contains_key(&asked.name) {
+            return self.prepare_declared(asked, false).await;
+        }
+        let volume = admission::new_claimed(&state, asked, clock::now())?;
+        self.order(&state, "create", &volume).await.map(|()| Some(volume))
+    }
+
     /// Sends an order to the server that has a volume's data, if there is one.
     async fn order(&self, state: &ClusterState, verb: &str, volume: &Volume) -> Result<()> {
         match admission::data_server(state, volume)? {

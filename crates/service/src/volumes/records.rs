@@ -87,7 +87,9 @@ impl Volumes {
 
     /// Creates the data of a volume that is on no server yet, and makes that server its holder.
     pub async fn bind(&self, volume: &Volume, server: &Name) -> Result<()> {
-        self.create_data(volume, server).await?;
+        if volume.external.is_none() {
+            self.create_data(volume, server).await?;
+        }
         // The volume may have been enlarged while an earlier attempt created its data.
         if volume.storage.size.is_some() {
             self.call_agent::<()>(server, "grow", &create_order(volume)).await?;

@@ -51,6 +51,7 @@ impl Volumes {
             snapshots: Vec::new(),
             progress: record.moving.as_ref().and_then(|_| self.tracker.with_entry(&name, |tracked| tracked.progress)),
             problems: troubles.chain(failover_problems(state, &record)).collect(),
+            instances: Some(plan::storage::volume::slots::instances(state, &name).map(|(_, one)| one.id).collect()),
             view,
         };
         for server in servers(state, &details.view) {

@@ -45,6 +45,7 @@ pub async fn first_server(store: &Rc<DurableStore>) -> Result<Server> {
         network: Default::default(),
         created: now,
         key_age: None,
+        open_projects: false,
         rebalancing: Default::default(),
         bgp: None,
     };
@@ -57,6 +58,7 @@ pub async fn first_server(store: &Rc<DurableStore>) -> Result<Server> {
         draining: false,
         cordoned: false,
         labels: Default::default(),
+        taints: Vec::new(),
         key_fingerprint: identity.fingerprint()?,
         worker: false,
         facts: server::facts(),

@@ -70,6 +70,7 @@ pub fn facts() -> ServerFacts {
             "projects",
             "policies",
             api::spec::EXTENDED_PODS,
+            api::volume::external::EXTERNAL_VOLUMES,
             api::spec::ImageMount::FEATURE,
         ]
         .map(str::to_owned)

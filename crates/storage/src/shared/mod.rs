@@ -8,6 +8,7 @@ mod check;
 mod context;
 mod daemon;
 mod dht_layout;
+mod external;
 mod firewall;
 mod gluster;
 mod moosefs;
@@ -70,9 +71,9 @@ impl SharedDriver {
         Self { layout, desired: Mutex::default(), states: Mutex::default(), ganesha: Mutex::default() }
     }
 
-    /// Returns the volume drivers `nfs`, `gluster` and `moosefs`.
-    pub fn drivers(&self) -> [Arc<dyn Volumes>; 3] {
-        [Driver::Nfs, Driver::Gluster, Driver::Moosefs]
+    /// Returns the volume drivers `nfs`, `gluster`, `moosefs` and `external`.
+    pub fn drivers(&self) -> [Arc<dyn Volumes>; 4] {
+        [Driver::Nfs, Driver::Gluster, Driver::Moosefs, Driver::External]
             .map(|driver| Arc::new(volumes::SharedVolumes { driver, layout: self.layout.clone() }) as _)
     }
 
@@ -96,7 +97,7 @@ impl SharedDriver {
         }
         write_if_changed(&file, &created)?;
         volumes::detach_except(&self.layout, here.name, &here.assigned.volumes)?;
-        firewall::ensure(here)
+        if matches!(here.assigned.source, Source::External(_)) { Ok(()) } else { firewall::ensure(here) }
     }
 
     fn reconcile(&self, here: Context<'_>, state: &mut SourceState, in_use: bool) -> io::Result<SourceReport> {
@@ -106,6 +107,7 @@ impl SharedDriver {
                 (state.gluster.serve(here, pool)?, gluster::client(here, pool))
             }
             Source::Pool(pool) => (moosefs::serve(here, pool)?, moosefs::client(here, pool)),
+            Source::External(directory) => (Vec::new(), Ok(Some(mount::MountMethod::External(directory.clone())))),
         };
         let mount = client.and_then(|client| state.mount.ensure(here, client, in_use));
         Ok(SourceReport {

@@ -8,7 +8,10 @@ use super::{
     worker::{self, Operation},
 };
 use driver::volume::VOLUMES_DIR;
-use model::{Name, volume::shared_storage::MountState};
+use model::{
+    Name,
+    volume::{external::ExternalDirectory, shared_storage::MountState},
+};
 use nix::time::{ClockId, clock_gettime};
 use std::{
     fs, io,
@@ -29,7 +32,11 @@ pub enum MountMethod {
     /// A FUSE program and its arguments. The mount point is appended as the last argument.
     Fuse(&'static str, Vec<String>),
     /// A kernel NFS mount or bind mount: see [`Operation::Mount`].
-    Kernel { from: String, options: Option<String> },
+    Kernel {
+        from: String,
+        options: Option<String>,
+    },
+    External(ExternalDirectory),
 }
 
 #[derive(Default)]
@@ -103,7 +110,10 @@ impl MountMonitor {
                 daemon.ensure(Command::new(program).args(arguments).arg(&at))?;
                 was_mounted.then_some(()).ok_or_else(|| daemon.not_ready(program))
             }
-            MountMethod::Kernel { .. } if was_mounted => Ok(()),
+            MountMethod::Kernel { .. } | MountMethod::External(_) if was_mounted => Ok(()),
+            MountMethod::External(directory) => {
+                self.run_worker(&Operation::MountExternal { directory, at }, super::subprocess::DEFAULT_TIMEOUT)
+            }
             MountMethod::Kernel { from, options } => {
                 self.run_worker(&Operation::Mount { from, options, at }, super::subprocess::DEFAULT_TIMEOUT)
             }
@@ -128,6 +138,7 @@ fn mount_signature(client: &MountMethod) -> String {
     match client {
         MountMethod::Fuse(_, arguments) => arguments.join(" "),
         MountMethod::Kernel { from, .. } => from.clone(),
+        MountMethod::External(directory) => format!("{}:{}", directory.nfs_server.as_deref().unwrap_or_default(), directory.path),
     }
 }
 

@@ -1,4 +1,5 @@
-//! The volume drivers `nfs`, `gluster` and `moosefs`. A volume is a directory in a share or pool, or a whole share.
+//! The volume drivers `nfs`, `gluster`, `moosefs` and `external`. A volume is a directory in a share or pool, a whole share
+//! or an external directory.
 //!
 //! The volume's path is a symlink to a bind mount below the run directory. Without the mount the link dangles, so nothing is ever
 //! written to an empty directory on the server's own disk.
@@ -56,6 +57,9 @@ impl SharedVolumes {
     /// volume and of the share or pool.
     fn with_source(&self, site: &VolumeLocation, work: impl FnOnce(&Name, PathBuf) -> io::Result<()>) -> io::Result<()> {
         let source = site.storage.source.as_ref().ok_or_else(|| io::Error::other("it names no share or pool"))?;
+        if self.driver == Driver::External {
+            return work(source, self.layout.mount_point(source));
+        }
         let word = if self.driver == Driver::Nfs { "share" } else { "pool" };
         work(source, self.layout.mount_point(source)).map_err(subprocess::to_api_error).map_err(|error| {
             let message = format!("volume {} in {word} {source}: {}", site.name, error.message);
@@ -84,7 +88,7 @@ impl Volumes for SharedVolumes {
         self.with_source(site, |source, root| {
             let (at, volume) = (
                 bind_point(&self.layout, source, &site.name),
-                (!site.storage.is_whole_share(&site.name)).then(|| site.name.clone()),
+                (self.driver != Driver::External && !site.storage.is_whole_share(&site.name)).then(|| site.name.clone()),
             );
             worker::call_with_timeout::<()>(&Operation::Bind { root, volume, at: at.clone() }, ATTACH_TIMEOUT, ())?;
             link(site, &at)

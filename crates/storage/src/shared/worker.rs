@@ -9,7 +9,7 @@ use super::{
 };
 use model::{
     Bytes, Error,
-    volume::{Storage, shared_health::Space, shared_storage::Check},
+    volume::{Storage, external::ExternalDirectory, shared_health::Space, shared_storage::Check},
 };
 use nix::{
     errno::Errno,
@@ -39,6 +39,10 @@ pub enum Operation {
     Mount {
         from: String,
         options: Option<String>,
+        at: PathBuf,
+    },
+    MountExternal {
+        directory: ExternalDirectory,
         at: PathBuf,
     },
     /// Unmounts and removes a mount point. `force` aborts the requests that are waiting for the server.
@@ -109,6 +113,7 @@ fn execute(operation: Operation) -> io::Result<Value> {
             let flags = if options.is_some() { MsFlags::MS_NOSUID | MsFlags::MS_NODEV } else { MsFlags::MS_BIND };
             mount(Some(from.as_str()), &at, Some("nfs4"), flags, options.as_deref())?;
         }
+        Operation::MountExternal { directory, at } => super::external::mount_at(&directory, &at)?,
         Operation::Unmount { at, force } => unmount(&at, force)?,
         Operation::SetAttribute { path, key, value } => xattr::set(path, key, value.as_bytes())?,
         Operation::LayOut(change) => change.apply(VOLUMES)?,

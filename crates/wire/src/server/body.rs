@@ -1,6 +1,7 @@
 //! Request and response bodies for handlers: size-limited JSON, errors with their HTTP status, and NDJSON streams.
 
 use axum::{
+    Extension,
     extract::{FromRequest, Request},
     response::{IntoResponse, Response},
 };
@@ -49,9 +50,26 @@ impl<T: Serialize> IntoResponse for Json<T> {
     }
 }
 
+/// Marks a response whose body was encoded for its reader, or is [`Opaque`].
+#[derive(Clone, Copy)]
+pub struct Cleared;
+
+fn cleared(response: impl IntoResponse) -> Response {
+    (Extension(Cleared), response).into_response()
+}
+
+/// A response whose body is sent as it is, because it is a user's own data or was filtered in another way.
+pub struct Opaque<T>(pub T);
+
+impl<T: IntoResponse> IntoResponse for Opaque<T> {
+    fn into_response(self) -> Response {
+        cleared(self.0)
+    }
+}
+
 fn json_response(body: serde_json::Result<Vec<u8>>) -> Response {
     match body {
-        Ok(body) => ([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response(),
+        Ok(body) => cleared(([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body)),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
 }
@@ -171,7 +189,7 @@ pub fn json_array<T: Serialize + Send + 'static>(rows: impl Iterator<Item = T> +
         },
     );
     let body = axum::body::Body::from_stream(chunks.chain(futures_util::stream::iter([Ok(b"]".to_vec())])));
-    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+    cleared(([(header::CONTENT_TYPE, "application/json")], body))
 }
 
 /// Returns a response that streams each value as one line of JSON.
@@ -203,7 +221,7 @@ fn batched_response(lines: impl Stream<Item = Result<Bytes, serde_json::Error>> 
     let together = lines
         .ready_chunks(MAX_BATCH_LINES)
         .map(|lines| lines.into_iter().collect::<Result<Vec<Bytes>, _>>().map(|lines| lines.concat()));
-    ([(header::CONTENT_TYPE, NDJSON)], axum::body::Body::from_stream(together)).into_response()
+    cleared(([(header::CONTENT_TYPE, NDJSON)], axum::body::Body::from_stream(together)))
 }
 
 fn line<T: Serialize>(reader: Reader, value: &T) -> Result<Bytes, serde_json::Error> {

@@ -207,7 +207,7 @@ pub fn name_of(request: &JobRequest) -> Result<Name> {
 fn job_name(base: &str) -> Result<Name> {
     let (project, base) = api::project::ProjectId::split(base);
     let last = base.split('@').next().unwrap_or(base).rsplit('/').next().unwrap_or(base);
-    project.qualify_name(&Name::parse("job", last.split(':').next().unwrap_or(last))?)
+    api::project::LocalName::parse("job", last.split(':').next().unwrap_or(last))?.stored(project)
 }
 
 /// Checks that nothing else publishes the job's ports.

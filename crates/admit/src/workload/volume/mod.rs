@@ -231,9 +231,20 @@ pub fn new_declared(state: &ClusterState, request: &NewVolume, now: Timestamp) -
     Ok(volume)
 }
 
+/// Builds the record of a claim's volume. Its share or pool comes from a StorageClass, which an administrator has written, so any
+/// project may use it.
+pub fn new_claimed(state: &ClusterState, request: &NewVolume, now: Timestamp) -> Result<Volume> {
+    if request.storage.source.is_none() {
+        return new_declared(state, request, now);
+    }
+    check_storage(&request.storage)?;
+    Ok(Volume { name: request.name.clone(), created: now, storage: request.storage.clone(), epoch: 1, ..Volume::default() })
+}
+
 fn check_storage(storage: &Storage) -> Result<()> {
     let (can, word) = (storage.driver.capabilities(), storage.driver.as_str());
     let complaints = [
+        (storage.driver == Driver::External, "only a PersistentVolume can name an external directory".to_owned()),
         (storage.size.is_some() && !can.quota, format!("the driver {word} cannot limit a volume's size: use --driver btrfs")),
         (
             storage.size.is_some_and(|size| size < Quota::VOLUME_MIN),
@@ -247,7 +258,11 @@ fn check_storage(storage: &Storage) -> Result<()> {
 }
 
 /// Returns the server that creates, grows or deletes a volume's data, or `None` if the volume has no data yet.
+/// Roost does none of that to an external directory.
 pub fn data_server(state: &ClusterState, volume: &Volume) -> Result<Option<Name>> {
+    if volume.storage.driver == Driver::External {
+        return Ok(None);
+    }
     let Some(source) = &volume.storage.source else { return Ok(volume.holder.clone()) };
     let servers = plan::storage::volume::accessible_from(state, volume).unwrap_or_default();
     let chosen = servers.into_iter().min_by_key(|server| state.liveness(server) != Liveness::Alive);

@@ -5,7 +5,8 @@ use api::{
     ClusterState, Error, Name, Result, Timestamp,
     cluster::transfer::{InstanceFiles, TransferRequest},
     plan::{ContainerPlan, Owner, Placement, ServerChoice},
-    volume::{Departure, Move, request::MoveVolume},
+    spec::JobSpec,
+    volume::{Departure, Move, anonymous::Slot, request::MoveVolume},
 };
 use plan::storage::volume::{Group, relocated, users};
 use std::sync::Arc;
@@ -44,12 +45,23 @@ pub fn start(state: &ClusterState, name: &str, move_request: &MoveVolume, now: T
     };
     for owner in users(state, &group) {
         references::check_not_owned(state, owner.name().as_str())?;
+        state.jobs.get(owner.name()).map_or(Ok(()), |job| check_leaves_no_data(job, &group))?;
         if let Some(spec) = state.containers.get(owner.name()).filter(|_| container_placement(state, owner).is_some()) {
             transfer::check_not_transferring(state, spec.name.as_str())?;
             transfer::check_portable(state, &transfer::draft(state, spec, &request, now)?)?;
         }
     }
     state_after_move(&next, &group, to, now).map(|_| next)
+}
+
+/// Refuses to move the substitute volume of a slot that also has a volume of its own, which would stay behind.
+fn check_leaves_no_data(job: &JobSpec, group: &Group) -> Result<()> {
+    let moved = job.claimed.substitutes.iter().filter(|one| group.contains(&one.volume));
+    let mut together = moved.flat_map(|one| job.slot_volumes(&job.template, one.slot).into_values());
+    match together.find(|volume| Slot::from_volume_name(volume).is_some()) {
+        Some(own) => Err(Error::conflict(format!("volume {own} is mounted by the same pod, and cannot leave its server"))),
+        None => Ok(()),
+    }
 }
 
 fn adopt(state: &ClusterState, group: &Group, to: &Name) -> Result<ClusterState> {

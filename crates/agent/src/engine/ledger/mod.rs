@@ -130,6 +130,9 @@ pub struct PodRecord {
     /// Whether the containers of the latest run restart by themselves. An older agent starts no pod in that way.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub independent_containers: bool,
+    /// The template's `restart_pause` in the latest run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restart_pause: Option<model::Span>,
     /// The exits of single containers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub containers: BTreeMap<Name, ContainerHistory>,
@@ -185,6 +188,7 @@ impl PodRecord {
             pre_stop: BTreeMap::new(),
             previous_start: None,
             independent_containers: false,
+            restart_pause: None,
             containers: BTreeMap::new(),
         }
     }

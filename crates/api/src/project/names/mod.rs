@@ -5,7 +5,7 @@ mod images;
 mod resources;
 mod workloads;
 
-use super::{ProjectId, ProjectScope, local_name};
+use super::{LocalName, ProjectId, ProjectScope, local_name};
 use crate::{Error, Name, Result, Target};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -62,8 +62,8 @@ impl ObjectNames for String {
 impl ObjectNames for Name {
     fn visit_names(&mut self, action: NameAction) -> Result<()> {
         match action {
-            NameAction::Qualify(project) => *self = project.qualify_name(self)?,
-            NameAction::MoveTo(project) => *self = project.qualify_name(&self.local().parse()?)?,
+            NameAction::Qualify(project) => *self = self.as_str().parse::<LocalName>()?.stored(project)?,
+            NameAction::MoveTo(project) => *self = self.local().parse::<LocalName>()?.stored(project)?,
             NameAction::Check(_) => self.to_string().visit_names(action)?,
         }
         Ok(())

@@ -210,6 +210,9 @@ impl ObjectNames for Spec {
                 expose: _,
                 spread: _,
                 unready: _,
+                endpoints: _,
+                local_in_cluster: _,
+                local_on_servers: _,
             }) => Ok(()),
             // A manifest has Kubernetes' names, and a policy selects by label.
             Self::Manifest(_) | Self::Policy(_) => Ok(()),

@@ -8,9 +8,10 @@ use crate::{
     project::ProjectId,
     resource::network,
     spec::{
-        Attachment, ContainerDefinition, ContainerSpec, ContainerTemplate, CopiedVolume, DnsOptions, ImageMount, ImageRef,
-        JobDefinition, JobRevision, JobSettings, JobSpec, Mount, OfferChange, Offers, PlacementRules, PodTemplate, ProjectedFile,
-        Run, Source, StackScope, StartDependency, expand_secrets, validate::is_volume_name,
+        Attachment, ClaimedVolumes, ContainerDefinition, ContainerSpec, ContainerTemplate, CopiedVolume, DnsOptions,
+        HostInstance, ImageMount, ImageRef, JobDefinition, JobRevision, JobSettings, JobSpec, Mount, OfferChange, Offers,
+        PlacementRules, PodTemplate, ProjectedFile, Run, Source, StackScope, StartDependency, SubstituteVolume, expand_secrets,
+        validate::is_volume_name,
     },
     view::{ContainerRequest, JobEdit, JobRequest, ScaleRequest, UpgradeRequest},
     volume::{
@@ -42,10 +43,10 @@ macro_rules! names {
 // The `name` and `after` of a `ContainerTemplate` are names within its pod.
 names! {
     PodTemplate {
-        containers, after, attachments, naming, stack;
+        containers, after, attachments, naming, stack, runs_beside;
         instance_name, publish, publish_locally, scratch, volume_group, wait_for_all, independent_containers,
         ports, stop_grace, drain_timeout, healthy_deadline, restart_in_place, persistent, labels, network, allow, shared,
-        isolation
+        isolation, restart_pause
     }
     ContainerTemplate {
         variables, bundle_mounts,
@@ -65,15 +66,18 @@ names! {
     DnsOptions { aliases; hostname, hosts, servers, search, options }
     StackScope { name; names }
     Offers { services by visit_keys; checks }
-    PlacementRules { group, avoid; strategy, per_server, require, servers, global, selectors, prefer, affinity, spread }
+    PlacementRules { group, avoid; strategy, per_server, require, servers, global, selectors, prefer, affinity, spread, tolerations }
     ContainerSpec { name, template, avoid, offers; server, address, hosts, power, restarts, grace, remove_on_exit, created }
     ContainerDefinition { template, avoid, offers; server, address, hosts, stopped }
     ContainerRequest { spec; dry_run }
     JobSpec {
-        name, template, history, placement, offers, run, failed_settings;
-        requests,
+        name, template, history, placement, offers, run, failed_settings, claimed;
+        requests, relabelled,
         count, revision, update, follow, emptied, replaced, vip, task, schedule, timetable, stopped, paused, unmonitored, created
     }
+    ClaimedVolumes { substitutes; unavailable, first_unclaimed }
+    SubstituteVolume { volume; slot, source }
+    HostInstance { workload; instance, processes_of }
     JobRevision { template, settings; revision, until, failed }
     JobSettings { placement; update, vip, task, schedule }
     Run { job; revision, at, scheduled }
@@ -88,7 +92,7 @@ names! {
     Volume {
         name;
         created, storage, labels, holder, epoch, failed_over, schedule, replication, copies, former, moving, move_error,
-        deleting
+        deleting, external
     }
     NewVolume { name by visit_volume; server, storage, labels, settings }
     PathCheckQuery { from, to; }

@@ -13,7 +13,7 @@ use crate::{
 };
 use api::{
     Error, Name, Result,
-    project::{PATH, ProjectRequest, ProjectView},
+    project::{ISOLATION_PATH, Isolation, PATH, ProjectRequest, ProjectView},
     view::ChangeSummary,
 };
 use clap::{Args, Subcommand};
@@ -56,6 +56,18 @@ pub enum ProjectCommand {
     /// Example: roost project delete shop --force
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
+    /// Show or set whether the containers of different projects are kept apart
+    ///
+    /// With `off`, every container can resolve and reach every other one, as in Kubernetes. Policies still apply.
+    ///
+    /// Example: roost project isolation off
+    Isolation {
+        /// The new setting
+        #[arg(value_parser = ["on", "off"])]
+        setting: Option<String>,
+        #[command(flatten)]
+        change: DryRunArgs,
+    },
 }
 
 #[derive(Args)]
@@ -116,6 +128,12 @@ pub async fn run(client: &Client, command: ProjectCommand) -> Result<u8> {
             put(client, args, request).await
         }
         ProjectCommand::Delete(args) => delete(client, args).await,
+        ProjectCommand::Isolation { setting: None, .. } => {
+            output::print(&format!("{}\n", client.get::<Isolation>(ISOLATION_PATH).await?)).map(|()| 0)
+        }
+        ProjectCommand::Isolation { setting: Some(setting), change } => {
+            apply_change(client, Route::put(ISOLATION_PATH), &Isolation { enabled: setting == "on" }, change.dry_run).await
+        }
     }
 }
 

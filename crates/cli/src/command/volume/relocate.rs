@@ -68,11 +68,12 @@ async fn poll_volume(
 pub struct RunningContainers(Vec<ContainerView>);
 
 impl RunningContainers {
-    pub async fn fetch(client: &Client, VolumeDetails { view, .. }: &VolumeDetails) -> Result<Self> {
+    pub async fn fetch(client: &Client, VolumeDetails { view, instances, .. }: &VolumeDetails) -> Result<Self> {
         let mut all: Vec<ContainerView> = client.get(&crate::container_list::of(&view.used_by)).await?;
         let mounts =
             |one: &ContainerView| view.used_by.iter().any(|user| one.job.as_ref() == Some(user) || one.name == user.as_str());
         all.retain(|one| mounts(one) && one.server == view.server && one.phase == Some(Phase::Running));
+        all.retain(|one| instances.as_ref().is_none_or(|ids| one.id.is_some_and(|id| ids.contains(&id))));
         Ok(Self(all))
     }
 

@@ -7,7 +7,7 @@ use crate::http::{
 };
 use api::{
     Name,
-    project::{PATH, ProjectRequest, ProjectView},
+    project::{ISOLATION_PATH, Isolation, PATH, ProjectRequest, ProjectView},
     view::ChangeSummary,
 };
 use axum::{
@@ -31,6 +31,12 @@ pub const OPERATIONS: &[Operation] = &[
         .request_body::<ProjectRequest>()
         .json_response::<ChangeSummary>(),
     delete(ONE, "delete_project", "Start to delete a project").query::<ProjectRemoval>().json_response::<ChangeSummary>(),
+    get(ISOLATION_PATH, "show_project_isolation", "Show whether projects are isolated from each other")
+        .json_response::<Isolation>(),
+    put(ISOLATION_PATH, "set_project_isolation", "Turn the network isolation of projects on or off")
+        .query::<StrictDryRun>()
+        .request_body::<Isolation>()
+        .json_response::<ChangeSummary>(),
 ];
 
 /// The query parameters of a project's deletion.
@@ -46,7 +52,22 @@ struct ProjectRemoval {
 }
 
 pub fn routes() -> Router<ApiState> {
-    Router::new().route(PATH, routing::get(list)).route(ONE, routing::get(show).put(set).delete(remove))
+    Router::new()
+        .route(PATH, routing::get(list))
+        .route(ONE, routing::get(show).put(set).delete(remove))
+        .route(ISOLATION_PATH, routing::get(isolation).put(set_isolation))
+}
+
+async fn isolation(projects: Acting<Projects>) -> Json<Isolation> {
+    Json(projects.subject.isolation())
+}
+
+async fn set_isolation(
+    projects: Acting<Projects>,
+    Query(query): Query<StrictDryRun>,
+    Body(wanted): Body<Isolation>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(projects.subject.set_isolation(&projects.actor, wanted, query.dry_run).await?))
 }
 
 async fn list(Acting { subject: projects, actor }: Acting<Projects>) -> JsonResult<Vec<ProjectView>> {

@@ -3,12 +3,13 @@
 use admit::Actor;
 use api::{Error, reader::Reader};
 use axum::{
+    body::HttpBody as _,
     extract::Request,
     http::header::CONTENT_LENGTH,
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
-use wire::server::Json;
+use wire::server::{ApiError, Cleared, Json, Opaque};
 
 /// The maximum number of bytes read from the body of an agent's error.
 const ERROR_MAX_BYTES: usize = 1 << 20;
@@ -16,19 +17,52 @@ const ERROR_MAX_BYTES: usize = 1 << 20;
 /// The middleware. It runs after authorisation. Only the routes for joining and signing in have no actor.
 pub async fn select(request: Request, next: Next) -> Response {
     let reader = request.extensions().get::<Actor>().map_or(Reader::TRUSTED, Actor::reader);
-    wire::server::with_reader(reader, next.run(request)).await
+    let response = wire::server::with_reader(reader, next.run(request)).await;
+    if is_cleared(&response) {
+        response
+    } else {
+        ApiError(Error::failed("the response was not encoded for its reader")).into_response()
+    }
+}
+
+/// Whether a response cannot contain a stored name by accident.
+fn is_cleared(response: &Response) -> bool {
+    response.extensions().get::<Cleared>().is_some() || response.body().size_hint().exact() == Some(0)
 }
 
 /// Passes an agent's response on. An error is encoded again, because an agent uses stored names.
 pub async fn relay(response: Response) -> Response {
     if !response.status().is_client_error() && !response.status().is_server_error() {
-        return response;
+        return Opaque(response).into_response();
     }
     let (mut parts, body) = response.into_parts();
     let body = axum::body::to_bytes(body, ERROR_MAX_BYTES).await.unwrap_or_default();
     parts.headers.remove(CONTENT_LENGTH);
     match serde_json::from_slice::<Error>(&body) {
         Ok(error) => (parts, Json(error)).into_response(),
-        Err(_) => (parts, body).into_response(),
+        Err(_) => Opaque((parts, body)).into_response(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::{Router, body::Body, http::StatusCode, middleware::from_fn, routing::get};
+    use tower::ServiceExt as _;
+
+    #[tokio::test]
+    async fn a_body_that_bypasses_the_encoder_is_not_sent() {
+        const STORED: &str = "0p3fa91c--web";
+        let router = Router::new()
+            .route("/text", get(async || STORED))
+            .route("/foreign", get(async || axum::Json(STORED)))
+            .route("/encoded", get(async || Json("web")))
+            .route("/opaque", get(async || Opaque("data")))
+            .route("/empty", get(async || StatusCode::OK))
+            .layer(from_fn(select));
+        for (path, status) in [("/text", 500), ("/foreign", 500), ("/encoded", 200), ("/opaque", 200), ("/empty", 200)] {
+            let response = router.clone().oneshot(Request::get(path).body(Body::empty()).unwrap()).await.unwrap();
+            assert_eq!(response.status().as_u16(), status, "{path}");
+        }
     }
 }

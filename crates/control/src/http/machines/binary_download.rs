@@ -32,5 +32,5 @@ async fn binary(State(servers): State<Servers>, who: Principal, headers: HeaderM
     let secret = headers.get(SECRET_HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let (file, size) = servers.open_binary(&who, secret).await?;
     let headers = [(header::CONTENT_TYPE, "application/octet-stream".to_owned()), (header::CONTENT_LENGTH, size.to_string())];
-    Ok((headers, Body::from_stream(ReaderStream::with_capacity(file, CHUNK))).into_response())
+    Ok(wire::server::Opaque((headers, Body::from_stream(ReaderStream::with_capacity(file, CHUNK)))).into_response())
 }

@@ -138,7 +138,7 @@ async fn dump(
 ) -> Result<Response, ApiError> {
     let dump = databases.dump(&actor, &name, query.database.as_deref()).await?;
     let body = axum::body::Body::from_stream(dump.content);
-    Ok(([(HEADER, dump.operation)], [(CONTENT_TYPE, "application/octet-stream")], body).into_response())
+    Ok(wire::server::Opaque(([(HEADER, dump.operation)], [(CONTENT_TYPE, "application/octet-stream")], body)).into_response())
 }
 
 async fn restore(

@@ -13,6 +13,7 @@ use service::{
     agents,
     metrics::{Metrics, TargetGroup, scrape_path},
 };
+use wire::server::Opaque;
 use wire::{
     metrics::CONTENT_TYPE,
     server::{ApiError, Json},
@@ -28,7 +29,7 @@ pub fn routes() -> Router<ApiState> {
 
 async fn cluster(Acting { subject: metrics, actor }: Acting<Metrics>) -> Result<impl IntoResponse, ApiError> {
     let text = metrics.collect(&actor).await.to_text()?;
-    Ok((CONTENT_TYPE, metrics.select(&actor, text.as_bytes())))
+    Ok(Opaque((CONTENT_TYPE, metrics.select(&actor, text.as_bytes()))))
 }
 
 async fn server(
@@ -37,7 +38,7 @@ async fn server(
 ) -> Result<impl IntoResponse, ApiError> {
     let answer = metrics.agent(&name)?.relay(Method::GET, path::SCRAPE, bytes::Bytes::new()).await;
     match answer.map_err(|error| agents::with_server_name(&name, error))? {
-        (status, text) if status.is_success() => Ok((CONTENT_TYPE, metrics.select(&actor, &text))),
+        (status, text) if status.is_success() => Ok(Opaque((CONTENT_TYPE, metrics.select(&actor, &text)))),
         (status, _) => Err(Error::unreachable(format!("server {name} has no metrics: its agent answered {status}")).into()),
     }
 }

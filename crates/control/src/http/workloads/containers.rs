@@ -170,7 +170,7 @@ async fn limits(
 #[schemars(rename = "Renaming")]
 pub struct RenameContainerRequest {
     /// The new name.
-    to: Name,
+    to: api::project::LocalName,
 }
 
 async fn rename(
@@ -179,7 +179,7 @@ async fn rename(
     Query(query): Query<DryRun>,
     Body(request): Body<RenameContainerRequest>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(containers.rename(&actor, &target, &request.to.qualified(actor.scope)?, query.dry_run).await?))
+    Ok(Json(containers.rename(&actor, &target, &request.to.in_scope(actor.scope)?, query.dry_run).await?))
 }
 
 async fn remove(

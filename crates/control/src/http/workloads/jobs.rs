@@ -9,7 +9,6 @@ use crate::http::{
 };
 use api::{
     Error, Name, path,
-    project::ObjectNames as _,
     view::{ChangeSummary, JobCreated, JobRequest, RunRequest, RunView, ScaleRequest, UpgradeRequest},
 };
 use axum::{
@@ -152,10 +151,10 @@ async fn upgrade(
 
 async fn start_empty(
     Acting { subject: jobs, actor }: Acting<Jobs>,
-    Path((name, slot)): Path<(Name, u32)>,
+    Path((name, slot)): Path<(api::project::LocalName, u32)>,
     Query(query): Query<DryRun>,
 ) -> JsonResult<ChangeSummary> {
-    Ok(Json(jobs.start_empty(&actor, &name.qualified(actor.scope)?, slot, query.dry_run).await?))
+    Ok(Json(jobs.start_empty(&actor, &name.in_scope(actor.scope)?, slot, query.dry_run).await?))
 }
 
 async fn delete(

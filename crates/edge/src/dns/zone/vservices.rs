@@ -110,7 +110,22 @@ impl Zone {
         if answer.reply.is_empty() {
             answer.reply.add_authority(Section::Authority, VSERVICE_DOMAIN);
         }
+        if self.is_isolated_from(&question.name) {
+            let text = format!("other namespaces are isolated: {}", model::network::isolation::REMEDY);
+            let data = [&[u8::try_from(text.len()).unwrap_or(u8::MAX)], text.as_bytes()].concat();
+            answer.reply.add(Section::Additional, Owner::Name(VSERVICE_DOMAIN), kind::TXT, &data);
+        }
         Some(Verdict::Reply(answer.reply.finish()))
+    }
+
+    /// Whether a name is in a namespace that the client may not resolve. The answer is the same for one that does not exist.
+    fn is_isolated_from(&self, name: &str) -> bool {
+        let namespace = relative(name, VSERVICE_DOMAIN).and_then(|rest| rest.strip_suffix(".svc")?.rsplit_once('.'));
+        let is_open = |all: &model::network::isolation::DnsClients| {
+            all.projects.values().next().is_some_and(|first| first.inbound.contains(&model::project::InboundRule::ANY))
+        };
+        self.clients().is_some_and(|clients| !is_open(clients))
+            && namespace.is_some_and(|(_, name)| self.project_named(name).is_none_or(|id| !self.may_resolve(id)))
     }
 
     /// Finds the service that a full name belongs to, if the client may resolve it.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use api::Name;
 use api::spec::{BundleRef, Restart};
+use api::{Name, project::LocalName};
 use kubeobject::{Failure, Kind};
 use serde_json::Value;
 
@@ -42,9 +42,8 @@ impl<'a> Pod<'a> {
 
     pub fn restart(&self) -> Restart {
         match (self.input.kind, text(&self.spec["restartPolicy"])) {
-            // Restarts in place would not count against `backoffLimit`.
-            (Kind::Job | Kind::CronJob, _) | (_, "Never") => Restart::No,
             (_, "OnFailure") => Restart::OnFailure,
+            (Kind::Job | Kind::CronJob, _) | (_, "Never") => Restart::No,
             _ => Restart::Always,
         }
     }
@@ -71,7 +70,7 @@ impl<'a> Pod<'a> {
 
     /// Returns the local name of an object that the pod refers to.
     pub fn object(&self, name: &Value) -> Result<Name, Failure> {
-        names::object(text(name)).map_err(|error| self.refuse("containers", error.to_string()))
+        names::object(text(name)).map(LocalName::into_unqualified).map_err(|error| self.refuse("containers", error.to_string()))
     }
 
     /// Returns the bundle that a reference to a ConfigMap or else one to a Secret names, and that reference.

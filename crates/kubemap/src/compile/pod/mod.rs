@@ -3,7 +3,7 @@
 mod container;
 mod context;
 mod downward;
-mod placement;
+pub(crate) mod placement;
 mod probes;
 mod volumes;
 
@@ -42,10 +42,8 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<JobD
     }
     let first = containers.first().cloned().ok_or_else(|| pod.refuse("containers", "a pod needs a container"))?;
     let is_host = flag(&spec["hostNetwork"]);
-    // A pod of one container restarts as a whole. So does that of a Job with OnFailure, whose failures count against a limit.
-    let is_retried = pod.restart() == Restart::No && spec["restartPolicy"] == "OnFailure";
     let mut template = PodTemplate {
-        independent_containers: containers.len() > 1 && !is_retried,
+        independent_containers: containers.len() > 1,
         containers,
         labels: pod.labels.clone(),
         stop_grace: stop_grace(spec),
@@ -59,6 +57,9 @@ pub(super) fn compile(input: &Input<'_>, compiled: &mut Compiled) -> Result<JobD
         volume_group: number(&spec["securityContext"]["fsGroup"]),
         ..PodTemplate::new(first)
     };
+    if let Some(host) = crate::ephemeral::host(input.document).filter(|_| input.kind == Kind::Pod) {
+        (template.runs_beside, template.network) = (Some(host), NetworkMode::None);
+    }
     add_ports(&mut pod, &mut template)?;
     if input.kind != Kind::Pod && !spec["activeDeadlineSeconds"].is_null() {
         pod.warn("activeDeadlineSeconds", "has no effect in a template: set it in the spec of the Job");
@@ -102,7 +103,7 @@ fn add_ports(pod: &mut Pod<'_>, template: &mut PodTemplate) -> Result<(), Failur
         let address = given(&entry["hostIP"]).map(|address| address.parse::<Ipv4Addr>()).transpose();
         let address = address.map_err(|_| pod.refuse("containers", format!("hostIP of port {host} must be an IPv4 address")))?;
         let address = address.filter(|address| !address.is_unspecified());
-        template.publish_locally = pod.input.kind == Kind::DaemonSet;
+        template.publish_locally = true;
         template.publish.push(PublishedPort { host, container, count: 1, protocol, address });
     }
     Ok(())

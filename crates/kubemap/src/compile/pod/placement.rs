@@ -1,7 +1,7 @@
 //! Compiles node selectors, affinity and topology spread to placement rules.
 
 use api::object::{LabelOperator, LabelRequirement, LabelSelector};
-use api::spec::{InstanceAffinity, PlacementRules, ServerPreference, Strategy, TopologySpread};
+use api::spec::{InstanceAffinity, PlacementRules, ServerPreference, Strategy, TaintEffect, Toleration, TopologySpread};
 use kubeobject::Failure;
 use serde_json::Value;
 
@@ -20,6 +20,7 @@ const TERMS_MAX: usize = 64;
 pub(super) fn compile(pod: &Pod<'_>) -> Result<PlacementRules, Failure> {
     let affinity = &pod.spec["affinity"];
     let mut rules = PlacementRules { strategy: Strategy::Spread, selectors: servers(pod)?, ..PlacementRules::default() };
+    rules.tolerations = Some(tolerations(pod.spec));
     for one in items(&affinity["nodeAffinity"][PREFERRED]) {
         let weight = number(&one["weight"]).unwrap_or(1);
         rules.prefer.push(ServerPreference { selector: node_term(&one["preference"]), weight });
@@ -28,6 +29,13 @@ pub(super) fn compile(pod: &Pod<'_>) -> Result<PlacementRules, Failure> {
         for one in items(&affinity[field][REQUIRED]).chain(items(&affinity[field][PREFERRED])) {
             let term = one.get("podAffinityTerm").unwrap_or(one);
             let (topology, weight) = (text(&term["topologyKey"]).to_owned(), number(&one["weight"]));
+            let has_others =
+                !term["namespaceSelector"].is_null() || items(&term["namespaces"]).any(|name| name != pod.input.namespace);
+            if apart && weight.is_none() && has_others {
+                return Err(
+                    pod.refuse("affinity.podAntiAffinity", "a required anti-affinity can name only the pod's own namespace")
+                );
+            }
             rules.affinity.push(InstanceAffinity { selector: pod_term(pod, term), topology, apart, weight });
         }
     }
@@ -37,6 +45,17 @@ pub(super) fn compile(pod: &Pod<'_>) -> Result<PlacementRules, Failure> {
         rules.spread.push(TopologySpread { selector: pod_term(pod, one), topology, max_skew });
     }
     Ok(rules)
+}
+
+/// Returns the tolerations in the spec of a pod. One that names its node is not scheduled, so only `NoExecute` applies to it.
+pub fn tolerations(spec: &Value) -> Vec<Toleration> {
+    let one = |entry: &Value| Toleration {
+        key: given(&entry["key"]),
+        value: (entry["operator"] != "Exists").then(|| text(&entry["value"]).to_owned()),
+        effect: api::json::from_value(entry["effect"].clone()).ok(),
+    };
+    let named = given(&spec["nodeName"]).map(|_| Toleration { effect: Some(TaintEffect::NoSchedule), ..Toleration::default() });
+    items(&spec["tolerations"]).map(one).chain(named).collect()
 }
 
 /// Returns the selectors of which a server must match one.
@@ -52,7 +71,7 @@ fn servers(pod: &Pod<'_>) -> Result<Vec<LabelSelector>, Failure> {
     }
 }
 
-fn node_term(term: &Value) -> LabelSelector {
+pub(crate) fn node_term(term: &Value) -> LabelSelector {
     let mut all = selector(term);
     // The only valid field is `metadata.name`.
     all.0.extend(items(&term["matchFields"]).map(|field| LabelRequirement { key: HOSTNAME.to_owned(), ..requirement(field) }));

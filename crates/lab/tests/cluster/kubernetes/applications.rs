@@ -54,3 +54,45 @@ fn jobs_fill_a_store_and_a_cron_job_reports_on_it() {
 fn pods_run_without_root_and_restart_with_the_files_of_their_image() {
     check(&Cluster::up(2, conda_tools()), "applications/restarts.txt");
 }
+
+#[test]
+fn claims_mount_the_directories_of_persistent_volumes_and_shares() {
+    let cluster = Cluster::up(2, debian_tools());
+    let prepare = "mkdir -p /run/disks/local && echo prepared >/run/disks/local/list";
+    cluster.lab.exec_on("s2", &["sh", "-c", prepare]).run().assert_code(0);
+    check(&cluster, "applications/disks.txt");
+    let kept = cluster.lab.exec_on("s2", &["cat", "/run/disks/local/list"]).run().assert_code(0);
+    assert_eq!(kept.stdout, "prepared\nlater\n");
+    lab::eventually(std::time::Duration::from_secs(30), "the directories are unmounted", || {
+        ["s1", "s2"].iter().all(|server| !cluster.lab.exec_on(server, &["cat", "/proc/mounts"]).run().stdout.contains("external"))
+    });
+}
+
+#[test]
+fn services_follow_labels_and_endpoints_and_cross_namespaces_once_isolation_is_off() {
+    let cluster = Cluster::up(2, debian_tools());
+    ok(&cluster.lab, "image share app:1");
+    check(&cluster, "applications/services.txt");
+    ok(&cluster.lab, "project isolation off");
+    check(&cluster, "applications/services-open.txt");
+    ok(&cluster.lab, "project isolation on");
+    check(&cluster, "applications/services-closed.txt");
+}
+
+#[test]
+#[ignore = "long: needs kubectl from conda-forge"]
+fn kubectl_debug_enters_pods_and_nodes() {
+    check(&Cluster::up(2, conda_tools()), "applications/debug.txt");
+}
+
+#[test]
+#[ignore = "long: runs a GlusterFS pool"]
+fn a_claim_in_a_pool_is_written_from_several_servers() {
+    let cluster = Cluster::up(3, debian_tools());
+    ok(&cluster.lab, "image share app:1");
+    let parts = ["s1", "s2", "s3"].map(|server| format!("{server}:{}/part-{server}", cluster.lab.files().display()));
+    let line = format!("pool add media gluster {}", parts.join(" "));
+    let pool = lab::command_line::words(&line);
+    cluster.lab.command(&pool).timeout(std::time::Duration::from_secs(180)).run().assert_code(0);
+    check(&cluster, "applications/pool.txt");
+}

@@ -4,6 +4,8 @@ mod applications;
 mod client;
 mod kubectl;
 mod other_clients;
+mod postgresql;
+mod previous_release;
 mod rolling_update;
 mod stacks;
 mod transcript;

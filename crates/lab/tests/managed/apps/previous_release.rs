@@ -5,9 +5,8 @@ use lab::{
     Lab, OUTSIDE, Output, RootFs,
     command_line::{ok, words},
     eventually,
-    release::{PREVIOUS, install},
+    release::{PREVIOUS, switch_to},
 };
-use nix::sys::signal::Signal;
 use std::{fs, path::Path};
 
 const HTTPD: &str = "-- /bin/httpd -f -p 80 -h /www";
@@ -25,17 +24,6 @@ fn old(lab: &Lab, line: &str) -> Output {
     let apps = [("notes.toml", NOTES), ("redis.toml", FAKE_REDIS)];
     let command = binary_with(Path::new(&PREVIOUS.binary()), lab.files(), &apps, &words(line));
     command.env("ROOST_SOCKET", lab.socket("s1").to_str().unwrap()).timeout(TIMEOUT * 10).run().assert_code(0)
-}
-
-/// Starts the server's daemon with another binary, and leaves the containers running.
-fn switch_to(lab: &Lab, binary: impl AsRef<Path>, flags: &str) {
-    let installed = lab.files().join("roost");
-    install(binary, &installed);
-    if let Some(daemon) = lab.roost_process("s1", "daemon") {
-        daemon.signal(Signal::SIGTERM);
-        eventually(TIMEOUT, "the daemon ends", || !daemon.is_alive());
-    }
-    lab.exec_on("s1", &words(&format!("{} up -d {flags}", installed.display()))).run().assert_code(0);
 }
 
 #[track_caller]

@@ -72,3 +72,48 @@ fn check_kernel_server(lab: &Lab) {
     assert!(!run_on(lab, "s2", "exportfs").stdout.contains("10.200.0.1"));
     run_on(lab, "s2", "rpc.nfsd 0").assert_code(0);
 }
+
+const NFS_MANIFESTS: &str = "
+{apiVersion: v1, kind: PersistentVolume, metadata: {name: nas},
+ spec: {accessModes: [ReadWriteMany], capacity: {storage: 1Gi}, mountOptions: [hard, noatime], nfs: {server: ADDRESS, path: /docs}}}
+---
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: docs},
+ spec: {accessModes: [ReadWriteMany], storageClassName: '', resources: {requests: {storage: 1Gi}}}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: copy},
+ spec: {nodeName: s1, restartPolicy: Never, volumes: [{name: docs, persistentVolumeClaim: {claimName: docs}}],
+  containers: [{name: copy, image: tiny, command: [/bin/sh, -c, 'cat /docs/old >/docs/new'], volumeMounts: [{name: docs, mountPath: /docs}]}]}}
+";
+
+#[test]
+#[ignore = "long: runs a cluster under emulation"]
+fn a_persistent_volume_mounts_an_export_of_another_machine() {
+    if std::env::var_os(lab::IN_VM_ENV).is_none() {
+        let own = std::env::current_exe().unwrap();
+        let out =
+            Vm::new().run(&[own.to_str().unwrap(), "a_persistent_volume_mounts", "--ignored", "--nocapture", "--color=never"]);
+        assert!(out.stdout.contains("1 passed"), "{out}");
+        return;
+    }
+    let disk =
+        "busybox modprobe -a loop crc32c_generic ext4 nfsd nfsv4 && mkfs.ext4 -q /run/disk 64M && mount -o loop /run/disk /srv &&
+        mkdir /srv/docs && echo kept >/srv/docs/old";
+    assert!(Command::new("sh").args(["-c", disk]).status().unwrap().success());
+    let lab = &Lab::with_tiny(1);
+    let export = format!(
+        "mount -t nfsd nfsd /proc/fs/nfsd && exportfs -o rw,no_root_squash,fsid=0 {}:/srv && rpc.mountd -N 3 && rpc.nfsd -N 3 -G 10 2 &&
+        ip -o route get {0} | sed 's/.* src //; s/ .*//'",
+        lab.address("s1")
+    );
+    let address = lab.exec_on(lab::OUTSIDE, &["sh", "-c", &export]).run().assert_code(0).stdout;
+    let file = lab.files().join("nas.yaml");
+    std::fs::write(&file, format!("---{}", NFS_MANIFESTS.replace("ADDRESS", address.trim()))).unwrap();
+    lab.command(&["apply", "--stack", "nas", "-f", file.to_str().unwrap()]).timeout(TIMEOUT * 4).run().assert_code(0);
+    lab::eventually(TIMEOUT * 2, "the file is copied", || {
+        std::fs::read_to_string("/srv/docs/new").is_ok_and(|text| text == "kept\n")
+    });
+    lab.command(&words("stack rm nas --remove-data")).timeout(TIMEOUT * 2).run().assert_code(0);
+    lab::eventually(TIMEOUT * 2, "the export is unmounted", || !run_on(lab, "s1", "cat /proc/mounts").stdout.contains(":/docs"));
+    assert_eq!(std::fs::read_to_string("/srv/docs/old").unwrap(), "kept\n");
+    run_on(lab, lab::OUTSIDE, "rpc.nfsd 0").assert_code(0);
+}

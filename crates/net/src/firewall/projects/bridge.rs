@@ -47,6 +47,7 @@ fn neighbours(rules: &ProjectRules, local: &BTreeSet<ProjectId>) -> BTreeSet<Str
     let ports = |side: Grantee| match side {
         Grantee::Project(project) if project.is_default() => Some("!= @ports".to_owned()),
         Grantee::Project(project) => local.contains(&project).then(|| format!("@ports-{project}")),
+        Grantee::Any => Some("!= \"lo\"".to_owned()),
         Grantee::Proxy(address) => {
             let found = rules.filter.pods.iter().find(|(_, pod)| pod.addresses.contains(&address));
             found.map(|(id, _)| format!("\"{}\"", host_link(*id)))

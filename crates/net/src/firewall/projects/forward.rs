@@ -73,6 +73,7 @@ add rule inet {TABLE} {ip}-from-{project} {ip} daddr @{ip}-of-{project} accept"
             Grantee::Project(project) if project.is_default() => format!("!= @{ip}-members"),
             Grantee::Project(project) => format!("@{ip}-of-{project}"),
             Grantee::Proxy(address) => (self.address)(address)?,
+            Grantee::Any => format!("@{ip}-cluster"),
         };
         let port = grant.port.map(|(protocol, port)| format!("meta l4proto {} ct reply proto-src {port} ", protocol.as_str()));
         Some(format!("add rule inet {TABLE} {ip}-to-{to} ct original {ip} saddr {from} {}accept\n", port.unwrap_or_default()))

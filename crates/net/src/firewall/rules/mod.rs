@@ -7,6 +7,7 @@
 //! what another table accepts, but cannot accept what another table drops. See [`crate::firewall::conflicts`].
 
 mod allowed_sources;
+mod base_chains;
 mod between_networks;
 mod bridge;
 mod encrypted_tunnel;
@@ -21,7 +22,7 @@ mod zones;
 
 pub use bridge::CLEAR as CLEAR_BRIDGE;
 
-use crate::identifiers::{BUILD_PREFIX, BUILD_RANGE, MARK_BASE, MARK_MASK, mark};
+use crate::identifiers::mark;
 use ipnet::Ipv4Net;
 use load_balancing::spread;
 use model::{
@@ -261,6 +262,7 @@ fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
         ("homes", rules.homes.iter().map(|(underlay, subnet)| format!("{underlay} . {subnet}")).collect()),
         ("entries", rules.entries.iter().map(|(mac, mark)| format!("{} : {mark:#x}", text(mac))).collect()),
         ("crossed", between_networks::connected_pairs(&rules.crossings)),
+        ("outside", outside_backends(rules)),
     ];
     let further = if rules.fixed.further {
         [segments::elements(rules), between_networks::elements(&rules.crossings), ipv6::elements(rules)].concat()
@@ -268,6 +270,18 @@ fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
         Vec::new()
     };
     own.into_iter().chain(further).collect()
+}
+
+/// Returns the backends of virtual addresses that are in none of the cluster's networks.
+fn outside_backends(rules: &Ruleset) -> BTreeSet<String> {
+    let is_inside = |address| rules.fixed.range.contains(address) || rules.segments.iter().any(|(all, _)| all.contains(address));
+    let mut elements = BTreeSet::new();
+    for (published, forward) in rules.routes.iter().filter(|(published, _)| published.vip.is_some()) {
+        let outside = forward.targets.iter().filter(|one| !is_inside(one.address.ip()));
+        elements
+            .extend(outside.map(|one| format!("{} . {} . {}", one.address.ip(), published.protocol.text(), one.address.port())));
+    }
+    elements
 }
 
 fn change_set(out: &mut String, set: &str, old: &BTreeSet<String>, new: &BTreeSet<String>) {
@@ -347,99 +361,12 @@ fn render_table(fixed: &TableConfig) -> String {
   set homes {{ type ipv4_addr . ipv4_addr; flags interval; }}
   map entries {{ type ether_addr : mark; }}
   set crossed {{ type ipv4_addr . ipv4_addr; flags interval; }}
+  set outside {{ type ipv4_addr . inet_proto . inet_service; }}
   chain ranges {{ }}
   chain vacant-ranges {{ }}
 {chains}}}
 "
     )
-}
-
-/// Renders the table's chains, grouped by purpose.
-impl TableConfig {
-    /// Returns the names of the bridge and the tunnel as an nft set.
-    fn links(&self) -> String {
-        format!("{{ \"{}\", \"{}\" }}", self.bridge, self.tunnel)
-    }
-
-    /// Renders the prerouting chains. The chain `guard` drops packets that must be spoofed. The chain `remember` records through
-    /// which server an external connection entered, and marks its replies so that policy routing sends them back through that
-    /// server.
-    fn ingress_chains(&self) -> String {
-        let Self { bridge, tunnel, subnet, range, .. } = self;
-        let links = self.links();
-        let foreign6 = self.foreign6();
-        format!(
-            r#"  chain guard {{
-    type filter hook prerouting priority raw; policy accept;
-    iifname "{bridge}" {foreign6} drop
-    iifname "{bridge}" ip saddr != {subnet} drop
-    iifname {links} ip saddr 127.0.0.0/8 drop
-    iifname {links} ip daddr 127.0.0.0/8 drop
-    iifname "{BUILD_PREFIX}*" meta nfproto ipv6 drop
-    iifname "{BUILD_PREFIX}*" ip saddr != {BUILD_RANGE} drop
-    iifname "{BUILD_PREFIX}*" ip daddr 127.0.0.0/8 drop
-  }}
-  chain remember {{
-    type filter hook prerouting priority mangle; policy accept;
-    iifname "{tunnel}" ip saddr != {range} ct state new ct mark set ether saddr map @entries
-    iifname "{bridge}" ct direction reply ct mark & {MARK_MASK:#x} == {MARK_BASE:#x} meta mark set ct mark
-  }}
-"#
-        )
-    }
-
-    /// Renders the DNAT chains `arrive` and `depart`. They forward published ports to pods, except for queries to the DNS server
-    /// on the bridge. Packets that other machines send to 127.0.0.1 are not forwarded.
-    fn dnat_chains(&self) -> String {
-        let to_routes = format!(
-            "ip daddr {} meta l4proto {{ tcp, udp }} th dport 53 accept
-    ip daddr . meta l4proto . th dport vmap @vips
-    meta nfproto ipv4 fib daddr type local meta l4proto . th dport vmap @routes
-    jump ranges",
-            self.gateway
-        );
-        format!(
-            "  chain arrive {{
-    type nat hook prerouting priority dstnat; policy accept;
-    ip daddr 127.0.0.0/8 accept
-    {to_routes}
-  }}
-  chain depart {{
-    type nat hook output priority -100; policy accept;
-    {to_routes}
-  }}
-"
-        )
-    }
-
-    /// Renders the postrouting chains. The chain `leave` masquerades packets whose replies could not otherwise return:
-    ///
-    /// - Packets from 127.0.0.1.
-    /// - Packets from a pod to a pod on the same bridge, through a published port.
-    /// - Packets from another server to one of its own pods, through this server. That server would reject its own address.
-    /// - Packets from a pod or a build to external hosts.
-    ///
-    /// The chain `forget` clears the packet mark before the tunnel encapsulates a packet. Otherwise the outer packet would be
-    /// routed into the tunnel too.
-    fn egress_chains(&self) -> String {
-        let Self { bridge, tunnel, subnet, range, .. } = self;
-        let links = self.links();
-        format!(
-            r#"  chain leave {{
-    type nat hook postrouting priority srcnat; policy accept;
-    oifname {links} ip saddr 127.0.0.0/8 masquerade
-    oifname "{bridge}" ip saddr {subnet} ct status dnat masquerade
-    oifname "{tunnel}" ct status dnat ip saddr . ip daddr @homes masquerade
-    oifname != {links} ip saddr {subnet} ip daddr != {range} ip saddr . ip daddr != @crossed masquerade
-    oifname != "{BUILD_PREFIX}*" ip saddr {BUILD_RANGE} masquerade
-  }}
-  chain forget {{
-    type filter hook postrouting priority mangle; policy accept;
-    oifname "{tunnel}" meta mark & {MARK_MASK:#x} == {MARK_BASE:#x} meta mark set 0
-  }}
-"#
-        )
-    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::{
     comparison::{Comparison, compare, table},
     model::{Job, Roost},
 };
-use api::Span;
+use api::{Span, resource::autoscaler::DownPace};
 use proptest::prelude::*;
 
 const SECOND: u64 = 1_000;
@@ -69,6 +69,17 @@ fn a_drop_causes_one_change_after_the_delay() {
         assert_eq!(counts(&job), [0; 0]);
         job.run(&mut roost, 1_000, 12 * SECOND);
         assert_eq!(counts(&job), [2]);
+    }
+}
+
+#[test]
+fn a_pace_limits_each_step_down() {
+    for (instances, percent, steps) in [(4, 0, vec![12, 8, 4, 2]), (1, 50, vec![8, 4, 2]), (0, 0, vec![])] {
+        let (mut job, mut roost) = settled(16, 0);
+        roost.rule.down_pace = Some(DownPace { instances, percent, period: Span::seconds(600) });
+        job.run(&mut roost, 1_000, 3_600 * SECOND);
+        assert_eq!(counts(&job), steps);
+        assert!(job.changes.windows(2).all(|pair| pair[1].0 - pair[0].0 >= 600 * SECOND), "{:?}", job.changes);
     }
 }
 

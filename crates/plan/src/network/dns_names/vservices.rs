@@ -58,10 +58,15 @@ fn records(Resolved { spec, endpoints }: &Resolved<'_>) -> VserviceNames {
         let ports = targets.filter_map(|(port, target)| Some(named(port, (*target)?))).collect();
         (one.name.clone(), VserviceInstance { address: one.address, hostname: one.template.naming.hostname.clone(), ports })
     };
+    let listed = spec.endpoints.iter().map(|one| {
+        let name = one.hostname.clone().unwrap_or_else(|| one.address.to_string().replace('.', "-"));
+        let ports = if spec.headless { one.ports.clone() } else { Vec::new() };
+        (name, VserviceInstance { address: one.address, hostname: one.hostname.clone(), ports })
+    });
     VserviceNames {
         address: spec.address,
         alias: spec.alias.as_ref().map(|host| host.trim_end_matches('.').to_owned()),
         ports: spec.ports.iter().filter(|_| spec.needs_address()).map(|port| named(port, port.port)).collect(),
-        instances: endpoints.iter().map(instance).collect(),
+        instances: endpoints.iter().map(instance).chain(listed).collect(),
     }
 }

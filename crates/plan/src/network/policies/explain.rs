@@ -56,7 +56,7 @@ pub(crate) fn separation<'a>(state: &'a ClusterState, from: End<'a>, to: End<'a>
 }
 
 fn instance<'a>(state: &'a ClusterState, (owner, placement): End<'a>) -> Option<Instance<'a>> {
-    Some(Instance { owner, placement, template: Workload::find(state, owner)?.template_of(placement)?.as_ref() })
+    Some(Instance::new(state, owner, placement, Workload::find(state, owner)?.template_of(placement)?))
 }
 
 fn has_peer(permit: &Permit, address: Ipv4Addr) -> bool {

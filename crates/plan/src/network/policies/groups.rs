@@ -73,7 +73,7 @@ pub(super) fn group_of(Instance { owner, template, .. }: &Instance<'_>) -> Optio
 fn addresses(state: &ClusterState, id: &WorkloadId) -> Vec<(Ipv4Addr, String)> {
     let Some(workload) = Workload::find(state, id.owner()) else { return Vec::new() };
     let grouped = workload.placements().iter().filter_map(|placement| {
-        let instance = Instance { owner: workload.owner(), placement, template: workload.template_of(placement)? };
+        let instance = Instance::new(state, workload.owner(), placement, workload.template_of(placement)?);
         Some((placement.address, group_of(&instance)?))
     });
     grouped.collect()

@@ -43,6 +43,7 @@ impl PolicyIndex {
             return affected;
         }
         let (has_new_records, mut has_new_projects) = (!old.records.is_same(&new.records), !old.projects.is_same(&new.projects));
+        has_new_projects |= super::isolation::is_off(old) != super::isolation::is_off(new);
         if has_new_records || has_new_projects || !old.metadata.ptr_eq(&new.metadata) {
             has_new_projects |= std::mem::replace(&mut self.labels, project_labels(new)) != self.labels;
             self.entries.retain(|name, _| new.records.get(Kind::Policy, name).is_some());
@@ -75,7 +76,7 @@ impl PolicyIndex {
         }
         for placed in state.last_index.on(server) {
             let Some(template) = placed.spec.as_ref().and_then(|spec| spec.template_of(&placed.placement)) else { continue };
-            let instance = Instance { owner: placed.workload.owner(), placement: &placed.placement, template };
+            let instance = Instance::new(state, placed.workload.owner(), &placed.placement, template);
             let own = candidates(state, placed.workload.name(), template).filter(|(_, spec)| instance.matches(&spec.selector));
             for (name, entry) in own.filter_map(|(name, _)| self.entries.get_key_value(name)) {
                 let pod = || SelectedPod { addresses: instance.addresses(), policies: BTreeSet::new() };
@@ -87,16 +88,17 @@ impl PolicyIndex {
     }
 }
 
-/// Returns the policies that select a workload's instances, ignoring requirements on an instance's name. The containers of
+/// Returns the policies that select a workload's instances, ignoring requirements on an instance's name and changed labels. The containers of
 /// resources are never selected, because a resource decides itself where it can be reached.
 fn candidates<'a>(
     state: &'a ClusterState,
     workload: &'a Name,
     template: &'a PodTemplate,
 ) -> impl Iterator<Item = (&'a Name, &'a Policy)> {
+    let is_relabelled = state.jobs.get(workload).is_some_and(|job| !job.relabelled.is_empty());
     Policy::in_scope(&state.records, ProjectScope::One(workload.project())).filter(move |(_, spec)| {
         let mut required = spec.selector.0.iter().filter(|one| one.key != INSTANCE_LABEL && one.key != JOB_LABEL);
-        required.all(|one| one.accepts(template.labels.get(&one.key).map(String::as_str)))
+        (is_relabelled || required.all(|one| one.accepts(template.labels.get(&one.key).map(String::as_str))))
             && resolve::has_own_addresses(template)
             && !state.owners.contains_key(workload)
     })
@@ -120,7 +122,7 @@ pub fn warnings(state: &ClusterState, name: &Name, spec: &Spec) -> Vec<String> {
     let checks = [
         (
             is_closed(Direction::Ingress) || is_closed(Direction::Egress),
-            "the policy selects a project that is isolated from this one, and does not lift that isolation",
+            "the policy selects a project that is isolated from this one, and does not lift that isolation: see `roost project isolation`",
         ),
         (
             state.servers.values().any(|server| !server.facts.features.iter().any(|own| own == FEATURE)),

@@ -1,7 +1,7 @@
 //! Turns the labels and port names of one policy into addresses and numbers.
 
 use crate::{
-    network::vservices::{instance_name, label},
+    network::vservices::{Labels, instance_name},
     workload::Workload,
 };
 use api::{
@@ -51,7 +51,7 @@ impl Direction {
     /// Whether the isolation of projects lets `own` have any connection with `other` in this direction.
     pub fn is_open(self, state: &ClusterState, own: ProjectId, other: ProjectId) -> bool {
         let (from, to) = if self == Self::Ingress { (other, own) } else { (own, other) };
-        from == to || state.projects.get(to).is_some_and(|to| to.settings.inbound.iter().any(|rule| rule.from == from))
+        crate::network::isolation::admits(state, from, to)
     }
 }
 
@@ -60,13 +60,18 @@ pub(super) struct Instance<'a> {
     pub owner: Owner<'a>,
     pub placement: &'a Placement,
     pub template: &'a PodTemplate,
+    labels: Labels<'a>,
 }
 
-impl Instance<'_> {
+impl<'a> Instance<'a> {
+    pub fn new(state: &'a ClusterState, owner: Owner<'a>, placement: &'a Placement, template: &'a PodTemplate) -> Self {
+        Self { owner, placement, template, labels: Labels::of(state, owner, template, placement) }
+    }
+
     pub fn matches(&self, selector: &LabelSelector) -> bool {
         selector.0.iter().all(|requirement| match requirement.key.as_str() {
             INSTANCE_LABEL => requirement.accepts(Some(&instance_name(self.owner, self.template, self.placement))),
-            key => requirement.accepts(label(self.owner, self.template, key)),
+            key => requirement.accepts(self.labels.get(key)),
         })
     }
 
@@ -147,7 +152,7 @@ impl<'a> Resolver<'a> {
             for workload in jobs.chain(containers).filter_map(|owner| Workload::find(state, owner)) {
                 let current = workload.placements().iter().filter(|placement| !workload.is_predecessor(placement));
                 let own = current.filter_map(|placement| {
-                    Some(Instance { owner: workload.owner(), placement, template: workload.template_of(placement)?.as_ref() })
+                    Some(Instance::new(state, workload.owner(), placement, workload.template_of(placement)?))
                 });
                 all.extend(own.filter(|instance| instance.matches(&peer.selector)));
             }

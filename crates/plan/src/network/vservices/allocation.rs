@@ -37,6 +37,19 @@ pub fn allocate(state: &ClusterState, name: &Name, mut spec: Vservice) -> Result
     Ok(spec)
 }
 
+/// Returns why a service cannot have one of its ports on the servers, as the end of the sentence "the port is …".
+pub fn port_obstacle(state: &ClusterState, name: &Name, port: &VservicePort) -> String {
+    let wanted = PortRange::new(port.port, 1, port.protocol);
+    if HostPorts::new(state, name, &[]).others.iter().any(|other| other.overlap(wanted).is_some()) {
+        "published by another Service, container or web server".to_owned()
+    } else if port.port == STORE_PORT || is_used_by_host(state, wanted) {
+        "used by a program on a server".to_owned()
+    } else {
+        let reason = crate::network::port_ranges::obstacle(state, name.project(), wanted).map(|(_, reason)| reason.to_string());
+        reason.unwrap_or_else(|| "not among the ports that the project may publish".to_owned())
+    }
+}
+
 /// The servers' ports, as one service may take them.
 struct HostPorts<'a> {
     state: &'a ClusterState,

@@ -4,6 +4,6 @@ mod allocation;
 mod selection;
 pub(crate) mod tracker;
 
-pub use allocation::allocate;
+pub use allocation::{allocate, port_obstacle};
 pub use selection::{Endpoint, endpoints};
-pub(crate) use selection::{instance_name, label, routes_to_job};
+pub(crate) use selection::{Labels, instance_name, routes_to_job};

@@ -12,7 +12,7 @@ use api::{
         Vservice,
         vservice::{INSTANCE_LABEL, JOB_LABEL},
     },
-    spec::{NetworkMode, PodTemplate},
+    spec::{InstanceLabels, NetworkMode, PodTemplate},
 };
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -55,18 +55,24 @@ pub(super) fn candidates<'a>(state: &'a ClusterState, project: ProjectId, spec: 
 /// because a resource decides itself where it can be reached.
 pub(super) fn may_select(state: &ClusterState, spec: &Vservice, owner: Owner<'_>) -> bool {
     let has_labels = match owner {
-        Owner::Job(name) => state.jobs.get(name).is_some_and(|job| templates(job).any(|own| selects(spec, owner, own, None))),
-        Owner::Container(name) => state.containers.get(name).is_some_and(|own| selects(spec, owner, &own.template, None)),
+        Owner::Job(name) => state.jobs.get(name).is_some_and(|job| {
+            let mut changes = job.relabelled.iter().map(Some).chain([None]);
+            changes.any(|changes| templates(job).any(|template| selects(spec, Labels { owner, template, changes }, None)))
+        }),
+        Owner::Container(name) => state
+            .containers
+            .get(name)
+            .is_some_and(|own| selects(spec, Labels { owner, template: &own.template, changes: None }, None)),
     };
     has_labels && !state.owners.contains_key(owner.name())
 }
 
 /// Whether a service selects an instance. Without a name, the requirements on the name count as met.
-fn selects(spec: &Vservice, owner: Owner<'_>, template: &PodTemplate, name: Option<&str>) -> bool {
+fn selects(spec: &Vservice, labels: Labels<'_>, name: Option<&str>) -> bool {
     let Some(selector) = spec.selector.as_ref().filter(|_| spec.alias.is_none()) else { return false };
     selector.0.iter().all(|requirement| match requirement.key.as_str() {
         INSTANCE_LABEL => name.is_none() || requirement.accepts(name),
-        key => requirement.accepts(label(owner, template, key)),
+        key => requirement.accepts(labels.get(key)),
     })
 }
 
@@ -77,7 +83,7 @@ pub(super) fn endpoints_of<'a>(view: &ClusterView<'a>, spec: &Vservice, owner: O
         let template: &'a PodTemplate = workload.template_of(placement)?.as_ref();
         let (name, observed) = (instance_name(owner, template, placement), view.observe(placement));
         let is_gone = matches!(observed, ObservedState::NoServer | ObservedState::Lost | ObservedState::Completed);
-        if is_gone || !selects(spec, owner, template, Some(&name)) {
+        if is_gone || !selects(spec, Labels::of(view.state, workload.owner(), template, placement), Some(&name)) {
             return None;
         }
         let address = match (template.network, view.server(&placement.server)?.spec.address) {
@@ -95,11 +101,27 @@ pub(super) fn endpoints_of<'a>(view: &ClusterView<'a>, spec: &Vservice, owner: O
     all
 }
 
-/// Returns a label of a workload's instances, as selectors see it.
-pub(crate) fn label<'a>(owner: Owner<'a>, template: &'a PodTemplate, key: &str) -> Option<&'a str> {
-    match owner {
-        Owner::Job(job) if key == JOB_LABEL => Some(job.local()),
-        _ => template.labels.get(key).map(String::as_str),
+/// The labels of an instance, as selectors see them.
+#[derive(Clone, Copy)]
+pub(crate) struct Labels<'a> {
+    owner: Owner<'a>,
+    template: &'a PodTemplate,
+    changes: Option<&'a InstanceLabels>,
+}
+
+impl<'a> Labels<'a> {
+    pub fn of(state: &'a ClusterState, owner: Owner<'a>, template: &'a PodTemplate, placement: &Placement) -> Self {
+        let changes =
+            if let Owner::Job(job) = owner { state.jobs.get(job).and_then(|job| job.labels_of(placement.id)) } else { None };
+        Self { owner, template, changes }
+    }
+
+    pub fn get(self, key: &str) -> Option<&'a str> {
+        match (self.owner, self.changes.and_then(|changes| changes.labels.get(key))) {
+            (Owner::Job(job), _) if key == JOB_LABEL => Some(job.local()),
+            (_, Some(changed)) => changed.as_deref(),
+            _ => self.template.labels.get(key).map(String::as_str),
+        }
     }
 }
 

@@ -158,6 +158,9 @@ impl ServerFeed {
         let spec = state.servers.get(server)?;
         let kept = self.frame.as_ref().filter(|_| !self.stale.networks);
         let routes = tables.routes.on(state, server, &self.pods.publishers);
+        let volumes = storage::volume::assigned_volumes(state, server, templates.values());
+        let mut shared = storage::shared::assigned_sources(state);
+        shared.extend(storage::volume::external::assigned_sources(state, &volumes));
         Some(Assignment {
             generation: 0,
             server: server.clone(),
@@ -168,10 +171,10 @@ impl ServerFeed {
             },
             networks: kept.map_or_else(|| segments(state, spec, self.pods.networks.iter()), |kept| kept.networks.clone()),
             pods: BTreeMap::new(),
-            volumes: storage::volume::assigned_volumes(state, server, templates.values()),
+            volumes,
             replaced: state.strays.contains(server),
             given: projected_files::contents(state, templates.values()),
-            shared: storage::shared::assigned_sources(state),
+            shared,
             keyring: state.keyring.keys.clone(),
             templates,
             names: self.names(tables, &routes),

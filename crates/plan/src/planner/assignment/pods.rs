@@ -24,7 +24,7 @@ use std::{
 pub(super) struct ServerPods {
     pods: Vec<Pod>,
     /// The pods' templates with their digests, by memory address. Thousands of instances can share one template.
-    templates: HashMap<usize, (Arc<str>, Arc<PodTemplate>)>,
+    templates: HashMap<TemplateKey, (Arc<str>, Arc<PodTemplate>)>,
     /// The additional networks that the pods are in.
     pub networks: BTreeSet<Name>,
     pub stacks: BTreeSet<Name>,
@@ -43,6 +43,8 @@ struct Pod {
     held: Option<Arc<str>>,
 }
 
+/// The address of a template, and the number of a slot that has substitute volumes.
+type TemplateKey = (usize, Option<u32>);
 type Pods = BTreeMap<InstanceId, PodAssignment>;
 
 impl ServerPods {
@@ -56,8 +58,16 @@ impl ServerPods {
                 own.publishers.extend((!spec.template.publish.is_empty()).then(|| spec.name.clone()));
             }
             let Some(template) = assigned_template(&placed) else { continue };
-            let (digest, _) = own.templates.entry(Arc::as_ptr(template).addr()).or_insert_with_key(|key| {
-                known.templates.get(key).cloned().unwrap_or_else(|| (template_digest(template).into(), Arc::clone(template)))
+            let of_slot = match &placed.spec {
+                Some(WorkloadSpec::Job(job)) => job.claimed.apply(template, placement.slot),
+                _ => None,
+            };
+            let key = (Arc::as_ptr(template).addr(), of_slot.is_some().then_some(placement.slot));
+            let (digest, _) = own.templates.entry(key).or_insert_with(|| match of_slot {
+                Some(of_slot) => (template_digest(&of_slot).into(), Arc::new(of_slot)),
+                None => {
+                    known.templates.get(&key).cloned().unwrap_or_else(|| (template_digest(template).into(), Arc::clone(template)))
+                }
             });
             own.networks.extend(placement.leases.iter().map(|lease| lease.network.clone()));
             own.stacks.extend(template.stack.as_ref().map(|stack| stack.name.clone()));

@@ -61,7 +61,7 @@ pub fn after_lost_changes(
 
 /// Returns the registered volumes whose live data is recorded on a server.
 fn held_by<'a>(state: &'a ClusterState, server: &'a Name) -> impl Iterator<Item = &'a Arc<Volume>> {
-    state.volumes.values().filter(move |volume| volume.holder.as_ref() == Some(server))
+    state.volumes.values().filter(move |volume| volume.holder.as_ref() == Some(server) && volume.external.is_none())
 }
 
 /// Returns a volume's conflict, in which its newest copy is the newer data.
@@ -112,7 +112,7 @@ pub fn after_reverted_disk(
     let instances = inventory::on(state, server).filter_map(|holding| {
         let has_volumes = !holding.volumes(state).is_empty()
             || holding.subject == ConflictSubject::Instance
-                && crate::storage::locality::has_anonymous_volumes(state, holding.template);
+                && crate::storage::locality::has_anonymous_volumes(state, &holding.template);
         let cause = match presented {
             Some((data, _)) if is_missing(state, &holding, data) => ConflictCause::Missing,
             _ if has_volumes && !holding.follows_volume(state) => ConflictCause::DiskReverted,

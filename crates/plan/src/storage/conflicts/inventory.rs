@@ -11,14 +11,14 @@ use api::{
     spec::{ContainerSpec, PodTemplate},
     volume::{Volume, anonymous::Slot},
 };
-use std::collections::BTreeSet;
+use std::{borrow::Cow, collections::BTreeSet};
 
 /// A database's primary, a container or a job's slot that has data on a server.
 pub(super) struct Holding<'a> {
     pub subject: ConflictSubject,
     pub name: String,
     pub server: &'a Name,
-    pub template: &'a PodTemplate,
+    pub template: Cow<'a, PodTemplate>,
     /// The present instance. A slot has none while its job is stopped.
     pub instance: Option<InstanceId>,
     /// The server of a database's replica.
@@ -41,13 +41,13 @@ impl Holding<'_> {
 
     /// Whether `present` lacks one of the unregistered volumes.
     pub fn lacks_volumes(&self, state: &ClusterState, present: &BTreeSet<String>) -> bool {
-        let has_own = self.subject == ConflictSubject::Instance && locality::has_anonymous_volumes(state, self.template);
+        let has_own = self.subject == ConflictSubject::Instance && locality::has_anonymous_volumes(state, &self.template);
         !self.volumes(state).is_subset(present) || has_own && self.slot_volumes(present).is_empty()
     }
 
     /// Whether a registered volume decides where this runs. Such a volume has its own conflicts, and never starts empty.
     pub fn follows_volume(&self, state: &ClusterState) -> bool {
-        self.subject != ConflictSubject::Database && local(state, self.template).any(|name| state.volumes.contains_key(name))
+        self.subject != ConflictSubject::Database && local(state, &self.template).any(|name| state.volumes.contains_key(name))
     }
 
     pub fn conflict(&self, state: &ClusterState, cause: ConflictCause, since: Timestamp) -> DataConflict {
@@ -122,7 +122,7 @@ fn of_container<'a>(state: &'a ClusterState, spec: &'a ContainerSpec) -> Option<
         subject,
         name: spec.name.to_string(),
         server: &placement.server,
-        template: &spec.template,
+        template: Cow::Borrowed(&spec.template),
         instance: Some(placement.id),
         replica: db.and_then(|db| db.replica.as_ref()),
         created: spec.created,
@@ -135,11 +135,12 @@ fn of_slot<'a>(state: &'a ClusterState, slot: Slot<'_>) -> Option<Holding<'a>> {
     let plan = state.job_plans.get(slot.job)?;
     let server = &plan.homes.iter().find(|home| home.slot == slot.number)?.server;
     let own = plan.placements.iter().filter(|one| one.slot == slot.number && one.server == *server);
+    let template = template_of(spec, effective_revision(spec, Some(plan)))?.as_ref();
     Some(Holding {
         subject: ConflictSubject::Instance,
         name: format!("{}/{}", slot.job, slot.number),
         server,
-        template: template_of(spec, effective_revision(spec, Some(plan)))?,
+        template: spec.claimed.apply(template, slot.number).map_or(Cow::Borrowed(template), Cow::Owned),
         instance: own.map(|one| one.id).max(),
         replica: None,
         created: spec.created,

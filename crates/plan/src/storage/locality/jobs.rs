@@ -208,6 +208,9 @@ pub(crate) fn servers_of_slot(state: &ClusterState, spec: &JobSpec, plan: &JobPl
         return vec![old.server.clone()];
     }
     let is_running = || plan.placements.iter().any(|one| one.slot == slot);
+    if spec.claimed.apply(template, slot).is_some_and(|own| anonymous_paths(state, &own).is_empty()) {
+        return Vec::new();
+    }
     let mut servers = match slot_volumes(state, spec).remove(&slot).filter(|_| !is_running()) {
         Some((_, servers)) => servers.into_iter().filter(|server| may_follow(state, spec, server)).collect(),
         None if spec.count == 1 => servers_with_all_volumes(state, template),
@@ -257,4 +260,15 @@ pub fn slot_with_data_on(state: &ClusterState, server: &Name) -> Option<String> 
     let plans = state.job_plans.iter().filter(|(job, _)| state.jobs.get(*job).is_none_or(|spec| spec.run.is_none()));
     let mut homes = plans.flat_map(|(job, plan)| plan.homes.iter().map(move |home| (job, home)));
     homes.find(|(_, home)| home.server == *server).map(|(job, home)| format!("{job}/{}", home.slot))
+}
+
+/// Fails if a slot's own volume may be on a server that has not reported its volumes.
+pub fn check_slot_reachable(state: &ClusterState, volume: &str) -> Result<()> {
+    let Some(slot) = Slot::from_volume_name(volume) else { return Ok(()) };
+    let homes = state.job_plans.get(slot.job).map(|plan| &plan.homes).or_else(|| Some(&state.deleted_jobs.get(slot.job)?.homes));
+    let mut servers = homes.into_iter().flatten().filter(|home| home.slot == slot.number).map(|home| &home.server);
+    match servers.find(|server| state.servers.contains_key(*server) && !state.reports.contains_key(*server)) {
+        Some(server) => Err(api::Error::unreachable(format!("server {server} does not answer, and volume {volume} is on it"))),
+        None => Ok(()),
+    }
 }

@@ -7,6 +7,7 @@
 //!
 //! Data means the contents of named volumes, [anonymous volumes](api::volume::anonymous) and writable bind mounts.
 
+mod claims;
 mod jobs;
 mod location;
 pub mod new_volumes;
@@ -14,8 +15,12 @@ mod paths;
 pub mod warnings;
 mod workers;
 
+pub(crate) use claims::slot_affinities;
 pub(crate) use jobs::{base_container, servers_of_slot};
-pub use jobs::{check_added_volumes, deleted_job_record, expired_records, group_data_server, initial_homes, slot_with_data_on};
+pub use jobs::{
+    check_added_volumes, check_slot_reachable, deleted_job_record, expired_records, group_data_server, initial_homes,
+    slot_with_data_on,
+};
 pub use location::{check_container, holders, share_volumes};
 pub(crate) use location::{conflicting_affinities, servers_with_all_volumes};
 pub use paths::{carry_volumes, has_volumes, instance_volumes};

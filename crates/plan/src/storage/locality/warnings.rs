@@ -184,7 +184,10 @@ pub fn delete_job(state: &ClusterState, spec: &JobSpec) -> Vec<String> {
 pub fn move_volumes(state: &ClusterState, group: &Group) -> Vec<String> {
     let jobs = users(state, group).into_iter().filter(|owner| matches!(owner, Owner::Job(_)));
     let line = |owner: Owner<'_>| {
-        let template = &state.jobs.get(owner.name())?.template;
+        let job = state.jobs.get(owner.name())?;
+        let substitute = job.claimed.substitutes.iter().find(|one| group.contains(&one.volume));
+        let of_slot = substitute.and_then(|one| job.claimed.apply(&job.template, one.slot));
+        let template = of_slot.as_ref().unwrap_or(&job.template);
         let paths: BTreeSet<&str> = anonymous_paths(state, template).into_iter().chain(host_paths(template)).collect();
         let from = list(servers_of(state, owner));
         (!paths.is_empty())

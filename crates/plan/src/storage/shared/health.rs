@@ -78,6 +78,7 @@ fn role(source: &Source, index: usize) -> &'static str {
         Source::Pool(pool) if pool.kind == PoolType::Gluster => "brick",
         Source::Pool(pool) if pool.master_part() == pool.parts.get(index) => "chunks, master",
         Source::Pool(_) => "chunks, metalogger",
+        Source::External(_) => "external",
     }
 }
 
@@ -115,7 +116,7 @@ fn data_problems(source: &Source, health: &StorageHealth) -> Vec<String> {
 fn is_down(source: &Source, parts: &[PartHealth]) -> bool {
     let down = |parts: &[PartHealth]| parts.iter().filter(|part| part.fault.is_some()).count();
     match source {
-        Source::Share(_) => down(parts) > 0,
+        Source::Share(_) | Source::External(_) => down(parts) > 0,
         Source::Pool(pool) => match pool.master {
             Some(master) => parts.iter().any(|part| part.port == master.part && part.fault.is_some()),
             None => parts.chunks(REPLICA_SET_SIZE).any(|set| down(set) > 1),

@@ -43,6 +43,7 @@ pub(crate) fn sources_on(state: &ClusterState, server: &Name) -> impl Iterator<I
     let is_there = move |source: &Source| match source {
         Source::Share(share) => share.server == *server,
         Source::Pool(pool) => pool.parts.iter().any(|part| part.server == *server),
+        Source::External(_) => false,
     };
     let there = sources(state).filter(move |(_, source)| is_there(source));
     there.map(|(record, _)| format!("{} {}", record.spec.kind().as_str(), record.name))
@@ -85,7 +86,7 @@ pub(crate) fn mounting_servers(state: &ClusterState, storage: &Storage) -> Vec<N
     let mount = |server: &Name| report(state, server, &record.name).map(|report| &report.mount);
     let mounts = |server: &&Name| match &source {
         Source::Share(share) => share.is_mounted_on(server),
-        Source::Pool(_) => mount(server) != Some(&MountState::Absent),
+        Source::Pool(_) | Source::External(_) => mount(server) != Some(&MountState::Absent),
     };
     let mut servers: Vec<_> = state.servers.keys().filter(mounts).cloned().collect();
     servers.sort_by_key(|server| !matches!(mount(server), Some(MountState::Ready(_))));

@@ -31,7 +31,7 @@ pub fn change(state: &ClusterState, name: &Name, spec: Share, before: &Share) ->
         for placement in
             workload.placements().iter().filter(|one| before.is_mounted_on(&one.server) && !spec.is_mounted_on(&one.server))
         {
-            if workload.template_of(placement).is_some_and(|template| template.volumes().any(is_in_share)) {
+            if workload.volumes_of(placement).any(is_in_share) {
                 let (user, server) = (workload.owner().instance_name(placement), &placement.server);
                 return Err(
                     Error::conflict(format!("share {name} is used by {user} on {server}")).hint("move or remove it first")

@@ -2,7 +2,9 @@
 //! never on the name of its driver.
 
 mod access;
+pub mod external;
 mod failover;
+pub mod slots;
 mod stray_data;
 
 pub use access::accessible_from;
@@ -10,13 +12,13 @@ pub use failover::{Candidate, choose_failover, copy_servers};
 pub(crate) use stray_data::SKIPPED_EPOCHS;
 pub use stray_data::{adopted, pin_saved, servers_with_stray_data};
 
-use crate::workload::{template::template_of, workloads};
+use crate::workload::template::template_of;
 use api::{
     ClusterState, Name,
     plan::{Owner, Placement},
     report::{InstanceReport, Phase},
-    spec::{ContainerKind, ContainerSpec, PodTemplate, Power, Restart},
-    volume::{AssignedVolume, Departure, Role, Volume, anonymous::Slot},
+    spec::{ContainerKind, ContainerSpec, JobSpec, PodTemplate, Power, Restart},
+    volume::{AssignedVolume, Departure, Role, Volume},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,23 +40,25 @@ pub fn local<'a>(state: &'a ClusterState, template: &'a PodTemplate) -> impl Ite
 
 /// Returns every pod template that is running, may run again or is about to run. A job that is being upgraded or was rolled back
 /// has several.
-fn templates(state: &ClusterState) -> impl Iterator<Item = (Owner<'_>, &PodTemplate)> {
-    let lone = state.containers.iter().map(|(name, spec)| (Owner::Container(name), spec.template.as_ref()));
+fn templates(state: &ClusterState) -> impl Iterator<Item = (Owner<'_>, Option<&JobSpec>, &PodTemplate)> {
+    let lone = state.containers.iter().map(|(name, spec)| (Owner::Container(name), None, spec.template.as_ref()));
     lone.chain(state.jobs.iter().flat_map(|(name, spec)| {
         let plan = state.job_plans.get(name).map(AsRef::as_ref);
         let placed = plan.into_iter().flat_map(|plan| &plan.placements).map(|one| one.revision);
         let revisions: BTreeSet<u32> = placed.chain([spec.revision, crate::effective_revision(spec, plan)]).collect();
-        revisions.into_iter().filter_map(move |revision| Some((Owner::Job(name), template_of(spec, revision)?.as_ref())))
+        revisions
+            .into_iter()
+            .filter_map(move |revision| Some((Owner::Job(name), Some(spec.as_ref()), template_of(spec, revision)?.as_ref())))
     }))
 }
 
-/// Returns the templates that mount a volume of this name, on any server. A job's templates also count as mounting the anonymous
-/// volumes of all the job's replicas.
+/// Returns the templates that mount a volume of this name, on any server. A job's templates also count as mounting the volumes of
+/// all its slots.
 pub fn mounting<'a>(state: &'a ClusterState, name: &'a str) -> impl Iterator<Item = (Owner<'a>, &'a PodTemplate)> {
-    let job = Slot::from_volume_name(name).map(|slot| slot.job);
-    templates(state).filter(move |(owner, template)| {
-        template.volumes().any(|own| own == name) || matches!(owner, Owner::Job(own) if Some(own.as_str()) == job)
-    })
+    let all = templates(state).filter(move |(_, job, template)| {
+        template.volumes().any(|own| own == name) || job.is_some_and(|job| slots::slot_of(job, template, name).is_some())
+    });
+    all.map(|(owner, _, template)| (owner, template))
 }
 
 /// The containers and jobs that mount any of these volumes.
@@ -86,9 +90,15 @@ fn connected(state: &ClusterState, name: &str, is_followed: impl Fn(&str) -> boo
     let (mut group, mut open) = (Group::new(), vec![name]);
     while let Some(name) = open.pop() {
         if group.insert(name.to_owned()) {
-            open.extend(
-                mounting(state, name).flat_map(|(_, template)| local(state, template)).filter(|other| is_followed(other)),
-            );
+            for (owner, template) in mounting(state, name) {
+                let claimed =
+                    state.jobs.get(owner.name()).filter(|_| matches!(owner, Owner::Job(_))).into_iter().flat_map(|job| {
+                        let slot = slots::slot_of(job, template, name);
+                        job.claimed.substitutes.iter().filter(move |one| slot.is_none_or(|slot| one.slot == slot))
+                    });
+                let claimed = claimed.map(|one| one.volume.as_str()).filter(|other| !is_shared(state, other));
+                open.extend(local(state, template).chain(claimed).filter(|other| is_followed(other)));
+            }
         }
     }
     group
@@ -109,10 +119,9 @@ pub fn first_server<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Name>
 }
 
 fn oldest_server<'a>(state: &'a ClusterState, volumes: &Group) -> Option<&'a Name> {
-    let all = workloads(state).flat_map(|workload| workload.placements().iter().map(move |one| (workload.template_of(one), one)));
-    let mounting =
-        all.filter(|(template, _)| template.is_some_and(|template| template.volumes().any(|own| volumes.contains(own))));
-    mounting.map(|(_, one)| one).min_by_key(|one| one.id).map(|one| &one.server)
+    let mounting = volumes.iter().flat_map(|name| slots::instances(state, name));
+    let server = mounting.map(|(_, one)| one).min_by_key(|one| one.id).map(|one| &one.server)?;
+    state.servers.get_key_value(server).map(|(name, _)| name)
 }
 
 /// Returns the cluster state after a group of volumes has moved to the server `to`. Instances that mount these volumes on other
@@ -126,8 +135,9 @@ pub fn relocated(state: &ClusterState, group: &Group, to: &Name, why: Departure)
     for owner in users(state, group) {
         match owner {
             Owner::Job(name) => next.job_plans.get_mut(name).map(Arc::make_mut).into_iter().for_each(|plan| {
-                plan.placements.retain(|one| one.server == *to);
-                plan.homes.iter_mut().filter(|_| had_data).for_each(|home| home.server = to.clone());
+                let moves = |slot: u32| state.jobs.get(name).is_none_or(|job| !has_other_volumes(job, group, slot));
+                plan.placements.retain(|one| one.server == *to || !moves(one.slot));
+                plan.homes.iter_mut().filter(|home| had_data && moves(home.slot)).for_each(|home| home.server = to.clone());
                 plan.failures.clear();
             }),
             Owner::Container(name) => {
@@ -140,6 +150,12 @@ pub fn relocated(state: &ClusterState, group: &Group, to: &Name, why: Departure)
         }
     }
     next
+}
+
+/// Whether a job mounts the volumes of a group only as the substitutes of other slots than this one.
+fn has_other_volumes(job: &JobSpec, group: &Group, slot: u32) -> bool {
+    job.claimed.volumes().any(|name| group.contains(name))
+        && group.iter().all(|name| !slots::is_in_slot(job, &job.template, slot, name))
 }
 
 fn hand_over(volume: &mut Volume, to: &Name, why: Departure) {
@@ -191,7 +207,12 @@ pub(crate) fn assigned_volumes<'a>(
     let mounted: BTreeSet<&str> = templates.flat_map(|template| template.volumes()).collect();
     let assign = |volume: &Arc<Volume>| {
         let visitor = if volume.capabilities().shared { Role::Shared } else { Role::Pending };
-        let role = role(volume, server).or(mounted.contains(volume.name.as_str()).then_some(visitor))?;
+        let is_mounted = mounted.contains(volume.name.as_str());
+        let role = match &volume.external {
+            Some(own) if own.is_pinned && volume.holder.as_ref() != Some(server) => is_mounted.then_some(Role::Pending),
+            Some(_) => is_mounted.then_some(Role::Shared),
+            None => role(volume, server).or(is_mounted.then_some(visitor)),
+        }?;
         let told = AssignedVolume {
             storage: volume.storage.clone(),
             role: if volume.deleting { Role::Pending } else { role },

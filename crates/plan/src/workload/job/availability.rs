@@ -26,7 +26,27 @@ fn record<'p>(plan: &'p JobPlan, placement: &Placement) -> Option<&'p ReadyInsta
     plan.ready.binary_search_by_key(&placement.id, |ready| ready.id).ok().map(|at| &plan.ready[at])
 }
 
+/// Whether the plan has yet to record that all instances of the job's first revision have been available.
+pub(super) fn lacks_first_available(spec: &JobSpec, plan: &JobPlan) -> bool {
+    let is_first = spec.revision == 1 && spec.template.restart_in_place && !spec.template.persistent;
+    is_first && !plan.placements.is_empty() && plan.first_available.is_none_or(|at| at < spec.created)
+}
+
 impl Draft<'_> {
+    pub(super) fn record_first_available(&mut self, view: &ClusterView<'_>) {
+        let is_available = |one: &Placement| {
+            one.belongs_to(self.spec.created)
+                && view.observe(one) == ObservedState::Serving
+                && has_min_ready(self.spec, &self.plan, one)
+        };
+        if lacks_first_available(self.spec, &self.plan)
+            && self.plan.placements.len() >= self.wanted.count() as usize
+            && self.plan.placements.iter().all(is_available)
+        {
+            self.plan.first_available = Some(view.now.max(self.spec.created));
+        }
+    }
+
     /// Updates the plan's list of ready instances. An instance keeps its entry until its server has reported to a new manager.
     pub(super) fn record_ready(&mut self, view: &ClusterView<'_>) {
         let min_ready = self.spec.update.min_ready;

@@ -65,8 +65,18 @@ fn may_have_written(view: &ClusterView<'_>, spec: &JobSpec, placement: &Placemen
     let waits = |name| {
         view.state.volumes.get(name).is_some_and(|volume| crate::storage::volume::accessible_from(view.state, volume).is_none())
     };
-    let could_run = || template_of(spec, placement.revision).is_some_and(|template| !template.volumes().any(waits));
-    could_run() && placement.wanted == Wanted::Run && is_data_current(spec, placement.slot, placement.placed) && ran()
+    let claimed = || spec.claimed.in_slot(placement.slot).map(|one| one.volume.as_str());
+    let could_run =
+        || template_of(spec, placement.revision).is_some_and(|template| !template.volumes().chain(claimed()).any(waits));
+    let is_local = || {
+        let of_slot = template_of(spec, placement.revision).and_then(|template| spec.claimed.apply(template, placement.slot));
+        of_slot.is_none_or(|template| locality::has_data(view.state, &template))
+    };
+    could_run()
+        && is_local()
+        && placement.wanted == Wanted::Run
+        && is_data_current(spec, placement.slot, placement.placed)
+        && ran()
 }
 
 /// Whether the plan records the location of the data of every instance that has any.

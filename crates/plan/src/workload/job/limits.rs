@@ -195,7 +195,11 @@ impl Draft<'_> {
 
     /// Whether the instances have a replicated volume. A lost server kills such an instance before the volume fails over.
     fn is_fenced(&self, view: &ClusterView<'_>) -> bool {
-        self.spec.template.volumes().any(|name| view.state.volumes.get(name).is_some_and(|volume| volume.replication.is_some()))
+        self.spec
+            .template
+            .volumes()
+            .chain(self.spec.claimed.volumes())
+            .any(|name| view.state.volumes.get(name).is_some_and(|volume| volume.replication.is_some()))
     }
 
     /// Returns the positions of an ordered job's surplus instances that must wait until a higher slot is gone.

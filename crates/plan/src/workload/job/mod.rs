@@ -17,14 +17,16 @@ mod rollout;
 mod slot;
 mod stop_first;
 mod task;
+mod unplaced;
 mod waiting;
 
 pub use availability::is_available;
 pub(crate) use group::Groups;
 pub(crate) use moves::move_obstacle;
-pub(crate) use place::{count_slots, explain_unplaced, explain_waiting, place, scheduling_request};
+pub(crate) use place::{count_slots, place, scheduling_request};
 pub(crate) use rollout::{failure_message, healthy_deadline};
 pub(crate) use slot::eviction_reason;
+pub(crate) use unplaced::{explain_unplaced, explain_waiting};
 pub(crate) use waiting::abridge_waiting;
 
 use crate::{
@@ -203,6 +205,7 @@ impl<'a> Draft<'a> {
         self.reset_failures(view);
         self.remove_gone(view);
         self.record_ready(view);
+        self.record_first_available(view);
         self.slots = self.evaluate_slots(view, groups);
         self.reopen_rollout(view);
         self.pace_rollout(view);
@@ -410,7 +413,9 @@ fn is_steady(view: &ClusterView<'_>, groups: &Groups, Job { spec, plan }: Job<'_
             && plan.task.as_ref().is_some_and(|task| task.ended.is_some())
             && plan.placements.iter().all(|one| wanted.contains(one.slot) && task::is_kept(view, groups, spec, one));
     }
-    plan.placements.len() == wanted.count() as usize && are_instances_steady(view, groups, Job { spec, plan }, wanted)
+    plan.placements.len() == wanted.count() as usize
+        && !availability::lacks_first_available(spec, plan)
+        && are_instances_steady(view, groups, Job { spec, plan }, wanted)
 }
 
 /// Whether nothing waits, and each instance is alone in a wanted slot and can stay as it is. Slots may lack an instance.

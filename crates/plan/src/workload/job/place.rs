@@ -2,7 +2,6 @@
 
 use super::{
     Cause, Draft, Groups, Job, Need, PlacementInputs, backoff_status,
-    data_homes::homes,
     group::allowed_servers,
     notes::{notes, replacement_cause},
     stop_first::Conflict,
@@ -11,21 +10,23 @@ use crate::{
     network::lease,
     planner::cluster_view::{ClusterView, ObservedState},
     schedule::{
-        PlacementFailure, Request, SchedulingContext, Search, Slot, SlotCounts, Topology, explain, fit,
+        Request, SchedulingContext, Search, Slot, SlotCounts, Topology, explain, fit,
         fleet::{Fleet, Resources},
         summary,
     },
+    storage::locality::slot_affinities,
     workload::template::{failures_of, template_of},
 };
 use api::{
     cluster::event::EventReason,
-    plan::{JobPlan, Placement, PlacementReason, RolloutState, ServerChoice, Waiting, Wanted},
-    spec::{JobSpec, Strategy},
+    plan::{JobPlan, Placement, PlacementReason, RolloutState, ServerChoice, Wanted},
+    spec::{ClaimedVolumes, JobSpec, Strategy},
 };
 use std::collections::{HashMap, HashSet};
 
 /// The state that is read and changed while one job's instances are placed.
 struct Placer<'w, 'f> {
+    spec: &'w JobSpec,
     view: &'w ClusterView<'f>,
     fleet: &'w mut Fleet<'f>,
     groups: &'w mut Groups,
@@ -82,6 +83,7 @@ fn place_target<'f>(draft: &mut Draft<'_>, view: &ClusterView<'f>, fleet: &mut F
     draft.plan.placements.reserve(needs.len());
     let search = Search::new(fleet, &request, &counts);
     let mut work = Placer {
+        spec: draft.spec,
         view,
         fleet,
         groups,
@@ -114,7 +116,7 @@ pub(crate) fn scheduling_request<'r>(inputs: PlacementInputs<'_, 'r>, spec: &'r 
         name: &spec.name,
         resources: Resources::reserved_by(template),
         volumes: crate::storage::locality::sources(view.state, template),
-        affinities: crate::storage::volume::affinities(view.state, template),
+        affinities: slot_affinities(view.state, spec, template, 0),
         platforms: crate::schedule::platform::requirements(view.state, template),
         rules: &spec.placement,
         allowed: lease::intersect(allowed_servers(view, &spec.placement), lease::servers_with_networks(view, template)),
@@ -164,12 +166,22 @@ impl Placer<'_, '_> {
         SchedulingContext { fleet: self.fleet, request: &self.request, slot_counts: &self.slot_counts }
     }
 
+    /// Adapts the request to the slot that is placed next.
+    fn select_slot(&mut self, revision: u32, slot: u32) {
+        self.request.topology.select_slot(slot);
+        if self.spec.claimed != ClaimedVolumes::default() {
+            let template = template_of(self.spec, revision).unwrap_or(&self.spec.template);
+            self.request.affinities = slot_affinities(self.view.state, self.spec, template, slot);
+            self.search = Search::new(self.fleet, &self.request, &self.slot_counts);
+        }
+    }
+
     /// Tries to place an instance for one slot. If a lack of capacity makes the job's upgrade fail, returns the failure message.
     fn place_slot(&mut self, draft: &mut Draft<'_>, need: Need) -> Option<String> {
         if need.cause == Cause::Outdated && !draft.is_limited() && !self.may_replace_outdated(draft) {
             return None;
         }
-        self.request.topology.select_slot(need.slot);
+        self.select_slot(draft.target, need.slot);
         let current: Vec<usize> = self.existing.get(&need.slot).into_iter().flatten().map(|own| own.server).collect();
         if let Cause::Rebalanced(server) = need.cause {
             let slot = Slot { current, ..Slot::default() };
@@ -407,31 +419,4 @@ impl Placer<'_, '_> {
         });
         draft.notes.extend(notes(draft, self.view, self.placed).into_iter().map(|note| (EventReason::Placed, note)));
     }
-}
-
-/// Records why each unplaced slot fits on no server. Call it after all placement is done, so that the figures match the final
-/// plan.
-pub(crate) fn explain_waiting(draft: &mut Draft<'_>, view: &ClusterView<'_>, fleet: &Fleet<'_>, groups: &Groups) {
-    let mut common = None;
-    for slot in std::mem::take(&mut draft.unplaced) {
-        let job = Job { spec: draft.spec, plan: &draft.plan };
-        let why = |slot| explain_unplaced(PlacementInputs { view, fleet, groups }, job, slot).reasons;
-        let own = !draft.homes(view, slot).is_empty();
-        let reasons = if own { why(slot) } else { common.get_or_insert_with(|| why(0)).clone() };
-        draft.plan.waiting.push(Waiting { slot, reasons, after: None, paused: false });
-    }
-    draft.plan.waiting.sort_by_key(|waiting| waiting.slot);
-}
-
-/// Explains why no server fits a new instance of this slot. Slot 0 stands for any slot that has no data yet.
-pub(crate) fn explain_unplaced(
-    PlacementInputs { view, fleet, groups }: PlacementInputs<'_, '_>,
-    job: Job<'_>,
-    slot: u32,
-) -> PlacementFailure {
-    let target = crate::workload::template::effective_revision(job.spec, Some(job.plan));
-    let request = scheduling_request(PlacementInputs { view, fleet, groups }, job.spec, target);
-    let counts = count_slots(view, job);
-    let slot = Slot { homes: homes(view, job, slot), ..Slot::default() };
-    explain(SchedulingContext { fleet, request: &request, slot_counts: &counts }, &slot)
 }

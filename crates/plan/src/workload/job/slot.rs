@@ -9,7 +9,7 @@ use api::{
     Name,
     cluster::server::Liveness,
     plan::{Placement, Wanted},
-    spec::JobSpec,
+    spec::{JobSpec, TaintEffect},
 };
 
 /// An instance that should be running, on a server that is not lost.
@@ -230,6 +230,9 @@ pub(crate) fn eviction_reason(view: &ClusterView<'_>, groups: &Groups, spec: &Jo
     }
     if server.spec.draining {
         return Some(format!("{} is draining", placement.server));
+    }
+    if let Some(taint) = rules.worst_taint(&server.spec.taints).filter(|taint| taint.effect == TaintEffect::NoExecute) {
+        return Some(format!("{} has the taint {taint}", placement.server));
     }
     if rules.global && u32::from(server.spec.number) != placement.slot {
         return Some(format!("the job is global, and {} has another number", placement.server));

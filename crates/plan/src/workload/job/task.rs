@@ -13,6 +13,7 @@ use api::{
     Span, Timestamp,
     cluster::event::EventReason,
     plan::{Placement, TaskStatus, Wanted},
+    report::{InstanceReport, Phase},
     spec::JobSpec,
 };
 use std::collections::HashSet;
@@ -33,6 +34,12 @@ pub(super) fn is_kept(view: &ClusterView<'_>, groups: &Groups, spec: &JobSpec, o
         && eviction_reason(view, groups, spec, one).is_none()
 }
 
+/// Counts an instance's restarts in place, including those that it is waiting for.
+fn failed_runs(report: &InstanceReport) -> u32 {
+    let is_down = report.phase == Phase::BackOff && report.exit_code.is_some();
+    report.restarts.saturating_add((is_down || report.containers.values().any(|one| one.restarting)).into())
+}
+
 impl Draft<'_> {
     /// Applies every change to a task that needs no new placement. While its rollout is held, the old instances are left alone.
     pub(super) fn reconcile_task(&mut self, view: &ClusterView<'_>, groups: &Groups) {
@@ -48,6 +55,9 @@ impl Draft<'_> {
         let mut status = known.unwrap_or_else(|| TaskStatus { revision: self.target, ..TaskStatus::default() });
         if status.failure.is_none() {
             self.count_attempts(view, &mut status);
+        }
+        if status.failure.is_none() && self.spec.template.restart_pause.is_some() {
+            self.count_restarts(view, &mut status);
         }
         if status.failure.is_none() {
             self.check_end(view, &mut status);
@@ -133,6 +143,20 @@ impl Draft<'_> {
             }
         }
         self.retire_where(view, |_, one| retried.contains(&one.id));
+    }
+
+    /// Fails the task if its failed attempts and the restarts in place of its unfinished instances exceed `total_retries`.
+    fn count_restarts(&mut self, view: &ClusterView<'_>, status: &mut TaskStatus) {
+        let Some(total) = self.spec.task.as_ref().and_then(|task| task.total_retries) else { return };
+        let working = self.unfinished();
+        let reports = || working.iter().filter_map(|one| Some((one, view.report(one)?)));
+        let failed = status.failed_attempts.unwrap_or(0);
+        let all = reports().fold(failed, |sum, (_, report)| sum.saturating_add(failed_runs(report)));
+        let Some((one, report)) = reports().max_by_key(|(_, report)| failed_runs(report)).filter(|_| all > total) else { return };
+        status.exit_code = report.last_crash.as_ref().map(|crash| crash.exit_code);
+        (status.server, status.failed_attempts) = (Some(one.server.clone()), Some(failed.saturating_add(1)));
+        let (name, slot, server) = (self.name, one.slot, &one.server);
+        self.fail_task(status, format!("{name}/{slot} on {server} has failed, and all {total} retries are used"), view.now);
     }
 
     fn describe_end(&self, view: &ClusterView<'_>, one: &Placement) -> String {

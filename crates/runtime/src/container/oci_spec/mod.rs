@@ -253,9 +253,13 @@ fn namespaces(input: &RenderInput<'_>) -> Vec<Value> {
         Some(pid) => json!({ "type": kind, "path": format!("/proc/{pid}/ns/{file}") }),
         None => json!({ "type": kind }),
     };
+    let processes = match &input.container.lifecycle.pid_namespace {
+        Some(path) => json!({ "type": "pid", "path": path }),
+        None => json!({ "type": "pid" }),
+    };
     // A namespace that is not listed is inherited from the creating process, so it is the host's.
     let apart = [
-        (!input.shared.pid, json!({ "type": "pid" })),
+        (!input.shared.pid, processes),
         (true, json!({ "type": "mount" })),
         (!input.shared.cgroups, json!({ "type": "cgroup" })),
         (!input.shared.ipc, shared("ipc", "ipc")),

@@ -94,7 +94,9 @@ pub fn stopped(state: &ClusterState, target: &Subject, deliveries: &[Delivery]) 
     let user = state.placements().find(|(owner, at)| {
         let phase =
             state.report_of(at).map(|report| report.phase).filter(|phase| !matches!(phase, Phase::Exited | Phase::Failed));
-        let mut mounted = contents::template(state, *owner, at).into_iter().flat_map(|template| template.volumes());
+        let mut mounted = contents::template(state, *owner, at).into_iter().flat_map(|template| template.volumes()).chain(
+            state.jobs.get(owner.name()).into_iter().flat_map(|job| job.claimed.in_slot(at.slot)).map(|one| one.volume.as_str()),
+        );
         let is_target = matches!(target, Subject::Container(name) if *owner == Owner::Container(name));
         let is_overwritten = |name: &str| {
             let mut reached =

@@ -6,8 +6,9 @@ pub(crate) use super::staging::Staging;
 
 use super::{
     access::{KAPP_ORIGINAL, LAST_APPLIED},
-    delete::own_job,
+    claims::BOUND_BY_CONTROLLER,
     errors::api_error,
+    own::own_job,
     pull::PullSecrets,
     revisions::REVISION,
     stored::{ManifestId, containers, secret_data, set, take},
@@ -64,9 +65,10 @@ impl Declared {
     /// Returns a number by which a manifest sorts after those that it may need.
     pub const fn rank(&self) -> u8 {
         match self.id.kind {
-            Kind::HorizontalPodAutoscaler | Kind::Ingress => 2,
-            kind if kind.pod_template().is_some() => 1,
-            _ => 0,
+            Kind::HorizontalPodAutoscaler | Kind::Ingress => 3,
+            kind if kind.pod_template().is_some() => 2,
+            Kind::StorageClass | Kind::PersistentVolume => 0,
+            _ => 1,
         }
     }
 
@@ -100,6 +102,12 @@ fn remove_maintained(document: &mut Value) {
     for key in [LAST_APPLIED, KAPP_ORIGINAL, REVISION] {
         take(document, "/metadata/annotations", key);
     }
+    if take(document, "/metadata/annotations", BOUND_BY_CONTROLLER).is_some() {
+        take(document, "/spec", "claimRef");
+    }
+    for key in ["uid", "apiVersion", "kind", "resourceVersion"] {
+        take(document, "/spec/claimRef", key);
+    }
     if document["metadata"]["annotations"] == json!({}) {
         take(document, "/metadata", "annotations");
     }
@@ -129,7 +137,7 @@ pub(crate) fn job_of<'a>(state: &'a ClusterState, object: &ObjectRef) -> Option<
 /// Returns the stored name of a claim's volume.
 pub(crate) fn volume_of(state: &ClusterState, object: &ObjectRef) -> Option<String> {
     let id = identify(state, object).filter(|id| id.kind == Kind::PersistentVolumeClaim)?;
-    id.project().qualify(kubemap::names::object(&id.name).ok()?.as_str()).ok()
+    kubemap::claims::Claim::find(id.snapshot(state), &id.name).map(|claim| claim.volume)
 }
 
 fn is_autoscaled(state: &ClusterState, id: &ManifestId) -> bool {

@@ -3,11 +3,13 @@
 use super::{Declared, digest_key, is_autoscaled, remove_address};
 use crate::manifests::{
     Manifests,
+    claims::{BOUND_BY_CONTROLLER, stage_stored},
     errors::api_error,
+    own::own_write,
     revisions::REVISION,
     staging::{Admitted, Staging},
     stored::{set, take},
-    write::{authorise, own_write},
+    write::authorise,
 };
 use admit::manifests::is_released;
 use api::{ClusterState, Result, volume::Volume};
@@ -28,7 +30,14 @@ impl Declared {
     fn completed(&self, state: &ClusterState, current: &Value, restores: bool) -> Value {
         let mut document = self.document.clone();
         let restarted = &self.document["spec"]["template"]["metadata"]["annotations"][RESTARTED_AT];
-        let kept: [(&[&str], bool); 4] = [
+        let is_bound = !current["spec"]["claimRef"]["uid"].is_null();
+        let kept: [(&[&str], bool); 7] = [
+            (&["metadata", "annotations", BOUND_BY_CONTROLLER], is_bound),
+            (&["spec", "claimRef"], is_bound),
+            (
+                &["spec", "storageClassName"],
+                self.id.kind == Kind::PersistentVolumeClaim && self.document["spec"]["storageClassName"].is_null(),
+            ),
             (&["metadata", "annotations", REVISION], true),
             (&["spec", "replicas"], !self.has_replicas() || is_autoscaled(state, &self.id)),
             (&["spec", "template", "metadata", "annotations", RESTARTED_AT], !restores && restarted.is_null()),
@@ -85,14 +94,17 @@ impl Manifests {
         // The transaction reports a claim that is not valid.
         let admitted = declared.admit(&state, declared.document.clone(), current.as_ref()).ok();
         let asked = admitted.and_then(|admitted| admitted.objects.compiled.volume);
-        let Some(asked) = asked.filter(|asked| !is_released(&state, &asked.name)) else { return Ok(None) };
+        let Some(asked) = asked.filter(|asked| !is_released(&state, &asked.name) && asked.storage.source.is_none()) else {
+            return Ok(None);
+        };
         self.volumes.prepare_declared(&asked, dry_run).await
     }
 
     /// Stages a manifest with its objects, or with the object that they wait for. Returns the warnings about it.
     pub(crate) fn stage_declared(&self, txn: &mut Transaction, declared: &Declared, how: Staging<'_>) -> Result<Vec<String>> {
-        let (state, id) = (txn.state(), &declared.id);
-        authorise(txn.actor(), id.kind)?;
+        let id = &declared.id;
+        authorise(txn.actor(), id.kind).and_then(|()| stage_stored(txn, id))?;
+        let state = txn.state();
         let (before, current) = (id.manifest(&state), self.current(&state, id)?);
         let wanted = declared.completed(&state, current.as_ref().unwrap_or(&Value::Null), how.restores);
         let mut admitted = match declared.admit(&state, wanted.clone(), current.as_ref()) {

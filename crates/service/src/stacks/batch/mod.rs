@@ -72,7 +72,7 @@ fn parse_spec(StackObject { kind, name, spec, .. }: &StackObject) -> Result<Item
         super::sites::check_host(local)?;
         return item::parse_strictly(project, spec).map(ItemSpec::WholeSite);
     }
-    let name = project.qualify_name(&Name::parse(kind.as_str(), local)?)?;
+    let name = api::project::LocalName::parse(kind.as_str(), local)?.stored(project)?;
     match *kind {
         // Servers claim the directories before the commit, which a later object could still prevent.
         ObjectKind::Other(Kind::Pool | Kind::Share) => {

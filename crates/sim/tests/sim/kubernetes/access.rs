@@ -95,6 +95,7 @@ impl Action {
             (_, "log") => &ROLES,
             _ if is_read => &["viewer", "operator", "deployer", "owner", "auditor"],
             (_, "scale") => &ROLES[1..],
+            (_, "ephemeralcontainers") => &ROLES[2..],
             ("pods", "") if self.verb == "delete" => &ROLES[1..],
             (_, "") if self.is_namespaced => &ROLES[2..],
             _ => &[],
@@ -204,7 +205,8 @@ fn namespaces_are_projects_and_nodes_are_servers() {
         );
         let mut tainted = get(root, node);
         tainted["spec"]["taints"] = json!([{"key": "a", "effect": "NoSchedule"}]);
-        assert!(send(root, "PUT", node, &tainted).1.to_string().contains("Roost has no taints"));
+        assert_eq!(send(root, "PUT", node, &tainted).0, 200);
+        assert_eq!(get(root, node)["spec"]["taints"][0], tainted["spec"]["taints"][0]);
     });
 }
 

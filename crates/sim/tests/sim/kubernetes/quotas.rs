@@ -118,7 +118,7 @@ fn the_claims_of_a_stateful_set_count_until_they_are_deleted() {
         advance(TIMEOUT);
         assert_eq!(used(lab)["requests.storage"], "800Mi");
         send(lab, &format!("DELETE {CORE}/persistentvolumeclaims/data-web-1"), &json!({}), 200);
-        assert_eq!(used(lab)["requests.storage"], "400Mi");
+        eventually(TIMEOUT, "the claim is gone", || used(lab)["requests.storage"] == "400Mi");
     });
 }
 

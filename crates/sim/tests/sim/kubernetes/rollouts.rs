@@ -1,10 +1,9 @@
 //! Tests what happens to a rollout that exceeds its deadline.
 
+use super::requests::{APPS, CLAIMS, claim, create, settle};
 use crate::commands::harness::{Lab, advance, block_on, ok, with_tiny};
 use serde_json::{Value, json};
 use std::time::Duration;
-
-const APPS: &str = "/apis/apps/v1/namespaces/default";
 
 fn write(lab: &Lab, method: http::Method, path: &str, body: &Value) {
     let (status, answer) = block_on(lab.cluster.root.relay(method, path, body.to_string().into())).unwrap();
@@ -79,5 +78,22 @@ fn an_annotation_asks_for_the_rollback_which_leaves_the_data() {
         upgrade_and_crash(lab, "Deployment", &json!({"roost/auto-rollback": "true"}), 40);
         assert_eq!((revisions(lab), progress(lab)), (vec![1], json!("ProgressDeadlineExceeded")));
         assert!(ok(lab, "events").stdout.contains("the data is not rolled back"));
+    });
+}
+
+#[test]
+fn a_crash_after_a_complete_rollout_exceeds_no_deadline() {
+    with_tiny(1, |lab| {
+        create(lab, CLAIMS, &claim("data"));
+        let (list, faults) = (format!("{APPS}/deployments"), &lab.server("s1").fakes.runtime);
+        for (version, method, path) in [(1, http::Method::POST, list.clone()), (2, http::Method::PUT, format!("{list}/db"))] {
+            faults.set_immediate_exit(None);
+            write(lab, method, &path, &workload("Deployment", version, &json!({})));
+            settle();
+            faults.set_immediate_exit(Some(1));
+            lab.exit("db/1", 1);
+            settle();
+            assert_eq!(progress(lab), "NewReplicaSetAvailable");
+        }
     });
 }

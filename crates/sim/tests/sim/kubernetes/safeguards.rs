@@ -1,33 +1,10 @@
-//! Tests disruption budgets, finalizers, Pod Security levels, and the refusal of claims that would start empty.
+//! Tests disruption budgets, finalizers, Pod Security levels, and the refusal of protections that Roost lacks.
 
-use crate::commands::harness::{Lab, advance, block_on, with_tiny};
+use super::requests::{APPS, CLAIMS, CLASSES, CORE, SETS, claim, create, expect, settle, stateful_set};
+use crate::commands::harness::{advance, block_on, with_tiny};
 use http::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
-
-const CORE: &str = "/api/v1/namespaces/default";
-const APPS: &str = "/apis/apps/v1/namespaces/default";
-
-/// Sends a request, asserts its status, and returns the message of a refusal.
-#[track_caller]
-fn expect(lab: &Lab, status: u16, (method, path): (Method, &str), body: &Value) -> String {
-    let (given, answer) = block_on(lab.cluster.root.relay(method, path, body.to_string().into())).unwrap();
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    assert_eq!(given.as_u16(), status, "{path}: {answer}");
-    answer
-}
-
-fn stateful_set(replicas: u32) -> Value {
-    let main = json!({"name": "main", "image": "tiny", "imagePullPolicy": "Never", "command": ["sleep", "1"]});
-    let template = json!({"metadata": {"labels": {"app": "db"}}, "spec": {"containers": [main]}});
-    let spec = json!({"replicas": replicas, "selector": {"matchLabels": {"app": "db"}}, "template": template});
-    json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": spec})
-}
-
-fn claim(name: &str) -> Value {
-    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec})
-}
 
 #[test]
 fn evictions_wait_for_their_budget_and_deletions_do_not() {
@@ -97,19 +74,28 @@ fn a_namespace_enforces_its_level_for_new_pod_templates() {
 }
 
 #[test]
-fn no_pod_starts_empty_in_place_of_a_prepared_claim_or_volume() {
+fn settings_that_would_protect_in_kubernetes_are_refused() {
     with_tiny(1, |lab| {
-        let (claims, sets) = (format!("{CORE}/persistentvolumeclaims"), format!("{APPS}/statefulsets"));
-        let mut set = stateful_set(1);
-        set["spec"]["volumeClaimTemplates"] = json!([claim("data")]);
-        expect(lab, 201, (Method::POST, &claims), &claim("data-db-2"));
-        assert!(expect(lab, 403, (Method::POST, &sets), &set).contains("claim data-db-2 that was created separately"));
-        expect(lab, 200, (Method::DELETE, &format!("{claims}/data-db-2")), &json!({}));
-        expect(lab, 201, (Method::POST, &sets), &set);
-        expect(lab, 403, (Method::POST, &claims), &claim("data-db-1"));
-        expect(lab, 201, (Method::POST, &claims), &claim("data-db-old"));
-        let mut bound = claim("archive");
-        bound["spec"]["volumeName"] = json!("disk");
-        assert!(expect(lab, 403, (Method::POST, &claims), &bound).contains("cannot be bound"));
+        let mut single = claim("data");
+        single["spec"]["accessModes"] = json!(["ReadWriteOncePod"]);
+        assert!(expect(lab, 403, (Method::POST, CLAIMS), &single).contains("ReadWriteOncePod"));
+        let class = json!({"metadata": {"name": "safe"}, "provisioner": "ebs.example", "parameters": {"encrypted": "true"}});
+        assert!(expect(lab, 422, (Method::POST, CLASSES), &class).contains("does not encrypt"));
+        let private = json!({"type": "LoadBalancer", "loadBalancerClass": "vpn.example/private", "ports": [{"port": 80}]});
+        expect(lab, 422, (Method::POST, &format!("{CORE}/services")), &json!({"metadata": {"name": "a"}, "spec": private}));
+        let apart = json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {}, "namespaces": ["bank"]});
+        for (field, value) in [
+            ("securityContext", json!({"supplementalGroupsPolicy": "Strict"})),
+            ("affinity", json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [apart]}})),
+        ] {
+            let mut set = stateful_set(1);
+            set["spec"]["template"]["spec"][field] = value;
+            assert!(expect(lab, 422, (Method::POST, SETS), &set).contains(field));
+        }
+        create(lab, SETS, &stateful_set(1));
+        settle();
+        let pod = format!("{CORE}/pods/db-0");
+        assert!(expect(lab, 403, (Method::DELETE, &pod), &json!({"gracePeriodSeconds": 31})).contains("own of 30 seconds"));
+        expect(lab, 200, (Method::DELETE, &pod), &json!({"gracePeriodSeconds": 30}));
     });
 }

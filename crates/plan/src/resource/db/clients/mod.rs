@@ -16,7 +16,7 @@ use api::{
     ClusterState, Error, Name, Result,
     cluster::server::ServerSpec,
     plan::{Owner, Placement},
-    project::ProjectId,
+    project::{LocalName, ProjectId},
     resource::{Db, DbClient, Kind, Record, Spec, network::DEFAULT},
     spec::{Attachment, NetworkMode, PodTemplate},
 };
@@ -80,7 +80,7 @@ fn resolve(state: &ClusterState, project: ProjectId, spec: &Db, before: Option<&
 fn resolve_one(state: &ClusterState, project: ProjectId, spec: &Db, client: &DbClient) -> Result<DbClient> {
     let Some(name) = client.name() else { return Ok(client.clone()) };
     // Servers and the default network have the same name in every project.
-    let (local, name) = (Name::parse("client", name.local())?, &project.qualify_name(name)?);
+    let (local, name) = (Name::parse("client", name.local())?, &LocalName::parse("client", name.as_str())?.stored(project)?);
     let network_name = if local.as_str() == DEFAULT { &local } else { name };
     let is_job = state.jobs.contains_key(name);
     let is_container = state.containers.contains_key(name) || state.records.managed(name).is_some();

@@ -146,7 +146,9 @@ impl<'a> Resolver<'a> {
         let spec = Vservice::of(self.state.records.get(Kind::Vservice, name)?)?;
         let position = spec.tcp_port(port)?;
         let usable = endpoints(self.state, name, spec).into_iter().filter(|one| one.ready || spec.unready);
-        Some(usable.filter_map(|one| Some(SocketAddrV4::new(one.address, (*one.ports.get(position)?)?))).collect())
+        let listed =
+            spec.endpoints.iter().filter_map(|one| Some(SocketAddrV4::new(one.address, one.target(spec.ports.get(position)?)?)));
+        Some(usable.filter_map(|one| Some(SocketAddrV4::new(one.address, (*one.ports.get(position)?)?))).chain(listed).collect())
     }
 
     fn resolve_workload(&self, name: &str, port: Option<u16>) -> Option<Vec<SocketAddrV4>> {

@@ -51,3 +51,45 @@ spec:
             xx) trap 'exit 0' TERM; touch /stuck; sleep 600 & wait;;
             *) echo `cat /kept/runs` `cat /runs`;;
           esac
+---
+# The main container succeeds in its second run.
+apiVersion: batch/v1
+kind: Job
+metadata: {name: resumes}
+spec:
+  template:
+    spec:
+      restartPolicy: OnFailure
+      volumes: [{name: kept, emptyDir: {}}]
+      initContainers:
+        - name: prepare
+          image: app:1
+          command: [sh, -c, "echo -n i >>/kept/runs"]
+          volumeMounts: [{name: kept, mountPath: /kept}]
+      containers:
+        - name: main
+          image: app:1
+          command: [sh, -c, "echo -n m >>/kept/runs; grep mm /kept/runs"]
+          volumeMounts: [{name: kept, mountPath: /kept}]
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {name: whole}
+spec:
+  backoffLimit: 1
+  template:
+    spec:
+      restartPolicy: OnFailure
+      containers: [{name: main, image: "app:1", command: ["false"]}]
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {name: single}
+spec:
+  backoffLimit: 1
+  template:
+    spec:
+      restartPolicy: OnFailure
+      containers:
+        - {name: main, image: "app:1", command: ["false"]}
+        - {name: other, image: "app:1"}
