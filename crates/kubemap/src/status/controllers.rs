@@ -128,13 +128,12 @@ fn deployment(workload: &Workload<'_>, pods: &[Pod<'_>]) -> Value {
         false => entry("Available", Some(false), "MinimumReplicasUnavailable", "Deployment does not have minimum availability."),
     };
     let about = |predicate: &str| format!("ReplicaSet {:?} {predicate}.", workload.revision(&workload.hash).name);
-    let is_complete = counts.all == counts.updated && ([counts.all, counts.available] == [desired; 2] || was_complete(workload));
+    let is_complete_now = [counts.all, counts.available] == [desired; 2] && (desired == 0 || workload.waiting().is_none());
+    let is_complete = counts.all == counts.updated && (is_complete_now || was_complete(workload));
     let (holds, reason, message) = match failure(workload) {
         _ if workload.spec()["paused"] == true => (None, "DeploymentPaused", "Deployment is paused".to_owned()),
         Some(message) => (Some(false), DEADLINE_EXCEEDED, message),
-        None if is_complete && (desired == 0 || workload.waiting().is_none()) => {
-            (Some(true), "NewReplicaSetAvailable", about("has successfully progressed"))
-        }
+        None if is_complete => (Some(true), "NewReplicaSetAvailable", about("has successfully progressed")),
         None if is_overdue(workload, pods) => (Some(false), DEADLINE_EXCEEDED, about("has timed out progressing")),
         None => (Some(true), "ReplicaSetUpdated", about("is progressing")),
     };
