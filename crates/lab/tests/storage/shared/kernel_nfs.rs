@@ -112,7 +112,7 @@ fn a_persistent_volume_mounts_an_export_of_another_machine() {
     lab::eventually(TIMEOUT * 2, "the file is copied", || {
         std::fs::read_to_string("/srv/docs/new").is_ok_and(|text| text == "kept\n")
     });
-    lab.command(&words("stack rm nas --remove-data")).timeout(TIMEOUT * 2).run().assert_code(0);
+    lab.command(&words("stack rm nas --remove-data --yes")).timeout(TIMEOUT * 2).run().assert_code(0);
     lab::eventually(TIMEOUT * 2, "the export is unmounted", || !run_on(lab, "s1", "cat /proc/mounts").stdout.contains(":/docs"));
     assert_eq!(std::fs::read_to_string("/srv/docs/old").unwrap(), "kept\n");
     run_on(lab, lab::OUTSIDE, "rpc.nfsd 0").assert_code(0);
