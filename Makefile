@@ -156,6 +156,7 @@ bench: packages kube-tools build ## Benchmark the planner, Compose files, user-s
 	cargo bench $(LOCKED) --package roost-net --bench wireguard
 	@ROOST=$(RELEASE) bench/peers.sh
 	@ROOST=$(RELEASE) bench/compose.sh
+	@ROOST=$(RELEASE) bench/push.sh
 	@ROOST=$(RELEASE) bench/manager.sh
 	@ROOST=$(RELEASE) bench/managers.sh
 	@ROOST=$(RELEASE) bench/projects.sh

@@ -167,7 +167,7 @@ mod tests {
         use serde_json::json;
         let (store, mut app) = (sample::store().await, sample::app());
         app["url"] = "https://blog.test".into();
-        let stack = api::stack::Stack { name: "shop".parse().unwrap(), revision: 1, history: Vec::new(), confirm_by: None };
+        let stack = api::stack::Stack { revision: 1, ..api::stack::Stack::new("shop".parse().unwrap()) };
         let owners = Commit::new().put(format!("{}blog", store_key::APPS), app.to_string());
         store.commit(owners.put(format!("{}shop", store_key::STACKS), json!(stack).to_string())).await.unwrap();
         // In the second round, the earlier release has run again and given the stack another site.

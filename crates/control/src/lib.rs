@@ -46,7 +46,7 @@ pub struct Options {
     pub socket: PathBuf,
     /// The keys that encrypt and decrypt secrets.
     pub secrets: Keys,
-    /// The path of the event log.
+    /// The path of the event log. The copies of git repositories are kept beside it.
     pub events: PathBuf,
     /// The path of the store's file, whose size is exported as a metric.
     pub store_file: PathBuf,
@@ -116,13 +116,14 @@ impl Manager {
     }
 
     fn services(&self, cluster: Cluster, scope: &Scope) -> Services {
-        let Options { listen, providers, .. } = &self.options;
+        let Options { listen, providers, events, .. } = &self.options;
         Services::new(Assembly {
             cluster,
             authority: Arc::clone(&self.authority),
             port: listen.port(),
             meters: Arc::clone(&self.meters),
             providers: Arc::clone(providers),
+            repositories: events.with_file_name("git"),
             scope: scope.clone(),
         })
     }

@@ -110,6 +110,9 @@ pub struct ContainerRun {
     /// system.
     #[serde(default)]
     pub volumes: Vec<String>,
+    /// The targets of the mounts whose directories are given to the program's user if they are empty and belong to root.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub user_volumes: Vec<String>,
     /// Resource limits, enforced by cgroups.
     pub limits: Limits,
     /// The number of the signal that asks the container to stop.

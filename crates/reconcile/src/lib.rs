@@ -14,6 +14,8 @@ mod committed_images;
 mod databases;
 mod draining;
 mod fleets;
+mod git;
+mod guards;
 mod image_replication;
 mod image_updates;
 mod ingresses;
@@ -50,6 +52,8 @@ pub fn start(all: &Services) {
     snapshots::start(scope, cluster, &all.commits);
     image_updates::start(scope, cluster, &all.image_updates());
     jobs::start(scope, cluster, &all.jobs);
+    guards::start(scope, cluster, &all.traffic);
+    git::start(scope, cluster, all.applications());
     ingresses::start(scope, cluster, &all.manifests);
     manifests::start(scope, cluster, &all.manifests);
     autoscale::start(scope, cluster, &all.autoscalers);

@@ -60,6 +60,8 @@ pub struct Assembly {
     pub meters: Arc<Meters>,
     /// Creates and deletes the machines of fleets.
     pub providers: Arc<dyn Providers>,
+    /// The directory for the copies of git repositories. It holds only what the next push or poll brings again.
+    pub repositories: std::path::PathBuf,
     /// The scope of the manager's tasks.
     pub scope: Scope,
 }
@@ -103,12 +105,13 @@ pub struct Services {
     pub secret_keys: SecretKeys,
     pub databases: Databases,
     app_memory: Arc<apps::Local>,
+    git_work: Arc<crate::applications::GitWork>,
     pub manifests: Manifests,
 }
 
 impl Services {
     /// Builds the subjects. Nothing runs before [`Self::start`].
-    pub fn new(Assembly { cluster, authority, port, meters, providers, scope }: Assembly) -> Self {
+    pub fn new(Assembly { cluster, authority, port, meters, providers, repositories, scope }: Assembly) -> Self {
         let (agents, operations) = (Agents::new(&cluster, authority.identity().clone()), Operations::new(&cluster));
         let images = Images::new(&cluster, &agents, &scope);
         let volumes = Volumes::new(&cluster, &agents, &images, &scope);
@@ -124,6 +127,7 @@ impl Services {
         let traffic = Traffic::new(&agents);
         let services = Self {
             app_memory: Arc::default(),
+            git_work: Arc::new(crate::applications::GitWork::new(repositories)),
             assignments: Assignments::new(&cluster, &agents),
             heartbeats: Heartbeats::default(),
             report_bases: ReportBases::default(),
@@ -312,6 +316,18 @@ impl Services {
         }
     }
 
+    pub fn applications(&self) -> crate::applications::Applications {
+        crate::applications::Applications {
+            cluster: self.cluster.clone(),
+            operations: self.operations.clone(),
+            images: self.images.clone(),
+            stacks: self.stacks(),
+            backups: self.backups.clone(),
+            scope: self.scope.clone(),
+            work: Arc::clone(&self.git_work),
+        }
+    }
+
     pub fn stacks(&self) -> Stacks {
         Stacks {
             cluster: self.cluster.clone(),
@@ -348,7 +364,16 @@ impl Services {
         let identity = authority.issue(&Subject::Server(cluster.server().clone()), Duration::from_secs(60), &[]).unwrap();
         let meters = Arc::new(Meters::new("none".into()));
         let (authority, port) = (Arc::new(ClusterAuthority::in_memory(&identity, authority).unwrap()), api::path::MANAGER_PORT);
-        Self::new(Assembly { cluster, authority, port, meters, providers: Arc::new(NoProviders), scope })
+        Self::new(Assembly {
+            cluster,
+            authority,
+            port,
+            meters,
+            providers: Arc::new(NoProviders),
+            // Nothing can be created below this path.
+            repositories: "/dev/null/git".into(),
+            scope,
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Reads how many requests the load balancers and sites have passed to jobs with an autoscaling rule.
+//! Reads how many requests the load balancers and sites have passed to jobs with an autoscaling rule or a guard.
 
 use crate::agents::Agents;
 use api::{
@@ -8,7 +8,7 @@ use api::{
 };
 use base::sync::IgnorePoison as _;
 use futures_util::future::join_all;
-use plan::traffic::{CountingProxy, RequestCounter, Tally, counting_proxies, is_counted};
+use plan::traffic::{CountingProxy, RequestCounter, Tally, counting_proxies, guard, is_counted};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
@@ -54,6 +54,18 @@ impl Traffic {
             totals.extend(counters.map(|counters| (job, counters)));
         }
         totals
+    }
+
+    /// Reads the counters of a guard's trial from the web servers in front of a job. Those that do not answer are left out.
+    pub async fn trial_counters(&self, state: &ClusterState, job: &Name, trial: &guard::Trial) -> CounterReadings {
+        let query = |id: InstanceId| CounterQuery::from([(id, CounterSource::Nginx(trial.counters()))]);
+        let queries: Vec<_> = guard::web_servers(state, job).into_iter().map(|own| (&own.server, query(own.id))).collect();
+        join_all(queries.iter().map(|(server, query)| self.read(state, server, query)))
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect()
     }
 
     async fn read(&self, state: &ClusterState, server: &Name, query: &CounterQuery) -> Option<CounterReadings> {

@@ -36,7 +36,8 @@ impl Actor {
         }
     }
 
-    /// Checks that a stack's token builds into one of its repositories, or under the name that Compose gives a service's image.
+    /// Checks that a stack's token builds into one of its repositories, or under the name that Compose or Autopilot
+    /// gives its image.
     pub fn may_build(&self, state: &ClusterState, image: &str) -> Result<()> {
         let Some(stack) = self.stack() else { return Ok(()) };
         let (boundary, wanted) = (Boundary::new(state, self, stack), repository(image));
@@ -58,7 +59,7 @@ impl Actor {
             && !longer.any(|other| is_named_after(&other.name))
             && existing.all(|one| !one.shared && one.pulled.is_none() && is_usable(one))
             && !boundary.used_by_others.iter().any(|used| matches!(used, Use::Image(name) if repository(name) == wanted));
-        if is_own || self.owns(wanted) {
+        if is_own || self.owns(wanted) || local_name(wanted) == api::stack::StackBuild::repository(stack) {
             return Ok(());
         }
         Err(refusal("which is not the stack's own image").hint("name the image after one of the token's repositories"))

@@ -34,6 +34,21 @@ impl Actor {
         if let (Role::Deploy(name), true) = (&self.role, self.deploys_stack) { Some(name) } else { None }
     }
 
+    /// Returns the actor for a component of the manager that deploys a stack with the rights of that stack's token.
+    pub fn for_stack(component: &'static str, state: &ClusterState, stack: &Name) -> Self {
+        let mut actor = Self::system(component);
+        (actor.role, actor.deploys_stack, actor.scope) = (Role::Deploy(stack.clone()), true, ProjectScope::One(stack.project()));
+        actor.stack_uses = Some(Arc::new(stack_uses::Boundary::new(state, &actor, stack).current()));
+        actor
+    }
+
+    /// Returns the actor for a component of the manager that has a deployer's rights in one project.
+    pub fn for_project(component: &'static str, project: ProjectId) -> Self {
+        let mut actor = Self::system(component);
+        (actor.role, actor.scope) = (Role::Project(api::user::ProjectRole::Deployer), ProjectScope::One(project));
+        actor
+    }
+
     /// Whether the caller can choose more of a workload than its image, command and variables.
     pub(super) const fn chooses_settings(&self) -> bool {
         self.user.is_some() || self.deploys_stack
@@ -45,7 +60,7 @@ impl Actor {
         self.stack_uses.is_some() || object.kind == kind && matches!(&self.role, Role::Deploy(own) if own.as_str() == object.name)
     }
 
-    /// Gives a stack's token the right to deploy, if the request shows, applies, undoes or confirms its stack. Returns whether it does,
+    /// Gives a stack's token the right to deploy, if the request shows, applies, pushes to, undoes or confirms its stack. Returns whether it does,
     /// whether it shows one of its jobs, or whether it lists or builds images, which
     /// [`Self::image_filter`] and [`Self::may_build`] limit.
     pub fn enter_stack(&mut self, state: &ClusterState, method: &str, path: &str) -> bool {
@@ -64,7 +79,9 @@ impl Actor {
         let rest = path.strip_prefix(&format!("{}/{}", api::stack::PATH, stack.local()));
         if !matches!(
             (method, rest),
-            ("GET" | "PUT", Some("")) | ("POST", Some("/undo" | "/confirm")) | ("GET" | "POST", Some("/directories" | "/names"))
+            ("GET" | "PUT", Some(""))
+                | ("POST", Some("/undo" | "/confirm"))
+                | ("GET" | "POST", Some("/directories" | "/names" | "/push"))
         ) {
             return false;
         }

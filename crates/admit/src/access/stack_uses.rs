@@ -216,6 +216,7 @@ impl<'a> Boundary<'a> {
         let name = repository(local_name(&record.name));
         let is_built_by_roost = name.starts_with("app/") || BootstrapRequest::for_image(&record.name).is_some();
         let is_open = record.shared || record.pulled.is_some() || is_built_by_roost || self.actor.owns(repository(&record.name));
+        let is_open = is_open || name == api::stack::StackBuild::repository(self.stack);
         (!is_open && !self.actor.has_built(self.state, record)).then(|| format!("image {name}"))
     }
 

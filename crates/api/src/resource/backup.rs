@@ -102,6 +102,9 @@ impl Hooks {
 }
 
 impl Backup {
+    /// The start of Autopilot's default repositories. Each server that has data keeps its own directory of that name.
+    pub const LOCAL_PREFIX: &str = "/var/lib/roost-backup-";
+
     /// Creates a backup with default settings and no passphrase.
     pub fn new(subject: Subject, to: String) -> Self {
         Self {

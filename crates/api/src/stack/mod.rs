@@ -2,6 +2,7 @@
 
 pub mod directories;
 pub mod generated;
+pub mod git;
 pub mod names;
 mod plan;
 mod power;
@@ -46,9 +47,17 @@ pub struct Stack {
     /// The time at which the current revision is undone, unless it is confirmed before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirm_by: Option<Timestamp>,
+    /// How an application is deployed from git.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub git: Option<git::GitSource>,
 }
 
 impl Stack {
+    /// Creates the record of a stack that has no revision yet.
+    pub const fn new(name: Name) -> Self {
+        Self { name, revision: 0, history: Vec::new(), confirm_by: None, git: None }
+    }
+
     /// Returns the kept revision with this number.
     pub fn find_revision(&self, number: u32) -> Option<&StackRevision> {
         self.history.iter().find(|revision| revision.number == number)
@@ -71,9 +80,41 @@ pub struct StackRevision {
     /// The earlier revision whose content this one restored, if it was made by an undo.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restores: Option<u32>,
+    /// The image that Autopilot has built for the revision, and its commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<StackBuild>,
     /// Why the revision failed.
     #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "content::message_with_logs")]
     pub error: Option<String>,
+}
+
+/// What an application was built from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StackBuild {
+    /// The name of the image.
+    pub image: String,
+    /// The id of the git commit, if the source was one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+}
+
+impl StackBuild {
+    /// Returns the repository of the images that Autopilot builds for a stack, without the project's prefix. Its own prefix keeps
+    /// a build from replacing an image that the Dockerfile starts from.
+    pub fn repository(stack: &Name) -> String {
+        format!("autopilot/{}", stack.local())
+    }
+
+    /// Whether a text is the full id of a git commit.
+    pub fn is_commit(text: &str) -> bool {
+        matches!(text.len(), 40 | 64) && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+    }
+
+    /// Returns the first digits of a commit's id, which are enough to tell it from others.
+    pub fn abbreviate(commit: &str) -> &str {
+        commit.get(..12).unwrap_or(commit)
+    }
 }
 
 /// The state of a stack's revision.

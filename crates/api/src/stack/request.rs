@@ -75,6 +75,9 @@ pub struct StackOrigin {
     /// Allows a stack that was not generated, if the templates of all its jobs and containers have a label with this key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub take_over_label: Option<String>,
+    /// The image that was built for the stack, which the revision records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<super::StackBuild>,
 }
 
 impl StackOrigin {

@@ -62,7 +62,7 @@ pub fn serve(router: Router, Sockets { local, remote }: Sockets, certificate: Ce
 
 /// Returns the whole API.
 pub fn api(services: &service::Services) -> Router {
-    deprecated::with_old_paths(router(ApiState::new(services)))
+    layers::git::with_git_urls(deprecated::with_old_paths(router(ApiState::new(services))), services.applications())
 }
 
 fn routes() -> Router<ApiState> {

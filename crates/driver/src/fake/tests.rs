@@ -25,6 +25,7 @@ fn pod(id: InstanceId) -> PodRun {
         workdir: "/".to_owned(),
         mounts: Vec::new(),
         volumes: Vec::new(),
+        user_volumes: Vec::new(),
         limits: Limits::default(),
         stop_signal: 15,
         user_namespace: false,

@@ -42,6 +42,10 @@ pages! {
     balancers: "docs/balancers.md", Start::Packaged(2, &["haproxy", "nginx", "keepalived"]);
     #[ignore = "long: makes images from packages"]
     databases: "docs/databases.md", Start::Packaged(2, &["mariadb"]);
+    #[ignore = "long: makes images from packages"]
+    deploying: "docs/deploying.md", Start::Packaged(1, &["nginx", "postgresql"]);
+    #[ignore = "long: makes images from packages"]
+    git: "docs/git.md", Start::Packaged(1, &["nginx"]);
     compose: "docs/compose.md", Start::Cluster(1);
     dumps: "docs/dumps.md", Start::Packaged(1, &["mariadb"]);
     discovery: "docs/discovery.md", Start::Cluster(1);

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 mod addresses;
+mod applications;
 mod compose;
 mod compose_edits;
 mod compose_lifecycle;

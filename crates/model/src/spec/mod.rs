@@ -53,14 +53,14 @@ pub use persistence::InstanceRequest;
 pub use ports::{FIRST_EPHEMERAL_PORT, PortRange, normalize_ports, validate_ports};
 pub(crate) use ports::{is_one_port, one_port};
 pub use rebalancing::{InstanceMove, Rebalancing};
-pub use revisions::JobSettings;
+pub use revisions::{JobRevision, JobSettings};
 pub use service_tags::{invalid_tags, oversized_tags};
 pub use stack_scope::{Isolation, StackScope};
 pub use start_order::{Condition, StartDependency};
 pub use taint::{Taint, TaintEffect, Toleration};
 pub use task::{CatchUp, Overlap, Run, Schedule, SkippedRun, TaskRules, Timetable};
 pub use template::{ContainerTemplate, CopiedVolume, Mount, PodTemplate, default_drain, default_grace, default_healthy};
-pub use update::{Portion, UpdateLimits, UpdateRules};
+pub use update::{Guard, GuardFailure, Portion, UpdateLimits, UpdateRules};
 pub use vip::{Spread, Vip, VipPort};
 
 use crate::{
@@ -259,6 +259,9 @@ pub struct JobSpec {
     /// Whether the newest revision is rolled out without a monitor time, because its template has run before.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unmonitored: bool,
+    /// The guard's verdict against the newest revision. The planner then rolls its upgrade back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guard_failure: Option<GuardFailure>,
     /// The settings of the newest revision, if it was rolled back. The job then has those of the revision that runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_settings: Option<JobSettings>,
@@ -292,6 +295,7 @@ impl JobSpec {
             stopped: false,
             paused: false,
             unmonitored: false,
+            guard_failure: None,
             failed_settings: None,
             created,
         }
@@ -319,23 +323,6 @@ pub struct EmptiedSlot {
     pub slot: u32,
     /// The time at which the volumes were abandoned. Data from before this time is ignored.
     pub at: Timestamp,
-}
-
-/// An earlier template of a job.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct JobRevision {
-    /// The revision number.
-    pub revision: u32,
-    /// The pod template of this revision.
-    pub template: Arc<PodTemplate>,
-    /// The time at which this revision was replaced.
-    pub until: Timestamp,
-    /// Whether the upgrade to this revision was rolled back. A rollback returns to such a revision only if the user names it.
-    #[serde(default)]
-    pub failed: bool,
-    /// The revision's settings outside the template. Older releases did not record them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub settings: Option<JobSettings>,
 }
 
 /// The constraints and strategy for placing a job's instances.

@@ -1,10 +1,27 @@
 //! A job's revisions: the template and the settings of each, and the step from one to the next.
 
-use super::{Follow, JobDefinition, JobRevision, JobSpec, PlacementRules, PodTemplate, Schedule, TaskRules, UpdateRules, Vip};
+use super::{Follow, JobDefinition, JobSpec, PlacementRules, PodTemplate, Schedule, TaskRules, UpdateRules, Vip};
 use crate::primitives::quantity::{Span, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+
+/// An earlier template of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JobRevision {
+    /// The revision number.
+    pub revision: u32,
+    /// The pod template of this revision.
+    pub template: Arc<PodTemplate>,
+    /// The time at which this revision was replaced.
+    pub until: Timestamp,
+    /// Whether the upgrade to this revision was rolled back. A rollback returns to such a revision only if the user names it.
+    #[serde(default)]
+    pub failed: bool,
+    /// The revision's settings outside the template. Older releases did not record them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<JobSettings>,
+}
 
 /// The settings outside a job's template that belong to a revision, and that a rollback therefore restores.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -124,6 +141,11 @@ impl JobSpec {
         if self.unmonitored { Span(0) } else { self.update.monitor_time(&self.template) }
     }
 
+    /// Returns the guard of the newest revision's rollout. A return to a template that has run before has none.
+    pub fn guard(&self) -> Option<super::Guard> {
+        self.update.guard.filter(|_| !self.unmonitored)
+    }
+
     /// Moves the newest revision to the history, and makes `revision` with `template` the newest. That number may be one from the
     /// history. The settings stay as they are.
     pub fn revise(&mut self, revision: u32, template: Arc<PodTemplate>, has_failed: bool, now: Timestamp) {
@@ -131,6 +153,6 @@ impl JobSpec {
         let former = std::mem::replace(&mut self.template, template);
         self.history.retain(|past| past.revision != revision);
         self.history.push(JobRevision { revision: self.revision, template: former, until: now, failed: has_failed, settings });
-        (self.revision, self.paused, self.unmonitored) = (revision, false, false);
+        (self.revision, self.paused, self.unmonitored, self.guard_failure) = (revision, false, false, None);
     }
 }

@@ -207,6 +207,9 @@ pub struct ContainerTemplate {
     /// in when the container starts. An entry of `env` with the same name wins.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", serialize_with = "content::sensitive_with_names")]
     pub secret_env: BTreeMap<String, String>,
+    /// Makes the program's user the owner of each named volume that is empty and belongs to root when the container starts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub owns_volumes: bool,
     /// Variables that are resolved in this order at each start. Each replaces an earlier one, or one of `env`, with its name.
     #[serde(default, skip_serializing_if = "is_default")]
     pub variables: Vec<Variable>,
@@ -347,6 +350,7 @@ impl ContainerTemplate {
             command: None,
             env: BTreeMap::new(),
             secret_env: BTreeMap::new(),
+            owns_volumes: false,
             variables: Vec::new(),
             expand_command: false,
             user: None,

@@ -1,7 +1,10 @@
 //! The rules by which a job's instances are replaced.
 
 use super::{ContainerTemplate, HealthCheck, PodTemplate, is_default};
-use crate::primitives::quantity::{Percent, Span};
+use crate::{
+    Timestamp,
+    primitives::quantity::{Percent, Span},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +50,42 @@ pub struct UpdateRules {
     /// Lets an upgrade continue after it has failed, instead of returning to the previous revision.
     #[serde(default, skip_serializing_if = "is_default")]
     pub no_rollback: bool,
+    /// Starts a new instance beside the old one although both use the same local volumes. The program must allow that.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub share_volumes: bool,
+    /// Tries the first new instances on a share of the requests of the job's sites.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub guard: Option<Guard>,
+}
+
+/// The trial of a new revision. The upgrade is rolled back if that revision gives clearly more 5xx responses than the old one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Guard {
+    /// How long the trial lasts once the first new instances are healthy.
+    pub time: Span,
+    /// The percentage of the requests that the new instances get, from 1 to 50.
+    #[serde(default = "Guard::default_share")]
+    pub share: u8,
+}
+
+impl Guard {
+    /// The largest share. The old instances must get enough requests for a comparison.
+    pub const SHARE_MAX: u8 = 50;
+
+    /// Returns the share that applies if none is given.
+    pub const fn default_share() -> u8 {
+        10
+    }
+}
+
+/// A guard's verdict against an upgrade.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct GuardFailure {
+    /// When the upgrade started, which tells it from later ones.
+    pub upgrade: Timestamp,
+    /// The counts of responses that led to the verdict.
+    pub message: String,
 }
 
 impl UpdateRules {

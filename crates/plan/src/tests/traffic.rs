@@ -70,10 +70,24 @@ fn the_holder_replaces_the_instances_of_a_sleeping_job() {
     for script in ["scale web 1", "scale web 0", "stop web"] {
         run(world, script);
         let haproxy = lines(world, "lb/haproxy.cfg", &[" weight "]);
-        let nginx = lines(world, "ws/nginx.conf", &[" weight=", "counter", "combined", "location", "return 503"]);
+        let nginx = lines(world, "ws/routes.conf", &[" weight=", "counter", "return 503"]);
         text += &format!("# {script}\n{haproxy}\n\n{nginx}\n\n");
     }
     insta::assert_snapshot!(text);
+}
+
+#[test]
+fn instances_that_come_and_go_change_only_the_routes_of_a_web_server() {
+    let world = &mut cluster();
+    set_sites(world, &json!({"a.example": {"backend": "job:web", "paths": {"/api": "api:80"}}}));
+    let front = lines(world, "ws/nginx.conf", &[""]);
+    set_rule(world, "web", SLEEPS);
+    let mut routes = std::collections::BTreeSet::new();
+    for script in ["scale web 1", "scale web 3", "scale web 0", "stop api", "stop web"] {
+        run(world, script);
+        assert_eq!(lines(world, "ws/nginx.conf", &[""]), front, "{script}");
+        assert!(routes.insert(lines(world, "ws/routes.conf", &[""])), "{script}");
+    }
 }
 
 #[test]

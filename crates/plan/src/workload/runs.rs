@@ -16,9 +16,14 @@ const KEPT: usize = 10;
 /// The length of the longest suffix that [`name_of`] adds to a job's name.
 const SUFFIX_MAX: usize = 16;
 
+/// Returns the start of a job's name that the names of all its runs have too.
+pub(crate) fn stem(job: &Name) -> &str {
+    job.as_str().get(..JobSpec::NAME_MAX - SUFFIX_MAX).unwrap_or(job.as_str())
+}
+
 /// Returns the runs of one job.
 pub fn of_job<'a>(state: &'a ClusterState, job: &Name) -> Vec<&'a JobSpec> {
-    let stem = job.as_str().get(..JobSpec::NAME_MAX - SUFFIX_MAX).unwrap_or(job.as_str());
+    let stem = stem(job);
     state
         .jobs
         .range::<_, str>((Bound::Included(stem), Bound::Unbounded))

@@ -97,7 +97,7 @@ async fn renew(cluster: &Cluster, agents: &Agents, host: &str, acme: &Acme) -> R
     let attempt = |new_account: bool| async move {
         let account = account(cluster, acme, new_account).await?;
         edit(cluster, host, |issued| issued.thumbprint = Some(account.thumbprint().to_owned())).await?;
-        wait_for_responders(cluster, agents, host).await;
+        wait_for_responders(cluster, agents, host).await?;
         order(cluster, &account, host, acme).await
     };
     let outcome = match attempt(false).await {
@@ -135,7 +135,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const ELECTION_DELAY: Duration = Duration::from_secs(5);
 
 /// Waits until the web servers and load balancers of a host name can answer its ACME challenge.
-async fn wait_for_responders(cluster: &Cluster, agents: &Agents, host: &str) {
+async fn wait_for_responders(cluster: &Cluster, agents: &Agents, host: &str) -> Result<()> {
     let state = cluster.state();
     let records: Vec<_> =
         state.records.all().filter(|record| record.spec.frontends().iter().any(|front| front.host == Some(host))).collect();
@@ -146,7 +146,8 @@ async fn wait_for_responders(cluster: &Cluster, agents: &Agents, host: &str) {
     if records.iter().any(|record| record.spec.floating_ip().is_some()) {
         tokio::time::sleep(ELECTION_DELAY).await;
     }
-    agents.wait_until_applied().await;
+    // A CA counts each failed validation against a limit, so nothing is ordered while one would fail.
+    agents.wait_for_proxies(&records.into_iter().cloned().collect::<Vec<_>>()).await
 }
 
 /// Returns the cluster's ACME account for this CA, e-mail address and external account binding. Registers a new one if there is

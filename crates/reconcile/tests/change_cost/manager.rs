@@ -91,7 +91,8 @@ impl Manager {
         let identity = authority.issue(&Subject::Server(own), Duration::from_secs(3_600), &[]).unwrap();
         let (meters, providers) = (Arc::new(Meters::new("none".into())), Arc::new(NoProviders));
         let authority = Arc::new(ClusterAuthority::in_memory(&identity, authority).unwrap());
-        let services = Services::new(Assembly { cluster, authority, port: 0, meters, providers, scope });
+        let services =
+            Services::new(Assembly { cluster, authority, port: 0, meters, providers, repositories: "none".into(), scope });
         let manager = Self { services: services.clone(), stored: Arc::default(), sent: Arc::default() };
         let stored = Arc::clone(&manager.stored);
         services.scope.job(async move {

@@ -20,6 +20,11 @@ use std::{
 /// layer, so they are removed with the container and included in images committed from it. `first` is the host uid of the
 /// container's root user.
 pub fn create_data_dirs(root: BorrowedFd<'_>, container: &ContainerRun, first: u32, user: &User) -> Result<Vec<MountRun>> {
+    for mount in container.mounts.iter().filter(|mount| container.user_volumes.contains(&mount.target)) {
+        if fs::metadata(&mount.source).is_ok_and(|found| std::os::unix::fs::MetadataExt::uid(&found) == 0) {
+            chown_if_empty(&mount.source, user)?;
+        }
+    }
     let mut own = Vec::new();
     for declared in &container.volumes {
         let path = Path::new("/").join(base::rooted_dir::relative(declared));
@@ -58,7 +63,11 @@ pub fn create_data_dirs(root: BorrowedFd<'_>, container: &ContainerRun, first: u
 /// the container.
 fn chown_anonymous_volume(source: &Path, user: &User) -> Result<()> {
     let is_anonymous = source.file_name().and_then(|name| name.to_str()).and_then(Slot::from_volume_name).is_some();
-    if is_anonymous && fs::read_dir(source).is_ok_and(|mut entries| entries.next().is_none()) {
+    if is_anonymous { chown_if_empty(source, user) } else { Ok(()) }
+}
+
+fn chown_if_empty(source: &Path, user: &User) -> Result<()> {
+    if fs::read_dir(source).is_ok_and(|mut entries| entries.next().is_none()) {
         std::os::unix::fs::chown(source, Some(user.uid), Some(user.gid))
             .map_err(|e| Error::io("change the owner of", source, e))?;
     }

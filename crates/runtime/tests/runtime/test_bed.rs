@@ -106,6 +106,7 @@ impl TestBed {
             workdir: "/".to_owned(),
             mounts: Vec::new(),
             volumes: Vec::new(),
+            user_volumes: Vec::new(),
             limits: Limits::default(),
             stop_signal: libc::SIGTERM,
             user_namespace: false,

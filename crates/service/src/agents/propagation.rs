@@ -78,6 +78,19 @@ impl Agents {
         self.wait_for_servers(&mut PendingServers { since, servers: BTreeMap::from([(server.clone(), None)]) }).await
     }
 
+    /// Waits until the live servers of these web servers or load balancers have applied the current state. A busy proxy can take
+    /// much longer to reload than [`PROPAGATION_TIMEOUT`].
+    pub async fn wait_for_proxies(&self, records: &[std::sync::Arc<api::resource::Record>]) -> api::Result<()> {
+        const RELOAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
+        let servers = records.iter().flat_map(|record| record.spec.instance_servers()).map(|server| (server.clone(), None));
+        let mut waiting = PendingServers { since: self.cluster.cached().sequence, servers: servers.collect() };
+        let _ = tokio::time::timeout(RELOAD_TIMEOUT, self.wait_for_servers(&mut waiting)).await;
+        waiting.servers.keys().next().map_or(Ok(()), |server| {
+            Err(api::Error::not_placed(format!("the web server on {server} has not loaded the change yet"))
+                .hint("see: roost webserver list"))
+        })
+    }
+
     async fn wait_for_servers(&self, waiting: &mut PendingServers) -> ClusterState {
         let (mut updates, mut sent) = (self.cluster.subscribe(), self.sent.0.subscribe());
         let mut acknowledgments = self.cluster.cache().acknowledgments();

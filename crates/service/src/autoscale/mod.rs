@@ -86,7 +86,10 @@ impl Autoscalers {
     }
 
     fn decide(&self, state: &ClusterState, spec: &JobSpec, rule: &Autoscaler) -> (ObservedJob, Decision) {
-        let (job, trackers) = (autoscale::observe(state, spec, rule), self.trackers());
+        let (mut job, trackers) = (autoscale::observe(state, spec, rule), self.trackers());
+        // A job that was woken for a new revision stays awake until that has served or failed.
+        job.rolling_out |=
+            spec.count > 0 && job.serving.is_empty() && crate::jobs::guard::is_changing(&self.cluster.cached(), &spec.name);
         let kept = trackers.get(&spec.name).and_then(|tracker| tracker.history.as_ref());
         let history = kept.filter(|(known, created, _)| known == rule && *created == spec.created).map(|(_, _, history)| history);
         let mut decision = autoscale::decide(rule, &job, history, clock::now());

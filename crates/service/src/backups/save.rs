@@ -119,7 +119,12 @@ fn is_operation(key: &str) -> bool {
 
 async fn capture(job: &BackupContext, server: &Name, part: &Part) -> Result<Session> {
     let mut session = Session::open(job, server).await?;
-    session.list().await?;
+    // Each server has its own default repository, which is no mount point and so can be created when data first arrives there.
+    if job.spec.to.starts_with(api::resource::Backup::LOCAL_PREFIX) && job.status().server.as_ref() != Some(server) {
+        session.quick_task::<()>(Task::Create).await?;
+    } else {
+        session.list().await?;
+    }
     for capture in &part.captures {
         let names: Vec<_> =
             capture.writers.iter().filter(|one| one.files).map(|one| &one.name).chain(&capture.volumes).cloned().collect();

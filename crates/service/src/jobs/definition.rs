@@ -40,5 +40,6 @@ pub fn stage_definition(txn: &mut Transaction, name: &Name, definition: &JobDefi
     txn.actor().may_control(&spec.template)?;
     txn.notes(settings_notes(&state, state.jobs.get(name).map(AsRef::as_ref), &spec));
     txn.put(&spec)?;
-    Ok(spec)
+    let is_upgrade = mode == DefineMode::Apply && state.jobs.get(name).is_some_and(|before| before.revision != spec.revision);
+    if is_upgrade { super::scaling::stage_trial_start(txn, &spec) } else { Ok(spec) }
 }

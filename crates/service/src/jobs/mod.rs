@@ -2,6 +2,7 @@
 
 mod census;
 mod definition;
+pub mod guard;
 mod rollout;
 mod runs;
 pub(crate) mod scaling;

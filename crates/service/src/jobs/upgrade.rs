@@ -24,6 +24,7 @@ pub fn stage_upgrade(txn: &mut Transaction, name: &Name, request: &UpgradeReques
     txn.notes(request.rollback.and_then(|_| warnings::roll_back(&state, name, &fresh.template)));
     txn.notes(settings_notes(&state, Some(spec), &fresh));
     txn.put(&fresh)?;
+    let fresh = if request.rollback.is_none() { super::scaling::stage_trial_start(txn, &fresh)? } else { fresh };
     Rollout::stage(txn, &fresh)
 }
 

@@ -70,8 +70,7 @@ impl Owner<'_> {
         match self {
             Self::Stack(name) => {
                 origin::check(&txn.state(), name, request)?;
-                let first = Stack { name: name.clone(), revision: 0, history: Vec::new(), confirm_by: None };
-                if txn.cached().stacks.contains_key(name) { Ok(()) } else { txn.put(&first) }
+                if txn.cached().stacks.contains_key(name) { Ok(()) } else { txn.put(&Stack::new(name.clone())) }
             }
             Self::App(record) => txn.put(record),
             Self::None => Ok(()),

@@ -67,7 +67,16 @@ pub(super) fn set_state(stack: &mut Stack, number: u32, state: RevisionState) {
 
 /// Returns a revision that is applied now. [`Stacks::stage_revision`] gives it its number.
 pub(super) fn new_revision(txn: &Transaction, state: RevisionState, summary: String) -> StackRevision {
-    StackRevision { number: 0, applied: txn.now(), actor: txn.actor().to_string(), state, summary, restores: None, error: None }
+    StackRevision {
+        number: 0,
+        applied: txn.now(),
+        actor: txn.actor().to_string(),
+        state,
+        summary,
+        restores: None,
+        build: None,
+        error: None,
+    }
 }
 
 /// Removes the oldest revisions beyond the limit, and returns their numbers. `current` stays, because a rollback may return to it.
@@ -142,9 +151,18 @@ mod tests {
     fn stack(revision: u32, states: &[RevisionState]) -> Stack {
         let one = |(number, state): (u32, &RevisionState)| {
             let (actor, summary) = Default::default();
-            StackRevision { number, applied: Timestamp(0), actor, state: *state, summary, restores: None, error: None }
+            StackRevision {
+                number,
+                applied: Timestamp(0),
+                actor,
+                state: *state,
+                summary,
+                restores: None,
+                build: None,
+                error: None,
+            }
         };
-        Stack { name: "shop".parse().unwrap(), revision, history: (1..).zip(states).map(one).collect(), confirm_by: None }
+        Stack { revision, history: (1..).zip(states).map(one).collect(), ..Stack::new("shop".parse().unwrap()) }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! Apps and `POST /v1/apply` store their objects with the same code, as a `Change` with another `Owner`.
 
 mod batch;
+mod builds;
 mod change;
 mod container;
 mod describe;
@@ -91,6 +92,15 @@ fn is_reference(object: &StackObject) -> bool {
 }
 
 impl Stacks {
+    /// Waits until the web servers of a stack's sites have loaded their current configuration.
+    async fn wait_for_sites(&self, name: &Name) -> Result<()> {
+        let state = self.cluster.state();
+        let sites = export::members(&state, name).into_iter().filter(|object| object.kind == ObjectKind::Site);
+        let webservers: Vec<Name> = sites.flat_map(|site| state.site_entries(&site.name)).map(|(own, _)| own.clone()).collect();
+        let records: Vec<_> = webservers.iter().filter_map(|own| state.records.get(Kind::Webserver, own)).cloned().collect();
+        self.agents.wait_for_proxies(&records).await
+    }
+
     /// Lists the stacks by name.
     pub async fn list(&self, actor: &Actor) -> Vec<StackView> {
         self.cluster.wait_for_reports().await;
@@ -127,6 +137,11 @@ impl Stacks {
     /// Returns the objects of a stack as they are now, without the values of secrets.
     pub async fn export(&self, actor: &Actor, name: &Name) -> Result<Vec<StackObject>> {
         actor.may(Verb::Secrets)?;
+        self.current_objects(name).await
+    }
+
+    /// Like [`Self::export`], for the manager's own use.
+    pub(crate) async fn current_objects(&self, name: &Name) -> Result<Vec<StackObject>> {
         let cached = self.cluster.cached();
         let current = self.read_content(name, Content::Revision(history::find(&cached, name)?.revision)).await?;
         let mut all = export::objects(&cached.state, &export::members(&cached.state, name), Detail::Portable)?;
@@ -134,6 +149,25 @@ impl Stacks {
         all.order_by_key(StackObject::reference);
         all.dedup_by_key(|object| object.reference());
         Ok(all)
+    }
+
+    /// Returns the values of a stack's secrets in Base64, by the names that its project's users know.
+    pub(crate) fn secret_values(&self, name: &Name) -> Result<std::collections::BTreeMap<String, String>> {
+        let state = self.cluster.state();
+        let mut members = export::members(&state, name);
+        members.retain(|object| object.kind == ObjectKind::Other(Kind::Secret));
+        let secrets = export::objects(&state, &members, Detail::Exact(self.cluster.keys()))?;
+        let value =
+            |one: &StackObject| Some((api::project::local_name(&one.name).to_owned(), one.spec["value"].as_str()?.to_owned()));
+        Ok(secrets.iter().filter_map(value).collect())
+    }
+
+    /// Returns the databases and volumes of a project that a stack could hold.
+    pub(crate) fn data_objects(&self, project: api::project::ProjectId) -> Result<Vec<StackObject>> {
+        let state = self.cluster.state();
+        let mut all = export::owned(&state, project, |owner| owner.is_none_or(|owner| owner.kind == ObjectKind::Stack));
+        all.retain(|object| matches!(object.kind, ObjectKind::Volume | ObjectKind::Other(Kind::Db)));
+        export::objects(&state, &all, Detail::Portable)
     }
 
     /// Returns every object that a stack could hold. It leaves out those that belong to another object, such as an app or

@@ -110,7 +110,8 @@ impl Procedure for Stacks {
         let effects = ctx.data()?.progress.rolled_back.unwrap_or_default();
         let show = |text| ctx.progress(OperationProgress::message(format!("rolling back: {text}")));
         let unhealthy = self.wait_until_ready(effects.awaited, show).await.err();
-        let problems = self.clean_up(ctx.actor(), &stack_ref(name), &effects.leftovers).await;
+        let mut problems = Vec::from_iter(self.wait_for_sites(name).await.err().map(|error| error.message));
+        problems.extend(self.clean_up(ctx.actor(), &stack_ref(name), &effects.leftovers).await);
         let mut lines = vec![match previous {
             0 => format!("rolled back: stack {name} is empty again, except for any data"),
             _ => format!("rolled back: stack {name} is at revision {previous} again"),
@@ -228,8 +229,9 @@ impl Stacks {
                 return Ok(());
             }
             let revision = history::new_revision(txn, RevisionState::Applying, summary.clone());
+            let build = super::builds::of_revision(txn.cached().stacks.get(name).map(AsRef::as_ref), &request, data.restores);
             let number =
-                self.stage_revision(txn, name, StackRevision { restores: data.restores, ..revision }, &staged.content)?;
+                self.stage_revision(txn, name, StackRevision { restores: data.restores, build, ..revision }, &staged.content)?;
             self.stage_content(txn, name, Content::BeforeChange, &staged.before)?;
             let reason = if previous.is_some() { EventReason::Changed } else { EventReason::Created };
             txn.event(stack_ref(name), reason, format!("revision {number}: {summary}"));
@@ -248,7 +250,8 @@ impl Stacks {
             return data.progress.late.map_or(Ok(()), Err);
         }
         let late = match (self.wait_for_starts(awaited.clone(), show).await, data.confirm_within) {
-            (Ok(None), _) => None,
+            (Ok(None), None) => self.wait_for_sites(name).await.err(),
+            (Ok(None), Some(_)) => self.wait_for_sites(name).await.map(|()| None)?,
             (Ok(Some(error)), None) => Some(error.detail("nothing is rolled back, because it may still be starting")),
             (Err(error), None) if health::has_only_started(&self.cluster.state(), &awaited) => {
                 Some(error.detail("nothing is rolled back, so the other services keep running"))
@@ -292,6 +295,7 @@ impl Stacks {
         let (Some(Revisions { number, .. }), name) = (data.progress.revisions, &data.stack) else { return Ok(()) };
         let leftovers = data.progress.applied.unwrap_or_default().leftovers;
         let problems = self.remove_leftovers(ctx, name, &leftovers).await;
+        self.remove_old_images(name).await;
         let finished = ctx.transact(|txn, data| {
             let summary = history::find_revision(&history::find(&txn.cached(), name)?, number)?.summary.clone();
             data.progress.summary = Some(format!("stack {name} is at revision {number}: {summary}"));

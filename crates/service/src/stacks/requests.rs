@@ -61,9 +61,15 @@ fn plan_of(name: &Name, from_revision: u32, staged: &Staged) -> StackPlan {
 }
 
 impl Stacks {
+    /// Fails if an operation is changing a stack.
+    pub(crate) fn check_idle(&self, name: &Name) -> Result<()> {
+        check_idle(&self.cluster.cached(), name, None).map(drop)
+    }
+
     /// Makes a stack equal to the objects of a request.
     pub async fn apply(&self, actor: &Actor, name: &Name, mut request: StackRequest, dry_run: bool) -> Result<StackPlan> {
         actor.may(Verb::Deploy)?;
+        super::builds::check(name, &request)?;
         request.visit_names(NameAction::Qualify(name.project()))?;
         generated::complete(&self.cluster.state(), self.cluster.keys(), &mut request.objects)?;
         crate::images::defaults::keep_other_builds(&self.cluster.state(), &mut request.objects);

@@ -104,6 +104,7 @@ fn container_run(
             own.chain(projected::mounts(template, place.projected_dir)).chain(socket).collect()
         },
         volumes: config.volumes.iter().chain(&template.volumes).cloned().collect(),
+        user_volumes: user_volumes(template),
         limits: template.limits.clone(),
         stop_signal: stop_signal::stop_signal(template.tuning.stop_signal.as_ref().unwrap_or(&config.stop_signal))?,
         user_namespace: template.user_namespace || is_unprivileged_system(template),
@@ -239,6 +240,12 @@ pub fn mount_run(mount: &Mount, volumes: &Path) -> MountRun {
         target: mount.target.clone(),
         read_only: mount.read_only,
     }
+}
+
+/// Returns the targets of the named volumes that the container's user is to own.
+fn user_volumes(template: &model::spec::ContainerTemplate) -> Vec<String> {
+    let is_owned = |mount: &&Mount| template.owns_volumes && !mount.read_only && !mount.source.starts_with('/');
+    template.mounts.iter().filter(is_owned).map(|mount| mount.target.clone()).collect()
 }
 
 #[cfg(test)]

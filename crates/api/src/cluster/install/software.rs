@@ -39,6 +39,7 @@ pub const PACKAGES: &[Package] = &[
         need: Need::Optional,
     },
     Package { name: "mmdebstrap", file: "mmdebstrap", services: &[], need: Need::Optional },
+    Package { name: "git", file: "git", services: &[], need: Need::Optional },
     Package { name: "restic", file: "restic", services: &[], need: Need::Optional },
     Package { name: "arch-test", file: "arch-test", services: &[], need: Need::Optional },
 ];

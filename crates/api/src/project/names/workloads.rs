@@ -55,7 +55,7 @@ names! {
         expand_command, name, kind, user, workdir, volumes, folders, limits, image_health,
         scratch_mounts, slot_mounts, volume_sizes, temporary_volumes, temporary_root, group, non_root, sidecar,
         image_pace, init_container, after, restart, restarts_max, user_namespace, read_only, terminal, stdin,
-        foreground, identity, rights, tuning, logging, system, termination_log
+        foreground, identity, rights, tuning, logging, system, termination_log, owns_volumes
     }
     Mount { source by visit_volume; target, read_only, create, subpath, no_copy }
     ImageMount { image; target }
@@ -72,7 +72,7 @@ names! {
     ContainerRequest { spec; dry_run }
     JobSpec {
         name, template, history, placement, offers, run, failed_settings, claimed;
-        requests, relabelled,
+        requests, relabelled, guard_failure,
         count, revision, update, follow, emptied, replaced, vip, task, schedule, timetable, stopped, paused, unmonitored, created
     }
     ClaimedVolumes { substitutes; unavailable, first_unclaimed }

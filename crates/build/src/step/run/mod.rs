@@ -134,6 +134,7 @@ fn pod_run(pod: &Pod<'_>, way: BuildNamespace, command: &Command<'_>, prepared: 
         workdir: run.workdir.clone(),
         mounts: prepared.mounts.clone(),
         volumes: Vec::new(),
+        user_volumes: Vec::new(),
         limits: commands.limits.clone(),
         stop_signal: libc::SIGTERM,
         user_namespace: false,

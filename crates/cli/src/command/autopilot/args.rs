@@ -1,8 +1,9 @@
 //! The arguments of `roost autopilot`.
 
-use super::{design::Choices, source::SourceType};
+use super::source::SourceType;
 use crate::command::{backup::KeyArgs, certificates::HttpsArgs};
 use api::{Name, Span};
+use autopilot::Choices;
 use clap::Args;
 use std::path::PathBuf;
 
@@ -10,15 +11,18 @@ use std::path::PathBuf;
 ///
 /// Autopilot works out the application's build, network, database, volumes, job, health check, site, certificate, scaling rule and
 /// backup. It shows the plan with the reason for each choice, and applies it as one stack. Run it again to upgrade; it remembers
-/// the flags of earlier runs.
+/// the flags of earlier runs. Without a source, it changes the settings of the version that runs.
 ///
 /// Example: roost autopilot ./shop --url shop.example.org --acme me@example.org
+///
+/// Example: roost autopilot --name shop -e API_TOKEN
 ///
 /// Example: roost autopilot wordpress --name blog --url blog.example.org
 #[derive(Args)]
 pub struct AutopilotArgs {
-    /// An image, an app of the store, a folder with a Dockerfile, or a Compose file or its folder
-    pub source: String,
+    /// A folder, an image, an app of the store, or a Compose file (default: the version of --name that runs)
+    #[arg(required_unless_present = "name")]
+    pub source: Option<String>,
     /// Name of the application and its stack (default: from the source)
     #[arg(short, long)]
     pub name: Option<Name>,
@@ -45,6 +49,9 @@ pub struct AutopilotArgs {
     /// Print the stack's file instead of applying it. Images are still built or pulled
     #[arg(long, conflicts_with = "dry_run")]
     pub export: bool,
+    /// Write the generated Dockerfile and .dockerignore into the folder, and deploy nothing
+    #[arg(long, requires = "source", conflicts_with_all = ["export", "dry_run"])]
+    pub save_dockerfile: bool,
     /// Only show the plan; the exit code is 0 for no change, 1 for an error, 2 for a change
     #[arg(long)]
     pub dry_run: bool,

@@ -1,56 +1,88 @@
-//! Builds the image of a folder, or predicts its configuration from the Dockerfile.
+//! Reads a folder, and builds its image or predicts the image's configuration from the Dockerfile.
 
-use super::design::Image;
 use crate::{
     command::{build, image},
     input,
+    output::message,
 };
 use api::{
-    Error, Name, Result,
+    Error, Result,
     image::{ImageConfig, ImageRecord, build::BuildRequest, normalise},
     path,
     spec::{HealthCheck, Probe},
 };
-use compose::{Position, translate::ImageBuild};
+use autopilot::{
+    Image,
+    source::{self, BuildFile, Files},
+};
 use recipe::{Base, Config, StageState};
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
 use wire::client::Client;
 
 /// The number of digits of the digest in the tag of a built image.
 const TAG_DIGITS: usize = 12;
 
-fn request(name: &Name, file: &Path) -> Result<BuildRequest> {
-    // The prefix keeps the build from replacing an image that the Dockerfile starts from.
-    let name = format!("autopilot/{name}");
-    Ok(BuildRequest { name, file: "Dockerfile".to_owned(), text: input::text(file)?, ..BuildRequest::default() })
+/// A folder, with the Dockerfile that builds it.
+pub struct Folder {
+    path: PathBuf,
+    pub files: Files,
+    pub build_file: BuildFile,
 }
 
-/// Builds the image, and tags it with its digest. An earlier revision's image thus keeps a name of its own.
-pub async fn build(client: &Client, name: &Name, file: &Path, context: &Path) -> Result<Image> {
-    let (request, shown) = (request(name, file)?, file.display().to_string());
-    let latest = request.name.clone();
-    let described = ImageBuild {
-        service: name.to_string(),
-        context: Some(context.display().to_string()),
-        dockerfile: Some(context.join(file.file_name().unwrap_or_default()).display().to_string()),
-        request,
-        tags: Vec::new(),
-        pull: false,
-        is_named: false,
-        at: Position::new(&shown.as_str().into(), 1, 1),
-    };
-    build::build_described(client, &described, false).await?;
-    let record: ImageRecord = client.get(&format!("{}/{}", path::IMAGES, path::segment(&latest))).await?;
-    let digits: String = record.digest.trim_start_matches("sha256:").chars().take(TAG_DIGITS).collect();
-    let tagged = format!("{latest}:{digits}");
-    image::tag(client, &record.digest, &tagged).await?;
-    Ok(Image { name: tagged, config: Some(record.config) })
+impl Folder {
+    /// Reads a folder. Without `dockerfile`, one is generated.
+    pub fn read(path: &Path, dockerfile: Option<&Path>) -> Result<Self> {
+        let is_present = |name: &&str| path.join(name).is_file();
+        let mut files: Files =
+            source::MARKER_FILES.into_iter().filter(is_present).map(|name| (name.to_owned(), String::new())).collect();
+        for name in source::text_files().filter(is_present) {
+            let text = input::text(path.join(name));
+            // A file that only gives hints is no reason to refuse the application.
+            let hint = || text.clone().ok().filter(|text| text.len() as u64 <= source::FILE_BYTES_MAX).unwrap_or_default();
+            files.insert(name.to_owned(), if source::is_essential(name) { text.clone()? } else { hint() });
+        }
+        let build_file = match dockerfile {
+            Some(file) => {
+                let own = path.join(format!("{}.dockerignore", file.file_name().unwrap_or_default().display()));
+                let ignore =
+                    if own.is_file() { input::text(own)? } else { files.get(".dockerignore").cloned().unwrap_or_default() };
+                source::Processes::read(&files)?;
+                BuildFile::given(input::text(file)?, ignore, &files)
+            }
+            None => BuildFile::choose(&files)?,
+        };
+        Ok(Self { path: path.to_owned(), files, build_file })
+    }
+
+    /// Writes the generated Dockerfile into the folder, after the list of the files that it must not copy.
+    pub fn save_build_file(&self) -> Result<()> {
+        for (name, text) in [(".dockerignore", &self.build_file.ignore), ("Dockerfile", &self.build_file.text)] {
+            let file = self.path.join(name);
+            fs::write(&file, text).map_err(|error| Error::failed(format!("cannot write {}: {error}", file.display())))?;
+        }
+        message::done(&format!("wrote Dockerfile and .dockerignore in {}", self.path.display()));
+        Ok(())
+    }
+
+    /// Builds the image, and tags it with its digest. An earlier revision's image thus keeps a name of its own.
+    pub async fn build(&self, client: &Client, request: BuildRequest) -> Result<Image> {
+        let latest = request.name.clone();
+        build::build_folder(client, request, self.path.clone(), self.build_file.patterns()?).await?;
+        let record: ImageRecord = client.get(&format!("{}/{}", path::IMAGES, path::segment(&latest))).await?;
+        let digits: String = record.digest.trim_start_matches("sha256:").chars().take(TAG_DIGITS).collect();
+        let tagged = format!("{latest}:{digits}");
+        image::tag(client, &record.digest, &tagged).await?;
+        Ok(Image { name: tagged, config: None })
+    }
 }
 
 /// Returns the image that a build would give, as far as the Dockerfile and the base images in the cluster tell.
-pub fn predict(name: &Name, file: &Path, images: &[ImageRecord]) -> Result<Image> {
-    let request = request(name, file)?;
-    Ok(Image { config: Some(evaluate(&request, images)?), name: format!("{}:next", request.name) })
+pub fn predict(request: &BuildRequest, images: &[ImageRecord]) -> Result<Image> {
+    Ok(Image { config: Some(evaluate(request, images)?), name: format!("{}:next", request.name) })
 }
 
 fn evaluate(request: &BuildRequest, images: &[ImageRecord]) -> Result<ImageConfig> {

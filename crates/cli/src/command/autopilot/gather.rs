@@ -1,9 +1,8 @@
-//! Collects the facts about an application from this machine and the cluster, and builds or pulls its images.
+//! Reads an application's source on this machine, and builds or pulls its images.
 
 use super::{
     args::AutopilotArgs,
-    design::{self, Certificate, Choices, ClusterFacts, Facts, Image, Input},
-    dockerfile,
+    dockerfile::{self, Folder},
     source::{self, Known, Source},
 };
 use crate::{
@@ -14,7 +13,6 @@ use crate::{
         get::install_progress,
         image,
     },
-    input,
     output::message,
     pod_flags::parse_variables,
     stack_client,
@@ -22,25 +20,22 @@ use crate::{
 use api::{
     Error, Kind, Name, Result,
     cluster::{
-        access::Role,
         app::{AppImageRequest, Origin},
         server::Liveness,
     },
-    collections::CollectMap as _,
     image::{ImageRecord, normalise},
     path,
-    stack::{self, StackObject, StackOrigin, StackRequest},
-    view::{ServerView, Whoami},
+    stack::{StackObject, StackOrigin, StackRequest},
+    view::ServerView,
 };
-use catalogue::Part;
-use std::collections::BTreeMap;
+use autopilot::{Certificate, Choices, Deployed, DesignRequest, Image, Source as Sent};
+use std::{collections::BTreeSet, path::Path};
 use wire::client::Client;
 
-/// Everything that a run knows before it decides.
+/// What a run sends to the manager, and what it needs to apply the answer.
 pub struct Gathered {
-    pub facts: Facts,
-    /// What the stack was generated from. The manager uses it to decide whether an existing stack may be replaced.
-    pub origin: StackOrigin,
+    pub name: Name,
+    pub request: DesignRequest,
     /// The images that a run without builds assumes.
     pub building: Vec<String>,
     /// Whether an image was not pulled again although its tag may have moved.
@@ -58,90 +53,102 @@ struct Gatherer<'a> {
     building: Vec<String>,
 }
 
-/// Collects the facts. Without `may_fetch`, no image is built or pulled.
+/// Returns the request that the flags give, without its source and its keys.
+fn request_of(args: &AutopilotArgs) -> Result<DesignRequest> {
+    let tls = args.https.certificate.is_some().then(|| args.https.tls(None)).transpose()?.flatten();
+    let acme = args.https.acme()?.map(|acme| api::resource::Acme { attempt: 0, ..acme });
+    Ok(DesignRequest {
+        choices: Choices { variables: parse_variables(&args.env, &args.env_file)?, ..args.choices.clone() },
+        removed_variables: args.env_rm.clone(),
+        reset: args.reset,
+        certificate: Certificate { self_signed: args.https.self_signed, tls, acme },
+        omit_defaults: args.export,
+        ..DesignRequest::default()
+    })
+}
+
+/// Reads the source. Without `may_fetch`, no image is built or pulled.
 pub async fn gather(client: &Client, args: &AutopilotArgs, may_fetch: bool) -> Result<Gathered> {
     let mut own = Gatherer { client, args, may_fetch, images: client.get(path::IMAGES).await?, building: Vec::new() };
     let store = local_catalogue::load_with_files()?;
-    let known = Known { is_app: store.catalogue.get(&args.source).is_some(), is_image: own.find(&args.source).is_some() };
-    let (source, mut project) = (source::identify(&args.source, args.kind, known)?, None);
-    let (origin, name) = match &source {
-        Source::Image(image) => (format!("image {}", source::repository(image)), source::repository(image).to_owned()),
-        Source::App(id) => (format!("app {}", store.catalogue.find(id)?.id), id.clone()),
-        Source::Dockerfile(file) => ("Dockerfile".to_owned(), source::context_of(file)?.display().to_string()),
-        Source::Compose(files) => {
-            let loaded = project.insert(compose::load_stack(files, args.name.as_ref())?);
-            loaded.resolve_names(client).await?;
-            if let Some(name) = args.name.as_ref().filter(|name| *name != loaded.name()) {
-                return Err(
-                    Error::conflict(format!("the name {name} belongs to another Compose project")).hint("choose another --name")
-                );
-            }
-            ("Compose file".to_owned(), loaded.name().to_string())
-        }
+    let known = |text: &str| Known { is_app: store.catalogue.get(text).is_some(), is_image: own.find(text).is_some() };
+    let source = args.source.as_ref().map(|text| source::identify(text, args.kind, known(text))).transpose()?;
+    let mut project = match &source {
+        Some(Source::Compose(files)) => Some(load_project(client, files, args.name.as_ref()).await?),
+        _ => None,
     };
-    if args.from.is_some() && !matches!(source, Source::App(_)) {
-        return Err(Error::usage(format!("--from applies to the apps of the store, and {} is not one of them", args.source)));
+    let (origin, name) = match &source {
+        Some(Source::Image(image)) => (format!("image {}", Sent::repository(image)), Sent::repository(image).to_owned()),
+        Some(Source::App(id)) => (format!("app {}", store.catalogue.find(id)?.id), id.clone()),
+        Some(Source::Dockerfile(file)) => (Sent::FOLDER.to_owned(), source::context_of(file)?.display().to_string()),
+        Some(Source::Folder(folder)) => (Sent::FOLDER.to_owned(), folder.display().to_string()),
+        Some(Source::Compose(_)) | None => (Sent::COMPOSE.to_owned(), project.iter().map(|own| own.name().to_string()).collect()),
+    };
+    if args.from.is_some() && !matches!(source, Some(Source::App(_))) {
+        let given = args.source.as_deref().unwrap_or("the running version");
+        return Err(Error::usage(format!("--from applies to the apps of the store, and {given} is not one of them")));
     }
     let name = source::name_of(args.name.as_ref(), &name)?;
-    let cluster = cluster_facts(client, &name, args.export).await?;
-    let take_over_label = project.is_some().then(|| ::compose::translate::PROJECT_LABEL.to_owned());
-    let origin = StackOrigin { source: origin, replace: args.name.is_some(), take_over_label };
-    try_origin(client, &name, &origin, &cluster).await?;
-    if let Some(loaded) = &mut project {
-        // The backups cover only volumes, and an export has to contain the files.
-        let located = compose::directories::locate(client, loaded, |destination| {
-            destination.copy_to = Some(cluster.data_server.clone());
-            destination.cluster.may_copy &= !args.export;
-        });
-        located.await?;
+    let (deployed, mut request) = (deployed(client, &name).await?, request_of(args)?);
+    if source.is_some() {
+        let take_over_label = project.is_some().then(|| ::compose::translate::PROJECT_LABEL.to_owned());
+        let origin = StackOrigin { source: origin, replace: args.name.is_some(), take_over_label, build: None };
+        try_origin(client, &name, origin, &deployed).await?;
     }
-    let project = project.map(Loaded::without_persistence);
-    let mut choices = Choices { variables: parse_variables(&args.env, &args.env_file)?, ..args.choices.clone() };
-    choices.recall(&cluster, args.reset, &args.env_rm)?;
-    let certificate = certificate(args)?;
-    let keys = args.keys.read(&design::repository(&name, &choices, &cluster))?;
-    let input = match (&source, &project) {
-        (Source::Image(image), _) => Input::Image { image: own.image(image, cluster.main_job().is_some()).await?, files: None },
-        (Source::Dockerfile(file), _) => own.folder(&name, file).await?,
-        (Source::App(id), _) => own.app(&store, design::parts(&store.catalogue, id, &name, &choices)?).await?,
-        (Source::Compose(_), loaded) => {
-            own.project(loaded.as_ref().ok_or_else(|| Error::failed("no project"))?, &choices).await?
-        }
+    if let Some(loaded) = &mut project {
+        locate_directories(client, loaded, args.export).await?;
+    }
+    // The manager decides. The earlier flags are recalled here only to find mistakes before a build, and to make that build.
+    let (project, choices) = (project.map(Loaded::without_persistence), request.recall(&deployed)?);
+    request.keys = Some(args.keys.read(&autopilot::repository(&name, &choices, &deployed))?);
+    request.source = match (&source, &project) {
+        (_, Some(loaded)) => Some(own.project(loaded, &choices).await?),
+        (Some(Source::Image(image)), _) => Some(Sent::Image(own.image(image, deployed.main_job().is_some()).await?)),
+        (Some(Source::Dockerfile(file)), _) => Some(own.folder(&name, &source::context_of(file)?, Some(file), &choices).await?),
+        (Some(Source::Folder(folder)), _) => Some(own.folder(&name, folder, None, &choices).await?),
+        (Some(Source::App(id)), _) => Some(own.app(&store, id, &name, &choices).await?),
+        (Some(Source::Compose(_)) | None, None) => None,
     };
-    let is_pulled = matches!(&source, Source::Image(image) if own.find(image).is_some_and(|record| record.pulled.is_some()));
-    let facts = Facts { name, origin: origin.source.clone(), input, choices, certificate, keys, cluster };
-    Ok(Gathered { facts, origin, building: own.building, may_be_stale: is_pulled && !may_fetch, project })
+    let is_pulled =
+        matches!(&source, Some(Source::Image(image)) if own.find(image).is_some_and(|record| record.pulled.is_some()));
+    Ok(Gathered { name, request, building: own.building, may_be_stale: is_pulled && !may_fetch, project })
+}
+
+async fn load_project(client: &Client, files: &[String], name: Option<&Name>) -> Result<Loaded> {
+    let mut loaded = compose::load_stack(files, name)?;
+    loaded.resolve_names(client).await?;
+    if let Some(name) = name.filter(|name| *name != loaded.name()) {
+        return Err(Error::conflict(format!("the name {name} belongs to another Compose project")).hint("choose another --name"));
+    }
+    Ok(loaded)
+}
+
+/// Has a project's relative directories copied to volumes, because backups cover only those. An export has to contain the files.
+async fn locate_directories(client: &Client, loaded: &mut Loaded, is_export: bool) -> Result<()> {
+    let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
+    let server = autopilot::data_server(servers.iter().filter(|one| one.liveness == Liveness::Alive).map(|one| &one.spec))?;
+    let located = compose::directories::locate(client, loaded, |destination| {
+        destination.copy_to = Some(server.clone());
+        destination.cluster.may_copy &= !is_export;
+    });
+    located.await.map(drop)
 }
 
 /// Asks the manager whether an existing stack may be replaced, before a build moves the tags of that stack's images.
-async fn try_origin(client: &Client, name: &Name, origin: &StackOrigin, cluster: &ClusterFacts) -> Result<()> {
-    if cluster.own.is_empty() {
+async fn try_origin(client: &Client, name: &Name, origin: StackOrigin, deployed: &Deployed) -> Result<()> {
+    if deployed.0.is_empty() {
         return Ok(());
     }
-    let keep = cluster.own.iter().map(StackObject::reference).collect();
-    let request = StackRequest { keep, origin: Some(origin.clone()), ..StackRequest::default() };
+    let keep = deployed.0.iter().map(StackObject::reference).collect();
+    let request = StackRequest { keep, origin: Some(origin), ..StackRequest::default() };
     Box::pin(stack_client::preview(client, name, request)).await.map(drop)
 }
 
-fn certificate(args: &AutopilotArgs) -> Result<Certificate> {
-    let own = args.https.certificate.is_some().then(|| args.https.tls(None)).transpose()?.flatten();
-    let acme = args.https.acme()?.map(|acme| api::resource::Acme { attempt: 0, ..acme });
-    Ok(Certificate { self_signed: args.https.self_signed, tls: own, acme })
-}
-
-async fn cluster_facts(client: &Client, name: &Name, for_export: bool) -> Result<ClusterFacts> {
-    let query = format!("?omit_defaults={for_export}");
-    let own: Vec<StackObject> = match client.get(&format!("{}/export{query}", stack_client::path_of(name))).await {
-        Err(error) if error.kind == Kind::NotFound => Vec::new(),
-        found => found?,
-    };
-    let all: Vec<StackObject> = client.get(&format!("{}{query}", stack::EXPORT_PATH)).await?;
-    let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
-    let usable = servers.into_iter().filter(|server| server.liveness == Liveness::Alive && server.spec.is_schedulable());
-    // The oldest server is the least likely to be removed again.
-    let server = usable.min_by_key(|server| server.spec.joined).ok_or_else(|| Error::not_placed("no server is available"))?;
-    let may_back_up = client.get::<Whoami>(path::WHOAMI).await?.role == Role::Admin;
-    Ok(ClusterFacts { own, all, data_server: server.spec.name, may_back_up })
+async fn deployed(client: &Client, name: &Name) -> Result<Deployed> {
+    match client.get(&format!("{}/export", stack_client::path_of(name))).await {
+        Err(error) if error.kind == Kind::NotFound => Ok(Deployed::default()),
+        found => found.map(Deployed),
+    }
 }
 
 impl Gatherer<'_> {
@@ -173,23 +180,20 @@ impl Gatherer<'_> {
         Ok(Image { name: name.to_owned(), config })
     }
 
-    async fn folder(&mut self, name: &Name, file: &std::path::Path) -> Result<Input> {
-        let context = source::context_of(file)?;
-        let found = design::DEPENDENCY_FILES.into_iter().filter(|name| context.join(name).is_file());
-        // A file that cannot be read gives no hint, which is no reason to refuse the application.
-        let files = found.filter_map(|name| Some((name.to_owned(), input::text(context.join(name)).ok()?))).collect_map();
-        let image = if self.may_fetch {
-            dockerfile::build(self.client, name, file, &context).await?
-        } else {
-            dockerfile::predict(name, file, &self.images)?
-        };
+    async fn folder(&mut self, name: &Name, path: &Path, file: Option<&Path>, choices: &Choices) -> Result<Sent> {
+        let folder = Folder::read(path, file)?;
+        folder.build_file.notes()?.iter().for_each(|line| message::note(&api::error::printable(line)));
+        let request = folder.build_file.request(name, choices.build_arguments());
+        let image =
+            if self.may_fetch { folder.build(self.client, request).await? } else { dockerfile::predict(&request, &self.images)? };
         self.building.extend((!self.may_fetch).then(|| image.name.clone()));
-        Ok(Input::Image { image, files: Some(files) })
+        Ok(Sent::Folder { image, files: folder.files })
     }
 
-    async fn app(&mut self, store: &LocalCatalogue, mut parts: Vec<Part>) -> Result<Input> {
-        let (mut images, count) = (BTreeMap::new(), parts.len());
-        for (index, part) in parts.iter_mut().enumerate().filter(|(_, part)| design::managed_engine(part).is_none()) {
+    async fn app(&mut self, store: &LocalCatalogue, id: &str, name: &Name, choices: &Choices) -> Result<Sent> {
+        let mut parts = autopilot::parts(&store.catalogue, id, name, choices)?;
+        let (mut packaged, count) = (BTreeSet::new(), parts.len());
+        for (index, part) in parts.iter_mut().enumerate().filter(|(_, part)| autopilot::managed_engine(part).is_none()) {
             let request = AppImageRequest {
                 app: part.app.id.clone(),
                 files: store.files.clone(),
@@ -202,16 +206,15 @@ impl Gatherer<'_> {
             part.packages = install_progress::ensure_app_image(self.client, &request, !self.may_fetch).await? == Origin::Packages;
             let image = self.image(&part.image(), false).await?;
             self.building.extend((part.packages && image.config.is_none()).then(|| image.name.clone()));
-            images.insert(part.container.clone(), image);
+            packaged.extend(part.packages.then(|| part.container.clone()));
         }
-        Ok(Input::App { parts, images })
+        Ok(Sent::App { id: id.to_owned(), files: store.files.clone(), packaged })
     }
 
-    async fn project(&mut self, loaded: &Loaded, choices: &Choices) -> Result<Input> {
-        let main = design::main_service(&loaded.project, &loaded.translation, choices)?;
+    async fn project(&mut self, loaded: &Loaded, choices: &Choices) -> Result<Sent> {
+        let project = autopilot::main_service(&loaded.project, &loaded.translation, choices)?;
         self.building = compose::rebuild_images(self.client, loaded, !self.may_fetch).await?;
-        let image = self.image(&::compose::translate::image_of(&loaded.project, &main.name), false).await?;
-        let translation = Box::new(loaded.translation.clone());
-        Ok(Input::Compose { translation, main, image })
+        let image = self.image(&::compose::translate::image_of(&loaded.project, &project.service), false).await?;
+        Ok(Sent::Compose { project, image })
     }
 }

@@ -1,9 +1,9 @@
 //! `roost autopilot`: deploys, scales and upgrades a whole application as one stack.
 //!
-//! `gather` collects the facts, `design` turns them into the stack's objects without any I/O, and this module shows and applies them.
+//! `gather` reads the source and provides its images, the manager works out the stack's objects, and this module shows and applies
+//! them.
 
 mod args;
-mod design;
 mod dockerfile;
 mod gather;
 mod source;
@@ -23,9 +23,9 @@ use api::{
     error::printable,
     object::ObjectKind,
     resource::{Kind, Spec},
-    stack::{StackPlan, StackRequest, generated::GENERATE},
+    stack::{StackOrigin, StackPlan, StackRequest, generated::GENERATE},
 };
-use design::Design;
+use autopilot::Design;
 use gather::Gathered;
 use wire::client::Client;
 
@@ -35,15 +35,20 @@ pub async fn run(client: &Client, args: AutopilotArgs) -> Result<u8> {
 }
 
 async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
+    if args.save_dockerfile {
+        return save_dockerfile(args).map(|()| 0);
+    }
     // A run that cannot be confirmed shows its plan like a dry run, and builds nothing.
     let may_apply = !args.dry_run && (args.yes || terminal::is_interactive());
-    let Gathered { facts, origin, building, may_be_stale, project } =
+    let Gathered { name, request, building, may_be_stale, project } =
         Box::pin(gather::gather(client, args, may_apply || args.export)).await?;
-    let (design, name) = (design::design(&facts)?, &facts.name);
+    let name = &name;
+    let design: Design = client.post(&format!("{}/design", stack_client::path_of(name)), &request).await?;
+    let origin = StackOrigin { replace: args.name.is_some(), ..design.origin.clone() };
     if args.dry_run {
-        output::print(&design.explanation())?;
+        output::print(&design.explanation)?;
     } else {
-        design.explanation().lines().for_each(message::note);
+        design.explanation.lines().for_each(message::note);
     }
     if args.export {
         return export(name, &design).map(|()| 0);
@@ -79,6 +84,14 @@ async fn deploy(client: &Client, args: &AutopilotArgs) -> Result<u8> {
     request.if_revision = Some(plan.from_revision);
     let code = stack_client::submit(client, name, request, &options).await.map_err(|error| with_advice(error, &design))?;
     finish(client, &design, &plan).await.map(|()| code)
+}
+
+fn save_dockerfile(args: &AutopilotArgs) -> Result<()> {
+    let text = args.source.as_deref().unwrap_or_default();
+    match source::identify(text, Some(source::SourceType::Dockerfile), source::Known::default())? {
+        source::Source::Folder(path) => dockerfile::Folder::read(&path, None)?.save_build_file(),
+        _ => Err(Error::conflict(format!("{text} has a Dockerfile already"))),
+    }
 }
 
 /// Adds the guesses that may have caused a failure, with the flags that correct them.
@@ -123,12 +136,16 @@ fn export(name: &Name, design: &Design) -> Result<()> {
 async fn finish(client: &Client, design: &Design, plan: &StackPlan) -> Result<()> {
     let applied = |error: Error| error.detail(format!("stack {} is applied, and the application runs", plan.stack));
     let webservers = resource::fetch_all(client, &[Kind::Webserver]).await?;
-    let served = webservers.iter().find_map(|view| {
-        let (Spec::Webserver(own), host) = (&view.record.spec, design.host.as_ref()?) else { return None };
-        Some((own, host, own.sites.get(host)?))
-    });
-    if let Some((_, host, _)) = served.filter(|(.., site)| site.acme.is_some()) {
+    let hosts = design.urls.iter().filter_map(|url| Some(url.split_once("://")?.1));
+    let find = |host| {
+        let mut specs =
+            webservers.iter().filter_map(|view| if let Spec::Webserver(own) = &view.record.spec { Some(own) } else { None });
+        specs.find_map(|own| Some((own, host, own.sites.get(host)?)))
+    };
+    let served: Vec<_> = hosts.filter_map(find).collect();
+    for (own, host, _) in served.iter().filter(|(.., site)| site.acme.is_some()) {
         certificates::wait_until_issued(client, host).await.map_err(applied)?;
+        wait_until_loaded(client, own.all_servers()).await.map_err(applied)?;
     }
     for name in &design.new_backups {
         backup::for_first_run(client, name).await.map_err(applied)?;
@@ -137,7 +154,7 @@ async fn finish(client: &Client, design: &Design, plan: &StackPlan) -> Result<()
     for object in design.objects.iter().filter(|object| object.kind == ObjectKind::Other(Kind::Backup)) {
         backup::check_first_run(client, &Name::parse("backup", &object.name)?).await.map_err(applied)?;
     }
-    if let Some((own, host, site)) = served {
+    for (own, host, site) in served {
         let (scheme, usual) = if site.tls.is_some() || site.acme.is_some() { ("https", 443) } else { ("http", 80) };
         let port = own.publish.iter().find(|port| port.container == usual && port.host != usual);
         let port = port.map(|port| format!(":{}", port.host)).unwrap_or_default();
@@ -145,4 +162,16 @@ async fn finish(client: &Client, design: &Design, plan: &StackPlan) -> Result<()
         message::done(&printable(line));
     }
     Ok(())
+}
+
+/// Waits until a web server has loaded its new certificate. Each request waits a few seconds for the servers that are behind.
+async fn wait_until_loaded(client: &Client, servers: &[Name]) -> Result<()> {
+    const ATTEMPTS: usize = 12;
+    for _ in 0..ATTEMPTS {
+        let status: api::view::PropagationStatus = client.get(api::path::APPLIED).await?;
+        if status.behind.iter().all(|server| !servers.contains(server)) {
+            return Ok(());
+        }
+    }
+    Err(Error::not_placed("the web server has not loaded the certificate yet").hint("see: roost webserver list"))
 }

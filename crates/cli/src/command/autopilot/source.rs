@@ -2,6 +2,7 @@
 
 use crate::input;
 use api::{Error, Name, Result, image::normalise};
+use autopilot::source::BUILD_FILES;
 use clap::ValueEnum;
 use std::path::{Path, PathBuf};
 
@@ -9,9 +10,6 @@ use std::path::{Path, PathBuf};
 const COMPOSE_FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 const OVERRIDE_FILES: [&str; 4] =
     ["compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"];
-const BUILD_FILES: [&str; 2] = ["Dockerfile", "Containerfile"];
-/// The longest name of an application. The names of its parts are longer by a suffix.
-const NAME_MAX: usize = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum SourceType {
@@ -29,6 +27,8 @@ pub enum Source {
     App(String),
     /// The path of a Dockerfile. Its directory is the build context.
     Dockerfile(PathBuf),
+    /// A folder without a Dockerfile, for which one is generated.
+    Folder(PathBuf),
     /// The paths of a Compose file and its override file.
     Compose(Vec<String>),
 }
@@ -89,14 +89,10 @@ fn local(path: &Path, asked: Option<SourceType>) -> Result<Source> {
             Ok(Source::Compose([main].into_iter().chain(find(&OVERRIDE_FILES)).map(|file| file.display().to_string()).collect()))
         }
         (None, Some(file)) => Ok(Source::Dockerfile(file)),
-        (None, None) => {
-            let wanted = match asked {
-                Some(SourceType::Compose) => "Compose file",
-                Some(_) => "Dockerfile",
-                None => "Dockerfile and no Compose file",
-            };
-            Err(Error::not_found(format!("the folder {shown} has no {wanted}")).hint("add one, or name an image"))
+        (None, None) if asked == Some(SourceType::Compose) => {
+            Err(Error::not_found(format!("the folder {shown} has no Compose file")).hint("add one, or name an image"))
         }
+        (None, None) => Ok(Source::Folder(path.canonicalize().map_err(|error| input::read_error(&shown, &error))?)),
     }
 }
 
@@ -106,21 +102,11 @@ pub fn context_of(file: &Path) -> Result<PathBuf> {
     folder.canonicalize().map_err(|error| input::read_error(&folder.display().to_string(), &error))
 }
 
-/// Returns an image's name without its tag and digest.
-pub fn repository(image: &str) -> &str {
-    let image = image.split('@').next().unwrap_or(image);
-    image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(name, _)| name)
-}
-
 /// Returns the name that was asked for, or else one made of the last part of `path`.
 pub fn name_of(asked: Option<&Name>, path: &str) -> Result<Name> {
     let derived = || compose::translate::stack_name(path.rsplit('/').next().unwrap_or(path));
     let name = asked.cloned().map_or_else(derived, Ok)?;
-    if name.as_str().len() > NAME_MAX {
-        return Err(
-            Error::usage(format!("the name {name} has more than {NAME_MAX} characters")).hint("give a shorter one with --name")
-        );
-    }
+    autopilot::check_name(&name).map_err(|error| error.hint("give a shorter one with --name"))?;
     Ok(name)
 }
 
@@ -150,7 +136,7 @@ mod tests {
     fn a_compose_file_wins_over_a_dockerfile() {
         let folder = tempfile::tempdir().unwrap();
         let find = |asked| identify(folder.path().to_str().unwrap(), asked, Known::default());
-        assert!(find(None).unwrap_err().message.ends_with("has no Dockerfile and no Compose file"));
+        assert!(matches!(find(None).unwrap(), Source::Folder(_)) && find(Some(SourceType::Compose)).is_err());
         for name in ["Dockerfile", "compose.yaml", "compose.override.yaml"] {
             std::fs::write(folder.path().join(name), "").unwrap();
         }
@@ -160,10 +146,11 @@ mod tests {
 
     #[test]
     fn names_come_from_the_repository_or_the_folder() {
+        let repository = autopilot::Source::repository;
         let name = |path: &str| name_of(None, path).unwrap().to_string();
         assert_eq!(name(repository("registry.example:5000/team/My_Shop:1.2@sha256:ab")), "my-shop");
         assert_eq!(repository("registry.example:5000/shop"), "registry.example:5000/shop");
         assert_eq!(name("/src/Web Site"), "web-site");
-        assert!(name_of(None, &"a".repeat(NAME_MAX + 1)).is_err());
+        assert!(name_of(None, &"a".repeat(41)).is_err());
     }
 }

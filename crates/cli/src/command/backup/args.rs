@@ -10,9 +10,10 @@ use crate::{
 use api::{
     Error, Name, Result, Span,
     backup::{Location, Recovery, Subject, session::Access},
-    resource::{Backup, Secret},
+    resource::Backup,
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD};
+
+use autopilot::BackupKeys as Keys;
 use clap::{Args, Subcommand};
 use std::net::IpAddr;
 
@@ -246,14 +247,6 @@ pub struct KeyArgs {
     s3_credentials: Option<String>,
 }
 
-/// The contents of the files that [`KeyArgs`] names.
-#[derive(Default)]
-pub struct Keys {
-    passphrase: Option<String>,
-    credentials: Option<String>,
-    known_hosts: Option<String>,
-}
-
 impl KeyArgs {
     pub fn read(&self, repository: &str) -> Result<Keys> {
         let location = Location::parse(repository)?;
@@ -279,11 +272,12 @@ fn trim_non_empty(file: &str, text: &str) -> Result<String> {
     }
 }
 
-impl Keys {
-    /// Prompts for the passphrase unless it was read from a file. With `twice`, the user must type it again to confirm it.
-    pub async fn or_prompt(self, twice: bool) -> Result<Self> {
-        if self.passphrase.is_some() {
-            return Ok(self);
+impl KeyArgs {
+    /// Like [`Self::read`], but prompts for the passphrase unless a file has it. With `twice`, the user must type it again.
+    pub async fn read_or_prompt(&self, repository: &str, twice: bool) -> Result<Keys> {
+        let keys = self.read(repository)?;
+        if keys.passphrase.is_some() {
+            return Ok(keys);
         }
         if !terminal::is_interactive() {
             return Err(Error::usage("there is no terminal to ask for the passphrase: give --passphrase-file"));
@@ -292,14 +286,7 @@ impl Keys {
         if twice && prompt("Repeat the passphrase: ", true).await? != passphrase {
             return Err(Error::usage("the two passphrases differ: nothing was changed"));
         }
-        Ok(Self { passphrase: Some(passphrase), ..self })
-    }
-
-    pub fn apply(&self, spec: &mut Backup) {
-        let secret = |text: &String| Secret { value: Some(STANDARD.encode(text)), sealed: None };
-        spec.passphrase = self.passphrase.as_ref().map(secret).unwrap_or_default();
-        spec.credentials = self.credentials.as_ref().map(secret).or(spec.credentials.take());
-        spec.known_hosts = self.known_hosts.clone().or(spec.known_hosts.take());
+        Ok(Keys { passphrase: Some(passphrase), ..keys })
     }
 }
 
@@ -340,7 +327,7 @@ impl RecoveryArgs {
         let Self { repository, point, server, all, advertise, manager, keys, dry_run } = self;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Error::failed(format!("no runtime: {error}")))?;
-        let keys = runtime.block_on(keys.read(&repository)?.or_prompt(false));
+        let keys = runtime.block_on(keys.read_or_prompt(&repository, false));
         runtime.shutdown_background();
         let Keys { passphrase, credentials, known_hosts } = keys?;
         let access = Access { repository, passphrase: passphrase.unwrap_or_default(), credentials, known_hosts };

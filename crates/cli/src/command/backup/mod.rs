@@ -4,7 +4,7 @@ mod args;
 mod list;
 mod wait;
 
-pub use args::{Command, KeyArgs, Keys, RecoveryArgs};
+pub use args::{Command, KeyArgs, RecoveryArgs};
 pub use wait::{check_first_run, for_first_run};
 
 use crate::{
@@ -59,7 +59,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let mut spec = Backup { paused: args.paused, ..Backup::new(subject, args.to) };
     args.settings.apply(&mut spec);
     api::spec::validate::check(spec.validate())?;
-    args.keys.read(&spec.to)?.or_prompt(true).await?.apply(&mut spec);
+    args.keys.read_or_prompt(&spec.to, true).await?.apply(&mut spec);
     let code = resource::add(client, ResourceRef { kind: Kind::Backup, name: &name }, &spec, &args.change).await?;
     if args.change.dry_run {
         return Ok(code);

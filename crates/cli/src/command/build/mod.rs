@@ -8,7 +8,7 @@ mod stdin_context;
 mod step_progress;
 
 pub use compact_progress::follow_on_one_line;
-pub use described::build_described;
+pub use described::{build_described, build_folder};
 
 use super::image;
 use crate::{

@@ -2,6 +2,7 @@
 
 mod args;
 mod files;
+mod git;
 mod namespaces;
 mod show;
 
@@ -74,6 +75,7 @@ async fn run_on_cluster(client: &Client, command: ClusterCommand) -> Result<u8> 
             return with_plan_exit_code(stack_client::undo(client, &name, revision, &options).await, wait.dry_run);
         }
         ClusterCommand::Confirm { name, wait } => return confirm(client, &name, &wait.options()).await,
+        ClusterCommand::Git(args) => return git::run(client, &args).await,
         ClusterCommand::Delete { names, remove_data, yes, wait } => {
             let (options, mut all) = (Options { remove_data, yes, ..wait.options() }, Batch::default());
             for name in &names {

@@ -37,6 +37,9 @@ const REVISIONS: &[Column<StackRevision>] = &[
     column("STATE", |revision| revision.state.as_str().to_owned()),
     column("AGE", age),
     column("ACTOR", |revision| printable(&revision.actor)),
+    column("COMMIT", |revision| {
+        or_dash(revision.build.as_ref().and_then(|own| own.commit.as_deref()).map(api::stack::StackBuild::abbreviate))
+    }),
     column("CHANGES", |revision| match revision.restores {
         Some(number) => format!("{} (restores revision {number})", revision.summary),
         None => revision.summary.clone(),

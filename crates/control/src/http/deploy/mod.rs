@@ -1,5 +1,6 @@
 //! Routes that store objects of any kind, alone or in groups.
 
+pub mod applications;
 pub mod apply;
 pub mod apps;
 pub mod objects;
@@ -13,6 +14,7 @@ use axum::Router;
 
 pub fn routes() -> Router<ApiState> {
     Router::new()
+        .merge(applications::routes())
         .merge(apply::routes())
         .merge(apps::routes())
         .merge(objects::routes())

@@ -51,6 +51,7 @@ const TABLES: &[&[Operation]] = &[
     operations::OPERATIONS,
     apply::OPERATIONS,
     stacks::OPERATIONS,
+    super::deploy::applications::OPERATIONS,
     logs::OPERATIONS,
     super::access::sso::OPERATIONS,
     super::access::console_sessions::OPERATIONS,

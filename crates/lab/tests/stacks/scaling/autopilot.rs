@@ -25,8 +25,7 @@ fn fetch(lab: &Lab, host: &str, path: &str) -> String {
     let sites = &lab.json(&words("webserver list"))[0]["spec"]["sites"];
     fs::write(&certificate, sites[host]["tls"]["certificate"].as_str().unwrap()).unwrap();
     let (certificate, server) = (certificate.display(), lab.address("s1"));
-    // Nginx reloads for a new instance. Over HTTP/2, curl 7.88 does not repeat a request that crosses the reload's GOAWAY frame.
-    let curl = "curl -sSf --noproxy * --http1.1";
+    let curl = "curl -sSf --noproxy *";
     let line = format!("{curl} --cacert {certificate} --resolve {host}:443:{server} https://{host}/{path}");
     lab.exec_on(OUTSIDE, &words(&line)).run().assert_code(0).stdout
 }

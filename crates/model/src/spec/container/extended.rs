@@ -23,6 +23,7 @@ fn is_extended(container: &ContainerTemplate) -> bool {
         || container.temporary_volumes
         || container.temporary_root
         || container.non_root
+        || container.owns_volumes
         || container.sidecar
         || container.termination_log.is_some()
         || container.group.is_some()

@@ -15,6 +15,14 @@ pub(super) fn validate(spec: &JobSpec) -> Vec<String> {
     let has_portions = update.surge.is_some() || update.unavailable.is_some();
     let kept = spec.schedule.as_ref().and_then(|schedule| schedule.keep_completed.max(schedule.keep_failed));
     let all = [
+        (
+            update.guard.is_some_and(|guard| !(1..=crate::spec::Guard::SHARE_MAX).contains(&guard.share)),
+            "a guard's share of the requests is from 1% to 50%",
+        ),
+        (
+            update.guard.is_some() && (update.has_limits() || update.no_rollback || spec.placement.global),
+            "a guard needs an upgrade in batches that may be rolled back",
+        ),
         (matches!(update.unavailable, Some(Portion::Percent(101..))), "at most 100% of the instances can be unavailable"),
         (
             update.parallel.is_some() && (has_portions || update.recreate || update.is_exclusive()),

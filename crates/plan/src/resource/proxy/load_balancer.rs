@@ -83,7 +83,12 @@ fn config_dir(spec: &Lb, https: Https<'_>, pool: Vec<Member>) -> ConfigDir {
         return haproxy::config_dir(spec, https, &pool);
     }
     let route = |path: Option<&str>| {
-        nginx::Route::Pool(nginx::Pool { members: pool.clone(), scheme: spec.scheme(), path: path.map(str::to_owned) })
+        nginx::Route::Pool(nginx::Pool {
+            members: pool.clone(),
+            scheme: spec.scheme(),
+            path: path.map(str::to_owned),
+            is_routed: false,
+        })
     };
     let stripped = spec.strip_prefix.as_deref().map(|prefix| (prefix, route(Some("/"))));
     // Requests below the stripped prefix go to the same backends as all others, so they need the same TLS options.

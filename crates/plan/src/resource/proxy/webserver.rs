@@ -55,7 +55,7 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Exp
 fn nginx<'a, 's: 'a>(resolver: &Resolver<'s>, spec: &'a Webserver) -> Nginx<'a> {
     let route = |(path, to)| match to {
         Destination::Backend(backend) => {
-            (path, Route::from_backend(&backend, resolver.proxy_pool(std::slice::from_ref(&backend))))
+            (path, Route::from_backend(&backend, resolver.site_pool(&backend), resolver.follows_instances(&backend)))
         }
         Destination::Redirect(url) => (path, Route::Redirect(url)),
     };

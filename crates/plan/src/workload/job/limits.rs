@@ -70,6 +70,7 @@ impl Draft<'_> {
     /// Whether a slot's new instance may run beside its old one.
     pub(super) fn may_overlap(&self, view: &ClusterView<'_>, slot: u32) -> bool {
         let has_data = match self.spec.placement.global {
+            _ if self.spec.update.share_volumes => false,
             true => !self.plan.homes.is_empty(),
             false => !self.homes(view, slot).is_empty(),
         };

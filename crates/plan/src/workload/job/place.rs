@@ -199,17 +199,18 @@ impl Placer<'_, '_> {
         avoid.extend(&taken);
         let homes = draft.homes(self.view, need.slot);
         let has_address = draft.has_fixed_address();
-        if (!homes.is_empty() || !taken.is_empty() || has_address)
+        let holds_data = !homes.is_empty() && (draft.spec.placement.global || !draft.spec.update.share_volumes);
+        if (holds_data || !taken.is_empty() || has_address)
             && current.is_empty()
             && draft.terminating_slots().contains(&need.slot)
         {
             // The old instance is still stopping, and holds the slot's volumes, host ports or address until it is gone.
             return None;
         }
-        // A slot with data never gets a second instance while the first one uses its volumes.
+        // Unless the job allows it, a slot gets no second instance while the first one uses its volumes.
         let is_in_the_way = |server: &usize| !draft.spec.placement.global || homes.contains(server);
         let surges = draft.is_limited() && draft.may_overlap(self.view, need.slot);
-        let busy = !surges && (!homes.is_empty() || has_address) && current.iter().any(is_in_the_way);
+        let busy = !surges && (holds_data || has_address) && current.iter().any(is_in_the_way);
         let slot = Slot { current, avoid, homes };
         let view = SchedulingContext { fleet: self.fleet, request: &self.request, slot_counts: &self.slot_counts };
         let is_free = |server: &usize| need.cause != Cause::Outdated || !taken.contains(server);

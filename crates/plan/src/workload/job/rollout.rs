@@ -90,6 +90,9 @@ impl Draft<'_> {
     pub(super) fn check_rollout(&mut self, view: &ClusterView<'_>) {
         self.track_pause(view.now);
         let Some(rollout) = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running) else { return };
+        if let Some(verdict) = self.spec.guard_failure.as_ref().filter(|verdict| verdict.upgrade == rollout.started) {
+            return self.fail_rollout(view, verdict.message.clone());
+        }
         let new = |placement: &&Placement| {
             // After the manager's start, a server is alive before its first report arrives. Its instances would look overdue.
             let server = view.server(&placement.server);
@@ -163,7 +166,7 @@ impl Draft<'_> {
     /// Tracks how long all new instances have been healthy. Once that reaches the job's monitor time, sets the rollout's `proven`
     /// flag. `youngest` is the time at which the newest instance was placed.
     fn monitor_rollout(&mut self, now: Timestamp, youngest: Option<Timestamp>) {
-        let monitor = self.spec.monitor_time();
+        let monitor = self.monitor_time();
         let Some(rollout) = self.plan.rollout.as_mut() else { return };
         let Some(youngest) = youngest else {
             rollout.healthy_since = None;
@@ -177,6 +180,12 @@ impl Draft<'_> {
         } else {
             self.wake_at(since.after(monitor));
         }
+    }
+
+    /// Returns how long the instances that have started last are monitored. The first batch also serves its guard's trial.
+    fn monitor_time(&self) -> Span {
+        let is_first_batch = self.plan.rollout.as_ref().is_some_and(|rollout| !rollout.proven);
+        self.spec.monitor_time().max(self.spec.guard().filter(|_| is_first_batch).map(|guard| guard.time).unwrap_or_default())
     }
 
     /// Whether an upgrade or a rollback is in progress.
@@ -200,7 +209,7 @@ impl Draft<'_> {
     /// Whether all new instances have been healthy for the upgrade's whole monitoring period. Also true if there are no new
     /// instances.
     fn has_monitor_elapsed(&self, now: Timestamp) -> bool {
-        let monitor = self.spec.monitor_time();
+        let monitor = self.monitor_time();
         let since = self.plan.rollout.as_ref().and_then(|rollout| rollout.healthy_since);
         since.is_none_or(|since| since.after(monitor) <= now)
     }

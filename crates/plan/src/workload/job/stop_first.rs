@@ -35,6 +35,7 @@ impl Conflict {
     pub fn for_slot(draft: &Draft<'_>, slot: &Slot) -> Self {
         match (slot.homes.is_empty(), draft.replaces_on_host_network()) {
             (false, _) if draft.spec.placement.global && draft.plan.homes.is_empty() => Self::Global,
+            (false, _) if draft.spec.update.share_volumes => Self::Capacity,
             (false, _) => Self::Data,
             (true, true) => Self::HostPorts,
             (true, false) if draft.has_fixed_address() => Self::Address,

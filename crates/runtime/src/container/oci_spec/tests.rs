@@ -18,6 +18,7 @@ fn container() -> ContainerRun {
         workdir: "/srv".to_owned(),
         mounts: Vec::new(),
         volumes: Vec::new(),
+        user_volumes: Vec::new(),
         limits: Limits { memory: Some(Bytes(64 << 20)), cpu: Some(Cpu(500)), pids: None, ..Limits::default() },
         stop_signal: 15,
         user_namespace: false,

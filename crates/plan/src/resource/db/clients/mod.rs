@@ -10,7 +10,7 @@ pub(crate) mod explain;
 use crate::{
     planner::changes::Changes,
     resource::{Expansion, db, network},
-    workload::template::template_of,
+    workload::{runs, template::template_of},
 };
 use api::{
     ClusterState, Error, Name, Result,
@@ -42,10 +42,11 @@ fn databases(state: &ClusterState) -> impl Iterator<Item = (&Name, &Db)> {
         .filter_map(|record| if let Spec::Db(db) = &record.spec { Some((&record.name, db)) } else { None })
 }
 
-/// Whether one of a database's named clients may be among the changed workloads. The containers of a resource start with its name.
+/// Whether one of a database's named clients may be among the changed workloads. The containers of a resource and the runs
+/// of a job start with its name.
 pub(crate) fn are_affected(spec: &Db, changes: &Changes) -> bool {
     let mut names = spec.clients.iter().filter_map(DbClient::name);
-    names.any(|name| changes.workloads.iter().any(|one| one.name().as_str().starts_with(name.as_str())))
+    names.any(|name| changes.workloads.iter().any(|one| one.name().as_str().starts_with(runs::stem(name))))
 }
 
 /// Returns a database that lists this container by name as an allowed client.
@@ -168,8 +169,10 @@ pub(crate) fn access(state: &ClusterState, spec: &Db) -> Access {
     let is_covered = |address: &Ipv4Addr| ranges.iter().any(|range| range.contains(address));
     let mut firewall: BTreeSet<Ipv4Net> = ranges.iter().copied().chain([NO_CLIENT.into()]).collect();
     let index = state.index();
-    let named =
-        spec.clients.iter().filter_map(DbClient::name).chain(state.owners.keys()).flat_map(|name| state.placements_named(name));
+    let jobs = spec.clients.iter().filter_map(|client| if let DbClient::Job(name) = client { Some(name) } else { None });
+    let runs = jobs.flat_map(|job| runs::of_job(state, job)).map(|run| &run.name);
+    let names = spec.clients.iter().filter_map(DbClient::name).chain(runs).chain(state.owners.keys());
+    let named = names.flat_map(|name| state.placements_named(name));
     let leased = index.networks().filter(|_| !ranges.is_empty()).flat_map(|network| index.leases(network, Ipv4Net::default()));
     for (owner, placement) in named.chain(leased.map(|(_, placed)| (placed.workload.owner(), &placed.placement))) {
         let is_named = spec.clients.iter().any(|client| matches_instance(state, client, owner, placement));
@@ -183,10 +186,12 @@ pub(crate) fn access(state: &ClusterState, spec: &Db) -> Access {
     Access { firewall: firewall.into_iter().collect(), networks: networks_to_join(state, &spec.server, &spec.clients) }
 }
 
-/// Whether the entry `client` of a database's allow list covers this instance.
+/// Whether the entry `client` of a database's allow list covers this instance. A job includes its runs.
 fn matches_instance(state: &ClusterState, client: &DbClient, owner: Owner<'_>, placement: &Placement) -> bool {
     match (client, owner) {
-        (DbClient::Job(name), Owner::Job(own)) => name == own,
+        (DbClient::Job(name), Owner::Job(own)) => {
+            name == own || state.jobs.get(own).and_then(|spec| spec.run.as_ref()).is_some_and(|run| run.job == *name)
+        }
         (DbClient::Container(name), Owner::Container(own)) => {
             let server = own.as_str().strip_prefix(name.as_str()).and_then(|rest| rest.strip_prefix('-'));
             let runs_there = |record: &Arc<Record>| record.spec.instance_servers().contains(&placement.server);

@@ -2,6 +2,7 @@
 //! that they can keep connections open and need not wait for a DNS cache to expire.
 
 pub(crate) mod autoscaled;
+pub(crate) mod guarded;
 pub(crate) mod missing;
 mod registered;
 
@@ -41,6 +42,8 @@ pub struct Member {
     pub role: Role,
     /// The job whose requests are counted at this member, if its autoscaling rule needs that.
     pub counted_for: Option<Name>,
+    /// The counters of this member's responses, while a guard tries a new revision.
+    pub trial: Option<guarded::TrialCounters>,
 }
 
 /// What a member of a backend stands for.
@@ -57,7 +60,7 @@ pub enum Role {
 impl Member {
     /// Creates a direct member without a label.
     pub const fn new(target: String, weight: u8) -> Self {
-        Self { target, label: None, weight, vacant: false, role: Role::Direct, counted_for: None }
+        Self { target, label: None, weight, vacant: false, role: Role::Direct, counted_for: None, trial: None }
     }
 
     /// Returns the member's socket address, or `None` if the member is a host name.
@@ -120,6 +123,15 @@ impl<'a> Resolver<'a> {
             },
         };
         found.into_iter().map(|at| member(at.to_string(), false)).collect()
+    }
+
+    /// Whether a backend's members come and go with instances.
+    pub fn follows_instances(&self, backend: &Backend) -> bool {
+        match &backend.place {
+            BackendTarget::Address(_) => false,
+            BackendTarget::Host(host, port) => self.resolve_host(host, *port).is_ok(),
+            BackendTarget::Job(..) | BackendTarget::Service(..) | BackendTarget::Vservice(..) => true,
+        }
     }
 
     /// Resolves a host name to the instances of the service, job or container that it names. If it names none of these, `Err`

@@ -3,7 +3,9 @@
 use super::{
     Host, Route, block, fingerprint,
     headers::{self, Module},
-    permanent_redirect, sign_in,
+    permanent_redirect,
+    router::Entrance,
+    sign_in,
     trusted_proxies::TrustedProxies,
     upstream::Upstream,
 };
@@ -76,43 +78,47 @@ pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies, 
         let options = host.options(path);
         let answer = match route {
             Route::Redirect(target) => redirect(host, path, target),
-            Route::Pool(pool) if pool.members.is_empty() => "return 503;\n".to_owned(),
+            Route::Pool(pool) if pool.members.is_empty() && !pool.is_routed => "return 503;\n".to_owned(),
             Route::Pool(pool) => {
                 let (upstream, rewrite) = (Upstream::new(pool, &options, host.name), Rewrite::for_route(path, route));
                 let prefix = rewrite.map(|rewrite| rewrite.prefix).filter(|prefix| !prefix.is_empty());
-                let is_inherited = upstream.module() == Module::Proxy
+                let is_inherited = pool.module() == Module::Proxy
                     && trust == inherited
                     && options.request_headers.is_empty()
                     && prefix.is_none();
-                let own = (!is_inherited).then(|| headers::request(upstream.module(), trust, &options.request_headers, prefix));
+                let own = (!is_inherited).then(|| headers::request(pool.module(), trust, &options.request_headers, prefix));
                 // A block with an `access_log` of its own inherits none.
-                let counters = upstream.counters();
+                let counters = if pool.is_routed { String::new() } else { upstream.counters() };
                 let log = if log && !counters.is_empty() { ACCESS_LOG } else { "" };
-                let user = if host.requires_sign_in() { sign_in::user_header(upstream.module()) } else { String::new() };
+                let user = if host.requires_sign_in() { sign_in::user_header(pool.module()) } else { String::new() };
+                let to = |uri: &str| if pool.is_routed { Entrance::new(host, path, pool).pass(uri) } else { upstream.pass(uri) };
                 let forward = match &pool.path {
-                    Some(target) if path.starts_with(EXACT) => upstream.pass(&format!("{target}$is_args$args")),
-                    _ => pass(&upstream, rewrite, trust),
+                    Some(target) if path.starts_with(EXACT) => to(&format!("{target}$is_args$args")),
+                    _ => pass(&to, rewrite, trust),
                 };
                 own.unwrap_or_default() + &user + log + &counters + &forward
             }
         };
-        let body = settings(&options) + &answer;
+        let body = settings(&options, route) + &answer;
         text.extend(matchers(host, path, route).iter().map(|matcher| block(&format!("location {matcher}"), &body)));
     }
     text
 }
 
 /// The directives for the options that differ from those of the `http` block.
-fn settings(options: &HttpOptions) -> String {
-    let timeouts = (options.idle_timeout.is_some() || options.connect_timeout.is_some()).then(|| headers::timeouts(options));
+fn settings(options: &HttpOptions, route: &Route) -> String {
+    let timeouts = match route {
+        Route::Pool(pool) if pool.is_routed => Some(headers::timeouts_before_router(options, pool.module())),
+        _ => (options.idle_timeout.is_some() || options.connect_timeout.is_some()).then(|| headers::timeouts(options)),
+    };
     let response = (!options.response_headers.is_empty()).then(|| headers::response(&options.response_headers));
     timeouts.into_iter().chain(response).collect()
 }
 
-fn pass(upstream: &Upstream<'_>, rewrite: Option<Rewrite<'_>>, trust: &TrustedProxies) -> String {
-    let Some(rewrite) = rewrite else { return upstream.pass("") };
+fn pass(to: &dyn Fn(&str) -> String, rewrite: Option<Rewrite<'_>>, trust: &TrustedProxies) -> String {
+    let Some(rewrite) = rewrite else { return to("") };
     let uri = rewrite.variable();
-    block(&format!("if ({uri} = '')"), "return 400;\n") + &rewrite.redirects(trust) + &upstream.pass(&uri)
+    block(&format!("if ({uri} = '')"), "return 400;\n") + &rewrite.redirects(trust) + &to(&uri)
 }
 
 /// Returns the `location` patterns for a path. `/api` matches itself and the paths below it, but not `/apiary`. A redirect whose

@@ -3,6 +3,7 @@
 
 mod headers;
 mod location;
+mod router;
 mod sign_in;
 #[cfg(test)]
 mod tests;
@@ -74,6 +75,8 @@ pub struct Pool {
     pub scheme: Scheme,
     /// The path that replaces the route's path in requests. With `None`, the path is passed on unchanged.
     pub path: Option<String>,
+    /// Whether requests pass through the [`router`], so that a change of the members needs no reload.
+    pub is_routed: bool,
 }
 
 impl Nginx<'_> {
@@ -81,7 +84,13 @@ impl Nginx<'_> {
     pub fn config_dir(&self) -> ConfigDir {
         let mut dir = ConfigDir::new(include_str!("control.sh"));
         let workers = self.workers.map_or("auto".to_owned(), |workers| workers.to_string());
-        dir.add_text("nginx.conf", format!("worker_processes {workers};\n{}\n{}}}\n", include_str!("common.conf"), self.sites()));
+        let (common, inline) = (include_str!("common.conf"), if self.any_name { "" } else { router::INLINE_ROUTES });
+        dir.add_text("nginx.conf", format!("worker_processes {workers};\n{common}\n{}{inline}}}\n", self.sites()));
+        if !self.any_name {
+            dir.add_text("router.conf", include_str!("router.conf"));
+            dir.add_text("pass.conf", include_str!("pass.conf"));
+            dir.add_text("routes.conf", router::routes(&self.hosts));
+        }
         for host in &self.hosts {
             host.https.tls.iter().for_each(|tls| dir.add_certificate(&host.file(), tls));
             host.site
@@ -98,8 +107,8 @@ impl Nginx<'_> {
     /// Generates the part of the `http` block that depends on the settings, as opposed to the fixed `common.conf`.
     pub fn sites(&self) -> String {
         let mut text = if self.log { location::ACCESS_LOG } else { "access_log off;\n" }.to_owned();
-        let mut members = self.hosts.iter().flat_map(Host::pools).flat_map(|(_, pool)| &pool.members);
-        if members.any(|member| member.counted_for.is_some()) {
+        let direct = self.hosts.iter().flat_map(Host::pools).filter(|(_, pool)| !pool.is_routed);
+        if direct.flat_map(|(_, pool)| &pool.members).any(|member| member.counted_for.is_some()) {
             text += upstream::COUNTER_FORMAT;
         }
         text += &match self.resolvers.iter().map(|resolver| format!("{resolver} ")).collect::<String>().as_str() {
@@ -160,8 +169,12 @@ impl Nginx<'_> {
     fn upstreams(&self) -> String {
         let mut blocks = BTreeSet::new();
         for host in &self.hosts {
-            for (path, pool) in host.pools().filter(|(_, pool)| !pool.members.is_empty()) {
-                blocks.extend(Upstream::new(pool, &host.options(path), host.name).blocks(self.mode));
+            for (path, pool) in host.pools() {
+                if pool.is_routed {
+                    blocks.insert(router::Entrance::new(host, path, pool).upstream());
+                } else if !pool.members.is_empty() {
+                    blocks.extend(Upstream::new(pool, &host.options(path), host.name).blocks(self.mode));
+                }
             }
         }
         blocks.iter().map(|block| format!("\n{block}")).collect()
@@ -251,10 +264,17 @@ impl Host<'_> {
     }
 }
 
+impl Pool {
+    /// Returns the Nginx module that handles the pool's protocol.
+    const fn module(&self) -> Module {
+        if self.scheme.is_grpc() { Module::Grpc } else { Module::Proxy }
+    }
+}
+
 impl Route {
     /// Creates the route that passes requests to `members`, the resolved addresses of `backend`.
-    pub fn from_backend(backend: &Backend, members: Vec<Member>) -> Self {
-        Self::Pool(Pool { members, scheme: backend.scheme, path: backend.path.clone() })
+    pub fn from_backend(backend: &Backend, members: Vec<Member>, is_routed: bool) -> Self {
+        Self::Pool(Pool { members, scheme: backend.scheme, path: backend.path.clone(), is_routed })
     }
 }
 

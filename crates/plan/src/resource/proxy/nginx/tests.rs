@@ -48,7 +48,7 @@ fn every_host_below_a_wildcard_with_a_certificate_has_its_own_https_server() {
 fn connections_are_shared_only_between_routes_that_verify_alike() {
     let member = Member::new("10.0.0.1:443".to_owned(), 1);
     let pass = |scheme, options: &HttpOptions| {
-        let pool = Pool { members: vec![member.clone()], scheme, path: None };
+        let pool = Pool { members: vec![member.clone()], scheme, path: None, is_routed: false };
         Upstream::new(&pool, options, "a.example").pass("").rsplit("://").next().map(str::to_owned)
     };
     let verified = HttpOptions { backend_ca: Some("one".into()), ..HttpOptions::default() };

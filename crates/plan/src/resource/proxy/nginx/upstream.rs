@@ -21,6 +21,9 @@ pub const COUNTER_FORMAT: &str = "log_format counter '';\n";
 /// The maximum number of intermediate certificates in a backend's chain. Nginx's default is one.
 const CHAIN_DEPTH_MAX: u8 = 10;
 
+/// A variable that is not empty if a request counts, and the `map` block that defines it unless it is one of Nginx's own.
+type Condition = (String, Option<String>);
+
 /// A pool of backends together with the HTTP options of one route.
 pub struct Upstream<'a> {
     pool: &'a Pool,
@@ -37,9 +40,8 @@ impl<'a> Upstream<'a> {
         Self { pool, options, host, relays_all }
     }
 
-    /// Returns the Nginx module that handles the pool's protocol.
-    pub const fn module(&self) -> Module {
-        if self.pool.scheme.is_grpc() { Module::Grpc } else { Module::Proxy }
+    const fn module(&self) -> Module {
+        self.pool.module()
     }
 
     /// Generates the directives that pass a request to the pool. A non-empty `uri` replaces the request's URI.
@@ -57,41 +59,53 @@ impl<'a> Upstream<'a> {
         // The method `ip_hash` allows no backup servers.
         let members = self.members(mode != Some("ip_hash"));
         let mode = mode.map(|mode| format!("{mode};\n")).unwrap_or_default();
-        // The keep-alive timeout is shorter than the 5 s of Apache and Node, so that no backend closes a connection while a
+        // The keep-alive timeout is shorter than the 2 s of Gunicorn and the 5 s of Node, so that no backend closes a connection while a
         // request is in flight.
-        let own = block(&format!("upstream {}", self.name()), &format!("{mode}{members}keepalive 128;\nkeepalive_timeout 4s;\n"));
+        let own = block(&format!("upstream {}", self.name()), &format!("{mode}{members}keepalive 128;\nkeepalive_timeout 1s;\n"));
         let relays = self.pool.members.iter().filter_map(|member| self.relay(member)).map(|body| {
             let http2 = if self.pool.scheme.is_grpc() { " http2" } else { "" };
             block("server", &format!("listen {}{http2};\n{body}", socket(&body)))
         });
-        relays.chain([own]).chain(self.counted_jobs().into_iter().filter_map(|job| self.counter_condition(job).1)).collect()
+        relays.chain([own]).chain(self.conditions().into_iter().filter_map(|(_, (_, map))| map)).collect()
     }
 
-    /// Generates the directives that count the requests which the pool passes to jobs with an autoscaling rule. A request that
-    /// Nginx answers itself is not counted.
+    /// Generates the directives that count the requests which the pool passes to jobs with an autoscaling rule or in a guard's
+    /// trial. A request that Nginx answers itself is not counted.
     pub fn counters(&self) -> String {
-        let line = |job: &Name| {
-            format!("access_log {} counter buffer=4k flush=50ms if={};\n", nginx_counter_file(job), self.counter_condition(job).0)
+        let line = |(counter, (variable, _))| {
+            format!("access_log {} counter buffer=4k flush=50ms if={variable};\n", nginx_counter_file(counter))
         };
-        self.counted_jobs().into_iter().map(line).collect()
+        self.conditions().into_iter().map(line).collect()
     }
 
-    fn counted_jobs(&self) -> BTreeSet<&'a Name> {
-        self.pool.members.iter().filter_map(|member| member.counted_for.as_ref()).collect()
-    }
-
-    /// Returns a variable that is not empty if a request went to this job. If the pool has other members too, the variable comes
-    /// with the `map` block that defines it from the last address that was tried.
-    fn counter_condition(&self, job: &Name) -> (String, Option<String>) {
-        let is_own = |member: &&Member| member.counted_for.as_ref() == Some(job);
-        if self.pool.members.iter().all(|member| is_own(&member)) {
-            return ("$upstream_addr".to_owned(), None);
+    /// Returns the name of each of the pool's counters, with the condition under which a request counts.
+    fn conditions(&self) -> Vec<(&'a Name, Condition)> {
+        let jobs: BTreeSet<&Name> = self.pool.members.iter().filter_map(|member| member.counted_for.as_ref()).collect();
+        let trials: BTreeSet<_> = self.pool.members.iter().filter_map(|member| member.trial.as_ref()).collect();
+        let of_job = |job: &'a Name| {
+            let is_own = |member: &Member| member.counted_for.as_ref() == Some(job);
+            match self.pool.members.iter().all(is_own) {
+                true => (job, ("$upstream_addr".to_owned(), None)),
+                false => (job, self.condition(&is_own, "$upstream_addr", "")),
+            }
+        };
+        let mut all: Vec<_> = jobs.into_iter().map(of_job).collect();
+        for trial in trials {
+            let is_own = |member: &Member| member.trial.as_ref() == Some(trial);
+            all.push((&trial.responses, self.condition(&is_own, "$upstream_addr", "")));
+            all.push((&trial.errors, self.condition(&is_own, "$upstream_addr=$status", "=5..")));
         }
-        let pattern = |member: &Member| format!("\"~(?:^| ){}$\" 1;\n", self.address(member).replace('.', "[.]"));
-        let patterns: BTreeSet<String> = self.pool.members.iter().filter(is_own).map(pattern).collect();
+        all
+    }
+
+    /// Returns the condition that `source` ends with the address of one of these members, followed by the pattern `suffix`. Of
+    /// several addresses that were tried, the last has answered.
+    fn condition(&self, is_own: &dyn Fn(&Member) -> bool, source: &str, suffix: &str) -> Condition {
+        let pattern = |member: &Member| format!("\"~(?:^| ){}{suffix}$\" 1;\n", self.address(member).replace('.', "[.]"));
+        let patterns: BTreeSet<String> = self.pool.members.iter().filter(|member| is_own(member)).map(pattern).collect();
         let body: String = patterns.into_iter().collect();
         let variable = format!("$counted_{:016x}", fingerprint(body.as_bytes()));
-        let map = block(&format!("map $upstream_addr {variable}"), &body);
+        let map = block(&format!("map {source} {variable}"), &body);
         (variable, Some(map))
     }
 

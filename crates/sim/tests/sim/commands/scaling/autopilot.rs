@@ -251,3 +251,64 @@ fn mistakes_are_refused_and_change_nothing() {
         assert_eq!(ok(lab, "stack export --all").stdout, before);
     });
 }
+
+#[test]
+fn a_setting_changes_without_the_source_and_old_instances_keep_the_old_secret() {
+    with_webserver(1, |lab| {
+        lab.ok(&[words(&format!("{SHOP} --backup-to none -e API_KEY=one")), vec!["--schedule", "mail=@daily send"]].concat());
+        let first = lab.job("shop").instances[0].id;
+        let change = lab.command(&words("autopilot -n shop -e API_KEY=two -y")).start();
+        eventually(TIMEOUT, "both versions run", || {
+            lab.job("shop").instances.iter().filter(|one| one.state == api::view::InstanceState::Running).count() == 2
+        });
+        assert!(lab.job("shop").instances.iter().any(|one| one.id == first && one.restarts == 0));
+        change.wait(TIMEOUT * 4).assert_code(0);
+        assert_eq!(variable(lab, "shop/1", "API_KEY").unwrap(), "two");
+        let secrets = |job: &str| lab.job(job).spec.template.containers[0].secret_env.clone();
+        assert_eq!((secrets("shop-mail"), ok(lab, "secret list -q").stdout.lines().count()), (secrets("shop"), 1));
+        ok(lab, "stack undo shop");
+        assert_eq!(variable(lab, "shop/1", "API_KEY").unwrap(), "one");
+        fails(lab, "autopilot -n blog -e A=1 -y", 3, "no application blog");
+    });
+}
+
+#[test]
+fn a_sleeping_application_starts_its_new_version_once() {
+    with_webserver(1, |lab| {
+        ok(lab, &format!("{SHOP} --backup-to none --zero-after 3s"));
+        let wait_until_asleep = || eventually(TIMEOUT * 2, "the job sleeps", || lab.job("shop").instances.is_empty());
+        wait_until_asleep();
+        lab.command(&words("autopilot -n shop -e BROKEN=1 -y")).start().wait(TIMEOUT * 30).assert_code(7);
+        assert!(lab.job("shop").spec.template.containers[0].env.keys().all(|name| name != "BROKEN"));
+        wait_until_asleep();
+        ok(lab, "job upgrade shop --env A=1");
+        assert_eq!(variable(lab, "shop/1", "A").unwrap(), "1");
+        wait_until_asleep();
+    });
+}
+
+#[test]
+fn git_settings_are_checked_and_kept() {
+    with_tiny(1, |lab| {
+        for (flags, code, message) in [
+            ("--follow git@example.org:shop.git", 2, "must begin with https://"),
+            ("--follow https://me:hunter2@example.org/shop.git", 2, "must not contain a login"),
+            ("--follow https://example.org/shop.git --login missing", 3, "no secret missing"),
+            ("--follow https://example.org/shop.git --every 1s", 2, "at most every 5s"),
+            ("--webhook-secret hook", 2, "add --follow"),
+            ("--previews example.org/a", 2, "leave out ports and paths"),
+            ("--branch a:b", 2, "not the name of a branch"),
+        ] {
+            fails(lab, &format!("stack git shop {flags}"), code, message);
+        }
+        assert_eq!(ok(lab, "stack list -q").stdout, "");
+        ok(lab, "stack git shop --branch live --previews preview.test");
+        ok(lab, "autopilot tiny -n shop --backup-to none -y");
+        ok(lab, "stack git shop --preview-data backup");
+        let shown = ok(lab, "stack git shop").stdout;
+        assert!(
+            [":7443/git/shop.git", "live", "below preview.test, with the latest backup"].iter().all(|part| shown.contains(part)),
+            "{shown}"
+        );
+    });
+}

@@ -23,7 +23,7 @@ fn wait_until_asleep(lab: &Lab) {
 
 /// Returns the address of the holder that the web server's configuration names.
 fn holder(lab: &Lab) -> SocketAddr {
-    let configuration = lab.read("ws", "/etc/roost/nginx.conf").unwrap();
+    let configuration = lab.read("ws", "/etc/roost/routes.conf").unwrap();
     configuration.split_whitespace().find(|word| word.starts_with("127.") && word.ends_with(":8406")).unwrap().parse().unwrap()
 }
 
@@ -125,7 +125,7 @@ fn a_request_fails_at_the_deadline_if_no_instance_becomes_healthy() {
         create_site(lab);
         ok(lab, RULE);
         wait_until_asleep(lab);
-        ok(lab, &format!("job upgrade web -e {}=1", sim::cluster::BROKEN_VARIABLE));
+        ok(lab, &format!("job upgrade web --detach -e {}=1", sim::cluster::BROKEN_VARIABLE));
         let responses = send(lab, holder(lab), 2);
         advance(Duration::from_secs(58));
         assert!(responses.is_empty());

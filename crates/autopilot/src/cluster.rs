@@ -1,0 +1,92 @@
+//! What the cluster has already, including what earlier runs have left in the application's stack.
+
+use api::{
+    Error, Name, Result,
+    cluster::server::ServerSpec,
+    object::ObjectKind,
+    resource::Kind,
+    spec::JobDefinition,
+    stack::{StackBuild, StackObject, StackOrigin},
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The start of the annotations in which the main job remembers the flags.
+pub const PREFIX: &str = "autopilot/";
+/// The annotation that marks the main job, and says what it was made from.
+pub const SOURCE: &str = StackOrigin::ANNOTATION;
+/// The annotation that marks the config with the [`Commands`].
+pub const COMMANDS: &str = "autopilot/commands";
+
+/// The objects of the application's stack, as an export has them.
+#[derive(Clone, Default)]
+pub struct Deployed(pub Vec<StackObject>);
+
+/// The settings that may contain passwords. A config remembers them, because every role can read annotations.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Commands {
+    pub processes: crate::source::Processes,
+    /// The values of `--schedule`.
+    pub schedules: Vec<String>,
+    /// The values of `--build-arg`.
+    pub build_args: Vec<String>,
+}
+
+pub struct ClusterFacts {
+    pub own: Deployed,
+    /// Every database and volume that a stack could hold. These include the data that a deleted stack has left.
+    pub all: Vec<StackObject>,
+    /// The values of the stack's secrets in Base64, by name.
+    pub secrets: BTreeMap<String, String>,
+    /// The number that the stack's next revision will have.
+    pub next_revision: u32,
+    /// What the stack's current revision was built from.
+    pub build: Option<StackBuild>,
+    /// The server for new data.
+    pub data_server: Name,
+    /// Whether the caller may create backups.
+    pub may_back_up: bool,
+}
+
+/// Chooses the server for new data among the live ones. The oldest is the least likely to be removed again.
+pub fn data_server<'a>(live: impl Iterator<Item = &'a ServerSpec>) -> Result<Name> {
+    let oldest = live.filter(|server| server.is_schedulable()).min_by_key(|server| server.joined);
+    oldest.map(|server| server.name.clone()).ok_or_else(|| Error::not_placed("no server is available"))
+}
+
+impl Deployed {
+    /// Returns the main job of the previous run.
+    pub fn main_job(&self) -> Option<&StackObject> {
+        self.of_kind(ObjectKind::Job).find(|object| object.annotations.contains_key(SOURCE))
+    }
+
+    /// Returns the definition of the previous run's main job.
+    pub fn main_definition(&self) -> Option<JobDefinition> {
+        JobDefinition::deserialize(&self.main_job()?.spec).ok()
+    }
+
+    /// Returns what the application was made from, such as `image nginx`.
+    pub fn origin(&self) -> Option<&str> {
+        self.main_job()?.annotations.get(SOURCE).map(String::as_str)
+    }
+
+    /// Returns the stack's objects of one kind.
+    pub fn of_kind(&self, kind: impl Into<ObjectKind>) -> impl Iterator<Item = &StackObject> {
+        let kind = kind.into();
+        self.0.iter().filter(move |object| object.kind == kind)
+    }
+
+    pub(crate) fn commands(&self) -> Commands {
+        let config = self.of_kind(Kind::Config).find(|object| object.annotations.contains_key(COMMANDS));
+        config.and_then(|config| api::json::from_str(config.spec["text"].as_str()?).ok()).unwrap_or_default()
+    }
+}
+
+impl ClusterFacts {
+    /// Finds a database or a volume in the whole project.
+    pub fn find(&self, kind: impl Into<ObjectKind>, name: &str) -> Option<&StackObject> {
+        let kind = kind.into();
+        self.all.iter().find(|object| object.kind == kind && object.name == name)
+    }
+}

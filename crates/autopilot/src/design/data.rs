@@ -1,0 +1,218 @@
+//! The application's database and volumes.
+
+use super::{
+    draft::{Draft, Workload, label},
+    variables,
+};
+use crate::{
+    choices::NONE,
+    facts::Facts,
+    source::{Files, dependencies},
+};
+use api::{
+    Error, Name, Result,
+    backup::Location,
+    collections::Order as _,
+    object::ObjectKind,
+    resource::{Kind, db::Engine},
+    spec::Mount,
+    stack::{
+        StackObject,
+        generated::{Generator, PASSWORD_FROM},
+    },
+};
+use serde_json::json;
+
+/// The name of the application's database, and of its user.
+pub const ACCOUNT: &str = "app";
+/// The form of a database's password. It needs no escaping in a URL.
+pub const PASSWORD: Generator = Generator::Characters(24);
+/// The directories that images declare as volumes although their files need not last.
+const SCRATCH: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/var/run"];
+
+/// A managed database for one job.
+pub struct Database<'a> {
+    pub name: &'a Name,
+    pub engine: Engine,
+    pub client: &'a Name,
+    /// Whether connections may use TLS. The apps of the store do not expect it.
+    pub has_tls: bool,
+}
+
+/// Adds a database, and returns the marker of its password. One that exists keeps its servers, image and settings.
+pub fn add_database(draft: &mut Draft, facts: &Facts, wanted: &Database<'_>) -> Result<String> {
+    let Database { name, engine, client, has_tls } = *wanted;
+    let mut object = facts.cluster.find(Kind::Db, name.as_str()).cloned().unwrap_or_else(|| {
+        let spec = json!({
+            "engine": engine,
+            "server": facts.cluster.data_server,
+            "clients": [format!("job:{client}")],
+            "databases": [ACCOUNT],
+            "users": {ACCOUNT: {"databases": [ACCOUNT], "password": {}}},
+            "replication": {},
+            "tls": {"mode": if has_tls { "on" } else { "off" }},
+        });
+        StackObject::new(Kind::Db, name.as_str(), spec)
+    });
+    let secret = label(&format!("{name}-password"))?;
+    let source = format!("{ACCOUNT}:{secret}");
+    if facts.cluster.find(Kind::Db, name.as_str()).is_some() && object.annotations.get(PASSWORD_FROM) != Some(&source) {
+        return Err(Error::conflict(format!("there is a db {name} already, which Autopilot has not made"))
+            .hint("give the application another name with --name"));
+    }
+    if object.spec["engine"] != engine.as_str() {
+        let stored = object.spec["engine"].as_str().unwrap_or_default();
+        return Err(Error::conflict(format!(
+            "the data of {client} is in the {stored} database {name}, not in {}",
+            engine.as_str()
+        ))
+        .hint(format!("keep it with --database {stored}, or delete it first: roost db delete {name}")));
+    }
+    if let Some(image) = &facts.choices.database_image {
+        object.spec["image"] = json!({"name": image});
+    }
+    object.annotations.insert(PASSWORD_FROM.to_owned(), source);
+    draft.put(object);
+    Ok(variables::generated(draft, &secret, PASSWORD))
+}
+
+/// Returns the engine for an image or a folder, if it needs a database, and the reason.
+fn guess_engine(facts: &Facts, name: &Name, files: Option<&Files>) -> Result<(Option<Engine>, String)> {
+    let parse = |word: &str| [Engine::Postgresql, Engine::Mysql].into_iter().find(|engine| engine.as_str() == word);
+    let (choices, found) = (&facts.choices, files.map(dependencies::engines).unwrap_or_default());
+    let stored = facts.cluster.find(Kind::Db, name.as_str()).filter(|db| db.annotations.contains_key(PASSWORD_FROM));
+    let has_url = choices.variables.keys().chain(&choices.secret_variables).any(|name| name == "DATABASE_URL");
+    Ok(match (choices.database.as_deref(), stored, &found[..]) {
+        (Some(NONE), ..) => (None, "--database says so".to_owned()),
+        (Some(word), ..) => {
+            let unmanaged =
+                || Error::usage(format!("Roost manages no {word} databases: use postgresql or mysql, or a Compose file"));
+            (Some(parse(word).ok_or_else(unmanaged)?), "--database says so".to_owned())
+        }
+        _ if has_url => (None, "DATABASE_URL is given".to_owned()),
+        (None, Some(db), _) => (db.spec["engine"].as_str().and_then(parse), "an earlier run has created it".to_owned()),
+        (None, None, []) if files.is_some() => (None, "no dependency file names a driver; --database adds one".to_owned()),
+        (None, None, []) => (None, "an image does not tell whether it needs one; --database adds one".to_owned()),
+        (None, None, [(engine, evidence)]) => (Some(*engine), evidence.clone()),
+        (None, None, all) => {
+            let evidence: Vec<&str> = all.iter().map(|(_, evidence)| evidence.as_str()).collect();
+            return Err(Error::usage(format!("the application has drivers for two databases: {}", evidence.join(", and ")))
+                .hint("choose with --database postgresql, mysql or none"));
+        }
+    })
+}
+
+/// Adds the database of an image or a folder, if it needs one, and tells the main job how to reach it.
+pub fn add_guessed_database(draft: &mut Draft, facts: &Facts, files: Option<&Files>) -> Result<()> {
+    let name = label(&format!("{}-db", facts.name))?;
+    let (engine, reason) = guess_engine(facts, &name, files)?;
+    let Some(engine) = engine else {
+        draft.explain("database", format!("none, because {reason}"));
+        if let Some(evidence) = files.and_then(dependencies::sqlite).filter(|_| facts.choices.database.is_none()) {
+            draft.single_instance =
+                Some(format!("{evidence}, and instances cannot share an SQLite file (--database none overrides this)"));
+            draft.explain("volume", "an SQLite file outside a volume is lost at each upgrade; --volume keeps its directory");
+        }
+        return Ok(());
+    };
+    let password = add_database(draft, facts, &Database { name: &name, engine, client: &facts.name, has_tls: true })?;
+    let (scheme, port) = (if engine == Engine::Mysql { "mysql" } else { "postgresql" }, engine.port());
+    let settings = [
+        ("DATABASE_URL", format!("{scheme}://{ACCOUNT}:{password}@{name}:{port}/{ACCOUNT}")),
+        ("DB_HOST", name.to_string()),
+        ("DB_PORT", port.to_string()),
+        ("DB_NAME", ACCOUNT.to_owned()),
+        ("DB_USER", ACCOUNT.to_owned()),
+        ("DB_PASSWORD", password),
+    ];
+    draft.main.container().env.extend(settings.map(|(key, value)| (key.to_owned(), value)));
+    draft.main.start_after(&name, &facts.name);
+    draft
+        .explain("database", format!("{name} ({scheme}), because {reason}; only the application may connect, with DATABASE_URL"));
+    Ok(())
+}
+
+/// Lets every process connect to the application's database, in place of those of earlier runs. Other clients stay.
+pub fn admit_processes(draft: &mut Draft, facts: &Facts) {
+    let client = |job: &str| json!(format!("job:{job}"));
+    let earlier: Vec<_> = facts.cluster.own.of_kind(ObjectKind::Job).map(|job| client(&job.name)).collect();
+    let own: Vec<_> = draft.others.iter().chain([&draft.main]).map(|job| client(job.name.as_str())).collect();
+    let databases = draft.objects.iter_mut().filter(|object| object.kind == ObjectKind::Other(Kind::Db));
+    for clients in databases.filter_map(|db| db.spec.get_mut("clients")?.as_array_mut()) {
+        clients.retain(|one| own.contains(one) || !earlier.contains(one));
+        let missing: Vec<_> = own.iter().filter(|one| !clients.contains(one)).cloned().collect();
+        clients.extend(missing);
+    }
+}
+
+/// Mounts a named volume at each of a job's data directories that has no mount yet. Returns their names, paths and reasons.
+fn mount_volumes(job: &mut Workload, asked: &[String]) -> Result<Vec<(String, String, &'static str)>> {
+    let sources = [
+        (asked, "--volume says so"),
+        (&job.data[..], "the app keeps data there"),
+        (&job.config.volumes[..], "the image declares it"),
+    ];
+    let all =
+        sources.into_iter().flat_map(|(paths, why)| paths.iter().map(move |path| (path.trim_end_matches('/').to_owned(), why)));
+    let mut wanted: Vec<_> = all.collect();
+    wanted.order_by(|(first, _), (second, _)| first.cmp(second));
+    let (name, mut added) = (job.name.clone(), Vec::new());
+    for (path, why) in wanted {
+        let container = job.container();
+        let mut targets =
+            container.mounts.iter().map(|mount| &mount.target).chain(&container.volumes).chain(container.tuning.tmpfs.keys());
+        if targets.any(|target| target.trim_end_matches('/') == path) {
+            continue;
+        }
+        if SCRATCH.contains(&path.as_str()) && !asked.contains(&path) {
+            container.tuning.tmpfs.insert(path, "mode=1777,exec".to_owned());
+            continue;
+        }
+        // Paths such as /a/b and /a-b must not share a volume, so only plain ones are spelt out.
+        let is_plain = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/_-".contains(&byte));
+        let suffix = if is_plain { path.replace('/', ".") } else { format!(".{}", hex::encode(&path)) };
+        let volume = format!("{name}{suffix}");
+        api::spec::validate::is_volume_name(&volume)
+            .then_some(())
+            .ok_or_else(|| Error::usage(format!("the path {path} is too long for the name of a volume")))?;
+        container.mounts.push(Mount { source: volume.clone(), target: path.clone(), ..Mount::default() });
+        added.push((volume, path, why));
+    }
+    let is_root = matches!(job.config.user.split(':').next(), None | Some("" | "0" | "root"));
+    job.container().owns_volumes |= !is_root && !added.is_empty();
+    Ok(added)
+}
+
+/// Gives every data directory a named volume. One that exists keeps its settings.
+pub fn add_volumes(draft: &mut Draft, facts: &Facts) -> Result<()> {
+    let mut added = mount_volumes(&mut draft.main, &facts.choices.volumes)?;
+    for job in &mut draft.others {
+        added.extend(mount_volumes(job, &[])?);
+    }
+    for (volume, path, why) in added {
+        let stored = facts.cluster.find(ObjectKind::Volume, &volume).cloned();
+        draft.put(stored.unwrap_or_else(|| StackObject::new(ObjectKind::Volume, &volume, json!({}))));
+        draft.explain("volume", format!("{volume} at {path}, because {why}"));
+    }
+    if draft.all(ObjectKind::Volume).next().is_none() {
+        draft.explain("volume", "none, because the source declares none; --volume adds one");
+    }
+    Ok(())
+}
+
+/// Puts the new volumes on the data server if the backups go to a directory, which is created on the server that has the data.
+pub fn place_volumes(draft: &mut Draft, facts: &Facts, location: &Location) {
+    let jobs = || std::iter::once(&draft.main).chain(&draft.others);
+    let is_placed = jobs().any(|job| job.definition.placement != Default::default());
+    if is_placed || matches!(location, Location::Sftp { .. } | Location::S3) {
+        return;
+    }
+    let is_new =
+        |volume: &&mut StackObject| volume.kind == ObjectKind::Volume && facts.cluster.find(volume.kind, &volume.name).is_none();
+    let unplaced = |volume: &&mut StackObject| volume.spec["server"].is_null() && volume.spec["storage"]["source"].is_null();
+    for volume in draft.objects.iter_mut().filter(is_new).filter(unplaced) {
+        if let Some(spec) = volume.spec.as_object_mut() {
+            spec.insert("server".to_owned(), json!(facts.cluster.data_server));
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Works out the objects of an application's stack, and the reason for each, from facts alone.
+
+mod app;
+mod backup;
+mod data;
+mod draft;
+mod port;
+mod processes;
+mod project;
+mod rollout;
+mod scaling;
+mod site;
+#[cfg(test)]
+mod tests;
+mod variables;
+
+pub use app::{managed_engine, parts};
+pub use backup::repository;
+pub use project::main_service;
+pub(crate) use variables::stored_secret;
+
+use crate::{
+    Facts, Image, Input, Source,
+    source::{Files, Processes},
+};
+use api::{
+    Name, Result,
+    collections::Order as _,
+    error::printable,
+    object::ObjectKind,
+    reader::content,
+    spec::NetworkMode,
+    stack::{StackBuild, StackObject, StackOrigin},
+};
+use draft::Draft;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+/// The subjects of the reasons, in the order in which they are shown.
+const SUBJECTS: &str = "source job release worker schedule variables port health limits network database volume site certificate \
+    scaling upgrade backup";
+
+/// The stack that Autopilot has worked out for an application. Applying its objects with its origin deploys the application.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "AutopilotDesign")]
+pub struct Design {
+    /// The stack's objects.
+    pub objects: Vec<StackObject>,
+    /// What the objects were generated from.
+    pub origin: StackOrigin,
+    /// What was chosen and why, with one line for each choice.
+    #[serde(serialize_with = "content::user_text")]
+    pub explanation: String,
+    /// The URLs of the application's sites. The first is the main one.
+    pub urls: Vec<String>,
+    /// The application's port, if neither the user nor the source has named it beyond doubt.
+    pub guessed_port: Option<u16>,
+    /// The backups that have not run yet.
+    pub new_backups: Vec<Name>,
+}
+
+fn explain(mut reasons: Vec<(&'static str, String)>) -> String {
+    reasons.order_by_key(|(subject, _)| SUBJECTS.split(' ').position(|known| known == *subject).unwrap_or(usize::MAX));
+    reasons.iter().map(|(subject, text)| format!("{subject:12}{}\n", printable(text))).collect::<Vec<_>>().concat()
+}
+
+/// Works out an application's stack.
+pub fn design(facts: &Facts) -> Result<Design> {
+    let addresses = facts.choices.addresses()?;
+    let mut draft = match &facts.input {
+        Input::Image { image, files } => from_image(facts, image, files.as_ref())?,
+        Input::Deployed { image } => from_deployed(facts, image)?,
+        Input::App { parts, images } => app::draft(facts, parts, images)?,
+        Input::Compose { project, image } => project::draft(facts, project, image)?,
+    };
+    variables::add_given(&mut draft, facts)?;
+    processes::choose_main(&mut draft, facts)?;
+    let port = port::choose(&mut draft, facts, !addresses.is_empty())?;
+    port::add_health_check(&mut draft, facts, port.map(|port| port.number), addresses.first())?;
+    data::add_volumes(&mut draft, facts)?;
+    site::add(&mut draft, facts, &addresses, port.map(|port| port.number))?;
+    scaling::add(&mut draft, facts, !addresses.is_empty())?;
+    rollout::configure(&mut draft, facts, !addresses.is_empty())?;
+    processes::add_others(&mut draft, facts)?;
+    let new_backups = backup::add(&mut draft, facts)?;
+    variables::move_secrets(&mut draft, facts)?;
+    explain_network(&mut draft);
+    let Draft { main, others, mut objects, reasons, .. } = draft;
+    let annotations = facts.choices.annotations(&facts.origin);
+    objects.push(StackObject { annotations, ..StackObject::new(ObjectKind::Job, main.name.as_str(), json!(main.definition)) });
+    objects.extend(others.iter().map(|job| StackObject::new(ObjectKind::Job, job.name.as_str(), json!(job.definition))));
+    let guessed_port = port.filter(|port| port.is_guess).map(|port| port.number);
+    let urls = addresses.iter().map(crate::choices::Address::url).collect();
+    Ok(Design { objects, origin: origin(facts), explanation: explain(reasons), urls, guessed_port, new_backups })
+}
+
+fn origin(facts: &Facts) -> StackOrigin {
+    let build = match &facts.input {
+        Input::Image { image, files: Some(_) } => Some(StackBuild { image: image.name.clone(), commit: None }),
+        Input::Deployed { image } => facts.cluster.build.clone().filter(|build| build.image == image.name),
+        _ => None,
+    };
+    let take_over_label = (facts.origin == Source::COMPOSE).then(|| compose::translate::PROJECT_LABEL.to_owned());
+    StackOrigin { source: facts.origin.clone(), replace: false, take_over_label, build }
+}
+
+fn from_image(facts: &Facts, image: &Image, files: Option<&Files>) -> Result<Draft> {
+    let mut draft = Draft::new(draft::Workload::new(facts.name.clone(), image)?);
+    let source = match (files, &image.config) {
+        (Some(_), _) => format!("a Dockerfile, built as the image {}", image.name),
+        (None, Some(_)) => format!("the image {}", image.name),
+        (None, None) => format!("the image {}, which is not pulled yet, so its ports and volumes are unknown", image.name),
+    };
+    draft.explain("source", source);
+    draft.explain("job", format!("{}, whose instances restart when they exit", facts.name));
+    draft.processes = Some(files.map(Processes::read).transpose()?.unwrap_or_default());
+    data::add_guessed_database(&mut draft, facts, files)?;
+    Ok(draft)
+}
+
+fn from_deployed(facts: &Facts, image: &Image) -> Result<Draft> {
+    let mut draft = from_image(facts, image, None)?;
+    draft.processes = Some(facts.cluster.own.commands().processes);
+    if scaling::was_limited(facts) && facts.choices.database.is_none() {
+        draft.single_instance = Some("its last deployment allowed no more".to_owned());
+    }
+    Ok(draft)
+}
+
+fn explain_network(draft: &mut Draft) {
+    let template = &draft.main.definition.template;
+    let own: Vec<&str> = template.attachments.iter().map(|attachment| attachment.network.as_str()).collect();
+    let text = match (template.network, own.join(", ")) {
+        (NetworkMode::Cluster, own) if own.is_empty() => {
+            "default, where web servers and other containers reach the job".to_owned()
+        }
+        (NetworkMode::Cluster, own) => {
+            format!("default for web servers and other containers, and {own} for the application's parts")
+        }
+        _ => "as the Compose file says".to_owned(),
+    };
+    draft.explain("network", text);
+}

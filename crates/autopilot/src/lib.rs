@@ -1,0 +1,18 @@
+//! Autopilot's decisions: how an application is built, and which objects its stack has.
+//!
+//! *Invariant:* this crate does no I/O. The manager calls it with the facts about a source and the cluster, so the command line, a
+//! `git push` and a followed branch give the same stack.
+
+mod choices;
+mod cluster;
+mod design;
+mod facts;
+pub mod preview;
+mod request;
+pub mod source;
+
+pub use choices::Choices;
+pub use cluster::{ClusterFacts, Deployed, data_server};
+pub use design::{Design, design, main_service, managed_engine, parts, repository};
+pub use facts::{BackupKeys, Certificate, ComposeProject, Facts, Image, Input};
+pub use request::{DesignRequest, Source, check_name};

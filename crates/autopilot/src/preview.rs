@@ -1,0 +1,110 @@
+//! Derives the name and the settings of a branch's preview from those of its application.
+
+use crate::{
+    Certificate, Choices, ClusterFacts, DesignRequest,
+    choices::{Address, NONE},
+    design::stored_secret,
+};
+use api::{
+    Name, Result, Span,
+    object::ObjectKind,
+    resource::Kind,
+    stack::{StackObject, StackSite, git::PreviewSettings},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde::Deserialize as _;
+use sha2::{Digest as _, Sha256};
+
+/// How long a preview stays awake without requests.
+const IDLE_TIME: Span = Span::seconds(600);
+/// The endings of the names of variables that lead to another service, which a preview must not share with production by accident.
+const ADDRESS_ENDINGS: [&str; 8] = ["URL", "URI", "DSN", "HOST", "ADDR", "ADDRESS", "SERVER", "ENDPOINT"];
+
+/// Returns the name of a branch's stack. Its hash keeps it apart from other branches and from stacks that users have named.
+pub fn name(application: &str, branch: &str) -> Result<Name> {
+    let shorten = |text: &str, length: usize| {
+        let plain = text.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' });
+        plain.take(length).collect::<String>().split('-').filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-")
+    };
+    let hash = hex::encode(&Sha256::digest(format!("{application} {branch}"))[..3]);
+    let parts = [shorten(application, 16), shorten(branch, 16), hash];
+    Name::parse("preview", &parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-"))
+}
+
+/// Returns the URL of a preview. Fails if the domain is not valid.
+pub fn url(settings: &PreviewSettings, preview: &str) -> Result<String> {
+    let (scheme, domain) = settings.domain.split_once("://").unwrap_or(("https", &settings.domain));
+    Address::parse(&format!("{scheme}://{preview}.{}", domain.trim_start_matches("*."))).map(|address| address.url())
+}
+
+/// Returns the application's managed database.
+pub fn database(production: &ClusterFacts) -> Option<&StackObject> {
+    production.own.of_kind(Kind::Db).next()
+}
+
+fn is_address(name: &str, value: &str) -> bool {
+    value.contains("://") || ADDRESS_ENDINGS.iter().any(|ending| name.to_uppercase().ends_with(ending))
+}
+
+/// Returns the request for a preview without its source, and notes about the variables that it does not inherit.
+pub fn request(
+    application: &Name,
+    production: &ClusterFacts,
+    settings: &PreviewSettings,
+    preview: &Name,
+) -> Result<(DesignRequest, Vec<String>)> {
+    let mut own = DesignRequest::default().recall(&production.own)?;
+    let (mut withheld, is_shared) = (Vec::new(), |name: &String| settings.shared_variables.contains(name));
+    own.variables.retain(|name, value| {
+        let is_kept = is_shared(name) || !is_address(name, value);
+        withheld.extend((!is_kept).then(|| name.clone()));
+        is_kept
+    });
+    for name in std::mem::take(&mut own.secret_variables) {
+        let stored = stored_secret(production, application, &name).and_then(|value| STANDARD.decode(value).ok());
+        match stored.and_then(|value| String::from_utf8(value).ok()) {
+            Some(value) if is_shared(&name) => drop(own.variables.insert(name, value)),
+            Some(value) if !is_address(&name, &value) => drop(own.random_variables.insert(name)),
+            _ => withheld.push(name),
+        }
+    }
+    let random = Vec::from_iter(own.random_variables.iter().cloned());
+    let lists = [(withheld, "leaves out these addresses"), (random, "has random values in these secrets")];
+    let notes = lists
+        .iter()
+        .filter(|(names, _)| !names.is_empty())
+        .map(|(names, what)| format!("the preview {what}: {}", names.join(", ")));
+    let text = |path: &str| Some(database(production)?.spec.pointer(path)?.as_str()?.to_owned());
+    let choices = Choices {
+        url: vec![url(settings, preview.as_str())?],
+        min: Some(1),
+        max: Some(1),
+        zero_after: Some(IDLE_TIME),
+        guard: None,
+        scale: own.scale.iter().filter(|entry| entry.ends_with("=0")).cloned().collect(),
+        database: text("/engine").or(own.database.clone()),
+        database_image: text("/image/name"),
+        backup_to: Some(NONE.to_owned()),
+        is_preview: Some(true),
+        ..own
+    };
+    // A key of an external account is stored for one host name, so a preview cannot inherit it.
+    let acme = production.own.of_kind(ObjectKind::Site).find_map(|site| StackSite::deserialize(&site.spec).ok()?.acme);
+    let acme = acme.filter(|acme| acme.eab.is_none() && !settings.domain.starts_with("http://"));
+    let certificate = Certificate { acme, ..Certificate::default() };
+    Ok((DesignRequest { choices, reset: true, certificate, ..DesignRequest::default() }, notes.collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn branches_that_are_spelt_alike_get_different_short_names() {
+        let branches = ["fix/Cart", "fix-cart", "日本語", &"x".repeat(200), &"x".repeat(201)];
+        let names: std::collections::BTreeSet<_> =
+            branches.iter().map(|branch| name(&"shop".repeat(10), branch).unwrap()).collect();
+        assert!(names.len() == branches.len() && names.iter().all(|name| crate::check_name(name).is_ok()), "{names:?}");
+        assert!(name("shop", "fix/Cart").unwrap().as_str().starts_with("shop-fix-cart-"));
+    }
+}

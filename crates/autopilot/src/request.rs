@@ -1,0 +1,183 @@
+//! The request for an application's design, and its conversion to facts.
+
+use crate::{BackupKeys, Certificate, Choices, ClusterFacts, ComposeProject, Facts, Image, Input, source::Files};
+use api::{Error, Name, Result, image::ImageConfig};
+use catalogue::Catalogue;
+use clap::Parser;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The longest name of an application. The names of its parts are longer by a suffix.
+const NAME_MAX: usize = 40;
+
+/// A request to work out the stack of an application.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct DesignRequest {
+    /// What the application is made from. Default: the image that it runs.
+    pub source: Option<Source>,
+    /// The settings that differ from those of earlier runs, or from Autopilot's own choices.
+    pub choices: Choices,
+    /// The variables of earlier runs to remove.
+    pub removed_variables: Vec<String>,
+    /// Forgets the settings of earlier runs, except for the database and the repository of the backups.
+    pub reset: bool,
+    /// The certificate of the application's sites.
+    pub certificate: Certificate,
+    /// The keys of the backups. If this is absent, the existing backups stay and none is added.
+    pub keys: Option<BackupKeys>,
+    /// Leaves out the default images of managed services, as an export does.
+    pub omit_defaults: bool,
+}
+
+/// What an application is made from.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+#[schemars(rename = "AutopilotSource")]
+pub enum Source {
+    /// An image.
+    Image(Image),
+    /// An image that was built from a folder.
+    Folder {
+        /// The image.
+        image: Image,
+        /// The texts of the folder's Procfile and dependency files, by name.
+        files: Files,
+    },
+    /// An app of the store.
+    App {
+        /// The app's name in the store.
+        id: String,
+        /// Additional app definitions in the catalogue's format, by name.
+        files: BTreeMap<String, String>,
+        /// The jobs whose images are built from Debian's packages.
+        packaged: BTreeSet<Name>,
+    },
+    /// A Compose project.
+    Compose {
+        /// The project.
+        project: ComposeProject,
+        /// The image of the main service.
+        image: Image,
+    },
+}
+
+/// Refuses a name that leaves no room for the suffixes of an application's parts.
+pub fn check_name(name: &Name) -> Result<()> {
+    if name.local().len() > NAME_MAX {
+        return Err(Error::usage(format!("the name {name} has more than {NAME_MAX} characters")));
+    }
+    Ok(())
+}
+
+impl Source {
+    /// The origin of an application that is built from a folder or a commit.
+    pub const FOLDER: &str = "Dockerfile";
+    /// The origin of an application that is made from a Compose file.
+    pub const COMPOSE: &str = "Compose file";
+
+    /// Returns an image's name without its tag and digest.
+    pub fn repository(image: &str) -> &str {
+        let image = image.split('@').next().unwrap_or(image);
+        image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(name, _)| name)
+    }
+}
+
+/// The flags that the options of a `git push` stand for.
+#[derive(Parser)]
+#[command(no_binary_name = true, disable_help_flag = true)]
+struct PushOptions {
+    #[command(flatten)]
+    choices: Choices,
+    #[arg(long)]
+    env: Vec<String>,
+    #[arg(long)]
+    env_rm: Vec<String>,
+}
+
+impl DesignRequest {
+    /// Reads the options of a `git push`. Each is a flag of `roost autopilot` without its hyphens, as in `url=shop.example.org`.
+    pub fn from_push_options(options: &[String]) -> Result<Self> {
+        let parsed = PushOptions::try_parse_from(options.iter().map(|option| format!("--{option}"))).map_err(|error| {
+            let text = error.to_string();
+            let cause = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
+            Error::usage(format!("a push option is not valid: {cause}")).hint("write it as in: -o url=shop.example.org")
+        })?;
+        let PushOptions { mut choices, env, env_rm } = parsed;
+        if choices.backup_to.is_some() {
+            return Err(Error::usage("a push cannot set backup-to, because it has nowhere to save a passphrase"));
+        }
+        for entry in env {
+            let (name, value) = entry.split_once('=').ok_or_else(|| Error::usage("the push option env needs KEY=VALUE"))?;
+            choices.variables.insert(name.to_owned(), value.to_owned());
+        }
+        Ok(Self { choices, removed_variables: env_rm, ..Self::default() })
+    }
+
+    /// Returns the settings of this run: the request's, completed by those of earlier runs.
+    pub fn recall(&self, deployed: &crate::Deployed) -> Result<Choices> {
+        let mut choices = self.choices.clone();
+        choices.recall(deployed, self.reset, &self.removed_variables)?;
+        Ok(choices)
+    }
+
+    /// Combines the request with the facts about the cluster. `find` returns the configuration of one of the cluster's images.
+    pub fn into_facts(self, name: Name, cluster: ClusterFacts, find: &dyn Fn(&str) -> Option<ImageConfig>) -> Result<Facts> {
+        check_name(&name)?;
+        let choices = self.recall(&cluster.own)?;
+        let complete = |image: Image| Image { config: image.config.or_else(|| find(&image.name)), name: image.name };
+        let (origin, input) = match self.source {
+            Some(Source::Image(image)) => {
+                (format!("image {}", Source::repository(&image.name)), Input::Image { image: complete(image), files: None })
+            }
+            Some(Source::Folder { image, files }) => {
+                (Source::FOLDER.to_owned(), Input::Image { image: complete(image), files: Some(files) })
+            }
+            Some(Source::Compose { project, image }) => {
+                (Source::COMPOSE.to_owned(), Input::Compose { project, image: complete(image) })
+            }
+            Some(Source::App { id, files, packaged }) => {
+                let catalogue = Catalogue::builtin()?.extended(files.iter().map(|(id, text)| (id.as_str(), text.as_str())))?;
+                let mut parts = crate::parts(&catalogue, &id, &name, &choices)?;
+                parts.iter_mut().for_each(|part| part.packages = packaged.contains(&part.container));
+                let images =
+                    parts.iter().map(|part| (part.container.clone(), complete(Image { name: part.image(), config: None })));
+                (format!("app {}", catalogue.find(&id)?.id), Input::App { images: images.collect(), parts })
+            }
+            None => deployed(&name, &cluster, find)?,
+        };
+        Ok(Facts { name, origin, input, choices, certificate: self.certificate, keys: self.keys, cluster })
+    }
+}
+
+/// Returns the origin and the input of an application whose source is not given.
+fn deployed(name: &Name, cluster: &ClusterFacts, find: &dyn Fn(&str) -> Option<ImageConfig>) -> Result<(String, Input)> {
+    let missing = || Error::not_found(format!("Autopilot has deployed no application {name}")).hint("name its source too");
+    let (origin, job) = cluster.own.origin().zip(cluster.own.main_definition()).ok_or_else(missing)?;
+    if origin != Source::FOLDER && !origin.starts_with("image ") {
+        return Err(Error::usage(format!("the settings of {name} come from its source ({origin}), so name that too")));
+    }
+    let image = job.template.containers.into_iter().next().ok_or_else(missing)?.image.name;
+    let gone =
+        || Error::not_found(format!("the image {image} of {name} is no longer in the cluster")).hint("name the source too");
+    let config = Some(find(&image).ok_or_else(gone)?);
+    Ok((origin.to_owned(), Input::Deployed { image: Image { name: image, config } }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn push_options_are_flags_without_hyphens() {
+        let parse =
+            |options: &[&str]| DesignRequest::from_push_options(&Vec::from_iter(options.iter().map(|one| (*one).to_owned())));
+        let request = parse(&["url=a.test", "url=b.test", "env=A=b=c", "schedule=mail=@daily send --all"]).ok().unwrap();
+        assert_eq!((request.choices.url.len(), request.choices.variables["A"].as_str()), (2, "b=c"));
+        for wrong in ["colour=hunter2", "min=0", "env=hunter2", "backup-to=/tmp", "help"] {
+            let error = parse(&[wrong]).err().unwrap();
+            assert!(error.kind == api::Kind::Usage && !error.message.contains("hunter2"), "{wrong}: {error}");
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! The routes that work out an application's stack, receive its pushes, and store its settings for git.
+
+use crate::http::{
+    Acting, ApiState, JsonResult,
+    openapi::operation::{Operation, get, post, put},
+    query::StrictDryRun,
+    scoped::Named,
+};
+use api::{Error, Name, stack::git::GitSettings, view::ChangeSummary};
+use autopilot::{Design, DesignRequest};
+use axum::{
+    Router,
+    body::Body as HttpBody,
+    extract::Query,
+    http::header::{CACHE_CONTROL, CONTENT_TYPE},
+    response::{IntoResponse as _, Response},
+    routing,
+};
+use futures_util::TryStreamExt as _;
+use service::applications::{ADVERTISEMENT_HEADER, Applications};
+use tokio_util::io::StreamReader;
+use wire::server::{ApiError, Body, Json, Opaque};
+
+const DESIGN: &str = "/v1/stacks/{name}/design";
+const GIT: &str = "/v1/stacks/{name}/git";
+const PUSH: &str = "/v1/stacks/{name}/push";
+
+/// The OpenAPI operations of these routes.
+pub const OPERATIONS: &[Operation] = &[
+    post(DESIGN, "design_application", "Work out the stack of an application, as Autopilot does")
+        .query::<StrictDryRun>()
+        .request_body::<DesignRequest>()
+        .json_response::<Design>(),
+    put(GIT, "set_git_settings", "Choose the branches and the repository from which an application is deployed")
+        .query::<StrictDryRun>()
+        .request_body::<GitSettings>()
+        .json_response::<ChangeSummary>(),
+    get(PUSH, "advertise_refs", "List an application's refs, in git's smart HTTP protocol")
+        .query::<ServiceQuery>()
+        .answers_bytes(),
+    post(PUSH, "receive_push", "Build and deploy a commit, in git's smart HTTP protocol").takes_bytes().answers_bytes(),
+];
+
+pub fn routes() -> Router<ApiState> {
+    Router::new()
+        .route(DESIGN, routing::post(design))
+        .route(GIT, routing::put(configure))
+        .route(PUSH, routing::get(advertise).post(receive))
+}
+
+/// The query parameters with which git asks for a list of refs.
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+struct ServiceQuery {
+    /// The service that git wants. It must be `git-receive-pack`.
+    service: String,
+}
+
+/// A design changes nothing, so its dry run is the same.
+async fn design(
+    Acting { subject, actor }: Acting<Applications>,
+    Named(name): Named<Name>,
+    Query(_): Query<StrictDryRun>,
+    Body(request): Body<DesignRequest>,
+) -> JsonResult<Design> {
+    Ok(Json(subject.design(&actor, &name, request).await?))
+}
+
+async fn configure(
+    Acting { subject, actor }: Acting<Applications>,
+    Named(name): Named<Name>,
+    Query(query): Query<StrictDryRun>,
+    Body(settings): Body<GitSettings>,
+) -> JsonResult<ChangeSummary> {
+    Ok(Json(subject.configure(&actor, &name, settings, query.dry_run).await?))
+}
+
+fn git_response(content_type: &'static str, body: HttpBody) -> Response {
+    Opaque(([(CONTENT_TYPE, content_type), (CACHE_CONTROL, "no-cache")], body)).into_response()
+}
+
+async fn advertise(
+    Acting { subject, actor }: Acting<Applications>,
+    Named(name): Named<Name>,
+    Query(query): Query<ServiceQuery>,
+) -> Result<Response, ApiError> {
+    if query.service != "git-receive-pack" {
+        return Err(ApiError(Error::usage("Roost only receives pushes, so nothing can be cloned or fetched from it")));
+    }
+    let refs = subject.advertise(&actor, &name).await?;
+    Ok(git_response("application/x-git-receive-pack-advertisement", [ADVERTISEMENT_HEADER, &refs].concat().into()))
+}
+
+async fn receive(
+    Acting { subject, actor }: Acting<Applications>,
+    Named(name): Named<Name>,
+    body: HttpBody,
+) -> Result<Response, ApiError> {
+    let request = StreamReader::new(body.into_data_stream().map_err(std::io::Error::other));
+    let mut parts = subject.receive(&actor, &name, request).await?;
+    let answer = futures_util::stream::poll_fn(move |context| parts.poll_recv(context).map(|part| part.map(Ok::<_, Error>)));
+    Ok(git_response("application/x-git-receive-pack-result", HttpBody::from_stream(answer)))
+}

@@ -1,0 +1,74 @@
+//! Tests applications that follow a repository. It is served by `git http-backend` on the manager's server.
+
+use super::{Source, TIMEOUT, cluster, history, page};
+use lab::{
+    Background, Lab, OUTSIDE,
+    command_line::{ok, words},
+    eventually,
+};
+use std::{fs, os::unix::fs::PermissionsExt as _};
+
+const URL: &str = "http://127.0.0.1:8099/cgi-bin/git/shop/.git";
+
+/// Serves the repositories in the lab's directory to the user `ci` with the password `open`.
+fn serve(lab: &Lab) -> Background {
+    let (root, files) = (lab.files().join("www"), lab.files().display());
+    fs::create_dir_all(root.join("cgi-bin")).unwrap();
+    let script = format!("#!/bin/sh\nGIT_PROJECT_ROOT={files} GIT_HTTP_EXPORT_ALL=1 exec /usr/bin/git http-backend\n");
+    fs::write(root.join("cgi-bin/git"), script).unwrap();
+    fs::set_permissions(root.join("cgi-bin/git"), fs::Permissions::from_mode(0o755)).unwrap();
+    fs::write(root.join("httpd.conf"), "/:ci:open\n").unwrap();
+    lab.exec_on("s1", &words(&format!("busybox httpd -f -p 127.0.0.1:8099 -h {0} -c {0}/httpd.conf", root.display()))).start()
+}
+
+/// Sends a webhook whose body is `{}`, and returns the status.
+fn webhook(lab: &Lab, header: &str) -> String {
+    let (ca, server) = (lab.files().join("ca.pem"), lab.address("s1"));
+    let line = format!("curl -s --noproxy * --cacert {} -o /dev/null -w %{{http_code}} -H {header} --json {{}}", ca.display());
+    lab.exec_on(OUTSIDE, &words(&format!("{line} https://{server}:7443/git/shop.git/webhook"))).run().stdout
+}
+
+#[test]
+#[ignore = "long: deploys five commits of a remote repository"]
+fn a_followed_branch_is_deployed_after_a_signed_webhook_or_a_poll() {
+    let lab = &cluster(1, &[]);
+    let (source, _server) = (Source::new(lab, "shop"), serve(lab));
+    source.commit("one");
+    source.push("shop", "main -o url=http://shop.test");
+    for (name, value) in [("login", "ci:open"), ("hook", "sesame")] {
+        lab.command(&["secret", "add", name]).stdin(value).run().assert_code(0);
+    }
+    let is_idle = || lab.json(&words("stack show shop"))["operation"].is_null();
+    let serves = |host: &str, text: &str| eventually(TIMEOUT, text, || page(lab, host) == text && is_idle());
+    ok(lab, &format!("stack git shop --follow {URL} --webhook-secret hook"));
+    eventually(TIMEOUT, "an event names the missing login", || ok(lab, "events").stdout.contains("cannot follow the repository"));
+    source.commit("two");
+    ok(lab, "stack git shop --login login");
+    serves("shop.test", "two");
+
+    let commit = source.commit("three");
+    let signature =
+        lab.exec_on(OUTSIDE, &words("openssl dgst -sha256 -r -hmac sesame")).stdin("{}").run().stdout[..64].to_owned();
+    for wrong in
+        [format!("X-Hub-Signature-256:sha256={}", "0".repeat(64)), "X-Gitlab-Token:open".to_owned(), "X-Other:1".to_owned()]
+    {
+        assert_eq!(webhook(lab, &wrong), "403", "{wrong}");
+    }
+    assert_eq!((page(lab, "shop.test").as_str(), history(lab, "shop").len()), ("two", 2));
+    assert_eq!(webhook(lab, &format!("X-Hub-Signature-256:sha256={signature}")), "202");
+    serves("shop.test", "three");
+    assert_eq!(history(lab, "shop")[2].build.as_ref().unwrap().commit, Some(commit));
+
+    ok(lab, "stack git shop --every 5s --previews http://preview.test");
+    eventually(TIMEOUT, "the branches are listed", || lab.json(&words("stack show shop"))["git"]["has_listed_branches"] == true);
+    source.git("switch --quiet --create topic").run().assert_code(0);
+    source.commit("topic");
+    let preview =
+        lab::eventually_some(TIMEOUT, "a preview", || ok(lab, "stack list -q").stdout.lines().nth(1).map(str::to_owned));
+    serves(&format!("{preview}.preview.test"), "topic");
+    source.git("switch --quiet main").run().assert_code(0);
+    source.git("branch --quiet -D topic").run().assert_code(0);
+    source.commit("four");
+    serves("shop.test", "four");
+    assert_eq!(ok(lab, "stack list -q").stdout, "shop\n");
+}

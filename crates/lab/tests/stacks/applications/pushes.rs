@@ -1,0 +1,106 @@
+//! Tests what a push deploys, and what it refuses.
+
+use super::{Source, TIMEOUT, WEB, change, cluster, history, page};
+use api::cluster::managers::status::ClusterStatus;
+use lab::{
+    command_line::{ok, words},
+    eventually,
+};
+use nix::sys::signal::Signal;
+use std::time::Duration;
+
+/// A release command that counts its runs, on a volume that only its owner may write to.
+const RELEASE: &str = "release: echo $DYNO >> /uploads/releases\n";
+const FIRST: &str = "main -o url=http://shop.test -o volume=/uploads";
+
+#[test]
+fn a_push_deploys_its_commit_after_its_release_command() {
+    let lab = &cluster(1, &[]);
+    let mut source = Source::new(lab, "shop");
+    source.write("Procfile", format!("{WEB}{RELEASE}worker: echo $API_KEY > /uploads/worker; exec sleep 999\n"));
+    let commit = source.commit("$API_KEY $(cat /uploads/worker /uploads/releases)");
+    let pushed = source.push("shop", &format!("{FIRST} -o env=API_KEY=hunter2"));
+    assert!(pushed.stderr.contains("shop is at http://shop.test") && !pushed.stderr.contains("hunter2"), "{pushed}");
+    assert_eq!(page(lab, "shop.test"), "hunter2 hunter2\nrelease.1");
+    assert_eq!(history(lab, "shop")[0].build.as_ref().unwrap().commit, Some(commit));
+
+    source.write("Procfile", format!("{WEB}release: echo no such table; exit 3\n"));
+    source.commit("broken");
+    source.refused("shop", "main", "no such table");
+    source.token = ok(lab, "token create --stack shop").text().to_owned();
+    ok(lab, "image share tiny");
+    source.refused("shop", "main", "task shop-release failed");
+    assert_eq!(page(lab, "shop.test"), "hunter2 hunter2\nrelease.1");
+    source.refused("blog", "main", "may not");
+    source.refused("shop", "main -o url=http://bank.test", "may not add or remove site");
+    source.refused("shop", "main:topic", "has no previews");
+    source.git("tag --message first v1").run().assert_code(0);
+    source.refused("shop", "+v1:refs/heads/main", "only a commit can be pushed");
+    source.token = "wrong".to_owned();
+    source.refused("shop", "main", "Authentication failed");
+    assert_eq!(history(lab, "shop").len(), 3);
+}
+
+#[test]
+#[ignore = "long: sends 300 MB"]
+fn an_oversized_push_is_refused_with_its_cause() {
+    let lab = &cluster(1, &[]);
+    let source = Source::new(lab, "shop");
+    source.git("config core.compression 0").run().assert_code(0);
+    source.write("video", vec![0; 300 << 20]);
+    source.commit("large");
+    source.refused("shop", "main", "pack exceeds maximum allowed size");
+    let repositories = lab.server_dir("s1").join("var/lib/roost/git/shop");
+    eventually(TIMEOUT, "the repository is removed", || !repositories.exists());
+    assert_eq!(ok(lab, "stack list -q").stdout, "");
+}
+
+#[test]
+#[ignore = "long: deploys 14 times"]
+fn the_images_of_old_revisions_are_removed_and_an_undone_commit_can_be_pushed_again() {
+    let lab = &cluster(1, &[]);
+    let source = Source::new(lab, "shop");
+    for version in 1..=13 {
+        source.commit(&version.to_string());
+        source.push("shop", "main -o url=http://shop.test");
+    }
+    let images = ok(lab, "image list -q").stdout;
+    assert!(images.matches("autopilot/shop:").count() == 11 && images.contains("tiny"), "{images}");
+    change(lab, "stack undo shop");
+    assert_eq!(page(lab, "shop.test"), "12");
+    source.push("shop", "main");
+    assert_eq!(page(lab, "shop.test"), "13");
+}
+
+#[test]
+#[ignore = "long: kills the leader in six pushes"]
+fn a_push_whose_leader_is_killed_ends_in_one_version_and_releases_at_most_once() {
+    let lab = &cluster(3, &["--managers", "3"]);
+    let source = Source::new(lab, "shop");
+    let commit = |version: u64| {
+        source.write("Procfile", format!("{WEB}release: echo {version} >> /uploads/releases; sleep 2\n"));
+        source.commit(&format!("{version} $(cat /uploads/releases)"))
+    };
+    commit(0);
+    source.push("shop", FIRST);
+    let mut served = 0;
+    for (version, delay) in (1..).zip([200, 600, 1_200, 2_500, 4_500, 9_000]) {
+        let (id, leader) = (commit(version), lab.get::<ClusterStatus>(&words("cluster status")).leader.unwrap());
+        let push = source.push_to("s2", "shop", "main").start();
+        std::thread::sleep(Duration::from_millis(delay));
+        lab.roost_process(leader.as_str(), "manager").unwrap().signal(Signal::SIGKILL);
+        let pushed = push.wait(TIMEOUT);
+        eventually(TIMEOUT, "no operation is in progress", || {
+            let shown = lab.roost(&words("operation list -o json"));
+            let all: Vec<api::operation::OperationView> = serde_json::from_str(&shown.stdout).unwrap_or_default();
+            !all.is_empty() && all.iter().all(|one| one.state.is_finished())
+        });
+        let last = history(lab, "shop").into_iter().rfind(|one| one.state == api::stack::RevisionState::Applied).unwrap();
+        served = if last.build.unwrap().commit == Some(id) { version } else { served };
+        let text = page(lab, "shop.test");
+        let numbers: Vec<u64> = text.split_whitespace().map(|word| word.parse().unwrap()).collect();
+        assert!(numbers[0] == served && numbers[1..].is_sorted_by(|a, b| a < b), "{version}: {text}\n{pushed}");
+        assert!(pushed.code != 0 || served == version, "{pushed}");
+    }
+    assert!(served > 0, "no push was finished by a new leader");
+}

@@ -1,0 +1,118 @@
+//! Deploys one commit: builds its image, works out the stack, and applies it.
+
+use super::{Applications, Show, context, repository::Repository};
+use admit::Actor;
+use api::{
+    Error, Name, Result,
+    image::{ImageProgress, build::BuildRequest},
+    stack::{Action, StackBuild, StackOrigin, StackRequest},
+    view::BootstrapRequest,
+};
+use autopilot::{DesignRequest, Image, Source, source::BuildFile};
+use tokio::sync::mpsc;
+
+/// The number of a build's progress messages that may wait to be shown.
+const PROGRESS_QUEUE: usize = 64;
+
+/// A commit that is to be deployed.
+#[derive(Clone, Copy)]
+pub struct Commit<'a> {
+    pub repository: &'a Repository,
+    pub id: &'a str,
+    /// The caller with whose rights the image is built, and who reads the progress.
+    pub author: &'a Actor,
+    pub show: Show<'a>,
+    /// The server that has data for the application already, although no object says so yet.
+    pub data_server: Option<&'a Name>,
+}
+
+/// Returns the line that shows a build's progress, if the message needs one.
+fn describe(progress: ImageProgress) -> Option<String> {
+    match progress {
+        ImageProgress::Step { number, of, text, cached } => {
+            Some(format!("step {number}/{of}: {text}{}", if cached { " (cached)" } else { "" }))
+        }
+        ImageProgress::Output { line, .. } => Some(format!("    {line}")),
+        ImageProgress::Working { message } | ImageProgress::Waiting { message } => Some(message),
+        ImageProgress::Fetching { what, done, total } if done == total => Some(format!("fetched {what}")),
+        _ => None,
+    }
+}
+
+impl Applications {
+    /// Builds a commit's image, and returns the request with that image as its source.
+    pub(super) async fn build(&self, name: &Name, commit: Commit<'_>, request: DesignRequest) -> Result<DesignRequest> {
+        autopilot::check_name(name)?;
+        let Commit { repository, id, author, show, .. } = commit;
+        self.stacks.check_idle(name)?;
+        let deployed = self.cluster_facts(author, name, false).await?.own;
+        if let Some(other) = deployed.origin().filter(|origin| *origin != Source::FOLDER) {
+            return Err(Error::conflict(format!("the application {name} was made from another source: {other}")));
+        }
+        let (choices, files) = (request.recall(&deployed)?, repository.describe(id).await?);
+        let file = BuildFile::choose(&files)?;
+        file.notes()?.iter().for_each(|note| show(note));
+        let mut build = file.request(name, choices.build_arguments());
+        build.name = format!("{}:{}", build.name, StackBuild::abbreviate(id));
+        self.provide_base_systems(name, commit, &build).await?;
+        let (image, archive) =
+            (Image { name: build.name.clone(), config: None }, context::pack(repository, id, file.patterns()?).await?);
+        let (progress, mut messages) = mpsc::channel(PROGRESS_QUEUE);
+        let building = async move { self.images.build(author, build, archive, &progress).await };
+        let showing = async {
+            while let Some(message) = messages.recv().await {
+                describe(message).iter().for_each(|line| show(line));
+            }
+        };
+        // The details of a failed build are its last lines of output, which have been shown.
+        tokio::join!(building, showing).0.map_err(|error| Error { details: Vec::new(), ..error })?;
+        Ok(DesignRequest { source: Some(Source::Folder { image, files }), ..request })
+    }
+
+    /// Builds from packages each base system, such as `debian/bookworm`, that a build needs and the cluster lacks.
+    async fn provide_base_systems(&self, name: &Name, commit: Commit<'_>, build: &BuildRequest) -> Result<()> {
+        for image in BuildFile::base_images(build)? {
+            let is_missing =
+                || name.project().qualify(&image).is_ok_and(|own| admit::image::find(&self.cluster.state(), &own).is_err());
+            let Some(request) = BootstrapRequest::for_image(&image).filter(|_| is_missing()) else { continue };
+            (commit.show)(&format!("image {image} does not exist yet: building it from packages"));
+            let mut messages = self.images.stream_bootstrap(commit.author, request).await?;
+            while let Some(message) = messages.recv().await {
+                if let ImageProgress::Failed { error } = message {
+                    return Err(error);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies the stack of a commit that has been built, and waits until it serves. `actor` makes the change.
+    pub(super) async fn release(&self, actor: &Actor, name: &Name, commit: Commit<'_>, request: DesignRequest) -> Result<()> {
+        let (mut facts, show) = (self.cluster_facts(actor, name, false).await?, commit.show);
+        facts.data_server = commit.data_server.cloned().unwrap_or(facts.data_server);
+        let (revision, is_first) =
+            (self.cluster.cached().stacks.get(name).map_or(0, |stack| stack.revision), facts.own.origin().is_none());
+        let design = self.design_with(name, request, facts)?;
+        // Later deployments repeat only what may cost an outage or data.
+        let is_shown =
+            |line: &&str| is_first || line.starts_with("upgrade") || line.starts_with("backup") || line.starts_with("worker");
+        design.explanation.lines().filter(is_shown).for_each(show);
+        let build = design.origin.build.map(|build| StackBuild { commit: Some(commit.id.to_owned()), ..build });
+        let origin = Some(StackOrigin { build, ..design.origin });
+        let request = StackRequest { objects: design.objects, origin, if_revision: Some(revision), ..StackRequest::default() };
+        let plan = Box::pin(self.stacks.apply(actor, name, request, false)).await?;
+        for change in plan.changes.iter().filter(|change| change.action != Action::Keep) {
+            show(&format!("{} {}", serde_json::json!(change.action).as_str().unwrap_or_default(), change.object));
+        }
+        plan.warnings.iter().for_each(|warning| show(warning));
+        match plan.operation {
+            Some(id) => {
+                let result = self.follow_operation(commit.author, &id, show).await?;
+                result.warnings.iter().chain(&result.summary).for_each(|line| show(line));
+            }
+            None => show(&format!("stack {name} is unchanged at revision {revision}")),
+        }
+        design.urls.iter().for_each(|url| show(&format!("{name} is at {url}")));
+        Ok(())
+    }
+}

@@ -1,0 +1,45 @@
+//! Collects the facts about the cluster, from which Autopilot works out an application's stack.
+
+use super::Applications;
+use admit::{Actor, Verb};
+use api::{Name, Result, cluster::server::Liveness, stack::StackObject};
+use autopilot::{ClusterFacts, Deployed, Design, DesignRequest};
+
+impl Applications {
+    /// Works out an application's stack, and changes nothing.
+    pub async fn design(&self, actor: &Actor, name: &Name, request: DesignRequest) -> Result<Design> {
+        actor.may(Verb::Secrets)?;
+        let facts = self.cluster_facts(actor, name, request.omit_defaults).await?;
+        self.design_with(name, request, facts)
+    }
+
+    pub(super) fn design_with(&self, name: &Name, request: DesignRequest, facts: ClusterFacts) -> Result<Design> {
+        let state = self.cluster.state();
+        let find = |image: &str| Some(admit::image::find(&state, &name.project().qualify(image).ok()?).ok()?.config.clone());
+        autopilot::design(&request.into_facts(Name::parse("stack", name.local())?, facts, &find)?)
+    }
+
+    /// Returns the facts with the names that the project's users know. They include the values of the stack's secrets.
+    pub(super) async fn cluster_facts(&self, actor: &Actor, name: &Name, omit_defaults: bool) -> Result<ClusterFacts> {
+        let state = self.cluster.state_with_liveness().await;
+        let local = |objects: Vec<StackObject>| {
+            let mut all: Vec<_> = objects.iter().map(StackObject::with_local_names).collect();
+            if omit_defaults {
+                crate::images::defaults::omit(&mut all);
+            }
+            all
+        };
+        let stack = self.cluster.cached().stacks.get(name).cloned();
+        let own = if stack.is_some() { self.stacks.current_objects(name).await? } else { Vec::new() };
+        let live = state.servers.values().filter(|server| state.liveness(&server.name) == Liveness::Alive);
+        Ok(ClusterFacts {
+            own: Deployed(local(own)),
+            all: local(self.stacks.data_objects(name.project())?),
+            secrets: self.stacks.secret_values(name)?,
+            next_revision: stack.and_then(|stack| Some(stack.history.last()?.number)).unwrap_or(0).saturating_add(1),
+            build: self.current_build(name),
+            data_server: autopilot::data_server(live.map(AsRef::as_ref))?,
+            may_back_up: actor.is_admin(),
+        })
+    }
+}

@@ -1,0 +1,194 @@
+//! Deploys the new commits of followed repositories, and removes what deleted applications have left.
+
+use super::{
+    Applications, COMPONENT,
+    deployment::Commit,
+    previews::origin_of,
+    remote::Remote,
+    repository::Repository,
+    settings::is_branch,
+    work::{Claim, Poll},
+};
+use crate::images::egress;
+use admit::Actor;
+use api::{
+    Error, Kind, Name, Result,
+    cluster::event::EventReason,
+    object::{ObjectKind, ObjectRef},
+    stack::{
+        Stack, StackBuild,
+        git::{GitRemote, GitSettings, GitSource, PreviewOrigin},
+    },
+};
+use autopilot::DesignRequest;
+use base::supervise::Scope;
+use std::{collections::BTreeMap, time::Duration};
+
+/// The shortest time between two polls that webhooks cause.
+const WEBHOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after an attempt to delete a preview whose application has none any more.
+const DELETION_PAUSE: Duration = Duration::from_secs(10);
+/// The most branches of a repository that previews can follow. The commit of each is in the stack's record.
+const BRANCHES_MAX: usize = 1_000;
+
+impl Applications {
+    /// Starts the polls and removals that are due. Returns the time until the next poll, if any application follows a repository.
+    pub fn start_due(&self) -> Option<Duration> {
+        let (cached, mut waits) = (self.cluster.cached(), Vec::new());
+        self.work.polls().retain(|name, _| cached.stacks.contains_key(name));
+        for stack in cached.stacks.values() {
+            let Some(git) = &stack.git else { continue };
+            waits.extend(git.settings.remote.as_ref().and_then(|remote| self.start_poll(&stack.name, &git.settings, remote)));
+            let has_previews = |origin: &&PreviewOrigin| self.git_source(&origin.stack).settings.previews.is_some();
+            if let Some(origin) = origin_of(stack).filter(|origin| !has_previews(origin)).cloned()
+                && let Some(claim) = self.work.claim(&stack.name)
+            {
+                self.scope.job(self.clone().delete_orphan(claim, origin));
+            }
+        }
+        let directories = std::fs::read_dir(&self.work.root).into_iter().flatten().flatten();
+        let names = directories.filter_map(|entry| entry.file_name().to_str()?.parse::<Name>().ok());
+        for claim in names.filter(|name| !cached.stacks.contains_key(name)).filter_map(|name| self.work.claim(&name)) {
+            self.scope.job(remove_repositories(claim));
+        }
+        waits.into_iter().min()
+    }
+
+    /// Waits until a webhook has arrived, or a push or a poll has ended.
+    pub async fn woken(&self) {
+        self.work.wake.notified().await;
+    }
+
+    async fn delete_orphan(self, _claim: Claim, origin: PreviewOrigin) {
+        if let Err(error) = self.delete_preview(&origin, &|_| ()).await {
+            tracing::warn!(%error, stack = %origin.stack, "cannot delete a preview");
+            tokio::time::sleep(DELETION_PAUSE).await;
+        }
+    }
+
+    /// Starts an application's poll if it is due, or else returns the time until it is. A busy application wakes the loop later.
+    fn start_poll(&self, name: &Name, settings: &GitSettings, remote: &GitRemote) -> Option<Duration> {
+        let mut polls = self.work.polls();
+        let last = polls.get(name).filter(|last| last.settings == *settings);
+        let interval = |last: &Poll| if last.is_requested { WEBHOOK_INTERVAL } else { remote.interval().duration() };
+        if let Some(wait) = last.map(|last| interval(last).saturating_sub(last.began.elapsed())).filter(|wait| !wait.is_zero()) {
+            return Some(wait);
+        }
+        let (claim, failure, own) = (self.work.claim(name)?, last.and_then(|last| last.failure.clone()), self.clone());
+        polls.insert(name.clone(), Poll { began: base::env::timer(), settings: settings.clone(), is_requested: false, failure });
+        self.scope.job(async move {
+            let _slot = own.work.poll_slots.acquire().await;
+            let failure = Box::pin(own.poll(&claim)).await.err().map(|error| format!("cannot follow the repository: {error}"));
+            let before =
+                own.work.polls().get_mut(&claim.name).and_then(|poll| std::mem::replace(&mut poll.failure, failure.clone()));
+            failure.into_iter().filter(|text| before.as_ref() != Some(text)).for_each(|text| own.report(&claim.name, text));
+        });
+        None
+    }
+
+    fn report(&self, name: &Name, failure: String) {
+        let stack = ObjectRef::new(ObjectKind::Stack, name);
+        self.cluster.record(&Actor::system(COMPONENT), stack, EventReason::RolloutFailed, failure);
+    }
+
+    /// Deploys each branch whose commit has not been tried yet, and deletes the previews of the branches that are gone.
+    async fn poll(&self, claim: &Claim) -> Result<()> {
+        let (name, git) = (&claim.name, self.git_source(&claim.name));
+        let Some(address) = &git.settings.remote else { return Ok(()) };
+        let local = Repository::open(claim.directory().join("remote.git")).await?;
+        let login = address.login.as_ref().map(|secret| self.secret_text(name, secret)).transpose()?;
+        let remote = Remote::new(&local, &address.url, login, &egress::limits(&self.cluster.cached(), git.confined)).await?;
+        let mut branches = remote.branches().await?;
+        let main = branches.keys().find(|branch| git.settings.deploys(branch)).cloned();
+        let wanted = git.settings.branch.as_deref().unwrap_or("main or master");
+        let main = main.ok_or_else(|| Error::not_found(format!("it has no branch {wanted}")))?;
+        branches.retain(|branch, _| {
+            *branch == main || git.settings.previews.is_some() && is_branch(branch) && !git.settings.deploys(branch)
+        });
+        for branch in git.tried.keys().filter(|branch| !branches.contains_key(*branch)) {
+            self.delete_preview(&PreviewOrigin { stack: name.clone(), branch: branch.clone() }, &|_| ()).await?;
+            self.record(name, &|git| drop(git.tried.remove(branch))).await?;
+        }
+        let is_new = |branch: &String| git.tried.get(branch) != branches.get(branch);
+        if is_new(&main) {
+            self.deploy_branch(name, &remote, &main, &branches[&main]).await?;
+        }
+        if branches.len() > BRANCHES_MAX {
+            return Err(Error::usage(format!("it has more than {BRANCHES_MAX} branches, which is too many for previews")));
+        }
+        if git.settings.previews.is_some() != git.has_listed_branches {
+            return self.record_existing(name, &branches, git.settings.previews.is_some()).await;
+        }
+        for (branch, commit) in branches.iter().filter(|(branch, _)| **branch != main && is_new(branch)) {
+            self.deploy_branch(name, &remote, branch, commit).await?;
+        }
+        Ok(())
+    }
+
+    /// Deploys the newest commit of a branch. A commit that fails is reported and not tried again. An error means that the attempt
+    /// has not changed the stack, so the next poll repeats it.
+    async fn deploy_branch(&self, name: &Name, remote: &Remote<'_>, branch: &str, listed: &str) -> Result<()> {
+        let (settings, author) = (self.git_source(name).settings, Actor::for_project(COMPONENT, name.project()));
+        let origin = PreviewOrigin { stack: name.clone(), branch: branch.to_owned() };
+        let previews = settings.previews.as_ref().filter(|_| !settings.deploys(branch));
+        self.stacks.check_idle(&if previews.is_some() { super::previews::name_of(&origin)? } else { name.clone() })?;
+        let fetched = remote.fetch(branch).await;
+        let id = fetched.as_deref().unwrap_or(listed).to_owned();
+        let record = async || self.record(name, &|git| drop(git.tried.insert(branch.to_owned(), id.clone()))).await;
+        let commit = Commit { repository: remote.local, id: &id, author: &author, show: &|_| (), data_server: None };
+        let deployed = async {
+            fetched?;
+            if let Some(previews) = previews {
+                return self.deploy_preview(&origin, previews, commit).await;
+            }
+            let request = self.build(name, commit, DesignRequest::default()).await?;
+            // The commit is recorded first, so that no new leader runs its release command again.
+            record().await?;
+            self.release(&self.follower(name), name, commit, request).await
+        };
+        match Box::pin(deployed).await {
+            Err(error) if error.kind == Kind::Unreachable => return Err(error),
+            Err(error) => {
+                self.report(name, format!("commit {} of {branch} is not deployed: {error}", StackBuild::abbreviate(&id)))
+            }
+            Ok(()) => {}
+        }
+        record().await
+    }
+
+    /// Returns the actor that applies a followed branch. It has the rights of the stack's token, because that token can change the
+    /// remembered settings.
+    fn follower(&self, name: &Name) -> Actor {
+        Actor::for_stack(COMPONENT, &self.cluster.state(), name)
+    }
+
+    /// Records the branches that exist when previews are turned on. Many may be stale, so each gets a preview with its next commit.
+    async fn record_existing(&self, name: &Name, branches: &BTreeMap<String, String>, has_previews: bool) -> Result<()> {
+        let others =
+            |git: &GitSource| Vec::from_iter(branches.clone().into_iter().filter(|(branch, _)| !git.settings.deploys(branch)));
+        self.record(name, &|git| {
+            git.has_listed_branches = has_previews;
+            git.tried.extend(others(git));
+        })
+        .await
+    }
+
+    async fn record(&self, name: &Name, edit: &(dyn Fn(&mut GitSource) + Sync)) -> Result<()> {
+        let actor = Actor::system(COMPONENT);
+        let recorded = self.cluster.transact(&actor, false, |txn| {
+            let Some(before) = txn.cached().stacks.get(name).cloned() else { return Ok(()) };
+            let mut stack = Stack::clone(&before);
+            stack.git.iter_mut().for_each(edit);
+            if stack == *before { Ok(()) } else { txn.put(&stack) }
+        });
+        recorded.await.map(drop)
+    }
+}
+
+async fn remove_repositories(claim: Claim) {
+    let directory = claim.directory();
+    if let Ok(Err(error)) = Scope::blocking(move || std::fs::remove_dir_all(directory)).await {
+        tracing::warn!(%error, stack = %claim.name, "cannot remove the repositories of a deleted stack");
+        tokio::time::sleep(DELETION_PAUSE).await;
+    }
+}

@@ -1,0 +1,197 @@
+//! A bare repository on the manager's disk, used through the program `git`. Nothing is ever checked out, so no link or attribute
+//! in a commit can reach the server's files.
+
+use api::{Bytes, Error, Result, primitives::text, stack::StackBuild};
+use autopilot::source::{self, Files};
+use base::supervise::Scope;
+use std::{
+    fs, io,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+    process::Stdio,
+};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _},
+    process::Command,
+};
+
+/// The largest pack that a push or a fetch may bring.
+pub const PACK_MAX: Bytes = Bytes(256 << 20);
+/// The size beyond which a repository is started afresh.
+const REPOSITORY_MAX: u64 = 2 * PACK_MAX.0;
+/// The most that the files of a commit may have together.
+const TREE_MAX: Bytes = Bytes(1 << 30);
+/// The longest output of a command. It holds the names of about 200,000 files.
+const OUTPUT_MAX: u64 = 24 << 20;
+/// The variables of the manager that git gets.
+const PASSED_VARIABLES: [&str; 8] =
+    ["PATH", "SSL_CERT_FILE", "SSL_CERT_DIR", "GIT_SSL_CAINFO", "http_proxy", "https_proxy", "HTTPS_PROXY", "no_proxy"];
+/// The attributes that make an archive an exact copy of its commit, whatever the commit's own attributes say.
+const ATTRIBUTES: &str = "* -export-ignore -export-subst -filter -ident -working-tree-encoding\n";
+
+#[derive(Clone)]
+pub struct Repository {
+    pub path: PathBuf,
+    /// The directory with the objects of a push that has not been accepted yet.
+    pub incoming: Option<PathBuf>,
+}
+
+/// One file of a commit.
+struct Entry<'a> {
+    mode: &'a str,
+    object: &'a str,
+    size: u64,
+    path: &'a str,
+}
+
+pub fn disk_error(error: impl std::fmt::Display) -> Error {
+    Error::failed(format!("the manager cannot use its copy of the repository: {error}"))
+}
+
+/// Explains why git did not start.
+pub fn start_error(error: io::Error) -> Error {
+    match error.kind() {
+        io::ErrorKind::NotFound => Error::failed("git is not installed on the leading manager").hint("install the package git"),
+        _ => Error::failed(format!("cannot run git: {error}")),
+    }
+}
+
+/// Returns the size of the files below a directory.
+pub fn size_of(directory: &Path) -> u64 {
+    let size = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(found) if found.is_dir() => size_of(&entry.path()),
+        found => found.map_or(0, |found| found.len()),
+    };
+    fs::read_dir(directory).into_iter().flatten().flatten().map(size).sum()
+}
+
+async fn read_limited(stream: Option<impl AsyncRead + Unpin>) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if let Some(stream) = stream {
+        stream.take(OUTPUT_MAX + 1).read_to_end(&mut bytes).await.map_err(disk_error)?;
+    }
+    if bytes.len() as u64 > OUTPUT_MAX {
+        return Err(Error::usage(format!("the repository's list of files or branches is larger than {}", Bytes(OUTPUT_MAX))));
+    }
+    Ok(bytes)
+}
+
+/// Runs a command of git, and returns its output.
+pub async fn output(command: &mut Command) -> Result<Vec<u8>> {
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(start_error)?;
+    let (output, errors) = tokio::try_join!(read_limited(child.stdout.take()), read_limited(child.stderr.take()))?;
+    if child.wait().await.map_err(disk_error)?.success() {
+        return Ok(output);
+    }
+    let errors = String::from_utf8_lossy(&errors);
+    let cause =
+        errors.lines().rfind(|line| line.starts_with("fatal: ")).or(errors.lines().next_back()).unwrap_or("it gave no reason");
+    Err(Error::failed(format!("git failed: {}", cause.trim_start_matches("fatal: ").chars().take(300).collect::<String>())))
+}
+
+/// Parses lines with an object's id and a ref's name, and returns each branch with its commit.
+pub fn parse_branches(listing: &[u8]) -> Vec<(String, String)> {
+    let branch = |line: &[u8]| {
+        let (commit, name) = str::from_utf8(line).ok()?.split_once(['\t', ' ']).filter(|(id, _)| StackBuild::is_commit(id))?;
+        Some((name.strip_prefix("refs/heads/")?.to_owned(), commit.to_owned()))
+    };
+    listing.split(|byte| *byte == b'\n').filter_map(branch).collect()
+}
+
+impl<'a> Entry<'a> {
+    /// Parses a record of `git ls-tree --long`.
+    fn parse(record: &'a str) -> Option<Self> {
+        let (head, path) = record.split_once('\t')?;
+        let [mode, _, object, size] = head.split_whitespace().collect::<Vec<_>>()[..] else { return None };
+        Some(Self { mode, object, size: size.parse().unwrap_or(0), path })
+    }
+}
+
+impl Repository {
+    /// Opens a repository. One that is missing, incomplete or too large is created afresh.
+    pub async fn open(path: PathBuf) -> Result<Self> {
+        let (own, marker) = (Self { path: path.clone(), incoming: None }, path.join("info/attributes"));
+        let prepare = move || {
+            if path.join("info/attributes").exists() && size_of(&path) <= REPOSITORY_MAX {
+                return Ok(false);
+            }
+            fs::remove_dir_all(&path)
+                .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
+            let create = |name| fs::DirBuilder::new().recursive(true).mode(0o700).create(path.join(name));
+            create("info").and_then(|()| create("hooks")).map(|()| true)
+        };
+        if Scope::blocking(prepare).await.map_err(disk_error)?.map_err(disk_error)? {
+            own.run(&["init", "--bare", "--quiet", "--template="]).await?;
+            tokio::fs::write(marker, ATTRIBUTES).await.map_err(disk_error)?;
+        }
+        Ok(own)
+    }
+
+    /// Returns a command of git for this repository, with these settings. They are passed in variables, because they may be secret.
+    pub fn git(&self, settings: &[(&str, &str)]) -> Command {
+        let mut command = Command::new("git");
+        command.env_clear().envs(PASSED_VARIABLES.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+        command
+            .current_dir(&self.path)
+            .env("GIT_DIR", ".")
+            .env("GIT_TERMINAL_PROMPT", "0")
+            .env("GIT_ALLOW_PROTOCOL", "http:https");
+        command
+            .env("GIT_NO_REPLACE_OBJECTS", "1")
+            .envs(self.incoming.iter().map(|objects| ("GIT_ALTERNATE_OBJECT_DIRECTORIES", objects)));
+        let common = [("gc.auto", "0"), ("maintenance.auto", "false"), ("core.fsync", "objects"), ("tar.umask", "022")];
+        for (index, (key, value)) in common.iter().chain(settings).enumerate() {
+            command.env(format!("GIT_CONFIG_KEY_{index}"), key).env(format!("GIT_CONFIG_VALUE_{index}"), value);
+        }
+        command.env("GIT_CONFIG_COUNT", (common.len() + settings.len()).to_string()).stdin(Stdio::null()).kill_on_drop(true);
+        command
+    }
+
+    pub async fn run(&self, arguments: &[&str]) -> Result<Vec<u8>> {
+        output(self.git(&[]).args(arguments)).await
+    }
+
+    /// Returns the files of a commit that describe its source. Refuses a commit that is too large, or whose content is incomplete.
+    pub async fn describe(&self, commit: &str) -> Result<Files> {
+        let listing = self.run(&["ls-tree", "-r", "-z", "--long", &format!("{commit}^{{commit}}")]).await?;
+        let listing = String::from_utf8_lossy(&listing);
+        let entries: Vec<Entry<'_>> = listing.split('\0').filter_map(Entry::parse).collect();
+        if entries.iter().fold(0, |sum, entry| entry.size.saturating_add(sum)) > TREE_MAX.0 {
+            return Err(Error::usage(format!("the files of the commit have more than {TREE_MAX}")));
+        }
+        let by_folder = "deploy a checkout instead: roost autopilot .";
+        if let Some(module) = entries.iter().find(|entry| entry.mode == "160000") {
+            return Err(Error::usage(format!("the commit lacks the files of the submodule {}", module.path)).hint(by_folder));
+        }
+        let mut files = Files::new();
+        for entry in &entries {
+            if source::MARKER_FILES.contains(&entry.path) {
+                files.insert(entry.path.to_owned(), String::new());
+            } else if entry.path == ".gitattributes"
+                && self.read(commit, entry).await.is_ok_and(|text| text.contains("filter=lfs"))
+            {
+                return Err(Error::usage("the commit lacks the files that it keeps in Git LFS").hint(by_folder));
+            } else if source::text_files().any(|name| name == entry.path) {
+                let text = self.read(commit, entry).await;
+                let text = if source::is_essential(entry.path) { text? } else { text.unwrap_or_default() };
+                files.insert(entry.path.to_owned(), text);
+            }
+        }
+        Ok(files)
+    }
+
+    /// Returns the text of a file in the commit's top directory, or of the file that it links to.
+    async fn read(&self, commit: &str, entry: &Entry<'_>) -> Result<String> {
+        let mut object = entry.object.to_owned();
+        if entry.mode == "120000" {
+            let target = self.run(&["cat-file", "blob", &object]).await?;
+            object = format!("{commit}:{}", String::from_utf8_lossy(&target).trim_start_matches("./"));
+        }
+        let bytes = self.run(&["cat-file", "blob", &object]).await;
+        let bytes = bytes.map_err(|error| Error::usage(format!("cannot read {}: {error}", entry.path)))?;
+        if bytes.len() as u64 > source::FILE_BYTES_MAX {
+            return Err(Error::usage(format!("{} is larger than {}", entry.path, Bytes(source::FILE_BYTES_MAX))));
+        }
+        text::decode(&bytes, entry.path)
+    }
+}
