@@ -50,6 +50,9 @@ speed() {
     compare 'haproxy, beside by hand, requests/s' requests 8001 9001
     compare 'nginx, beside by hand, requests/s' requests 8002 9002
     compare 'web server, beside by hand, requests/s' requests 8003 9002
+    quietly addws s1 -n routed -p 8006:80 --no-log
+    quietly pubapp routed a.example backend:80
+    compare 'site of a container, beside by hand, req/s' requests 8006 9002
     compare 'l4, beside haproxy --tcp, requests/s' requests 8004 9004
     inside s1 nsenter "--net=/proc/$("$ROOST" inspect -f '{{.State.Pid}}' backend)/ns/net" iperf3 --server >/dev/null 2>&1 &
     quietly addlb l4 s1 --port 8005 -b $BACKEND:5201
@@ -79,6 +82,8 @@ sites_on() {
         [[ $(inside outside curl -s --cacert "$work/$number.crt" --connect-to "::$SERVER:" "https://s$number.example") != ok ]] || right=$((right + 1))
     done
     for number in $(seq "$ROUNDS"); do
+        # Without this file, the unchanged sites are loaded again too.
+        quietly exec many rm /dev/shm/front.checksum
         milliseconds exec many /etc/roost/control apply >>"$work/$1.reload"
         milliseconds exec many -- nginx -t -q -c /etc/roost/nginx.conf >>"$work/$1.read"
         milliseconds pubapp many "more$number.example" backend.app:80 >>"$work/$1.pubapp"

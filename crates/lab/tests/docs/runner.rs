@@ -62,7 +62,8 @@ fn run(lab: &Lab, step: &page::Step) {
 }
 
 fn shell(lab: &Lab, server: &str, script: &str) -> TestCommand {
-    let script = format!("export HOME=$0 PATH=/usr/local/bin:$PATH; unset XDG_CONFIG_HOME DOCKER_CONFIG; cd\n{script}");
+    let script =
+        format!("export HOME=$0 PATH=/usr/local/bin:$PATH; unset XDG_CONFIG_HOME DOCKER_CONFIG GIT_SSL_CAINFO; cd\n{script}");
     lab.exec_on(server, &["bash", "-eo", "pipefail", "-c", &script, lab.files().to_str().unwrap()])
 }
 

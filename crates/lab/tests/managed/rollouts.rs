@@ -1,6 +1,6 @@
 //! Tests that no request fails or stalls while jobs are upgraded, rolled back and scaled down under load.
 
-use crate::{TIMEOUT, cluster, ok, words};
+use crate::{TIMEOUT, cluster, ok};
 use lab::{Client, Lab, OUTSIDE, Requests, RootFs, eventually};
 use std::{net::SocketAddr, sync::mpsc, time::Duration};
 
@@ -149,9 +149,8 @@ fn a_slow_balancer_is_waited_for_and_one_that_hangs_blocks_no_rollout() {
     add_job(lab, "0.15", "--drain-timeout 1m");
     add_site(lab, "job:web:8000");
     assert_eq!(run_under_load(lab, &[80], &["server drain s2", "server undrain s2"]), ["1"]);
-    // While Nginx's master process is stopped, its workers keep using the old backends.
-    let master = lab.container("ws").pid.unwrap();
-    let signal = |name: &str| lab.exec_on("s1", &words(&format!("kill -{name} {master}"))).run().assert_code(0);
+    // While the router's master process is stopped, its workers keep using the old backends.
+    let signal = |name: &str| lab.ok(&["exec", "ws", "--", "sh", "-c", &format!("kill -{name} $(cat /dev/shm/router.pid)")]);
     signal("STOP");
     let begun = base::env::instant();
     ok(lab, "job scale web 2");

@@ -78,7 +78,7 @@ fn sites_are_added_and_removed_without_losing_requests() {
 }
 
 /// Checks that Nginx closes keep-alive connections only during a reload. The test simulates a reload by removing the marker
-/// directory `/dev/shm/steady`, and Nginx's file cache must not hide the removal.
+/// directory `/dev/shm/steady` and the front's checksum, and Nginx's file cache must not hide the removal.
 fn connections_close_only_during_a_reload(lab: &Lab) {
     let urls = format!("http://{}/?[1-200]", lab.address("s1"));
     let closed = || {
@@ -86,7 +86,7 @@ fn connections_close_only_during_a_reload(lab: &Lab) {
         answers.stdout.matches("Connection: close").count()
     };
     assert_eq!(closed(), 0);
-    lab.ok(&["exec", "nginx1", "--", "sh", "-c", "rm -r /dev/shm/steady; sleep 0.02"]);
+    lab.ok(&["exec", "nginx1", "--", "sh", "-c", "rm -r /dev/shm/steady /dev/shm/front.checksum; sleep 0.02"]);
     assert_eq!(closed(), 200);
     lab.ok(&["exec", "nginx1", "/etc/roost/control", "apply"]);
     assert_eq!(closed(), 0);
@@ -158,7 +158,9 @@ fn a_half_applied_change_can_be_reverted(lab: &Lab) {
     for agent_dies in [false, true] {
         lab.ok(&["exec", "nginx1", "mv", "/bin/grep", "/bin/away"]);
         lab.fails(&["pubapp", "nginx1", "half.example", "minio.app:8000"], 1);
-        lab.ok(&["exec", "nginx1", "sh", "-c", "kill -HUP 1"]);
+        // These are the steps of `control apply`, up to its wait for the old workers.
+        let load = "cd /dev/shm; cat /etc/roost/routes.conf > routes.conf; rm -f front.checksum; kill -HUP $(cat router.pid) 1";
+        lab.ok(&["exec", "nginx1", "sh", "-c", load]);
         eventually(TIMEOUT, "the site is served", || fetch_page(lab, "s1", "http://half.example").code == 0);
         if agent_dies {
             lab.roost_process("s1", "agent").unwrap().signal(Signal::SIGKILL);
