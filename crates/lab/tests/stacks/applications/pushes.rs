@@ -42,6 +42,23 @@ fn a_push_deploys_its_commit_after_its_release_command() {
 }
 
 #[test]
+fn a_push_stays_in_the_projects_of_its_token() {
+    let lab = &cluster(1, &[]);
+    let mut source = Source::new(lab, "shop");
+    for line in ["image share tiny", "project add team", "user add alice", "user grant alice deployer --project team"] {
+        ok(lab, line);
+    }
+    source.commit("one");
+    source.push("shop", "main");
+    let before = ok(lab, "stack export shop").stdout;
+    source.token = ok(lab, "token create --user alice").text().to_owned();
+    source.refused("default/shop", "main", "project");
+    // Git would send nothing if it saw the refs of the other project's application.
+    assert!(source.push("team/shop", "main").stderr.contains("stack shop is at revision 1"));
+    assert_eq!(ok(lab, "stack export shop").stdout, before);
+}
+
+#[test]
 #[ignore = "long: sends 300 MB"]
 fn an_oversized_push_is_refused_with_its_cause() {
     let lab = &cluster(1, &[]);

@@ -145,6 +145,7 @@ impl Request {
         let spec = SPECS.iter().find(|row| method == "put" && row.0 == parts[2]);
         let body = match (method, spec) {
             ("get" | "delete", _) => String::new(),
+            _ if pattern.ends_with("/git") => r#"{"branch": "live"}"#.to_owned(),
             // Projects share the addresses of the default network.
             (_, Some((_, spec))) => with_secrets(spec).replace("10.0.1.200", "10.0.1.201"),
             _ => by_end(BODIES).unwrap_or("{}").to_owned(),
@@ -179,7 +180,8 @@ fn requests(blog: &Client, prefix: &str) -> Vec<Vec<Request>> {
     let (document, mut routes) = (block_on(blog.get::<Value>("/v1/openapi.json")).unwrap(), Vec::new());
     for (pattern, methods) in document["paths"].as_object().unwrap() {
         let collection = pattern.split('/').nth(2).unwrap_or_default();
-        if pattern.contains('{') && !CLUSTER_WIDE.contains(&collection) {
+        // A push needs the real git, so the black-box tests of applications check it.
+        if pattern.contains('{') && !CLUSTER_WIDE.contains(&collection) && !pattern.ends_with("/stacks/{name}/push") {
             let names = names(blog, prefix, collection);
             for method in methods.as_object().unwrap().keys() {
                 routes.push(names.iter().map(|name| Request::new(method, pattern, name)).collect());
