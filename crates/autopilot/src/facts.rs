@@ -22,7 +22,7 @@ pub struct Facts {
     pub input: Input,
     pub choices: Choices,
     pub certificate: Certificate,
-    /// The keys of the backups. Without them, as in a push, nobody could keep a passphrase, and no backup is added.
+    /// The keys of the backups. A push has none and adds no backup, because git cannot save a passphrase for the user.
     pub keys: Option<BackupKeys>,
     pub cluster: ClusterFacts,
 }

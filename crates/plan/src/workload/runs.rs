@@ -16,7 +16,7 @@ const KEPT: usize = 10;
 /// The length of the longest suffix that [`name_of`] adds to a job's name.
 const SUFFIX_MAX: usize = 16;
 
-/// Returns the start of a job's name that the names of all its runs have too.
+/// Returns the prefix of the names of a job's runs: the job's name, shortened to leave room for a suffix.
 pub(crate) fn stem(job: &Name) -> &str {
     job.as_str().get(..JobSpec::NAME_MAX - SUFFIX_MAX).unwrap_or(job.as_str())
 }

@@ -19,7 +19,7 @@ const PROGRESS_QUEUE: usize = 64;
 pub struct Commit<'a> {
     pub repository: &'a Repository,
     pub id: &'a str,
-    /// The caller with whose rights the image is built, and who reads the progress.
+    /// The caller. Its rights apply to the build, and limit what the progress may show.
     pub author: &'a Actor,
     pub show: Show<'a>,
     /// The server that has data for the application already, although no object says so yet.
