@@ -3,9 +3,11 @@
 //!
 //! *Invariant:* nothing here reads a clock, opens a socket or holds a lock.
 
+pub mod alert;
 pub mod cluster;
 mod codecs;
 pub mod drill;
+pub mod history;
 pub mod object;
 pub mod operation;
 pub mod project;
