@@ -270,8 +270,8 @@ async fn a_cluster_of_every_format_opens_with_all_its_objects() {
         assert_eq!(all.iter().map(|metadata| metadata.uid).collect::<BTreeSet<_>>().len(), all.len());
         let absent: Vec<_> = ObjectKind::all().filter(|kind| all.iter().all(|metadata| metadata.kind != *kind)).collect();
         // These kinds are newer than the fixture.
-        let newer = [ObjectKind::Stack, ObjectKind::Project, ObjectKind::User, Kind::Autoscaler.into(), Kind::Fleet.into()];
-        let newer = newer.into_iter().chain([Kind::Manifest, Kind::Policy, Kind::Vservice].map(ObjectKind::from));
+        let newer = [ObjectKind::Stack, ObjectKind::Project, ObjectKind::User, Kind::Autoscaler.into(), Kind::Channel.into()];
+        let newer = newer.into_iter().chain([Kind::Fleet, Kind::Manifest, Kind::Policy, Kind::Vservice].map(ObjectKind::from));
         let newer = newer.filter(|kind| format < 4 || !matches!(kind, ObjectKind::Project | ObjectKind::User));
         assert_eq!(absent, newer.chain((format == 1).then_some(ObjectKind::Operation)).collect::<Vec<_>>());
         let owner = state.find_metadata(&ObjectRef::new(ObjectKind::Container, "notes")).unwrap().owner.unwrap();

@@ -7,6 +7,7 @@
 pub mod certificates;
 pub mod client;
 mod connection;
+pub mod delivery;
 pub mod digest;
 pub mod encryption;
 pub mod framing;

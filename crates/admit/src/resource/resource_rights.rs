@@ -41,6 +41,7 @@ pub fn check(state: &ClusterState, actor: &Actor, name: &Name, spec: &Spec) -> R
         (Spec::Endpoint(_), _) if name.project().is_default() => {
             require(actor, Verb::Root, "an endpoint mounts a socket of its server")
         }
+        (Spec::Channel(own), _) if own.logs => require(actor, Verb::Logs, "this channel gets the output of containers"),
         (Spec::Vservice(own), _) => {
             let known = if let Some(Spec::Vservice(before)) = before { before.endpoints.as_slice() } else { &[] };
             let mut new = own.endpoints.iter().filter(|one| !known.contains(one)).map(|one| one.address);
@@ -83,6 +84,8 @@ fn check_kind(actor: &Actor, name: &Name, spec: &Spec) -> Result<()> {
     let what = match spec {
         Spec::Backup(backup) if backup.subject == Subject::Cluster => "this backup".to_owned(),
         Spec::Backup(_) => return require(actor, Verb::Administer, "a server writes a backup to its disk or to another host"),
+        Spec::Channel(channel) if channel.all_projects => "a channel for all projects".to_owned(),
+        Spec::Channel(_) => return require(actor, Verb::Administer, "the manager calls the URL of a channel"),
         Spec::Webhook(_) => return require(actor, Verb::Administer, "the manager calls the URL of a webhook"),
         Spec::Network(own) if own.lan.is_some() || own.kind == NetworkType::Bgp => "a network on a LAN or with BGP".to_owned(),
         Spec::Network(_) if name.as_str() == network::DEFAULT => format!("network {name}"),

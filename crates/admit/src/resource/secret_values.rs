@@ -4,15 +4,20 @@ use crate::{access::Actor, https};
 use api::{
     Error, Result, Timestamp,
     collections::CollectMap as _,
-    resource::{Record, Secret, Spec},
+    resource::{Channel, ChannelType, Record, Secret, Spec},
     view::SummaryLine,
 };
 use base64::Engine as _;
 use std::collections::BTreeMap;
-use wire::encryption::Keys;
+use wire::{
+    delivery::{Destination, HttpTarget, Login, MailTarget},
+    encryption::Keys,
+};
 
 /// The maximum length of a database user's password, in bytes.
 const PASSWORD_MAX: usize = 256;
+/// The maximum length of a channel's token or password, in bytes.
+const CREDENTIAL_MAX: usize = 4_096;
 
 /// Rejects missing secrets, and new certificates and keys that are corrupt or do not match.
 pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys, now: Timestamp) -> Result<Record> {
@@ -23,6 +28,7 @@ pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys, now: T
     }
     match &record.spec {
         Spec::Webhook(webhook) => drop(wire::webhook::Receiver::open(&webhook.target, &webhook.secret, secrets)?),
+        Spec::Channel(channel) => drop(open_channel(channel, secrets)?),
         Spec::Db(db) => db.users.values().try_for_each(|account| check_password(&decrypt_secret(&account.password, secrets)?))?,
         _ => {}
     }
@@ -51,6 +57,31 @@ pub fn check_supplied(actor: &Actor, requested: &Spec, before: Option<&Record>) 
 /// Returns warnings about the certificates that a request changes.
 pub fn warnings(requested: &Spec, before: Option<&Record>, secrets: &Keys, now: Timestamp) -> Vec<SummaryLine> {
     https::warnings(requested, before.map(|before| &before.spec), &|key| decrypt_secret(key, secrets), now)
+}
+
+/// Decrypts and validates a channel's address and credentials.
+pub fn open_channel(channel: &Channel, secrets: &Keys) -> Result<Destination> {
+    let url = match &channel.target.sealed {
+        Some(sealed) => String::from_utf8_lossy(&secrets.open(sealed)?).into_owned(),
+        None => channel.url.clone(),
+    };
+    let open = |secret: &Option<Secret>| secret.as_ref().map(|secret| decrypt_secret(secret, secrets)).transpose();
+    let (token, password) = (open(&channel.token)?, open(&channel.password)?);
+    if token.iter().chain(&password).any(|text| text.is_empty() || text.len() > CREDENTIAL_MAX || text.contains(char::is_control))
+    {
+        return Err(Error::usage(format!("a token or password is one line of 1 to {CREDENTIAL_MAX} bytes")));
+    }
+    let login = channel.user.clone().zip(password).map(|(user, password)| Login { user, password });
+    if channel.kind == ChannelType::Email {
+        let target = MailTarget::new(&url, login, channel.from.as_deref().unwrap_or_default(), &channel.to)?;
+        return Ok(Destination::Mail(Box::new(target.trusting(channel.ca.as_deref())?)));
+    }
+    let target = HttpTarget::new(&url)?.trusting(channel.ca.as_deref())?;
+    Ok(Destination::Http(Box::new(match channel.kind {
+        ChannelType::Telegram => target.ending_with(&[&format!("bot{}", token.unwrap_or_default()), "sendMessage"]),
+        ChannelType::Alertmanager => target.ending_with(&["api", "v2", "alerts"]).authenticated(token, login),
+        _ => target.authenticated(token, login),
+    })))
 }
 
 fn check_password(text: &str) -> Result<()> {

@@ -6,6 +6,7 @@
 
 pub mod autoscaler;
 pub mod backup;
+pub mod channel;
 mod config;
 pub mod db;
 pub mod endpoint;
@@ -16,6 +17,7 @@ pub mod manifest;
 pub mod network;
 pub mod policy;
 pub mod rule;
+mod secret_url;
 mod vip;
 pub mod vservice;
 pub mod webhook;
@@ -23,6 +25,7 @@ pub mod webserver;
 
 pub use autoscaler::Autoscaler;
 pub use backup::Backup;
+pub use channel::{Channel, ChannelType};
 pub use config::Config;
 pub use db::Db;
 pub use db::client::DbClient;

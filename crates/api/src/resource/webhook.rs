@@ -1,7 +1,11 @@
 //! Webhooks: URLs that events are sent to, following the Standard Webhooks specification.
 
-use super::{Resource, Seal, Secret};
+use super::{
+    Resource, Seal, Secret,
+    secret_url::{self, HIDDEN, HTTP_SCHEMES, URL_MAX},
+};
 use crate::{
+    alert::Alert,
     cluster::event::{self, Event},
     primitives::{name::Name, quantity::Timestamp},
     project::local_name,
@@ -9,10 +13,8 @@ use crate::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The placeholder for the redacted part of a URL.
-const HIDDEN: &str = "/***";
-/// Longest URL, in bytes.
-const URL_MAX: usize = 2_048;
+/// The filter that selects alerts.
+const ALERT_FILTER: &str = "alert";
 
 /// A URL that the manager sends each event to, as a signed POST.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -27,7 +29,8 @@ pub struct Webhook {
     /// The signing key of 24 to 64 bytes. Its value is the Base64 text that follows `whsec_` in a Standard Webhooks secret.
     #[serde(default)]
     pub secret: Secret,
-    /// Event filters: a kind (`job`) or one object (`job=web`). If empty, all events are sent.
+    /// Event filters: a kind (`job`) or one object (`job=web`). The kind `alert` selects alerts. If empty, all events and alerts
+    /// are sent.
     #[serde(default)]
     pub events: Vec<String>,
 }
@@ -35,9 +38,18 @@ pub struct Webhook {
 impl Webhook {
     /// Whether the event passes the webhook's filters. A job's name also matches its instances.
     pub fn matches_event(&self, event: &Event) -> bool {
+        self.matches(event.noun.as_str(), &event.name)
+    }
+
+    /// Whether the alert passes the webhook's filters.
+    pub fn matches_alert(&self, alert: &Alert) -> bool {
+        self.matches(ALERT_FILTER, &alert.object.name)
+    }
+
+    fn matches(&self, noun: &str, object: &str) -> bool {
         let is_named =
-            |name: &str| local_name(&event.name).strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        self.events.is_empty() || self.filters().any(|(kind, name)| kind == event.noun.as_str() && name.is_none_or(is_named))
+            |name: &str| local_name(object).strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        self.events.is_empty() || self.filters().any(|(kind, name)| kind == noun && name.is_none_or(is_named))
     }
 
     fn filters(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
@@ -46,15 +58,13 @@ impl Webhook {
 
     /// Returns the URL without its user, password, path and query.
     fn redacted_url(&self) -> Option<String> {
-        let (scheme, rest) = self.url.split_once("://").filter(|(scheme, _)| matches!(*scheme, "http" | "https"))?;
-        let host = rest.split(['/', '\\', '?', '#']).next()?.rsplit('@').next()?;
-        (!host.is_empty() && self.url.len() <= URL_MAX).then(|| format!("{scheme}://{host}{HIDDEN}"))
+        secret_url::origin(&self.url, HTTP_SCHEMES).map(|origin| origin + HIDDEN)
     }
 }
 
 impl Resource for Webhook {
     fn validate(&self) -> Vec<String> {
-        let kinds: Vec<_> = event::ObjectKind::with_events().map(event::ObjectKind::as_str).collect();
+        let kinds: Vec<_> = event::ObjectKind::with_events().map(event::ObjectKind::as_str).chain([ALERT_FILTER]).collect();
         let unknown =
             self.events.iter().zip(self.filters()).filter(|(_, (kind, name))| !kinds.contains(kind) || *name == Some(""));
         let mut all: Vec<_> = unknown
@@ -83,34 +93,34 @@ impl Resource for Webhook {
     }
 }
 
-/// A webhook's delivery statistics since the manager started.
+/// The delivery statistics of a webhook or channel since the manager started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Deliveries {
-    /// The number of events that the receiver accepted.
+    /// The number of messages that the receiver accepted.
     pub delivered: u64,
     /// The number of failed attempts.
     pub failed: u64,
-    /// The number of events that were dropped without being delivered.
+    /// The number of messages that were dropped without being delivered.
     pub dropped: u64,
     /// The time of the last attempt.
     pub attempted: Option<Timestamp>,
     /// Why the last attempt failed.
     pub error: Option<String>,
-    /// Whether the receiver responded with 410 Gone. Nothing more is sent until the webhook is changed.
+    /// Whether the receiver responded with 410 Gone. Nothing more is sent until the webhook or channel is changed.
     pub disabled: bool,
 }
 
-/// A webhook and its deliveries.
+/// A webhook or channel, and its deliveries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WebhookStatus {
-    /// The webhook's name.
+    /// The name of the webhook or channel.
     pub name: Name,
     /// The delivery statistics.
     #[serde(flatten)]
     pub deliveries: Deliveries,
 }
 
-/// The result of sending a test message to a webhook.
+/// The result of sending a test message to a webhook or channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WebhookTest {
     /// The reason why the receiver did not accept the message, if it did not.

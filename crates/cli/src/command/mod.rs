@@ -7,6 +7,7 @@ pub mod autoscaler;
 pub mod backup;
 pub mod build;
 pub mod certificates;
+pub mod channel;
 pub mod cluster;
 pub mod cluster_conflicts;
 pub mod cluster_strays;

@@ -3,17 +3,16 @@
 use crate::{
     output::{self, Column, Format, ListArgs, column, message, or_dash},
     parser::flags::DryRunArgs,
-    resource::{self, DeleteArgs, ResourceRef, ShowArgs},
-};
-use api::{
-    Error, Name, Result, path,
     resource::{
-        Kind, RecordView, Secret, Spec, Webhook,
-        webhook::{WebhookStatus, WebhookTest},
+        self, DeleteArgs, ResourceRef, ShowArgs,
+        deliveries::{self, read_url},
     },
 };
+use api::{
+    Name, Result, path,
+    resource::{Kind, RecordView, Secret, Spec, Webhook},
+};
 use clap::{Args, Subcommand};
-use http::Method;
 use wire::client::Client;
 
 /// The prefix of every signing secret.
@@ -21,7 +20,7 @@ const SECRET_PREFIX: &str = "whsec_";
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Send future events to a URL
+    /// Send future events and alerts to a URL
     ///
     /// The signing secret is printed only once.
     ///
@@ -83,7 +82,7 @@ pub enum Command {
 /// The flags that `webhook add` and `webhook set` share.
 #[derive(Args)]
 pub struct Settings {
-    /// Send only events of one kind or object, such as server or job=web; all sends every event
+    /// Send only events of one kind or object, such as server, job=web or alert; all sends everything
     #[arg(long, value_name = "KIND[=NAME]")]
     pub event: Vec<String>,
     /// Sign with the secret in this file (whsec_ followed by Base64), or - for standard input
@@ -112,10 +111,6 @@ fn read_trimmed(file: &str) -> Result<String> {
     Ok(crate::input::text(file)?.trim().to_owned())
 }
 
-fn read_url(url: String) -> Result<String> {
-    if url == "-" { read_trimmed(&url) } else { Ok(url) }
-}
-
 fn spec(view: &RecordView) -> Option<&Webhook> {
     match &view.record.spec {
         Spec::Webhook(webhook) => Some(webhook),
@@ -131,23 +126,6 @@ const COLUMNS: &[Column<RecordView>] = &[
     }),
 ];
 
-const STATUS_COLUMNS: &[Column<WebhookStatus>] = &[
-    column("NAME", |row| row.name.to_string()),
-    column("STATE", |row| state(row).to_owned()),
-    column("DELIVERED", |row| row.deliveries.delivered.to_string()),
-    column("DROPPED", |row| row.deliveries.dropped.to_string()),
-    column("LAST-ATTEMPT", |row| or_dash(row.deliveries.attempted)),
-    column("ERROR", |row| or_dash(row.deliveries.error.as_ref())),
-];
-
-const fn state(row: &WebhookStatus) -> &'static str {
-    match (row.deliveries.disabled, &row.deliveries.error) {
-        (true, _) => "disabled",
-        (false, Some(_)) => "failing",
-        (false, None) => "ok",
-    }
-}
-
 /// Runs a `roost webhook` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
@@ -155,11 +133,8 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Set { name, url, settings } => set(client, &name, url.map(read_url).transpose()?, &settings).await,
         Command::List(args) => resource::print_list(client, &path::resources(Kind::Webhook), COLUMNS, &args).await.map(|()| 0),
         Command::Show(args) => resource::show(client, Kind::Webhook, &args).await,
-        Command::Status { output } => {
-            output::list(client.get(path::WEBHOOK_STATUS).await?, STATUS_COLUMNS, &ListArgs { output, ..ListArgs::default() })
-                .map(|()| 0)
-        }
-        Command::Test { name } => test(client, &name).await,
+        Command::Status { output } => deliveries::print_status(client, path::WEBHOOK_STATUS, output).await,
+        Command::Test { name } => deliveries::test(client, Kind::Webhook, &name).await,
         Command::Delete(args) => resource::delete(client, Kind::Webhook, &args).await,
     }
 }
@@ -192,14 +167,4 @@ async fn set(client: &Client, name: &Name, url: Option<String>, settings: &Setti
         Ok(())
     };
     resource::edit(client, ResourceRef { kind: Kind::Webhook, name }, edit, &settings.change).await
-}
-
-async fn test(client: &Client, name: &Name) -> Result<u8> {
-    let tried: WebhookTest =
-        client.send(Method::POST, &format!("{}/test", resource::resource_path(Kind::Webhook, name)), &()).await?;
-    if let Some(why) = tried.error {
-        return Err(Error::failed(format!("webhook {name} did not accept the test message: {why}")));
-    }
-    message::done(&format!("webhook {name} accepted the test message"));
-    Ok(0)
 }

@@ -21,7 +21,10 @@ pub const GROUPS: &[(&str, &[&str])] = &[
         &["publish", "unpublish", "port", "network", "rule", "policy", "ip", "service", "check", "endpoint"],
     ),
     ("Data and configuration", &["db", "volume", "share", "pool", "backup", "restore", "config", "secret"]),
-    ("Monitoring", &["ps", "inspect", "stats", "top", "ui", "events", "audit", "operation", "object", "metrics", "webhook"]),
+    (
+        "Monitoring",
+        &["ps", "inspect", "stats", "top", "ui", "events", "audit", "operation", "object", "metrics", "channel", "webhook"],
+    ),
     (
         "Servers and access",
         &[

@@ -2,6 +2,7 @@
 //! the same way.
 
 pub(crate) mod batch;
+pub mod deliveries;
 pub(crate) mod filter_names;
 pub mod put;
 pub(crate) mod shared_storage;
@@ -55,6 +56,7 @@ const fn summary(kind: Kind) -> &'static str {
     match kind {
         Kind::Autoscaler => "Set the number of a job's instances from its load",
         Kind::Backup => "Back up data on a schedule, test the backups, and restore from them",
+        Kind::Channel => "Send alerts by e-mail, to a chat or to a monitoring service",
         Kind::Config => "Store configuration files that containers mount",
         Kind::Db => "Run MariaDB and PostgreSQL, with users, replicas and backups",
         Kind::Endpoint => "Run discovery endpoints, which answer DNS and the Consul API",

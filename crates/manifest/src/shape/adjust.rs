@@ -61,7 +61,7 @@ pub fn field(owner: &str, field: Field) -> Option<Field> {
         | ("Acme", "attempt")
         | ("VservicePort", "published")
         | ("Site", "owner" | "project")
-        | ("Webhook", "target") => return None,
+        | ("Channel" | "Webhook", "target") => return None,
         ("ContainerTemplate", "volumes") => list_of(&forms::ANONYMOUS_VOLUME),
         ("Lb", "backends") => list_of(&forms::BACKEND),
         ("Db", "clients") => list_of(&forms::DB_CLIENT),
@@ -74,11 +74,13 @@ pub fn field(owner: &str, field: Field) -> Option<Field> {
         ("Probe" | "ContainerHook", "command") => field.shape.clone().or_short(&forms::SHELL_COMMAND),
         ("Account" | "FloatingIp", "password") | ("Db", "replication") | ("Backup", "passphrase") => secret(Encoding::Password),
         ("Webhook", "secret") => secret(Encoding::SigningKey),
-        ("Webhook", "url") => loadable(Encoding::Trimmed),
+        ("Channel", "token" | "password") => Shape::Optional(Box::new(secret(Encoding::Password))),
+        ("Channel" | "Webhook", "url") => loadable(Encoding::Trimmed),
         ("Tls", "certificate") => loadable(Encoding::Text),
-        ("Acme", "ca") | ("ConsulAccess", "authority") | ("ProxyOptions", "backend_ca") | ("Backup", "known_hosts") => {
-            Shape::Optional(Box::new(loadable(Encoding::Text)))
-        }
+        ("Acme" | "Channel", "ca")
+        | ("ConsulAccess", "authority")
+        | ("ProxyOptions", "backend_ca")
+        | ("Backup", "known_hosts") => Shape::Optional(Box::new(loadable(Encoding::Text))),
         _ => field.shape.clone(),
     };
     let about = match (owner, field.key.as_str()) {

@@ -56,6 +56,7 @@ pub fn sections() -> &'static [Section] {
             resource::<Endpoint>(Kind::Endpoint, generator),
             resource::<Backup>(Kind::Backup, generator),
             resource::<Webhook>(Kind::Webhook, generator),
+            resource::<api::resource::Channel>(Kind::Channel, generator),
             resource::<Autoscaler>(Kind::Autoscaler, generator),
             resource::<api::resource::Vservice>(Kind::Vservice, generator),
             resource::<api::resource::Policy>(Kind::Policy, generator),

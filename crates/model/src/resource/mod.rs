@@ -26,6 +26,7 @@ macro_rules! resources {
         $then! {
             autoscaler: Autoscaler, "autoscalers", "a rule that sets a job's number of instances from its load";
             backup: Backup, "backups", "data saved on a schedule, and proven by restoring it";
+            channel: Channel, "channels", "a mailbox, chat or monitoring service that alerts are sent to";
             config: Config, "configs", "a text that containers see as a file";
             db: Db, "dbs", "a MariaDB or PostgreSQL with its users and databases";
             endpoint: Endpoint, "endpoints", "service discovery through DNS and a Consul-compatible API";

@@ -62,6 +62,7 @@ fn expand_with_resolver(resolver: &Resolver<'_>, record: &Record) -> Expansion {
         | Spec::Network(_)
         | Spec::Rule(_)
         | Spec::Vservice(_)
+        | Spec::Channel(_)
         | Spec::Webhook(_) => Expansion::default(),
     }
 }

@@ -25,7 +25,7 @@ use api::{
     ClusterState, Error, Name, Result,
     cluster::server::Liveness,
     project::ProjectScope,
-    resource::{frontend::https::CertificateView, webhook::WebhookStatus},
+    resource::{Kind, frontend::https::CertificateView, webhook::WebhookStatus},
     view::ServerView,
 };
 use cluster::{Cluster, keyring, pacing};
@@ -85,7 +85,8 @@ impl Metrics {
         self.fleets.write_metrics(page, state);
         certificates::list(state).iter().for_each(|view| certificate(page, view));
         self.backups.views_in(scope).iter().for_each(|view| backups::metrics::write_metrics(page, view));
-        self.webhooks.status().iter().for_each(|status| webhook(page, status));
+        self.webhooks.status(Kind::Webhook, ProjectScope::All).iter().for_each(|status| webhook(page, status));
+        self.webhooks.status(Kind::Channel, ProjectScope::All).iter().for_each(|status| channel(page, status));
         all
     }
 
@@ -166,6 +167,13 @@ fn certificate(page: &mut Page, view: &CertificateView) {
             seconds(at),
         );
     }
+}
+
+fn channel(page: &mut Page, WebhookStatus { name, deliveries: seen }: &WebhookStatus) {
+    let (mut own, is_failing) = (page.with_labels(&[("name", name.as_str())]), seen.error.is_some() || seen.disabled);
+    own.gauge("roost_channel_failing", "1 when the last attempt failed, or it is disabled", is_failing);
+    own.counter("roost_channel_delivered_total", "Messages that the service accepted", seen.delivered as f64);
+    own.counter("roost_channel_dropped_total", "Messages that were given up", seen.dropped as f64);
 }
 
 fn webhook(page: &mut Page, WebhookStatus { name, deliveries: seen }: &WebhookStatus) {

@@ -68,7 +68,7 @@ impl Hooks {
             Kind::Backup => Self { check: |all, actor, one, staged| Box::pin(all.check_backup(actor, one, staged)), ..PLAIN },
             Kind::Config => Self { is_delivered: true, ..PLAIN },
             Kind::Db => Self { stage: Resources::stage_db, ..MANAGED },
-            Kind::Endpoint | Kind::Rule | Kind::Vservice | Kind::Webhook => PLAIN,
+            Kind::Channel | Kind::Endpoint | Kind::Rule | Kind::Vservice | Kind::Webhook => PLAIN,
             Kind::Fleet => Self {
                 check: |all, _, one, _| Box::pin(all.check_fleet(one)),
                 stage: Resources::stage_fleet,

@@ -181,7 +181,7 @@ fn show(kind: ObjectKind, path: &str, value: &Value) -> String {
 fn is_secret(kind: ObjectKind, path: &str, text: &str) -> bool {
     let last = path.rsplit('.').next().unwrap_or(path);
     matches!(kind, ObjectKind::Other(_) | ObjectKind::Site) && last == "value"
-        || kind == ObjectKind::Other(Kind::Webhook) && last == "url"
+        || matches!(kind, ObjectKind::Other(Kind::Channel | Kind::Webhook)) && last == "url"
         || path.split_once(".env.").is_some_and(|(_, variable)| is_sensitive_name(variable))
         || has_url_login(text)
 }

@@ -176,6 +176,7 @@ pub(super) fn resource(mut spec: Spec, detail: Detail<'_>) -> Spec {
     spec.secrets().into_iter().for_each(|(_, secret)| open(secret));
     match &mut spec {
         Spec::Secret(secret) => open(secret),
+        Spec::Channel(channel) => channel.url = channel.target.value.take().unwrap_or_else(|| channel.url.clone()),
         Spec::Webhook(webhook) => webhook.url = webhook.target.value.take().unwrap_or_else(|| webhook.url.clone()),
         _ => {}
     }

@@ -230,7 +230,7 @@ const fn rank(kind: ObjectKind) -> u8 {
         ObjectKind::Other(Kind::Db | Kind::Endpoint) => 2,
         ObjectKind::Other(Kind::Lb | Kind::Webserver | Kind::Vip) => 4,
         // A site sorts before the other kinds of its rank, so an autoscaler finds it.
-        ObjectKind::Site | ObjectKind::Other(Kind::Autoscaler | Kind::Backup | Kind::Webhook) => 5,
+        ObjectKind::Site | ObjectKind::Other(Kind::Autoscaler | Kind::Backup | Kind::Channel | Kind::Webhook) => 5,
         _ => 3,
     }
 }

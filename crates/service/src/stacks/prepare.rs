@@ -193,6 +193,7 @@ pub(super) const fn involves_servers(kind: ObjectKind) -> bool {
             | Kind::Secret
             | Kind::Network
             | Kind::Rule
+            | Kind::Channel
             | Kind::Webhook
             | Kind::Vservice
             | Kind::Policy

@@ -1,149 +1,148 @@
-//! Delivers events to webhooks, in order and at least once. Each webhook has its own worker, so a slow receiver does not delay
-//! the others.
-//!
-//! The queue is the event log itself, plus a cursor in the store. Failed deliveries create no events, because those would be sent
-//! and fail in turn.
+//! Delivers events to webhooks, and alerts to webhooks and channels. Each receiver has its own workers, so a slow one does not
+//! delay the others. Failed deliveries create no events or alerts, because those would be sent and fail in turn.
 
+mod alerts;
+mod events;
+mod heartbeat;
+mod receiver;
 mod retry;
-mod worker;
 
-pub use worker::Cursor;
+pub use events::Cursor;
 
 use crate::records;
 use admit::Actor;
 use api::{
-    ClusterState, Name, Timestamp,
-    cluster::event::{Event, EventReason},
-    object::{ObjectMeta, ObjectRef},
+    ClusterState, Name,
+    alert::Alert,
     project::ProjectScope,
     resource::{
-        Kind, Spec,
+        Kind, Record, Records,
         webhook::{Deliveries, WebhookStatus, WebhookTest},
     },
 };
 use base::{supervise::Scope, sync::IgnorePoison as _};
 use cluster::Cluster;
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use serde_json::{Value, json};
+use futures_util::{FutureExt as _, StreamExt as _, future::join, stream::FuturesUnordered};
+use receiver::{Receiver, Source};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, btree_map::Entry},
     sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
-use wire::webhook::{Failure, Receiver};
+use tokio::sync::watch;
+use wire::encryption::Keys;
 
-/// The handle on the cluster's webhooks. Cheap to clone.
+/// How often a manager without a store looks for reminders and resends that are due.
+const REPUBLISH_INTERVAL: Duration = Duration::from_secs(15);
+
+type Receivers = BTreeMap<(Kind, Name), Arc<Receiver>>;
+
+/// The handle on the cluster's webhooks and channels. Cheap to clone.
 #[derive(Clone)]
 pub struct Webhooks {
     cluster: Cluster,
-    /// The delivery statistics of each webhook since the manager started.
-    deliveries: Arc<Mutex<BTreeMap<Name, Deliveries>>>,
+    /// The receivers whose workers run.
+    receivers: Arc<Mutex<Receivers>>,
+    alerts: watch::Sender<Option<Arc<Vec<Alert>>>>,
+}
+
+fn receiver_records(records: &Records) -> impl Iterator<Item = &Arc<Record>> {
+    records.of_kind(Kind::Webhook).chain(records.of_kind(Kind::Channel))
 }
 
 impl Webhooks {
     pub fn new(cluster: &Cluster) -> Self {
-        Self { cluster: cluster.clone(), deliveries: Arc::default() }
+        Self { cluster: cluster.clone(), receivers: Arc::default(), alerts: watch::Sender::new(None) }
     }
 
-    fn deliveries(&self) -> MutexGuard<'_, BTreeMap<Name, Deliveries>> {
-        self.deliveries.lock().ignore_poison()
+    fn receivers(&self) -> MutexGuard<'_, Receivers> {
+        self.receivers.lock().ignore_poison()
     }
 
-    /// Returns the delivery status of every webhook.
-    pub fn status(&self) -> Vec<WebhookStatus> {
-        self.status_in(ProjectScope::All)
-    }
-
-    /// Like [`Self::status`], for the webhooks in a scope.
-    pub fn status_in(&self, scope: ProjectScope) -> Vec<WebhookStatus> {
-        let one = |name: &Name| WebhookStatus {
-            name: name.clone(),
-            deliveries: self.deliveries().get(name).cloned().unwrap_or_default(),
+    /// Returns the delivery status of the webhooks or the channels in a scope.
+    pub fn status(&self, kind: Kind, scope: ProjectScope) -> Vec<WebhookStatus> {
+        let one = |record: &Arc<Record>| {
+            let receiver = self.receivers().get(&(kind, record.name.clone())).cloned();
+            let deliveries = receiver.map(|own| Deliveries { disabled: own.is_disabled(record), ..own.statistics().clone() });
+            WebhookStatus { name: record.name.clone(), deliveries: deliveries.unwrap_or_default() }
         };
-        self.cluster.state().records.in_scope(Kind::Webhook, scope).map(|record| one(&record.name)).collect()
+        self.cluster.state().records.in_scope(kind, scope).map(one).collect()
     }
 
-    /// Starts the supervisor that runs one worker for each webhook.
+    /// Hands the workers the committed result of an evaluation: the alerts that fire and those that resolved recently, with
+    /// stored names. Call it after every evaluation, even if nothing changed, because it also drives reminders and heartbeats.
+    pub fn publish_alerts(&self, alerts: Vec<Alert>) {
+        self.alerts.send_replace(Some(Arc::new(alerts)));
+    }
+
+    /// Starts the supervisor that runs the workers of each webhook and channel.
     pub fn start(&self, scope: &Scope) {
         scope.component("webhooks", self.clone().supervise());
     }
 
     async fn supervise(self) -> Result<(), String> {
-        let (mut working, mut workers) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut workers = FuturesUnordered::new();
         loop {
             let records = self.cluster.state().records;
-            for record in records.of_kind(Kind::Webhook) {
-                if working.insert(record.name.clone()) {
-                    workers.push(worker::run(&self, record.name.clone(), record.created));
+            for record in receiver_records(&records) {
+                if let Entry::Vacant(entry) = self.receivers().entry((record.spec.kind(), record.name.clone())) {
+                    let receiver = entry.insert(Arc::new(Receiver::new(Source::Store(self.cluster.clone()), record)));
+                    workers.push(self.serve(Arc::clone(receiver)).boxed());
                 }
             }
             tokio::select! {
-                Some(ended) = workers.next() => { working.remove(&ended); }
+                Some(()) = workers.next() => {}
                 () = self.cluster.wait_for(|cached| (!cached.state.records.is_same(&records)).then_some(())) => {}
             }
         }
     }
 
-    /// Sends a test message to a webhook, without retries. The message is not added to the event log.
-    pub async fn send_test(&self, actor: &Actor, name: &Name) -> api::Result<WebhookTest> {
-        let (state, object) = (self.cluster.state(), ObjectRef::new(Kind::Webhook, name));
-        records::find(&state, Kind::Webhook, name)?;
-        let event = Event {
-            sequence: 0,
-            at: Timestamp(base::env::now_millis()),
-            noun: object.kind,
-            name: name.to_string(),
-            message: "test".to_owned(),
-            reason: EventReason::Test,
-            object: state.metadata_of(&object).as_ref().map(ObjectMeta::reference),
-            actor: Some(actor.to_string()),
+    /// Runs a receiver's workers until it is deleted.
+    async fn serve(&self, receiver: Arc<Receiver>) {
+        let kind = receiver.first.spec.kind();
+        let other = match kind {
+            Kind::Webhook => events::run(&self.cluster, &receiver).boxed(),
+            _ => heartbeat::run(&receiver, self.alerts.subscribe()).boxed(),
         };
-        Ok(WebhookTest { error: self.send(name, &event, "test").await.err().map(|failure| failure.reason) })
+        join(other, alerts::run(&receiver, self.alerts.subscribe())).await;
+        self.receivers().remove(&(kind, receiver.first.name.clone()));
     }
 
-    /// Makes one delivery attempt. The webhook's record is read each time, because a key rotation re-encrypts its secrets without
-    /// creating a new version.
-    async fn send(&self, name: &Name, event: &Event, verb: &str) -> Result<(), Failure> {
-        let ClusterState { records, cluster, .. } = self.cluster.state();
-        let Some(Spec::Webhook(webhook)) = records.get(Kind::Webhook, name).map(|record| &record.spec) else {
-            return Err("the webhook was deleted".to_owned().into());
+    /// Sends a test message to a webhook or channel, without retries.
+    pub async fn send_test(&self, actor: &Actor, kind: Kind, name: &Name) -> api::Result<WebhookTest> {
+        let (state, actor) = (self.cluster.state(), actor.to_string());
+        let record = records::find(&state, kind, name)?;
+        let attempt = match heartbeat::channel(&record) {
+            Some(channel) => heartbeat::call(channel, self.cluster.keys()).boxed(),
+            None if kind == Kind::Channel => alerts::send_test(&self.cluster, &record, &actor).boxed(),
+            None => events::send_test(&self.cluster, name, &actor).boxed(),
         };
-        let body = body(cluster.as_ref().map(|cluster| &cluster.name), event, verb);
-        let receiver = Receiver::open(&webhook.target, &webhook.secret, self.cluster.keys()).map_err(|error| error.message)?;
-        // The receiver knows objects by their names in the project.
-        let body = body.to_string().replace(&name.project().prefix(), "");
-        receiver.send(&format!("msg_{}_{}", event.at.0, event.sequence), body).await
+        Ok(WebhookTest { error: attempt.await.err().map(|failure| failure.reason) })
     }
 }
 
-/// Returns the message that a receiver gets for an event.
-fn body(cluster: Option<&Name>, event: &Event, verb: &str) -> Value {
-    let Event { sequence, at, noun, name, message, reason, object, actor } = event;
-    json!({
-        "type": format!("{}.{verb}", noun.as_str()),
-        "timestamp": at.to_string(),
-        "data": {
-            "cluster": cluster, "sequence": sequence, "noun": noun, "name": name, "message": message,
-            "reason": reason, "object": object, "actor": actor,
-        },
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use api::object::ObjectKind;
-
-    #[tokio::test]
-    async fn a_message_has_the_reason_object_and_actor_of_its_event() {
-        let cluster = cluster::sample::cluster().await;
-        let event = cluster.events().after(0).await.remove(0);
-        let uid = cluster.state().metadata_of(&ObjectRef::new(ObjectKind::Server, "s1")).unwrap().uid;
-        let body = body(Some(&"home".parse().unwrap()), &event, "changed");
-        assert_eq!(body["type"], "server.changed");
-        let expected = json!({
-            "cluster": "home", "sequence": 1, "noun": "server", "name": "s1", "message": "joined",
-            "reason": "joined", "object": {"kind": "server", "name": "s1", "uid": uid}, "actor": "root",
-        });
-        assert_eq!(body["data"], expected);
+/// Delivers one alert from a manager that cannot use the store, and keeps what each receiver was told in memory. Returns when the
+/// alert's resolution was delivered or given up, or when the alert's sender is dropped before it resolves.
+pub async fn send_without_store(state: &ClusterState, keys: &Keys, mut alert: watch::Receiver<Alert>) {
+    let (source, published) = (Source::Snapshot(Arc::new(state.clone()), keys.clone()), watch::Sender::new(None));
+    let mut workers = FuturesUnordered::new();
+    for record in receiver_records(&state.records) {
+        let (receiver, published) = (Receiver::new(source.clone(), record), published.subscribe());
+        workers.push(async move { alerts::run(&receiver, published).await }.boxed());
     }
+    loop {
+        let current = alert.borrow_and_update().clone();
+        let is_resolved = current.resolved.is_some();
+        published.send_replace(Some(Arc::new(vec![current])));
+        if is_resolved {
+            break;
+        }
+        tokio::select! {
+            changed = alert.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(REPUBLISH_INTERVAL) => {}
+            Some(()) = workers.next() => {}
+        }
+    }
+    drop(published);
+    while workers.next().await.is_some() {}
 }

@@ -218,7 +218,9 @@ impl ObjectNames for Spec {
             Self::Manifest(_) | Self::Policy(_) => Ok(()),
             Self::Webserver(webserver) => webserver.visit_names(action),
             // The filters of a webhook are compared with the local names of its project's events.
-            Self::Autoscaler(_) | Self::Config(_) | Self::Network(_) | Self::Secret(_) | Self::Webhook(_) => Ok(()),
+            Self::Autoscaler(_) | Self::Channel(_) | Self::Config(_) | Self::Network(_) | Self::Secret(_) | Self::Webhook(_) => {
+                Ok(())
+            }
             Self::Fleet(_) | Self::Pool(_) | Self::Share(_) | Self::Vip(_) => Ok(()),
         }
     }

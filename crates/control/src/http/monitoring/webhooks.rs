@@ -1,4 +1,4 @@
-//! The routes specific to webhooks: delivery status and test messages.
+//! The routes specific to webhooks and channels: delivery status and test messages.
 
 use crate::http::{
     Acting, ApiState, JsonResult,
@@ -6,10 +6,7 @@ use crate::http::{
 };
 use api::{
     Name, path,
-    resource::{
-        Kind,
-        webhook::{WebhookStatus, WebhookTest},
-    },
+    resource::{Kind, channel},
 };
 use axum::{
     Router,
@@ -20,15 +17,13 @@ use service::webhooks::Webhooks;
 use wire::server::Json;
 
 pub fn routes() -> Router<ApiState> {
-    Router::new()
-        .route(path::WEBHOOK_STATUS, get(status))
-        .route(&format!("{}/{{name}}/test", path::resources(Kind::Webhook)), post(test))
+    routes_of(Kind::Webhook, path::WEBHOOK_STATUS).merge(routes_of(Kind::Channel, channel::STATUS_PATH))
 }
 
-async fn status(State(webhooks): State<Webhooks>, InScope(scope): InScope) -> Json<Vec<WebhookStatus>> {
-    Json(webhooks.status_in(scope))
-}
-
-async fn test(Acting { subject: webhooks, actor }: Acting<Webhooks>, Named(name): Named<Name>) -> JsonResult<WebhookTest> {
-    Ok(Json(webhooks.send_test(&actor, &name).await?))
+fn routes_of(kind: Kind, status_path: &str) -> Router<ApiState> {
+    let status = move |State(all): State<Webhooks>, InScope(scope): InScope| async move { Json(all.status(kind, scope)) };
+    let test = move |Acting { subject, actor }: Acting<Webhooks>, Named(name): Named<Name>| async move {
+        JsonResult::Ok(Json(subject.send_test(&actor, kind, &name).await?))
+    };
+    Router::new().route(status_path, get(status)).route(&format!("{}/{{name}}/test", path::resources(kind)), post(test))
 }

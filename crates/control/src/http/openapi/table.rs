@@ -134,6 +134,9 @@ pub const OPERATIONS: &[Operation] = &[
         .json_response::<ChangeSummary>(),
     get("/v1/autoscalers:status", "autoscaler_status", "List the autoscaling rules with their load and decisions")
         .json_response::<Vec<api::resource::autoscaler::AutoscalerView>>(),
+    get("/v1/channels:status", "channel_status", "Show the delivery status of each channel")
+        .json_response::<Vec<WebhookStatus>>(),
+    post("/v1/channels/{name}/test", "test_channel", "Send a test message").json_response::<WebhookTest>(),
     get("/v1/webhooks:status", "webhook_status", "Show the delivery status of each webhook")
         .json_response::<Vec<WebhookStatus>>(),
     post("/v1/webhooks/{name}/test", "test_webhook", "Send a test message").json_response::<WebhookTest>(),

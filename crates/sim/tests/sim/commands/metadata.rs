@@ -46,6 +46,7 @@ fn resource_spec(lab: &Lab, kind: Kind) -> Value {
             json!({"max": 2, "cpu": 50})
         }
         Kind::Backup => json!({"subject": {"kind": "cluster"}, "to": "/backups", "passphrase": secret, "paused": true}),
+        Kind::Channel => json!({"type": "slack", "url": "http://127.0.0.1:9/in"}),
         Kind::Config => json!({"text": "text"}),
         Kind::Db => {
             let digest = lab.json(&["image", "show", "tiny"])["digest"].as_str().unwrap().to_owned();

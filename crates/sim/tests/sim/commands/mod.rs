@@ -35,4 +35,4 @@ mod start_order;
 mod swarm;
 mod tasks;
 mod volumes;
-mod webhooks;
+pub mod webhooks;

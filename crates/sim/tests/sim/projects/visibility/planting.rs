@@ -106,6 +106,7 @@ impl Planter<'_> {
         let spec = match kind {
             Kind::Autoscaler => return self.send("PUT", "/v1/autoscalers/@-job", &json!({"max": 2, "cpu": 50})),
             Kind::Manifest => return self.plant_manifests(),
+            Kind::Channel => return self.run("channel add @-channel slack http://127.0.0.1:9/%"),
             Kind::Webhook => return self.run("webhook add @-webhook http://192.0.2.1:9/% --event secret"),
             Kind::Backup => {
                 json!({"subject": {"kind": "volume", "name": "@-volume"}, "to": "/@", "passphrase": secret, "paused": true})
