@@ -157,3 +157,19 @@ pub enum EventReason {
     #[serde(other)]
     Unknown,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reference_lists_every_reason() {
+        let schema = schemars::schema_for!(EventReason);
+        let row = |one: &serde_json::Value| {
+            format!("| `{}` | {} |\n", one["const"].as_str().unwrap(), one["description"].as_str().unwrap().replace('\n', " "))
+        };
+        let rows: String = schema.as_value()["oneOf"].as_array().unwrap().iter().map(row).collect();
+        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/events.md")).unwrap();
+        assert!(page.ends_with(&format!("|---|---|\n{rows}")), "docs/reference/events.md must end with these rows:\n{rows}");
+    }
+}

@@ -1,7 +1,8 @@
-//! Tests of operational features: metrics, webhooks, journald logging, and the encryption key for secrets.
+//! Tests of operational features: metrics, webhooks, channels, journald logging, and the encryption key for secrets.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+mod channels;
 mod journal;
 mod prometheus;
 mod secrets;

@@ -11,7 +11,7 @@ fn read_repo_file(path: &str) -> String {
     fs::read_to_string(format!("{REPOSITORY}/{path}")).unwrap()
 }
 
-fn write_file(lab: &Lab, name: &str, text: &str) -> String {
+pub fn write_file(lab: &Lab, name: &str, text: &str) -> String {
     fs::write(lab.files().join(name), text).unwrap();
     lab.files().join(name).display().to_string()
 }
@@ -58,6 +58,7 @@ fn start_workloads(lab: &Lab) {
         format!("dd if=/dev/zero of=/dev/shm/x bs=1M count=20; ping -c 1 -s 1000 {}; while :; do :; done", lab.resolver("s2"));
     lab.ok(&[&words("run -d --name s2:busy --cpus 0.05 --memory 64M tiny /bin/sh -c")[..], &[&busy]].concat());
     ok(lab, "webhook add ops http://127.0.0.1:9/ --event image");
+    ok(lab, "channel add ops slack http://127.0.0.1:9/in");
     // Only this web server's certificate matters, so its image does not need Nginx.
     let (certificate, key) = wire::certificates::site::self_signed("a.example").unwrap();
     let site = json!({"backend": "job:web:80", "tls": {"certificate": certificate, "key": {"value": base64(&key)}}});

@@ -61,11 +61,11 @@ fn the_schema_accepts_valid_files_and_refuses_mistakes() {
 fn the_examples_are_valid() {
     let read = |path: &str| fs::read_to_string(source(path)).unwrap();
     let mut texts = vec![read("examples/shop/stack.yaml"), read("examples/shop/production/production.yaml")];
-    for page in ["docs/stacks.md", "docs/reference/stack-files.md"] {
+    for page in ["docs/channels.md", "docs/stacks.md", "docs/reference/stack-files.md"] {
         texts.extend(read(page).split("```yaml\n").skip(1).map(|block| block.split("```").next().unwrap().to_owned()));
     }
     let files = ["nginx.conf", "html/index.html", "scripts/migrate.sh", "scripts/report.sh", "cert.pem", "key.pem"];
-    let variables = ["SHOP_REPORT_TOKEN", "SHOP_DB_PASSWORD", "SHOP_BACKUP_PASSPHRASE", "HOOK_URL"];
+    let variables = ["SHOP_REPORT_TOKEN", "SHOP_DB_PASSWORD", "SHOP_BACKUP_PASSPHRASE", "HOOK_URL", "MAIL_PASSWORD"];
     let host = MemoryHost {
         files: files.map(|path| (path.to_owned(), b"text".to_vec())).into(),
         variables: variables.map(|name| (name.to_owned(), SECRET.to_owned())).into(),

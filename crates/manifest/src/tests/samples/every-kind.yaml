@@ -148,6 +148,13 @@ webhooks:
     events: [job=web]
     url: "https://hooks.example.org/***"
 
+channels:
+  phone:
+    remind: 12h
+    token: {}
+    type: ntfy
+    url: "https://ntfy.example.org/***"
+
 autoscalers:
   web:
     min: 2

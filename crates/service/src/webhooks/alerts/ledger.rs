@@ -125,7 +125,7 @@ impl Ledger {
     /// Returns what Alertmanager was told and must hear again. A silenced alert is included, or Alertmanager would resolve it.
     /// A resolved one is left out if its problem has returned, because both have the same labels.
     pub fn repeated<'a>(&self, record: &Record, alerts: &'a [Alert], now: Timestamp) -> Vec<Notice<'a>> {
-        let problem = |alert: &'a Alert| (alert.condition, alert.object.kind, &alert.object.name);
+        let problem = |alert: &'a Alert| (alert.condition, alert.project_id, alert.object.kind, &alert.object.name);
         let has_returned = |old| alerts.iter().any(|new| new.resolved.is_none() && problem(new) == problem(old));
         let notice = |alert: &'a Alert| match (self.told.get(&alert.id)?, alert.resolved) {
             (Told::Firing(_), None) => Some(Notice { phase: Phase::Firing, alert }),

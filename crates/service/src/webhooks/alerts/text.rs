@@ -5,8 +5,8 @@ use api::{Span, alert::Alert};
 
 /// The most alerts that a chat gets with their details at once. Of more alerts, it gets one line each.
 const DETAILED_MAX: usize = 5;
-/// The most consequences and lines of output in a message.
-const ITEMS_MAX: usize = 10;
+/// The most consequences, and the most lines of output, in a message.
+const ITEMS_MAX: usize = 25;
 /// The longest heading, consequence or line of output, in bytes.
 const LINE_MAX: usize = 250;
 /// The longest cause or command, in bytes. With both, the essential lines of an alert fit into the smallest message.
@@ -84,7 +84,11 @@ impl Layout {
         let next = self.line(&format!("Next: {}", alert.next_command), SENTENCE_MAX);
         // One line's worth is kept for the headings of the two lists.
         let mut room = self.size_max.saturating_sub(text.len() + next.len() + LINE_MAX);
+        // The last line of output often names the cause, so the consequences leave room for it.
+        let reserved = room.min(2 * LINE_MAX) * usize::from(!alert.last_lines.is_empty());
+        room -= reserved;
         let consequences = self.items(&mut alert.consequences.iter(), &mut room);
+        room += reserved;
         if !alert.consequences.is_empty() {
             let rest = alert.consequences.len() - consequences.len();
             text += &format!("Consequences:\n{}", consequences.concat());

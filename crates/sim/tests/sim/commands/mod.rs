@@ -2,6 +2,7 @@
 
 mod access;
 mod apps;
+mod channels;
 mod compose;
 mod compose_addresses;
 mod compose_commands;

@@ -298,6 +298,9 @@ backups:
   all: {subject: volume/data, to: /backups, paused: true}
 webhooks:
   ops: {url: 'http://127.0.0.1:9/***', events: [server=none]}
+channels:
+  chat: {type: slack, url: 'http://127.0.0.1:9/***', remind: 0}
+  mail: {type: email, url: 'smtp://127.0.0.1', from: Roost <a@a.example>, to: [b@a.example], logs: true}
 autoscalers:
   web: {min: 2, max: 4, cpu: 50%, down_after: 10m}
 vservices:
