@@ -45,6 +45,9 @@ pub trait Meter {
     /// Returns how many of the pod's processes were OOM-killed. This is polled constantly, so it must be cheap.
     fn oom_kills(&self, id: InstanceId) -> Result<u64>;
 
+    /// Returns the bytes that the pod has read from and written to block devices, or 0 if the kernel does not count them.
+    fn disk_io(&self, id: InstanceId) -> u64;
+
     /// Lists the container's processes, ordered by their ids. A container that is not running has none.
     fn processes(&self, id: InstanceId, container: &Name) -> Vec<ContainerProcess>;
 }

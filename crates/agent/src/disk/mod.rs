@@ -4,7 +4,7 @@
 mod accounting;
 mod reserve;
 mod retained_logs;
-mod usage;
+pub mod usage;
 
 use crate::{
     engine::{context::AgentContext, ledger::Failure, state::State},

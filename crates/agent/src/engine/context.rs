@@ -14,7 +14,7 @@ use crate::{
     images::{background_copies::ImageCopies, resumable::ResumableTasks},
     logs::{self, instance::InstanceLogs},
     pod::{Pod, steps::Step},
-    resource_usage::samples::Samples,
+    resource_usage::{history::History, samples::Samples},
 };
 use base::{
     supervise::{Scope, Signal, block_on},
@@ -128,6 +128,7 @@ pub struct AgentContext {
     /// The keys for decrypting secrets.
     pub secrets: Keys,
     pub identity_sockets: IdentitySockets,
+    pub history: History,
     samples: Mutex<Samples>,
     state: Mutex<State>,
 }
@@ -139,6 +140,7 @@ impl AgentContext {
         let usable = runtimes.filter(|(info, _)| info.unavailable.is_none());
         Self {
             identity_sockets: IdentitySockets::new(setup.projected_dir.clone(), setup.scope.clone()),
+            history: History::new(&setup.state_dir),
             server: setup.server,
             volumes: setup.state_dir.join(driver::volume::VOLUMES_DIR),
             projected_dir: setup.projected_dir,

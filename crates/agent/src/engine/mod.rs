@@ -187,8 +187,7 @@ impl Engine {
     fn start_components(&self, tasks: Vec<Task>, changed: ChangedReceiver) {
         let (scope, ctx) = (&self.0.scope, || Arc::clone(&self.0));
         scope.component("observer", observe::run(ctx(), changed));
-        scope.component("usage", resource_usage::run(ctx()));
-        scope.component("samples", resource_usage::sample(ctx()));
+        resource_usage::start(&self.0);
         scope.component("disk", disk::run(ctx()));
         scope.component("checks", service_probe::run(ctx()));
         let engine = self.clone();

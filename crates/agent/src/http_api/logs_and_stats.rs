@@ -14,14 +14,17 @@ use model::{
         name::{InstanceId, Name},
         quantity::Timestamp,
     },
-    report::{HeldPort, InstanceStats, InstanceUse, Phase},
+    report::{
+        HeldPort, InstanceStats, InstanceUse, Phase,
+        history::{ServerHistory, StepQuery},
+    },
     stream::{ContainerProcess, ContainerQuery, LogLine, LogQuery, check_grep},
     view::SizeView,
 };
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
-use wire::server::{ApiError, Json, ndjson, receiver_stream};
+use wire::server::{ApiError, Body, Json, ndjson, receiver_stream};
 
 /// How often a followed log is polled.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
@@ -197,6 +200,12 @@ pub async fn stats(
         all.entry(id).or_default().samples = samples;
     }
     Ok(Json(all))
+}
+
+/// Handles `POST /v1/history`: returns steps of this server's usage history.
+pub async fn history(State(ctx): AppState, Body(query): Body<StepQuery>) -> Result<Json<ServerHistory>, ApiError> {
+    let read = move || ctx.history.store.read(&query, Timestamp(base::env::now_millis()));
+    Ok(Json(Scope::blocking(read).await.map_err(Error::failed)?))
 }
 
 /// Handles `GET /v1/ports`: returns the ports that are currently in use on this server.

@@ -86,6 +86,7 @@ pub fn router(engine: &Engine) -> Router {
         .route(PREVIOUS_LOGS, get(previous_logs::find).delete(project_logs::delete))
         .route(&format!("{PREVIOUS_LOGS}/{{id}}/logs"), get(previous_logs::logs))
         .route(STATS, get(logs_and_stats::stats))
+        .route(model::report::history::PATH, post(logs_and_stats::history))
         .route(model::report::load::LOAD_PATH, post(load::read))
         .route(model::network::request_counters::PATH, post(request_counters::read))
         .route(model::path::SCRAPE, get(metrics::scrape))

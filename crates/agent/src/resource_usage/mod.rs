@@ -1,6 +1,11 @@
-//! Measures the resource usage of the server and of its pods.
+//! Measures the resource usage of the server and of its pods, and records its history.
 
+pub mod history;
+mod recorder;
+mod responses;
 pub mod samples;
+mod sizes;
+mod store;
 
 use crate::{engine::context::AgentContext, resource_usage::samples::UsageReading, volumes};
 use base::supervise::Scope;
@@ -16,6 +21,8 @@ use std::{collections::BTreeSet, fs, path::Path, sync::Arc, time::Duration};
 
 /// How often the server's usage is measured. It equals the interval at which an unchanged report is resent.
 pub const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a stopping agent may take to save the history.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// CPU time since boot, in ticks, summed over all processors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,8 +32,21 @@ struct Ticks {
     processors: u64,
 }
 
+/// Starts all measurements. The history is saved once more when the agent stops.
+pub fn start(ctx: &Arc<AgentContext>) {
+    let (scope, own) = (&ctx.scope, Arc::clone(ctx));
+    scope.component("usage", run(Arc::clone(ctx)));
+    scope.component("samples", sample(Arc::clone(ctx)));
+    scope.component("sizes", sizes::run(Arc::clone(ctx)));
+    scope.component("responses", responses::run(Arc::clone(ctx)));
+    scope.graceful_job(SAVE_TIMEOUT, async move {
+        own.scope.stopping().await;
+        Scope::blocking(move || own.history.store.save()).await.ok();
+    });
+}
+
 /// Measures the server's usage and the pods' OOM kills periodically, until shutdown.
-pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
+async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
     let mut before = Ticks::default();
     loop {
         let own = Arc::clone(&ctx);
@@ -47,11 +67,17 @@ pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
 }
 
 /// Samples the resource usage of running pods periodically, until shutdown.
-pub async fn sample(ctx: Arc<AgentContext>) -> Result<(), String> {
+async fn sample(ctx: Arc<AgentContext>) -> Result<(), String> {
+    let mut recorder = recorder::Recorder::default();
     loop {
         let own = Arc::clone(&ctx);
-        let look = Scope::blocking(move || read_pod_usage(&own)).await?;
-        ctx.samples().record(&look);
+        recorder = Scope::blocking(move || {
+            let reading = read_pod_usage(&own);
+            own.samples().record(&reading);
+            recorder.record(&own, &reading);
+            recorder
+        })
+        .await?;
         tokio::time::sleep_until(base::env::next_tick(samples::SAMPLE_INTERVAL)).await;
     }
 }
@@ -87,7 +113,16 @@ fn read_server_usage(state_dir: &Path, before: Ticks) -> (ServerUsage, Ticks) {
     let disk =
         nix::sys::statvfs::statvfs(state_dir).map_or(0, |stat| stat.blocks_available().saturating_mul(stat.fragment_size()));
     let volumes = volumes::names(&state_dir.join(volumes::VOLUMES_DIR));
-    (ServerUsage { memory: Bytes(memory), cpu_milli: cpu_millicores(before, now), disk_free: Bytes(disk), volumes }, now)
+    let disk_used = Bytes(used_disk(state_dir));
+    (
+        ServerUsage { memory: Bytes(memory), cpu_milli: cpu_millicores(before, now), disk_free: Bytes(disk), disk_used, volumes },
+        now,
+    )
+}
+
+/// Returns the used bytes of the file system that contains a path.
+fn used_disk(path: &Path) -> u64 {
+    crate::disk::usage::disk_space(path).map_or(0, |space| space.total.bytes.saturating_sub(space.free.bytes))
 }
 
 /// Returns the average CPU usage between two readings, in thousandths of a core.

@@ -41,6 +41,7 @@ pub fn pod(display: &str, host: u8) -> PodAssignment {
         keeps_files: false,
         once: false,
         run_of: None,
+        revision: None,
         withdrawn: None,
         held: None,
     }

@@ -72,6 +72,12 @@ pub fn slot_sizes(ctx: &AgentContext, names: &BTreeSet<String>) -> BTreeMap<Stri
     own.filter_map(|name| Some((name.clone(), VolumeStore::find(ctx, name).ok()?.location.storage.size?))).collect_map()
 }
 
+/// Returns the directory with a volume's live data. A shared volume has none, because it is a link.
+pub fn local_directory(ctx: &AgentContext, name: &str) -> Option<PathBuf> {
+    let live = VolumeStore::find(ctx, name).ok()?.location.live();
+    live.symlink_metadata().ok()?.is_dir().then_some(live)
+}
+
 /// Returns the birth time of each of these volumes' directories. A file system that records none gives an empty result.
 pub fn creation_times(volumes: &Path, names: &BTreeSet<String>) -> BTreeMap<String, Timestamp> {
     let created = |name: &String| {

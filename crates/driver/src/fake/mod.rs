@@ -5,13 +5,15 @@
 
 mod builder;
 mod images;
+mod inspect;
 mod network;
 mod runtime;
 
 pub use builder::FakeBuilder;
 pub use images::FakeImages;
+pub use inspect::FakeInspect;
 pub use network::{FakeNetwork, FakePorts};
-pub use runtime::{FakeInspect, FakeRuntime};
+pub use runtime::FakeRuntime;
 
 use crate::{DriverError, Result};
 use base::sync::IgnorePoison as _;

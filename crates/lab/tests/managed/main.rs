@@ -12,6 +12,7 @@ mod databases;
 mod dumps;
 mod floating_ips;
 mod flockport;
+mod history;
 mod host_config;
 mod l4_balancers;
 mod projects;

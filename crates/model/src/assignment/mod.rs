@@ -152,6 +152,9 @@ pub struct PodAssignment {
     /// The job that the pod's job is a run of. A run's anonymous volumes are in its own files, and are removed with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run_of: Option<Name>,
+    /// The revision of the job that the pod runs, which the usage history records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u32>,
     /// For a draining instance: whether load balancers, DNS, routes and discovery have stopped sending it requests. While this is
     /// false, the agent stops the instance only at its drain timeout. An older manager omits the field, and the agent then waits
     /// for a fixed time.

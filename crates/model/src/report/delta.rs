@@ -76,7 +76,7 @@ patch_fields!(Report => ReportPatch {
 });
 
 patch_fields!(ServerUsage => UsagePatch {
-    replaced { memory: Bytes, cpu_milli: u32, disk_free: Bytes }
+    replaced { memory: Bytes, cpu_milli: u32, disk_free: Bytes, disk_used: Bytes }
     patched { volumes: BTreeSet<String> }
     ignored {}
 });

@@ -2,6 +2,7 @@
 //! report whenever it reconnects.
 
 pub mod delta;
+pub mod history;
 pub mod load;
 pub mod strays;
 
@@ -103,6 +104,9 @@ pub struct ServerUsage {
     pub cpu_milli: u32,
     /// Free space below the state directory.
     pub disk_free: Bytes,
+    /// Used space on the file system of the state directory. It is 0 if the agent is too old to report it.
+    #[serde(default)]
+    pub disk_used: Bytes,
     /// The names of the volumes on the server.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub volumes: BTreeSet<String>,

@@ -21,6 +21,17 @@ impl CgroupLayout {
         (threads > 0).then_some(Reading { oom_kills, threads, ..reading })
     }
 
+    /// Returns the bytes that the cgroup and its descendants have read from and written to block devices.
+    pub fn disk_io(&self, path: &str) -> u64 {
+        let (disks, marks) = match self {
+            Self::V1 { .. } => {
+                (self.read_text("blkio", path, "blkio.throttle.io_service_bytes_recursive"), [" Read ", " Write "])
+            }
+            Self::V2 { .. } => (self.read_text("", path, "io.stat"), [" rbytes=", " wbytes="]),
+        };
+        marks.into_iter().map(|mark| sum_over_disks(&disks, mark)).sum()
+    }
+
     fn read_text(&self, controller: &str, path: &str, file: &str) -> String {
         self.file(controller, path, file).and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default()
     }

@@ -110,6 +110,10 @@ impl Meter for Inspector {
         Ok(self.layout.pod_oom_kills(&format!("{}/{id}", self.options.cgroup_parent)))
     }
 
+    fn disk_io(&self, id: InstanceId) -> u64 {
+        self.layout.disk_io(&format!("{}/{id}", self.options.cgroup_parent))
+    }
+
     fn reading(&self, id: InstanceId, container: &Name) -> driver::Result<Reading> {
         self.layout.metrics(&format!("{}/{id}/{container}", self.options.cgroup_parent)).ok_or_else(|| not_running(id))
     }

@@ -2,6 +2,7 @@
 //! resource usage and network checks from all agents.
 
 mod entry;
+mod history;
 mod job_logs;
 mod network_check;
 mod ranking;

@@ -41,7 +41,7 @@ impl Layout {
         self.state().join("mirror")
     }
 
-    pub(super) fn agent(&self) -> PathBuf {
+    pub fn agent(&self) -> PathBuf {
         self.state().join("agent")
     }
 }

@@ -119,7 +119,7 @@ unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::time
     0
 }
 
-/// Reports the simulated disk, which is either half full or full.
+/// Reports the simulated disk.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn statvfs(path: *const c_char, found: *mut libc::statvfs) -> c_int {
     // SAFETY: the type is that of `statvfs`, and the caller's arguments are passed on.
@@ -127,7 +127,7 @@ unsafe extern "C" fn statvfs(path: *const c_char, found: *mut libc::statvfs) -> 
     if result == 0 && ACTIVE.get() {
         // SAFETY: the call has initialised the result.
         let found = unsafe { &mut *found };
-        let free = if current().machine.is_disk_full() { 0 } else { DISK_BLOCKS / 2 };
+        let free = (DISK_BLOCKS as f64 * (1.0 - current().machine.disk_used())) as u64;
         (found.f_bsize, found.f_frsize) = (BLOCK_BYTES, BLOCK_BYTES);
         (found.f_blocks, found.f_bfree, found.f_bavail) = (DISK_BLOCKS, free, free);
         (found.f_files, found.f_ffree, found.f_favail) = (DISK_BLOCKS, DISK_BLOCKS / 2, DISK_BLOCKS / 2);
@@ -139,7 +139,9 @@ unsafe extern "C" fn statvfs(path: *const c_char, found: *mut libc::statvfs) -> 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: c_uint) -> c_int {
     // SAFETY: the caller provides a C string.
-    if ACTIVE.get() && [c"/proc/stat", c"/proc/meminfo"].contains(&unsafe { CStr::from_ptr(path) }) {
+    if ACTIVE.get()
+        && [c"/proc/stat", c"/proc/meminfo", c"/proc/vmstat", c"/proc/net/dev"].contains(&unsafe { CStr::from_ptr(path) })
+    {
         return fail_with(libc::ENOENT) as c_int;
     }
     let arguments = [libc::AT_FDCWD as usize, path as usize, flags as usize, mode as usize, 0, 0];

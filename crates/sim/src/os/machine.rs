@@ -22,6 +22,7 @@ pub struct Machine {
     skew: Cell<i64>,
     booted: Cell<Duration>,
     disk_full: Cell<bool>,
+    disk_used: Cell<f64>,
     flush_time: Cell<Duration>,
     /// The content that each file had when it was last flushed.
     synced: RefCell<BTreeMap<PathBuf, Vec<u8>>>,
@@ -30,7 +31,15 @@ pub struct Machine {
 impl Machine {
     pub fn new(address: Ipv4Addr) -> Rc<Self> {
         let (booted, flush_time) = (Cell::new(elapsed()), Cell::new(Duration::from_millis(1)));
-        Rc::new(Self { address, skew: Cell::new(0), booted, disk_full: Cell::new(false), flush_time, synced: RefCell::default() })
+        Rc::new(Self {
+            address,
+            skew: Cell::new(0),
+            booted,
+            disk_full: Cell::new(false),
+            disk_used: Cell::new(0.5),
+            flush_time,
+            synced: RefCell::default(),
+        })
     }
 
     /// Returns the wall-clock time in milliseconds since the Unix epoch.
@@ -56,6 +65,15 @@ impl Machine {
     /// Makes the disk full, or frees it. A full disk reports no free space, and refuses the writes of the store and the ledger.
     pub fn set_disk_full(&self, full: bool) {
         self.disk_full.set(full);
+    }
+
+    /// Sets the used part of the disk, from 0 to 1. It starts at a half. Writes succeed whatever it is.
+    pub fn set_disk_used(&self, part: f64) {
+        self.disk_used.set(part);
+    }
+
+    pub fn disk_used(&self) -> f64 {
+        if self.is_disk_full() { 1.0 } else { self.disk_used.get() }
     }
 
     pub fn is_disk_full(&self) -> bool {

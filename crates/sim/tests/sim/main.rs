@@ -6,6 +6,7 @@ mod commands;
 mod data_operations;
 mod faults;
 mod generations;
+mod history;
 mod kubernetes;
 mod managers;
 mod operating_system;

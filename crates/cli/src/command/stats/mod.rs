@@ -1,9 +1,11 @@
 //! `roost stats` and `roost top`: show the resource usage of containers.
 
 mod history;
+mod history_tables;
+mod samples;
 mod select;
 
-pub use history::percent;
+pub use samples::percent;
 
 use crate::{
     output::{self, Column, ListArgs, column, go_template::Template, or_dash, wide},
@@ -28,12 +30,12 @@ use wire::client::Client;
 /// Example: roost stats web --since 1h
 #[derive(Args)]
 pub struct StatsArgs {
-    /// Show only these containers, jobs, or servers written as s2:
+    /// Show only these containers, jobs, or servers written as s2:. With --since also stacks, sites and volumes, as NAME or KIND/NAME
     pub names: Vec<String>,
     /// Also show containers that are not running
     #[arg(short, long)]
     pub all: bool,
-    /// Show the usage history since this time, such as 1h or 2026-01-31T08:00:00Z. Agents keep two hours of history in memory
+    /// Show the usage history since this time, such as 30d or 2026-01-31T08:00:00Z, with peaks and deployments. It is kept for 30 days
     #[arg(long, value_name = "TIME", conflicts_with_all = ["all", "format", "watch"])]
     pub since: Option<TimeArg>,
     /// Print once; this is the default unless --watch is given
@@ -189,10 +191,7 @@ impl TemplateRow {
 /// Runs `roost stats`.
 pub async fn stats(client: &Client, args: StatsArgs) -> Result<()> {
     if let Some(TimeArg(since)) = args.since {
-        let names = if args.names.is_empty() { Vec::new() } else { select::containers(client, &args.names).await? };
-        let is_none_selected = names.is_empty() && !args.names.is_empty();
-        let all = if is_none_selected { Vec::new() } else { history::fetch_history(client, &names, since).await? };
-        return history::print_history(all, &args.list);
+        return history::show(client, &args, since).await;
     }
     let template = Template::from_flag(args.format.as_deref())?;
     loop {

@@ -6,6 +6,7 @@ use crate::http::{
 };
 use api::{
     Timestamp,
+    history::{HistoryQuery, UsageHistory},
     network::connectivity::{PathCheckQuery, PathCheckView},
     path,
     project::ObjectNames as _,
@@ -28,6 +29,7 @@ pub fn routes() -> Router<ApiState> {
     Router::new()
         .route(path::STATS, get(stats))
         .route("/v1/stats:ranking", get(ranking))
+        .route(api::history::PATH, get(history))
         .route("/v1/overview", get(overview))
         .route(path::CHECK, get(check))
         .route(&format!("{}/{{target}}", path::WHY), get(why))
@@ -61,6 +63,14 @@ async fn stats(
     Ok(Json(
         instances.stats(&selection, names.as_ref().map(|names| names.iter().map(String::as_str).collect()), query.since).await,
     ))
+}
+
+async fn history(
+    State(instances): State<Instances>,
+    InScope(scope): InScope,
+    Query(query): Query<HistoryQuery>,
+) -> JsonResult<UsageHistory> {
+    Ok(Json(instances.history(scope, &query).await?))
 }
 
 async fn check(

@@ -141,6 +141,9 @@ pub const OPERATIONS: &[Operation] = &[
     get("/v1/stats:ranking", "rank_usage", "List the instances that use the most of a resource")
         .query::<RankingQuery>()
         .json_response::<UsageRanking>(),
+    get("/v1/stats:history", "usage_history", "Show up to 30 days of one object's usage, with its deployments")
+        .query::<api::history::HistoryQuery>()
+        .json_response::<api::history::UsageHistory>(),
     get("/v1/overview", "overview", "Summarise the problems, servers and instances")
         .query::<OverviewQuery>()
         .json_response::<Overview>(),

@@ -142,6 +142,7 @@ impl Pod {
             keeps_files: self.keeps_files,
             once: job.is_some_and(|job| job.is_task_at(placement.revision)) && !spec.template_of(placement)?.restart_in_place,
             run_of: job.and_then(|job| Some(job.run.as_ref()?.job.clone())),
+            revision: job.map(|job| job.run.as_ref().map_or(placement.revision, |run| run.revision)),
             withdrawn: self.withdrawn,
             held: self.held.clone(),
         };

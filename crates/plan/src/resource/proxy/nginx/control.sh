@@ -83,6 +83,13 @@ join_group() {
     grep -q '^roost-workers:' /etc/group || echo 'roost-workers:x:65534:nobody' >> /etc/group
 }
 
+# The agent frees the lines of the response log that it has counted. Without an agent, they must not take more than half of /dev/shm.
+limit_responses() {
+    blocks=$(stat -c %b /dev/shm/responses 2> /dev/null) || return 0
+    [ "$blocks" -lt 65536 ] || : > /dev/shm/responses
+}
+
+limit_responses
 case $1 in
 start)
     # A balancer that may move learns its DNS server only here.
@@ -95,6 +102,7 @@ start)
         cat /etc/roost/routes.conf > /dev/shm/routes.conf
         : > /dev/shm/router.started
         /etc/roost/control router < /dev/null &
+        while sleep 10; do limit_responses; done < /dev/null &
         await_workers router_pid
     fi
     exec nginx -c /etc/roost/nginx.conf -g "$directives"

@@ -14,9 +14,6 @@ use api::resource::{
     webserver::{EXACT, target_path},
 };
 
-/// The directive that logs each request.
-pub const ACCESS_LOG: &str = "access_log /dev/stdout combined buffer=64k flush=1s;\n";
-
 /// A rewrite of the request path that replaces `prefix` with `base`. Neither ends with a slash, and either may be empty.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rewrite<'a> {
@@ -68,8 +65,8 @@ fn escaped(path: &str) -> String {
 }
 
 /// Generates all `location` blocks of a host. `inherited` is the set of trusted proxies that the header directives in the
-/// enclosing `http` block assume, and `log` says whether that block logs requests.
-pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies, log: bool) -> String {
+/// enclosing `http` block assume, and `logs` are that block's `access_log` directives.
+pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies, logs: &str) -> String {
     let mut text = String::new();
     if host.routes.iter().all(|(path, _)| !path.is_empty()) {
         text += &block("location /", "return 404;\n");
@@ -89,7 +86,7 @@ pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies, 
                 let own = (!is_inherited).then(|| headers::request(pool.module(), trust, &options.request_headers, prefix));
                 // A block with an `access_log` of its own inherits none.
                 let counters = if pool.is_routed { String::new() } else { upstream.counters() };
-                let log = if log && !counters.is_empty() { ACCESS_LOG } else { "" };
+                let log = if counters.is_empty() { "" } else { logs };
                 let user = if host.requires_sign_in() { sign_in::user_header(pool.module()) } else { String::new() };
                 let to = |uri: &str| if pool.is_routed { Entrance::new(host, path, pool).pass(uri) } else { upstream.pass(uri) };
                 let forward = match &pool.path {

@@ -12,6 +12,7 @@ mod upstream;
 
 use super::backends::Member;
 use crate::resource::config_dir::{ConfigDir, Https, ca_file};
+use api::report::history::{RESPONSE_LOG, ROUTER_FILE};
 use api::resource::{
     Backend, Site,
     frontend::{backend::Scheme, proxy::HttpOptions},
@@ -28,6 +29,8 @@ use upstream::Upstream;
 /// Directives that make Nginx close HTTP/1 keep-alive connections with `Connection: close` ahead of a reload. See `apply` in
 /// `control.sh`, and `$tick` in `common.conf`.
 const CLOSE_BEFORE_RELOAD: &str = "if (!-d steady/$tick) {\n    set $closing $close_if_http1;\n}\n";
+/// The directive that logs each request.
+const ACCESS_LOG: &str = "access_log /dev/stdout combined buffer=64k flush=1s;\n";
 /// The `listen` directive for HTTPS. Nginx 1.25 deprecates the `http2` parameter in favour of a directive, but earlier versions
 /// support only the parameter.
 const LISTEN_HTTPS: &str = "listen 443 ssl http2";
@@ -87,7 +90,7 @@ impl Nginx<'_> {
         let (common, inline) = (include_str!("common.conf"), if self.any_name { "" } else { router::INLINE_ROUTES });
         dir.add_text("nginx.conf", format!("worker_processes {workers};\n{common}\n{}{inline}}}\n", self.sites()));
         if !self.any_name {
-            dir.add_text("router.conf", include_str!("router.conf"));
+            dir.add_text(ROUTER_FILE, include_str!("router.conf"));
             dir.add_text("pass.conf", include_str!("pass.conf"));
             dir.add_text("routes.conf", router::routes(&self.hosts));
         }
@@ -106,7 +109,8 @@ impl Nginx<'_> {
 
     /// Generates the part of the `http` block that depends on the settings, as opposed to the fixed `common.conf`.
     pub fn sites(&self) -> String {
-        let mut text = if self.log { location::ACCESS_LOG } else { "access_log off;\n" }.to_owned();
+        let logs = self.logs();
+        let mut text = self.response_format() + if logs.is_empty() { "access_log off;\n" } else { &logs };
         let direct = self.hosts.iter().flat_map(Host::pools).filter(|(_, pool)| !pool.is_routed);
         if direct.flat_map(|(_, pool)| &pool.members).any(|member| member.counted_for.is_some()) {
             text += upstream::COUNTER_FORMAT;
@@ -132,6 +136,22 @@ impl Nginx<'_> {
             self.hosts.iter().filter(|host| host.name.starts_with("*.") && host.https.tls.is_some()).collect();
         text.extend(self.hosts.iter().map(|host| self.servers(host, &trust, &wildcards)));
         text
+    }
+
+    /// Generates the `access_log` directives that apply to every request. Only a web server logs responses for the history.
+    fn logs(&self) -> String {
+        let responses = (!self.any_name).then(|| format!("access_log {RESPONSE_LOG} responses buffer=64k flush=1s;\n"));
+        responses.unwrap_or_default() + if self.log { ACCESS_LOG } else { "" }
+    }
+
+    /// Generates the format of a web server's [`RESPONSE_LOG`]. It contains nothing that a client chooses.
+    fn response_format(&self) -> String {
+        if self.any_name {
+            return String::new();
+        }
+        // Nginx refuses a variable that no block sets.
+        let tenant = if self.hosts.iter().any(|host| host.tenant_prefix().is_some()) { "$tenant" } else { "" };
+        format!("log_format responses '{tenant}$server_name $status $request_time $upstream_header_time';\n")
     }
 
     /// Generates the `server` block for TLS clients that send no known host name. A client that connects to an IP address sends
@@ -186,9 +206,10 @@ impl Nginx<'_> {
         let trust = own.as_ref().unwrap_or(inherited);
         let (real_ip, challenge) = (own.as_ref().map(TrustedProxies::real_ip), host.https.thumbprint.map(challenge));
         let head = format!(
-            "server_name {};\n{}{CLOSE_BEFORE_RELOAD}{}",
+            "server_name {};\n{}{}{CLOSE_BEFORE_RELOAD}{}",
             // Nginx tries regular expressions after all other names.
             if host.name == ANY_HOST { "~^" } else { host.name },
+            host.tenant_prefix().map(|prefix| format!("set $tenant {prefix};\n")).unwrap_or_default(),
             real_ip.unwrap_or_default(),
             challenge.unwrap_or_default()
         );
@@ -197,7 +218,7 @@ impl Nginx<'_> {
             format!("{LISTEN_HTTPS};\nssl_certificate {0}.crt;\nssl_certificate_key {0}.crt.key;\n", owner.file())
         };
         let (plain, limits) = (format!("listen {}{};\n", self.port, if self.plain_http2 { " http2" } else { "" }), host.limits());
-        let body = limits + &location::all(host, trust, inherited, self.log);
+        let body = limits + &location::all(host, trust, inherited, &self.logs());
         if host.https.tls.is_some() {
             if host.site.is_some_and(|site| site.allow_http) {
                 return server(&(plain + &https(host)), &body);
@@ -234,6 +255,11 @@ impl Host<'_> {
             sign_in::remove_credentials(&mut options.request_headers);
         }
         options
+    }
+
+    /// Returns the prefix of the project that has this site on a shared web server.
+    fn tenant_prefix(&self) -> Option<String> {
+        self.site.filter(|site| !site.project.is_default()).map(|site| site.project.prefix())
     }
 
     fn requires_sign_in(&self) -> bool {

@@ -1,0 +1,193 @@
+//! Counts the responses of sites from the log that each web server writes to its shared memory.
+//!
+//! The lines that have been counted are replaced by a hole. That frees their memory and marks where to continue, while Nginx keeps
+//! appending to the same file, also across reloads.
+
+use super::{samples::SAMPLE_INTERVAL, store::Rows};
+use crate::engine::context::AgentContext;
+use base::{env::next_tick, rooted_dir::Root, supervise::Scope, sync::IgnorePoison as _};
+use model::{
+    InstanceId,
+    object::{ObjectKind, ObjectRef},
+    project::ProjectId,
+    report::history::{RESPONSE_LOG, ROUTER_FILE, Row, SITES_COUNTED},
+    spec::{ProjectedFile, Source},
+};
+use nix::{
+    errno::Errno,
+    fcntl::{FallocateFlags, OFlag, fallocate},
+    unistd::{Whence, lseek},
+};
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::{self, BufRead as _, BufReader, Read as _},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+/// How often the logs are read while they grow quickly, and how often otherwise.
+const BUSY_INTERVAL: Duration = Duration::from_secs(1);
+const QUIET_INTERVAL: Duration = Duration::from_secs(5);
+/// The most bytes that are read from one log at a time. The web server empties a log of half this size itself.
+const READ_BYTES_MAX: u64 = 64 << 20;
+/// The most bytes that are taken as one line. Up to a page of zeros precedes the first one.
+const LINE_BYTES_MAX: u64 = 128 << 10;
+/// The longest stored name of a site.
+const NAME_BYTES_MAX: usize = 270;
+/// The most sites that are counted in one reading of a log.
+const SITES_MAX: usize = 2_048;
+/// The number of responses in one reading from which the logs count as growing.
+const BUSY_RESPONSES: u32 = 1_000;
+/// The longest latency that is believed, in seconds.
+const LATENCY_MAX: f64 = 1e7;
+
+/// The responses of one site.
+#[derive(Debug, Default, PartialEq)]
+struct Tally {
+    responses: u32,
+    errors: u32,
+    seconds: f64,
+    slowest: f64,
+}
+
+/// Reads the logs between samples, so that they stay small, until shutdown.
+pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
+    loop {
+        let own = Arc::clone(&ctx);
+        let interval = match web_servers(&ctx).is_empty() {
+            true => SAMPLE_INTERVAL,
+            false if Scope::blocking(move || collect(&own)).await? >= BUSY_RESPONSES => BUSY_INTERVAL,
+            false => QUIET_INTERVAL,
+        };
+        tokio::time::sleep_until(next_tick(interval)).await;
+    }
+}
+
+/// Adds the new lines of all logs to the responses that wait for the next sample, and returns their number.
+pub fn collect(ctx: &AgentContext) -> u32 {
+    let mut count = 0;
+    for (id, project) in web_servers(ctx) {
+        let Ok(root) = ctx.drivers.inspect.root_directory(id, None) else { continue };
+        // The lock also keeps two readers from counting the same lines.
+        let mut rows = ctx.history.responses.lock().ignore_poison();
+        match drain(&root) {
+            Ok(sites) => {
+                count += sites.values().map(|tally| tally.responses).sum::<u32>();
+                add(&mut rows, project, sites);
+            }
+            Err(error) => tracing::debug!(%id, %error, "cannot read a web server's responses"),
+        }
+    }
+    count
+}
+
+/// Returns the running web servers with their projects. Users cannot give a container a generated file.
+fn web_servers(ctx: &AgentContext) -> Vec<(InstanceId, ProjectId)> {
+    let is_router = |file: &ProjectedFile| matches!(file.from, Source::Rendered(_)) && file.path.ends_with(ROUTER_FILE);
+    let state = ctx.lock();
+    let running = state.pods.iter().filter(|(_, pod)| pod.is_up()).filter_map(|(id, _)| Some((*id, state.desired(*id)?)));
+    let own = running.filter(|(_, desired)| desired.template.containers.iter().flat_map(|one| &one.files).any(is_router));
+    own.map(|(id, desired)| (id, ProjectId::of(&desired.pod.display))).collect()
+}
+
+/// Adds the counts of a project's web server. Only one of the default project can have sites of other projects.
+fn add(rows: &mut Rows, project: ProjectId, sites: BTreeMap<String, Tally>) {
+    rows.entry(SITES_COUNTED.to_owned()).or_default();
+    for (name, tally) in sites {
+        // Nginx knows the site for all host names by a regular expression.
+        let name = name.replace("~^", "*");
+        let Ok(name) = (if project.is_default() { Ok(name) } else { project.qualify(&name) }) else { continue };
+        let cells = vec![(tally.responses as f32, 0.0), (tally.errors as f32, 0.0), (tally.seconds as f32, tally.slowest as f32)];
+        rows.entry(ObjectRef::new(ObjectKind::Site, name).path()).or_default().add(&Row { cells, ..Row::default() });
+    }
+}
+
+/// Counts and removes the complete lines of the log in a container's root directory.
+fn drain(root: &Path) -> io::Result<BTreeMap<String, Tally>> {
+    let flags = OFlag::O_RDWR | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_NOCTTY;
+    let file = File::from(Root::open(root)?.open_in(Path::new(RESPONSE_LOG), flags)?);
+    if !file.metadata()?.is_file() {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
+    let (mut sites, mut line) = (BTreeMap::new(), Vec::new());
+    let start = match lseek(&file, 0, Whence::SeekData) {
+        Err(Errno::ENXIO) => return Ok(sites),
+        found => found?,
+    };
+    let (mut reader, mut end) = (BufReader::new((&file).take(READ_BYTES_MAX)), start);
+    while (&mut reader).take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? as u64 == LINE_BYTES_MAX || line.ends_with(b"\n") {
+        end += line.len() as i64;
+        count_line(&mut sites, &line);
+        line.clear();
+    }
+    if end > start {
+        fallocate(&file, FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, end)?;
+    }
+    Ok(sites)
+}
+
+/// Counts one line, unless it is malformed or names no site.
+fn count_line(sites: &mut BTreeMap<String, Tally>, line: &[u8]) -> Option<()> {
+    let mut fields = str::from_utf8(line).ok()?.trim_start_matches('\0').trim_ascii_end().split(' ');
+    let name = fields.next().filter(|name| (1..=NAME_BYTES_MAX).contains(&name.len()))?;
+    let (status, whole) = (fields.next()?, fields.next()?);
+    // The time until the headers leaves out the length of a download or a WebSocket. After a retry it would also leave out the
+    // failed attempts.
+    let headers = fields.next_back()?;
+    let time = if headers == "-" || fields.next().is_some() && status != "101" { whole } else { headers };
+    let seconds: f64 = time.parse().ok().filter(|own| (0.0..LATENCY_MAX).contains(own))?;
+    if sites.len() < SITES_MAX && !sites.contains_key(name) {
+        sites.insert(name.to_owned(), Tally::default());
+    }
+    let tally = sites.get_mut(name)?;
+    tally.responses += 1;
+    tally.errors += u32::from(status.starts_with('5'));
+    tally.seconds += seconds;
+    tally.slowest = tally.slowest.max(seconds);
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{fs, io::Write as _, os::unix::fs::MetadataExt as _};
+
+    fn log() -> (tempfile::TempDir, File) {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("dev/shm")).unwrap();
+        let file = File::options().create(true).append(true).open(root.path().join("dev/shm/responses")).unwrap();
+        (root, file)
+    }
+
+    #[test]
+    fn each_line_is_counted_once_and_then_takes_no_space() {
+        let (root, mut file) = log();
+        let count = || drain(root.path()).unwrap().get("a.example").map_or(0, |tally| tally.responses);
+        write!(file, "{}a.exam", "a.example 200 0.001 0.001\n".repeat(10_000)).unwrap();
+        assert_eq!([count(), count()], [10_000, 0]);
+        assert!(file.metadata().unwrap().blocks() <= 128);
+        writeln!(file, "ple 200 0.001 0.001").unwrap();
+        assert_eq!(count(), 1);
+        file.set_len(0).unwrap();
+        writeln!(file, "a.example 200 0.001 0.001").unwrap();
+        assert_eq!([count(), count()], [1, 0]);
+    }
+
+    #[test]
+    fn retries_websockets_and_malformed_lines_do_not_distort_the_latency() {
+        let (root, mut file) = log();
+        let valid = "a 101 3600.000 0.250\na 200 9.000 -, 0.500\na 504 2.000 -\na 499 0.000 - : -\n";
+        write!(file, "{}\n 404 0.000 -\na 200 NaN inf\na 200\n{valid}", "x".repeat(300_000)).unwrap();
+        let expected = Tally { responses: 4, errors: 1, seconds: 11.25, slowest: 9.0 };
+        assert_eq!(drain(root.path()).unwrap(), [("a".to_owned(), expected)].into());
+    }
+
+    #[test]
+    fn the_web_server_of_a_project_counts_only_for_that_project() {
+        let (mut rows, sites) = (Rows::new(), ["~^", "0pbbbbbb--b"].map(|name| (name.to_owned(), Tally::default())));
+        add(&mut rows, ProjectId::of("0paaaaaa--ws"), sites.into());
+        assert_eq!(Vec::from_iter(rows.keys()), ["site/0paaaaaa--*", SITES_COUNTED]);
+    }
+}
